@@ -105,4 +105,10 @@ injected_faults! {
     OmitFailures,
     /// An audit treats undecodable blocks as missing.
     AuditUndecodable,
+    /// An incomplete request frees its addresses even if another client has them by now.
+    UndoAnyAllocation,
+    /// The addresses that an incomplete request frees have a cooldown.
+    CoolUnused,
+    /// An incomplete request reports an address as assigned that it may have freed.
+    KeepUndone,
 }

@@ -44,6 +44,10 @@ impl Interference<'_> {
         for error in result.errors() {
             self.explain(rows, op, &error)?;
         }
+        let incomplete = op.is_all_or_nothing() && result.owns.len() == 1;
+        if incomplete && !self.read_failed && !self.write_lost {
+            return Err("kept one of two addresses, although no call failed".into());
+        }
         if self.disturbed || self.write_lost {
             return Ok(());
         }
@@ -53,15 +57,17 @@ impl Interference<'_> {
             stored: before,
         }
         .answer(op);
-        let counted = before
-            .counts
-            .get("s")
-            .is_some_and(|n| *n == before.has("s"));
+        // An assignment lowers only counts that it has raised itself.
+        let counted = matches!(result.answer, Ok(Success::Assigned(..)))
+            || before
+                .counts
+                .get("s")
+                .is_some_and(|n| *n == before.has("s"));
         let readable = !self.read_failed && rows.bad != Some(Bad::Handle("s"));
         if result.behind && counted && readable {
             return Err("the count of the handle was right, but was not lowered".into());
         }
-        let excused = self.read_failed && !result.errors().is_empty();
+        let excused = self.read_failed && (incomplete || !result.errors().is_empty());
         if result.answer != expected && !excused {
             return Err(format!(
                 "the answer is {:?} instead of {expected:?}; before: {before:?}",
@@ -181,6 +187,11 @@ fn holds(before: &Stored, after: &Stored, op: Op, answer: &Answer) -> bool {
         (Op::ClaimA, Ok(Success::Claimed(true))) => after.is_of(at, "a"),
         (Op::ClaimB, Ok(Success::Claimed(true))) => after.is_of(at, "b"),
         (Op::EnsureB, Ok(_)) => after.blocks.keys().any(|at| after.is_of(*at, "b")),
+        (_, Ok(Success::Assigned(0, _))) if op.is_all_or_nothing() => {
+            // Addresses that were taken and freed again have no cooldown.
+            let free = |stored: &Stored| stored.blocks.get(&at).map(StoredBlock::free);
+            free(before) == free(after)
+        }
         (Op::SetOwner, Ok(_)) => {
             matches!(after.slot(ip(HELD.0)), Some(Slot::Held(held)) if held.alternate)
         }

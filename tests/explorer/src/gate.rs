@@ -18,7 +18,7 @@ mod gated;
 pub use self::gated::Gated;
 
 /// Way in which a parked call ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Ending {
     /// The store answers normally.
     Done,
@@ -37,7 +37,7 @@ pub enum Ending {
 }
 
 /// One decision of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Choice {
     /// Ends a parked call, given by client and position, in this way.
     Call(usize, usize, Ending),
@@ -46,6 +46,14 @@ pub enum Choice {
 }
 
 impl Choice {
+    /// Returns the client whose call the decision ends.
+    pub(super) fn actor(self) -> Option<usize> {
+        match self {
+            Choice::Call(actor, ..) => Some(actor),
+            Choice::Land(_) => None,
+        }
+    }
+
     /// Returns whether the decision is a fault. An outdated reply is none, because caches
     /// always lag behind.
     pub fn is_fault(&self) -> bool {
@@ -163,10 +171,10 @@ fn rows_of(key: &dyn std::any::Any) -> RowSet {
     }
 }
 
-/// Returns the rows of a list.
-fn rows_of_list<K: StoredKind>(select: &K::Select) -> RowSet {
+/// Returns the rows of a list. A client ignores the IPv6 block unless it `touches` this block.
+fn rows_of_list<K: StoredKind>(select: &K::Select, touches: RowSet) -> RowSet {
     match K::NAME {
-        name if name == BlockKind::NAME => B,
+        name if name == BlockKind::NAME => B | (B6 & touches),
         name if name == AffinityKind::NAME => rows_of(select),
         _ => HANDLES.iter().fold(0, |all, h| all | handle(h)),
     }

@@ -19,6 +19,7 @@ pub mod ops;
 pub mod oracle;
 mod search;
 pub mod seeds;
+mod state;
 mod stored;
 mod world;
 
@@ -32,9 +33,14 @@ use ipam_tests::say;
 use ops::Op;
 use search::{Schedule, search};
 use seeds::Seed;
+use state::Transitions;
 use world::World;
 
 pub use world::FaultLimit;
+
+/// Schedules spend much of their time allocating small values.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Returns the number of lost races in one schedule after which its clients run one after the
 /// other. Each client retries up to a hundred times, and two clients that keep overtaking each
@@ -47,7 +53,7 @@ fn most_lost_races(clients: usize) -> usize {
 const ENDLESS: usize = 2000;
 
 /// Result of an exploration.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explored {
     /// Number of schedules that ran to their end.
     pub schedules: usize,
@@ -69,6 +75,8 @@ struct Clients<'a> {
     world: World<'a>,
     /// Contents of stores that index repair is known to repair.
     clean: &'a RefCell<HashSet<u64>>,
+    /// Known effects of decisions; `None` if every decision is to be executed.
+    transitions: Option<&'a RefCell<Transitions>>,
 }
 
 impl Schedule for Clients<'_> {
@@ -79,7 +87,7 @@ impl Schedule for Clients<'_> {
     }
 
     fn state(&self) -> u64 {
-        self.world.state()
+        self.world.state().id()
     }
 
     fn choices(&self) -> Vec<Choice> {
@@ -94,6 +102,27 @@ impl Schedule for Clients<'_> {
         self.world.execute(choice);
     }
 
+    fn try_step(&mut self, choice: Choice) {
+        let before = self.world.state();
+        self.step(choice);
+        if let Some(known) = self.transitions {
+            known
+                .borrow_mut()
+                .record(&before, choice, self.world.state());
+        }
+    }
+
+    fn remove_known(&self, choices: &mut Vec<Choice>, seen: &HashSet<u64>) {
+        if let Some(known) = self.transitions {
+            let (known, state) = (known.borrow(), self.world.state());
+            choices.retain(|c| {
+                known
+                    .predict(&state, *c)
+                    .is_none_or(|id| !seen.contains(&id))
+            });
+        }
+    }
+
     fn finish(&mut self, decisions: &mut Vec<Choice>) -> Result<(), String> {
         finish(&mut self.world, decisions)?;
         oracle::judge(&self.world, &mut self.clean.borrow_mut())
@@ -102,10 +131,20 @@ impl Schedule for Clients<'_> {
 
 /// Explores every schedule of the operations on a store.
 pub fn explore(seed: Seed, ops: &[Op], faults: FaultLimit) -> Explored {
+    explore_with(seed, ops, faults, Some(&RefCell::default()))
+}
+
+fn explore_with(
+    seed: Seed,
+    ops: &[Op],
+    faults: FaultLimit,
+    transitions: Option<&RefCell<Transitions>>,
+) -> Explored {
     let (rows, clean) = (seeds::rows(seed), RefCell::default());
     let start = || Clients {
         world: World::new(&rows, ops, faults),
         clean: &clean,
+        transitions,
     };
     search(start, |decisions| text(seed, ops, decisions))
 }
@@ -196,5 +235,23 @@ pub fn random_schedules(count: u64) -> Range<u64> {
 impl fmt::Display for Explored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} schedules, {} states", self.schedules, self.states)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn known_transitions_hide_no_state() {
+        use Op::{AssignA, AssignB, Move, Release, ReleaseHost};
+        for (seed, ops, faults) in [
+            (Seed::Free, &[AssignA, ReleaseHost][..], FaultLimit::One),
+            (Seed::Nothing, &[AssignB, AssignB], FaultLimit::One),
+            (Seed::Last, &[AssignB, Release, Move], FaultLimit::None),
+        ] {
+            let executed = explore_with(seed, ops, faults, None);
+            assert_eq!(explore(seed, ops, faults), executed, "{seed:?} {ops:?}");
+        }
     }
 }

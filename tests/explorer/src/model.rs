@@ -21,12 +21,22 @@ pub(super) struct Model<'a> {
     pub(super) stored: &'a Stored,
 }
 
+/// Turns the answer to a request for two addresses into that to a request for both or none.
+fn two_or_none(answer: Answer) -> Answer {
+    match answer? {
+        Success::Assigned(1, stopped) => stopped.map_or(Ok(Success::Assigned(0, None)), Err),
+        all_or_none => Ok(all_or_none),
+    }
+}
+
 impl Model<'_> {
     /// Returns the answer to an operation.
     pub(super) fn answer(&self, op: Op) -> Answer {
         match op {
             Op::AssignA => self.assign("a", 2, "h1", None),
             Op::AssignBoth => self.assign_both("a"),
+            Op::BothOrNone => two_or_none(self.assign_both("a")),
+            Op::TwoOrNone => two_or_none(self.assign("a", 2, "s", None)),
             Op::AssignB => self.assign("b", 1, "h2", None),
             Op::AssignMore => self.assign("a", 1, "s", None),
             Op::AssignOne => self.assign("a", 1, "h3", Some(1)),

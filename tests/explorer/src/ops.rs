@@ -34,7 +34,7 @@ pub struct OperationResult {
     pub gone: Vec<(String, IpAddr)>,
     /// Whether the outcome of a write is unknown.
     pub unknown: bool,
-    /// Whether the result says that the count of `s` was not lowered.
+    /// Whether the result says that the count of a handle was not lowered.
     pub behind: bool,
     /// The complete answer.
     pub answer: Answer,
@@ -126,6 +126,10 @@ ops! {
     AssignA,
     /// Host `a` requests an address of each family for `h1`. Explored only where there are both.
     AssignBoth,
+    /// As `AssignBoth`, but the host takes both addresses or none.
+    BothOrNone,
+    /// Host `a` requests two further addresses for `s`, and takes both or none.
+    TwoOrNone,
     /// Host `b` requests an address for `h2`.
     AssignB,
     /// Host `a` requests another address for `s`.
@@ -164,12 +168,15 @@ ops! {
 
 impl Seed {
     /// Returns the operations whose pairs are explored from this seed, if these are not all: those
-    /// that meet the undecodable object, the limit or the second family.
+    /// that meet the undecodable object, the limit, the last address or the second family.
     pub fn concerned(self) -> Option<&'static [Op]> {
         use Op::*;
         Some(match self {
             Seed::Limited => &[AssignA, AssignB, AssignIp, ReleaseHost, EnsureB, ClaimB],
             Seed::Dual => &[AssignBoth, AssignA, ReleaseAffinity, ReleaseSecond],
+            Seed::LastOfOthers => &[TwoOrNone, ReleaseHandle],
+            Seed::DualLast => &[BothOrNone, AssignB, Release],
+            Seed::DualFull => &[BothOrNone, AssignB, Release, Collect],
             Seed::BadBlock => &[
                 AssignA,
                 AssignIp,
@@ -200,6 +207,11 @@ type Lib = Ipam<Gated, Arc<SimClock>>;
 type Run = Pin<Box<dyn Future<Output = OperationResult>>>;
 
 impl Op {
+    /// Returns whether the operation requests two addresses, and takes both or none.
+    pub fn is_all_or_nothing(self) -> bool {
+        matches!(self, Op::BothOrNone | Op::TwoOrNone)
+    }
+
     /// Returns the handles that the operation releases or renames, so that no client owns them.
     pub fn ends(self) -> &'static [&'static str] {
         match self {
@@ -211,9 +223,9 @@ impl Op {
     /// Returns the handles that may keep addresses if the outcome of the operation is unknown.
     pub fn may_leave(self) -> &'static [&'static str] {
         match self {
-            Op::AssignA | Op::AssignBoth => &["h1"],
+            Op::AssignA | Op::AssignBoth | Op::BothOrNone => &["h1"],
             Op::AssignB => &["h2"],
-            Op::AssignMore | Op::Reuse => &["s"],
+            Op::AssignMore | Op::TwoOrNone | Op::Reuse => &["s"],
             Op::AssignOne => &["h3"],
             Op::AssignIp => &["h4"],
             Op::Move => &["h5"],
@@ -225,8 +237,10 @@ impl Op {
     pub(super) fn touches(self) -> RowSet {
         match self {
             Op::AssignA => B | AA | AB | handle("h1"),
-            Op::AssignBoth => B | B6 | AA | AB | handle("h1"),
+            Op::AssignBoth | Op::BothOrNone => B | B6 | AA | AB | handle("h1"),
             Op::AssignB => B | AA | AB | handle("h2"),
+            // With an injected fault, the operation releases the address of `h2`.
+            Op::TwoOrNone => B | AA | AB | handle("s") | handle("h2"),
             Op::AssignMore => B | AA | AB | handle("s"),
             Op::AssignOne => B | AA | AB | handle("h3"),
             Op::AssignIp => B | AB | handle("h4"),
@@ -257,6 +271,8 @@ impl Op {
         match self {
             Op::AssignA => assign(ipam, a().v4(2), "h1").boxed_local(),
             Op::AssignBoth => assign(ipam, a().v4(1).v6(1), "h1").boxed_local(),
+            Op::BothOrNone => assign(ipam, a().v4(1).v6(1).all_or_nothing(), "h1").boxed_local(),
+            Op::TwoOrNone => assign(ipam, a().v4(2).all_or_nothing(), "s").boxed_local(),
             Op::AssignB => assign(ipam, b().v4(1), "h2").boxed_local(),
             Op::AssignMore => assign(ipam, a().v4(1), "s").boxed_local(),
             Op::AssignOne => assign(ipam, a().v4(1).max_per_handle(1), "h3").boxed_local(),
@@ -399,10 +415,13 @@ async fn assign(ipam: Lib, args: AutoAssign, handle: &'static str) -> OperationR
     };
     let ips = got.iter().flat_map(|family| &family.ips);
     let owns: Vec<_> = ips.map(|n| (handle.to_owned(), n.addr())).collect();
+    let mut messages = got.iter().flat_map(|family| &family.messages);
+    let behind = messages.any(|text| text.contains("was not lowered"));
     let [v4, v6] = got;
     let answer = Ok(Success::Assigned(owns.len(), v4.stopped.or(v6.stopped)));
     OperationResult {
         owns,
+        behind,
         ..OperationResult::new(answer)
     }
 }

@@ -172,7 +172,7 @@ fn releases(world: &World<'_>, stored: &[Identity]) -> Result<(), String> {
     let reallocated = world
         .ops
         .iter()
-        .any(|op| matches!(op, Op::Reuse | Op::AssignMore));
+        .any(|op| matches!(op, Op::Reuse | Op::AssignMore | Op::TwoOrNone));
     let mut all = Vec::new();
     for (op, client) in world.ops.iter().zip(&world.clients) {
         let Client::Done(result) = client else {

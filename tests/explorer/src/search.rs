@@ -22,6 +22,15 @@ pub(super) trait Schedule {
     /// Executes a decision.
     fn step(&mut self, choice: Self::Choice);
 
+    /// Does the same as [`Self::step`] for a decision that was not tried in this state yet.
+    fn try_step(&mut self, choice: Self::Choice) {
+        self.step(choice);
+    }
+
+    /// Removes decisions that are known to break no rule and to lead to one of the `seen` states.
+    /// This only saves time: to try another decision, the schedule must run again from its start.
+    fn remove_known(&self, _choices: &mut Vec<Self::Choice>, _seen: &HashSet<u64>) {}
+
     /// Continues the schedule to its end without alternatives, and checks the result. Adds the
     /// decisions.
     fn finish(&mut self, decisions: &mut Vec<Self::Choice>) -> Result<(), String>;
@@ -37,18 +46,24 @@ pub(super) fn search<S: Schedule>(
     let mut stack = vec![Vec::new()];
     while let (Some(mut decisions), None) = (stack.pop(), &out.violation) {
         let mut schedule = start();
-        decisions.iter().for_each(|c| schedule.step(*c));
+        if let Some((new, tried)) = decisions.split_last() {
+            tried.iter().for_each(|c| schedule.step(*c));
+            schedule.try_step(*new);
+        }
         let mut broken = schedule.wrong();
         while broken.is_none() && seen.insert(schedule.state()) {
-            let choices = schedule.choices();
-            let Some((first, others)) = choices.split_first() else {
+            let mut choices = schedule.choices();
+            if choices.is_empty() {
                 out.schedules += 1;
                 broken = schedule.finish(&mut decisions).err();
+            }
+            schedule.remove_known(&mut choices, &seen);
+            let Some((first, others)) = choices.split_first() else {
                 break;
             };
             let branch = |c: &S::Choice| decisions.iter().copied().chain([*c]).collect();
             stack.extend(others.iter().map(branch));
-            schedule.step(*first);
+            schedule.try_step(*first);
             decisions.push(*first);
             broken = schedule.wrong();
         }

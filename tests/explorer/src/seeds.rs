@@ -42,6 +42,8 @@ seeds! {
     Used,
     /// All addresses but one are allocated.
     Last,
+    /// As `Last`, but `s` has no address.
+    LastOfOthers,
     /// All addresses are allocated.
     Full,
     /// One address of `s`, and others whose cooldown is over.
@@ -71,6 +73,10 @@ seeds! {
     Limited,
     /// Empty blocks of `a` in both families.
     Dual,
+    /// As `Last`, with a cooldown, and the IPv6 block of `a` has one free address.
+    DualLast,
+    /// As `DualLast`, but the IPv6 block is full.
+    DualFull,
     /// The block of `a` cannot be decoded, and there is room for another one.
     BadBlock,
     /// All addresses but one of the block of `a` are allocated, and the block of `b` cannot be
@@ -231,6 +237,13 @@ impl SeedRows {
         ));
     }
 
+    /// Adds an IPv6 block of `a`, and sets the cooldown.
+    fn second_family(&mut self, held: &[&str], cooldown_seconds: u8) {
+        self.block_at(cidr(BLOCK_V6), Some("a"), held, false);
+        self.affinity_for(BLOCK_V6, "a", AffinityState::Confirmed, false);
+        self.config.cooldown_seconds = cooldown_seconds.into();
+    }
+
     /// Adds the object of a seed that cannot be decoded, in place of the row with the same key.
     fn spoil(&mut self, seed: Seed) {
         self.bad = match seed {
@@ -276,6 +289,27 @@ impl SeedRows {
     }
 }
 
+/// Returns the handle of each allocated address in the block of `a`.
+fn handles(seed: Seed) -> &'static [&'static str] {
+    match seed {
+        Seed::Used
+        | Seed::Stale
+        | Seed::HalfDeletedHandle
+        | Seed::HandleMissing
+        | Seed::BadHandle
+        | Seed::BadAffinity => &["s"],
+        Seed::Last
+        | Seed::DualLast
+        | Seed::DualFull
+        | Seed::BadBlockElsewhere
+        | Seed::BadBlockAnywhere => &["s", "s", "t"],
+        Seed::LastOfOthers => &["t", "t", "t"],
+        Seed::Full => &["s", "t", "t", "t"],
+        Seed::Cooling => &["s", "c", "c"],
+        _ => &[],
+    }
+}
+
 /// Returns the rows of a seed.
 pub fn rows(seed: Seed) -> SeedRows {
     use AffinityState::{Confirmed, Pending, PendingDeletion};
@@ -291,19 +325,7 @@ pub fn rows(seed: Seed) -> SeedRows {
             rows.affinity("a", Confirmed, false);
         }
         _ => {
-            let held: &[&str] = match seed {
-                Seed::Used
-                | Seed::Stale
-                | Seed::HalfDeletedHandle
-                | Seed::HandleMissing
-                | Seed::BadHandle
-                | Seed::BadAffinity => &["s"],
-                Seed::Last | Seed::BadBlockElsewhere | Seed::BadBlockAnywhere => &["s", "s", "t"],
-                Seed::Full => &["s", "t", "t", "t"],
-                Seed::Cooling => &["s", "c", "c"],
-                _ => &[],
-            };
-            rows.block(Some("a"), held, false);
+            rows.block(Some("a"), handles(seed), false);
             let state = match seed {
                 Seed::PendingOverBlock => Pending,
                 Seed::HalfReleased => PendingDeletion,
@@ -315,10 +337,9 @@ pub fn rows(seed: Seed) -> SeedRows {
     match seed {
         Seed::FreeStrict => rows.config.strict_affinity = true,
         Seed::Cooling => rows.cooled("c"),
-        Seed::Dual => {
-            rows.block_at(cidr(BLOCK_V6), Some("a"), &[], false);
-            rows.affinity_for(BLOCK_V6, "a", Confirmed, false);
-        }
+        Seed::Dual => rows.second_family(&[], 0),
+        Seed::DualLast => rows.second_family(&["u"; 3], 60),
+        Seed::DualFull => rows.second_family(&["u"; 4], 60),
         Seed::Stale => rows.affinity("b", Confirmed, false),
         Seed::HandleMissing => rows.handles.clear(),
         Seed::HalfDeletedHandle => {

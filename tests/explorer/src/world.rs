@@ -14,6 +14,7 @@ use super::gate::{Choice, Ending, Gate, Gated, Parked};
 use super::ledger::hash;
 use super::ops::{Op, OperationResult};
 use super::seeds::SeedRows;
+use super::state::{ClientState, Phase, ScheduleState};
 use super::stored::Stored;
 
 /// Faults that an exploration includes.
@@ -248,23 +249,28 @@ impl<'a> World<'a> {
         initial.into_iter().chain(states).collect()
     }
 
-    /// Returns a hash of the state. Two schedules that lead to the same state have the same
-    /// future. Clients with the same program are interchangeable.
-    pub(super) fn state(&self) -> u64 {
+    /// Returns the state. Two schedules that lead to the same state have the same future.
+    pub(super) fn state(&self) -> ScheduleState {
         let client = |actor: usize| {
-            let program = self.ops.iter().position(|op| *op == self.ops[actor]);
-            let progress = match &self.clients[actor] {
-                // An answer is judged more strictly if nobody disturbed the client.
-                Client::Runs(_) => hash((self.gate.replies(actor), self.disturbed(actor))),
-                Client::Done(result) => hash(("done", result)),
-                Client::Crashed => hash("crashed"),
+            let replies = self.gate.replies(actor);
+            let (phase, private) = match &self.clients[actor] {
+                Client::Runs(_) if self.began[actor].is_none() => (Phase::NotBegun, replies),
+                Client::Runs(_) if self.disturbed(actor) => (Phase::Disturbed, replies),
+                Client::Runs(_) => (Phase::Undisturbed, replies),
+                Client::Done(result) => (Phase::Done, hash(result)),
+                Client::Crashed => (Phase::Crashed, 0),
             };
-            let faulted = self.faulted.is_some_and(|(by, _)| by == actor);
-            (program, progress, faulted)
+            ClientState {
+                program: self.ops.iter().position(|op| *op == self.ops[actor]),
+                phase,
+                faulted: self.faulted.is_some_and(|(by, _)| by == actor),
+                private,
+            }
         };
-        let mut clients: Vec<_> = (0..self.clients.len()).map(client).collect();
-        clients.sort_unstable();
-        hash((self.gate.state(), clients, self.lost_races()))
+        ScheduleState {
+            shared: hash((self.gate.state(), self.lost_races())),
+            clients: (0..self.clients.len()).map(client).collect(),
+        }
     }
 }
 
@@ -284,7 +290,7 @@ mod tests {
         for decision in decisions.split(',') {
             world.execute(decision.parse().expect("a decision"));
         }
-        world.state()
+        world.state().id()
     }
 
     /// Two releases have received the same replies, but to different calls: either the first block
@@ -320,7 +326,11 @@ mod tests {
                     world.execute(Choice::Call(0, 0, Ending::Done));
                 }
             }
-            (world.gate.state(), world.gate.replies(1), world.state())
+            (
+                world.gate.state(),
+                world.gate.replies(1),
+                world.state().id(),
+            )
         };
         let (undisturbed, disturbed) = (after([0, 1]), after([1, 0]));
         assert_eq!(

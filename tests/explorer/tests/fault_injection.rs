@@ -88,4 +88,8 @@ detection_tests! {
     detects_a_release_of_a_block_that_is_not_empty: ReleaseNonEmpty by Used ReleaseAffinity AssignA;
     detects_failures_left_out_of_a_result: OmitFailures by BadBlock ReleaseHost AssignA;
     detects_an_audit_that_ignores_undecodable_blocks: AuditUndecodable by BadBlock AssignA Collect;
+    detects_an_undo_of_the_allocation_of_another_client: UndoAnyAllocation by LastOfOthers TwoOrNone
+        ReleaseHandle AssignB;
+    detects_a_cooldown_of_an_unused_address: CoolUnused by DualFull BothOrNone Collect;
+    detects_an_address_reported_after_its_undo: KeepUndone by DualFull BothOrNone AssignB;
 }

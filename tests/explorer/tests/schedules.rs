@@ -73,10 +73,10 @@ fn pairs(all: &[Op]) -> Vec<Vec<Op>> {
         .collect()
 }
 
-/// Returns the operations that do not need an IPv6 block.
+/// Returns the operations that need neither an IPv6 block nor an almost full pool.
 fn single_family() -> Vec<Op> {
     let all = Op::ALL.iter().copied();
-    all.filter(|op| !matches!(op, Op::AssignBoth | Op::ReleaseSecond))
+    all.filter(|op| !matches!(op, Op::AssignBoth | Op::ReleaseSecond) && !op.is_all_or_nothing())
         .collect()
 }
 
@@ -106,6 +106,23 @@ fn special_seeds_keep_the_invariants() {
             report(&what, &pairs(ops), &[*seed], FaultLimit::One);
         }
     }
+}
+
+/// Explores a request that gets one of two addresses and frees it again. Meanwhile, other clients
+/// may release this address, and assign it to the same handle or to another one.
+#[test]
+fn an_incomplete_request_frees_only_its_own_allocations() {
+    let others = single_family().into_iter().chain([Op::TwoOrNone]);
+    let pairs: Vec<_> = others.map(|op| vec![Op::TwoOrNone, op]).collect();
+    report("incomplete pairs", &pairs, &[Seed::Last], FaultLimit::One);
+    let triples = [Op::AssignA, Op::AssignB, Op::AssignMore]
+        .map(|op| vec![Op::TwoOrNone, Op::ReleaseHandle, op]);
+    report(
+        "incomplete triples",
+        &triples,
+        &[Seed::LastOfOthers],
+        FaultLimit::None,
+    );
 }
 
 /// Explores three concurrent operations without faults. All of them write the same block.
@@ -177,7 +194,9 @@ fn random_schedules_with_faults_keep_the_invariants() {
         let mut random = fastrand::Rng::with_seed(n);
         let seed = Seed::ALL[random.usize(..Seed::ALL.len())];
         let ops = match seed {
-            Seed::Dual => seed.concerned().unwrap_or_default().to_vec(),
+            Seed::Dual | Seed::DualLast | Seed::DualFull => {
+                seed.concerned().unwrap_or_default().to_vec()
+            }
             _ => single_family(),
         };
         let ops = [(); 3].map(|()| ops[random.usize(..ops.len())]);

@@ -210,7 +210,7 @@ impl<K: StoredKind> Table<K> for Gated {
         if !matters::<K>() {
             return Table::<K>::list(&self.store, select, fresh).await;
         }
-        let rows = rows_of_list::<K>(select);
+        let rows = rows_of_list::<K>(select, self.touches);
         let lags = fresh == Freshness::Cached
             && K::NAME == AffinityKind::NAME
             && self.gate.lock().caches_lag;
@@ -294,7 +294,7 @@ impl<K: StoredKind> Table<K> for Gated {
             });
             hash(rows.map(|r| ledger.of(r)).collect::<Vec<_>>())
         };
-        let rows = rows_of_list::<K>(&K::Select::default());
+        let rows = rows_of_list::<K>(&K::Select::default(), self.touches);
         let all = self.read(rows, call, seen).await?;
         all.into_iter().for_each(each);
         Ok(())
@@ -310,7 +310,7 @@ impl<K: StoredKind> Table<K> for Gated {
                 .filter(|r| rows_of(&r.key) & !touches == 0)
                 .collect::<Vec<Row<K>>>())
         };
-        let rows = rows_of_list::<K>(&K::Select::default()) & touches;
+        let rows = rows_of_list::<K>(&K::Select::default(), touches) & touches;
         self.read(rows, mine, |ledger, rows| {
             hash(rows.iter().map(|r| ledger.of(r)).collect::<Vec<_>>())
         })
