@@ -42,7 +42,7 @@ pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of further checks that must confirm another API group before the cached state is
 /// invalidated.
 const DISCOVERY_CONFIRMATIONS: u32 = 2;
-/// First and longest pause before objects that cannot be decoded are read again.
+/// First and longest pause before undecodable or incomplete objects are read again.
 const REREAD: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
 /// Deadline for reading them. Meanwhile, no event of their kind is processed.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -233,8 +233,8 @@ async fn watch_kind(
     let (mut pause, mut rereads) = (REREAD.0, interval(REREAD.0));
     loop {
         // Webhooks do not convert the kinds of Kubernetes itself.
-        let some_bad = !decoder.bad().is_empty() && !path.starts_with("/api/");
-        if !some_bad {
+        let in_doubt = decoder.doubtful().next().is_some() && !path.starts_with("/api/");
+        if !in_doubt {
             pause = REREAD.0;
             rereads.reset_after(pause);
         }
@@ -243,8 +243,8 @@ async fn watch_kind(
                 Some(events) => (events, false),
                 None => return,
             },
-            _ = rereads.tick(), if some_bad => {
-                let names = decoder.bad().clone();
+            _ = rereads.tick(), if in_doubt => {
+                let names = decoder.doubtful().cloned().collect();
                 let events = reread(&store, watched, &names).await;
                 pause = REREAD.1.min(2 * pause);
                 rereads.reset_after(pause);
@@ -276,8 +276,8 @@ async fn watch_kind(
     }
 }
 
-/// Reads objects again that could not be decoded. A conversion webhook may have returned them
-/// wrongly, and its repair causes no event.
+/// Reads objects again that were undecodable or incomplete. A conversion webhook may have returned
+/// them wrongly, and its repair causes no event.
 async fn reread(
     store: &KubeStore,
     watched: ResourceKind,

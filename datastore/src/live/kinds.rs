@@ -95,6 +95,8 @@ pub(super) struct Decoder {
     kind: &'static str,
     objects: Box<dyn Objects>,
     bad: BTreeSet<Name>,
+    /// Objects without their [`main_field`].
+    incomplete: BTreeSet<Name>,
     /// Current opt-out annotations by object.
     opted: BTreeMap<Name, OptOut>,
 }
@@ -151,19 +153,21 @@ impl Decoder {
             kind: place(watched, group).0,
             objects,
             bad: BTreeSet::new(),
+            incomplete: BTreeSet::new(),
             opted: BTreeMap::new(),
         }
     }
 
-    /// Returns the names of the objects that cannot be decoded.
-    pub(super) fn bad(&self) -> &BTreeSet<Name> {
-        &self.bad
+    /// Returns the names of the objects that cannot be decoded or lack their [`main_field`].
+    pub(super) fn doubtful(&self) -> impl Iterator<Item = &Name> {
+        self.bad.union(&self.incomplete)
     }
 
     pub(super) fn decode(&mut self, event: FeedEvent) -> Vec<DecodedEvent> {
         match event {
             FeedEvent::Put(name, content) => self.put(name, content),
             FeedEvent::Gone(name) => {
+                self.incomplete.remove(&name);
                 let mut updates = Vec::new();
                 self.objects.gone(&name, None, &mut updates);
                 updates.extend(self.opt_out(&name, None));
@@ -210,6 +214,7 @@ impl Decoder {
                     .collect();
             }
             Content::Row(map, text) => {
+                self.note_completeness(&name, &map);
                 let opt_out = OptOut::read(&map);
                 match self.objects.put(&name, map, &mut updates) {
                     Ok(()) => {
@@ -255,6 +260,15 @@ impl Decoder {
             .collect()
     }
 
+    fn note_completeness(&mut self, name: &Name, object: &Map<String, Value>) {
+        let is_missing = |field| object.get("spec").is_none_or(|spec| spec[field].is_null());
+        if main_field(self.watched).is_some_and(is_missing) {
+            self.incomplete.insert(name.clone());
+        } else {
+            self.incomplete.remove(name);
+        }
+    }
+
     /// Returns an update if the opt-out annotation has changed. Nodes are updated with every
     /// heartbeat, which would repeat the same value.
     fn opt_out(&mut self, name: &Name, opt_out: Option<OptOut>) -> Option<Update> {
@@ -276,6 +290,18 @@ impl Decoder {
         self.bad
             .remove(&name)
             .then_some(DecodedEvent::Bad(self.watched, name, None))
+    }
+}
+
+/// Returns a field of `spec` that hardly any object lacks, for the kinds that can be decoded without
+/// any field. An object without this field may have been converted wrongly.
+fn main_field(kind: ResourceKind) -> Option<&'static str> {
+    match kind {
+        ResourceKind::Config => Some("autoAllocateBlocks"),
+        ResourceKind::Cluster => Some("datastoreReady"),
+        ResourceKind::Settings => Some("controllers"),
+        ResourceKind::Reservation => Some("reservedCIDRs"),
+        _ => None,
     }
 }
 

@@ -269,6 +269,37 @@ async fn undecodable_objects_are_read_again() {
     assert!(!is_bad().await);
 }
 
+/// Settings can be decoded even if a conversion webhook has dropped all their fields.
+#[tokio::test(start_paused = true)]
+async fn settings_without_their_main_field_are_read_again() {
+    for (kind, spec) in [
+        (ResourceKind::Config, json!({"autoAllocateBlocks": true})),
+        (ResourceKind::Cluster, json!({"datastoreReady": false})),
+        (ResourceKind::Settings, json!({"controllers": {}})),
+        (ResourceKind::Reservation, json!({"reservedCIDRs": []})),
+    ] {
+        let mut server = Server::new();
+        let (out, mut messages) = mpsc::channel(CAPACITY);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(watch_kind(server.store(), kind, out, Arc::default()));
+        let event = json!({"type": "ADDED", "object": row("default", &json!({}))});
+        let mut watch = server.request().await.begin(200, &[]);
+        send(&mut watch, &format!("{event}\n{}", end(9))).await;
+
+        let request = server.request().await;
+        assert!(request.what.ends_with("name%3Ddefault"), "{}", request.what);
+        while messages.try_recv().is_ok() {}
+        request.page("9", "", &[row("default", &spec)]).await;
+        let update = messages.recv().await;
+        assert!(matches!(
+            update,
+            Some(Message::Kind(DecodedEvent::Update(_)))
+        ));
+        let next = server.request().await.what;
+        assert!(next.contains("watch=1"), "not read a third time: {next}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn cluster_is_watched_despite_undecodable_objects_and_unserved_kinds() {
     let mut server = Server::new();
