@@ -21,6 +21,7 @@ use ipam_operator::http::healthcheck::healthcheck;
 use ipam_operator::http::serve::while_served;
 use ipam_operator::leadership::{Leadership, holder_identity};
 use ipam_operator::observe::dependencies::Dependencies;
+use ipam_operator::observe::log::{EscapedFields, escape_controls};
 use ipam_operator::observe::sender::{Identity, send};
 use ipam_operator::operator::cluster::{Cluster, Election, elect};
 use ipam_operator::operator::context::{RunContext, SetLog};
@@ -59,7 +60,8 @@ fn main() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            eprintln!("ipam-operator: {e:#}");
+            let lines: Vec<_> = format!("{e:#}").lines().map(escape_controls).collect();
+            eprintln!("ipam-operator: {}", lines.join("\n"));
             ExitCode::FAILURE
         }
     }
@@ -83,6 +85,7 @@ fn start_log(config: &OperatorConfig) -> anyhow::Result<SetLog> {
         registry
             .with(
                 fmt::layer()
+                    .fmt_fields(EscapedFields)
                     .with_span_events(FmtSpan::CLOSE)
                     .with_writer(std::io::stderr),
             )
@@ -284,7 +287,7 @@ fn on_dumps(
         .dump
         .notes
         .iter()
-        .for_each(|note| eprintln!("note: {note}"));
+        .for_each(|note| eprintln!("note: {}", escape_controls(note)));
     let source = run
         .load
         .iter()

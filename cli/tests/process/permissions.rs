@@ -96,7 +96,7 @@ async fn permissions_of_every_command_are_documented() {
             if name == "check" {
                 all.clone_from(listed);
             } else if listed.is_superset(&all) {
-                texts.push("as `check`".to_owned());
+                texts.push("the lists of `check`".to_owned());
                 listed.retain(|resource| !all.contains(resource));
             }
         }

@@ -89,7 +89,7 @@ impl Observer {
                 action = ActionKind::Repair.as_str(),
                 kind = f.kind.name(),
                 object = %f.object,
-                message = f.message,
+                detail = f.message,
                 "repaired inconsistent object"
             );
             *self.counters.repairs.entry(f.kind).or_default() += 1;

@@ -4,10 +4,38 @@ use std::collections::BTreeMap;
 
 use ipam::audit::{Finding, FindingKind};
 use ipam_datastore::text::to_rfc3339;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::execute::event::ActionEvent;
 use crate::execute::guard::Refusal;
 use crate::execute::report::Failure;
+
+/// Formats the fields of the text log with escaped control characters. Errors and names may quote
+/// any text of an object, which could otherwise forge log lines or control a terminal.
+#[derive(Clone, Copy, Debug)]
+pub struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut out: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        out.write_str(&escape_controls(&text))
+    }
+}
+
+/// Escapes all control characters so that a text can neither forge lines nor control a terminal.
+pub fn escape_controls(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() {
+            escaped.extend(c.escape_debug());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}
 
 /// Writes the audit trail: one log line per event, with all details that explain the action.
 /// `simulated` is true on a dump, where no cluster is changed.

@@ -1,13 +1,13 @@
 //! Records of executed and simulated actions, as text for people and as JSON for programs.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use ipam_accounting::Time;
 use serde::Serialize;
 
 use crate::execute::event::ActionEvent;
+use crate::observe::log::escape_controls;
 use crate::state::policy::Mode;
 
 /// A leaked address that is kept.
@@ -73,10 +73,11 @@ impl Document {
             Mode::Audit => " in audit mode",
         };
         let mut out = format!("Simulation on {source}{would}: no cluster is changed.\n\n");
+        let mut line = |text: &str| out.extend([&escape_controls(text), "\n"]);
         for event in &self.events {
-            out.push_str(&event.line(start));
-            out.push('\n');
+            line(&event.line(start));
         }
+        line("");
         let counts = |map: &BTreeMap<&'static str, u64>| {
             map.iter()
                 .map(|(k, n)| format!("{n} {k}"))
@@ -84,41 +85,31 @@ impl Document {
                 .join(", ")
         };
         let s = &self.summary;
-        let _ = writeln!(
-            out,
-            "\nWould do:  {}",
-            if s.actions.is_empty() {
-                "none".into()
-            } else {
-                counts(&s.actions)
-            }
-        );
-        let _ = writeln!(
-            out,
-            "State at {}: {} in {} blocks",
-            s.end,
-            counts(&s.verdicts),
-            s.blocks
-        );
+        if s.actions.is_empty() {
+            line("Would do:  none");
+        } else {
+            line(&format!("Would do:  {}", counts(&s.actions)));
+        }
+        let (end, verdicts, blocks) = (&s.end, counts(&s.verdicts), s.blocks);
+        line(&format!("State at {end}: {verdicts} in {blocks} blocks"));
         if let Some(why) = &s.not_ready {
-            let _ = writeln!(out, "Not ready: {why}");
+            line(&format!("Not ready: {why}"));
         }
         if s.stopped {
-            out.push_str("Stopped after 24 h of simulated time; further actions are due.\n");
+            line("Stopped after 24 h of simulated time; further actions are due.");
         }
         for failure in &s.failures {
-            let _ = writeln!(out, "Failed:    {failure}");
+            line(&format!("Failed:    {failure}"));
         }
         for held in &self.held {
             let handle = held.handle.as_deref().unwrap_or("no handle");
-            let _ = writeln!(out, "Held:      {} of {handle}: {}", held.ip, held.why);
+            line(&format!("Held:      {} of {handle}: {}", held.ip, held.why));
         }
         for f in &self.findings {
-            let _ = writeln!(
-                out,
+            line(&format!(
                 "Finding:   {} ({}) {}: {}",
                 f["kind"], f["severity"], f["object"], f["message"]
-            );
+            ));
         }
         out
     }

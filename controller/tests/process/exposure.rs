@@ -51,6 +51,43 @@ fn ports_accept_only_reading_requests() {
 /// Text that forges a log line, a metric and a heading, and controls a terminal.
 const FORGED: &str = "x\"} 1\nforged 1\r\u{1b}[2J\u{1b}]0;forged\u{7}<h1>forged</h1>";
 
+/// Unlike owners, the handle in a warning is not a string field, which `tracing` would escape.
+#[test]
+fn handles_are_escaped_in_warnings_and_in_the_timeline() {
+    let example = std::fs::read_to_string(repo("examples/leaky-cluster.yaml")).expect("found");
+    let mut cluster: Value = yaml_serde::from_str(&example).expect("YAML");
+    let forge =
+        |id: &mut Value| *id = format!("{}\u{1b}[2j\nforged", id.as_str().expect("text")).into();
+    for object in cluster["items"].as_array_mut().expect("a list") {
+        if object["kind"] == "IPAMHandle" {
+            forge(&mut object["metadata"]["name"]);
+            forge(&mut object["spec"]["handleID"]);
+            // A release cannot lower these counts.
+            object["spec"]["block"] = json!({});
+        } else if let Some(Value::Array(entries)) = object.pointer_mut("/spec/attributes") {
+            let ids = entries
+                .iter_mut()
+                .filter_map(|entry| entry.get_mut("handle_id"));
+            ids.for_each(forge);
+        }
+    }
+    let dump = tempfile::Builder::new().suffix(".json").tempfile();
+    let dump = dump.expect("a file");
+    std::fs::write(dump.path(), cluster.to_string()).expect("written");
+    let mut command = operator(&["run", "--fast-forward", "--log-format=text"]);
+    command.args(["--log-level=warn", "--load"]);
+    let output = command.arg(dump.path()).output().expect("runs");
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(log.contains("count of the handle not lowered"), "{log:?}");
+    for text in [log, String::from_utf8_lossy(&output.stdout)] {
+        assert!(text.contains(r"\u{1b}[2j\nforged"), "{text:?}");
+        assert!(
+            !text.contains("\nforged") && !text.contains('\u{1b}'),
+            "{text:?}"
+        );
+    }
+}
+
 /// Whoever may write blocks can name any text as the owner of an allocation.
 #[test]
 fn names_forge_neither_log_lines_nor_metrics_nor_pages() {
