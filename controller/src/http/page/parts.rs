@@ -69,15 +69,17 @@ pub fn frame(
                     form action="/search" {
                         input type="search" name="q" aria-label="Search"
                         placeholder="address, pod, node, pool or handle" value=[q]; }
+                    small.soft {
+                        @if !report.guid.is_empty() { "cluster " (report.guid) " · " }
+                        @if let Some(at) = report.finished { "last pass " (seconds(at)) " · " }
+                        "version " (env!("CARGO_PKG_VERSION"))
+                    }
                 }
                 main { (banners(state, report)) (content) }
                 footer {
                     @if let Some(state) = state { "As of " (seconds(state.now.wall)) " · " }
-                    @if let Some(at) = report.finished { "last pass " (seconds(at)) " · " }
-                    @if !report.guid.is_empty() { "cluster " (report.guid) " · " }
                     @if !report.cluster.server.is_empty() {
                         "API server " (report.cluster.server) " · " }
-                    "version " (env!("CARGO_PKG_VERSION")) " · "
                     a href=(again) { "reload" } " · " a href="/status" { "status" } " · "
                     a href="/config" { "configuration" }
                 }
@@ -166,7 +168,7 @@ pub fn pools(rows: Vec<PoolView>, asked: &PageQuery, path: &str) -> Markup {
         ),
         Column::text(
             "fill",
-            "Assigned",
+            "Fill",
             |r| {
                 let full = r.counts.available == 0;
                 html! { span.full[full].nearly-full[r.nearly_full && !full] {
