@@ -324,8 +324,8 @@ prometheusRule:
   additionalLabels: {}
   # -- Label matchers that select the operator's metrics in the expressions of the alerts.
   selector: job="ipam-operator"
-  # -- URL of the runbooks for the annotation `runbook_url` of the alerts. The chart appends `#` and
-  # the name of the alert in lower case.
+  # -- URL of the runbooks for the dashboards, and for the annotation `runbook_url` of the alerts,
+  # where the chart appends `#` and the name of the alert in lower case.
   runbookUrl: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md
   # -- URL of Grafana for the annotation `dashboard_url` of the alerts. Empty: no such annotation.
   grafanaUrl: ""

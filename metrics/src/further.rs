@@ -63,7 +63,7 @@ series! {
         "1 if nodes can claim new blocks in the pool, 0 if the pool is disabled, being deleted or \
          masked by a larger pool.";
     POOL_AVAILABLE "ipam_ippool_available" Gauge Active ["ippool"]
-        "Number of addresses of the pool that are neither in use nor in cooldown nor reserved.";
+        "Number of addresses of the pool that are neither allocated nor in cooldown nor reserved.";
     POOL_CLAIMED_AVAILABLE "ipam_ippool_claimed_available" Gauge Active ["ippool"]
         "Number of available addresses of the pool that lie in blocks claimed by nodes.";
     POOL_UNCLAIMED "ipam_ippool_blocks_unclaimed" Gauge Active ["ippool"]
@@ -130,6 +130,9 @@ series! {
         "Number of watch events that wait to be processed.";
     QUEUE_CAPACITY "ipam_operator_queue_capacity" Gauge Always []
         "Maximum number of watch events that can wait to be processed.";
+    TASKS "ipam_operator_tasks" Gauge Always []
+        "Number of asynchronous tasks of the operator, such as watches and connections to the API \
+         server. Tasks of the ports and of leader election are not counted.";
     SILENCE "ipam_operator_dependency_silence_seconds" Gauge Always ["dependency"]
         "Time in seconds for which a response of the remote dependency has been outstanding, \
          including retries. 0 if no response is outstanding.";

@@ -75,7 +75,8 @@ type Series = (&'static str, &'static str, &'static [&'static str]);
 
 const IN_USE: Series = (
     "ipam_allocations_in_use",
-    "Number of allocated addresses, by pool and node. Addresses in their cooldown are not counted.",
+    "Number of allocated addresses including leaked ones, by pool and node. Addresses in their \
+     cooldown are not counted.",
     &["ippool", "node"],
 );
 const BORROWED: Series = (

@@ -11,11 +11,21 @@ pub fn all() -> [Dashboard; 4] {
     [overview(), pool(), node(), operator::dashboard()]
 }
 
-/// Returns the sums over the pools of each IP version.
-fn by_version(query: &str) -> String {
+/// Returns the sums over all pools by labels, which may include `ip_version`.
+fn sum_by(labels: &str, query: &str) -> String {
     format!(
-        "sum by (ip_version) (({query}) * on (cluster, ippool) group_left (ip_version) \
+        "sum by ({labels}) (({query}) * on (cluster, ippool) group_left (ip_version) \
          M(ipam_ippool_info))"
+    )
+}
+
+/// Returns the sums by a label and by IP version, which is written as `IPv4` or `IPv6`. Addresses
+/// outside of all pools are summed without a version.
+fn by_family(label: &str, query: &str) -> String {
+    let in_pools = sum_by(&format!("{label}, ip_version"), query);
+    format!(
+        "label_replace({in_pools}, \"ip_version\", \"IPv$1\", \"ip_version\", \"(.+)\") or \
+         sum by ({label}) (({query}) unless on (cluster, ippool) M(ipam_ippool_info))"
     )
 }
 
@@ -25,7 +35,7 @@ const FULL: &str = "Share of the usable addresses that is allocated or in cooldo
 
 fn overview() -> Dashboard {
     let count = |title: &'static str, query: &str| {
-        let query = by_version(query);
+        let query = sum_by("ip_version", query);
         Panel::new(title, Stat, "locale", 3, &[("IPv{{ip_version}}", &query)])
     };
     let now = vec![
@@ -52,8 +62,10 @@ fn overview() -> Dashboard {
         )
         .thresholds(0.8, 0.9)
         .about(FULL),
-        count("Leaked addresses", "sum without (state) (M(ipam_gc_leaks))")
-            .about("Number of addresses in all pools that are allocated but not used."),
+        count("Leaked addresses", "sum without (state) (M(ipam_gc_leaks))").about(
+            "Number of addresses in all pools that are allocated but not used. \
+                 `ipamctl top namespaces` shows them by namespace.",
+        ),
         Panel::new(
             "Share being released",
             Stat,
@@ -79,23 +91,26 @@ fn overview() -> Dashboard {
             24,
             &[
                 ("Size", "M(ipam_ippool_size)"),
-                ("In use", "sum without (node) (M(ipam_allocations_in_use))"),
+                (
+                    "Allocated",
+                    "sum without (node) (M(ipam_allocations_in_use))",
+                ),
                 ("Reserved", "M(ipam_ippool_reserved)"),
                 ("In cooldown", "M(ipam_allocations_cooling)"),
                 ("Available", "M(ipam_ippool_available)"),
-                ("Utilisation", FILL),
+                ("Fill", FILL),
                 ("Unclaimed blocks", "M(ipam_ippool_blocks_unclaimed)"),
                 (
                     "Time until full",
                     "M(ipam_ippool_available) / \
-                                     (-deriv((M(ipam_ippool_available))[6h:5m]) > 0) / 86400",
+                     (-deriv((M(ipam_ippool_available))[6h:5m]) > 0) / 86400",
                 ),
             ],
         )
         .leads("ippool", "ipam-pool")
         .about(
-            "Time until full assumes that the pool fills as in the last six hours. Click a pool to \
-             open its dashboard.",
+            "Time until full assumes that the pool fills as in the last six hours. Click a \
+             pool to open its dashboard.",
         ),
     ];
     let leaks = vec![
@@ -104,7 +119,10 @@ fn overview() -> Dashboard {
             Stacked,
             "locale",
             12,
-            &[("{{state}}", "sum without (ippool) (M(ipam_gc_leaks))")],
+            &[(
+                "{{state}} {{ip_version}}",
+                &by_family("state", "M(ipam_gc_leaks)"),
+            )],
         ),
         Panel::new(
             "Age of the oldest leak",
@@ -119,8 +137,8 @@ fn overview() -> Dashboard {
             "locale",
             12,
             &[(
-                "{{reason}}",
-                "3600 * sum without (ippool) (C(ipam_gc_reclamations_total))",
+                "{{reason}} {{ip_version}}",
+                &by_family("reason", "3600 * C(ipam_gc_reclamations_total)"),
             )],
         ),
         Panel::new(
@@ -227,7 +245,7 @@ fn pool() -> Dashboard {
             12,
             &[
                 (
-                    "in use {{ippool}}",
+                    "allocated {{ippool}}",
                     &format!("sum without (node) ({})", of("ipam_allocations_in_use")),
                 ),
                 ("in cooldown {{ippool}}", &of("ipam_allocations_cooling")),
@@ -236,7 +254,7 @@ fn pool() -> Dashboard {
             ],
         ),
         Panel::new(
-            "Utilisation, and forecast for 24 hours",
+            "Fill, and forecast for 24 hours",
             Lines,
             "percentunit",
             12,
@@ -382,7 +400,7 @@ fn node() -> Dashboard {
     let top = |name: &str| format!("topk(20, {})", of(name));
     let panels = vec![
         Panel::new(
-            "Addresses in use by pool (top 20)",
+            "Allocated addresses by pool (top 20)",
             Stacked,
             "locale",
             12,
@@ -428,7 +446,7 @@ fn node() -> Dashboard {
             "locale",
             24,
             &[
-                ("In use", &top("ipam_allocations_in_use")),
+                ("Allocated", &top("ipam_allocations_in_use")),
                 ("Borrowed", &top("ipam_allocations_borrowed")),
                 ("Blocks", &top("ipam_blocks")),
                 ("Leaked", &top("ipam_allocations_gc_candidates")),

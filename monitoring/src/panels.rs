@@ -219,7 +219,7 @@ impl Panel {
                 { "color": "text", "value": 7 }]);
             all.extend(
                 [
-                    ("Utilisation", "percentunit", fill),
+                    ("Fill", "percentunit", fill),
                     ("Time until full", "d", days),
                 ]
                 .map(column),

@@ -18,6 +18,6 @@ metadata:
   {{- end }}
 data:
   {{ base $path }}: |
-    {{- $.Files.Get $path | nindent 4 }}
+    {{- regexReplaceAllLiteral `"[^"]*/docs/runbooks\.md"` ($.Files.Get $path) (toJson $.Values.prometheusRule.runbookUrl) | nindent 4 }}
 {{- end }}
 {{- end }}

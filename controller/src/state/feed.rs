@@ -102,6 +102,10 @@ impl UpdateSource for ClusterWatcher {
         let (depth, capacity) = self.queue();
         out.count(&series::QUEUE, &[], depth as u64);
         out.count(&series::QUEUE_CAPACITY, &[], capacity as u64);
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let tasks = runtime.metrics().num_alive_tasks();
+            out.count(&series::TASKS, &[], tasks as u64);
+        }
         out
     }
 }

@@ -14,7 +14,7 @@ use ipam_monitoring::cases::cases;
 use ipam_monitoring::rules::{ALERTS, RECORDED, groups};
 use ipam_monitoring::series;
 use ipam_monitoring::{dashboards, promtool};
-use ipam_tests::control_plane::tool;
+use ipam_tests::control_plane::{helm, tool};
 use ipam_tests::golden::golden;
 use ipam_tests::say;
 use serde_json::{Value, json};
@@ -372,6 +372,16 @@ async fn dashboard_queries_return_data() {
         .await
         .expect("done");
     say(format_args!("{n} queries return data: {}", output.trim()));
+}
+
+#[test]
+fn dashboards_link_to_the_configured_runbooks() {
+    let values = "grafanaDashboard.enabled=true,prometheusRule.runbookUrl=https://example.org/ipam";
+    let text = helm(&["template", "charts/ipam-operator", "--set", values]).expect("rendered");
+    assert_eq!(
+        text.matches(r#""url": "https://example.org/ipam""#).count(),
+        4
+    );
 }
 
 /// Every alert has a section in the runbooks, and every section belongs to an existing alert.

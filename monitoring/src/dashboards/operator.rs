@@ -243,7 +243,7 @@ pub fn dashboard() -> Dashboard {
             "Memory",
             Lines,
             "bytes",
-            8,
+            6,
             &[("{{pod}}", "process_resident_memory_bytes{$sel}")],
         )
         .about("Resident memory of each replica."),
@@ -251,7 +251,7 @@ pub fn dashboard() -> Dashboard {
             "CPU",
             Lines,
             "locale",
-            8,
+            6,
             &[(
                 "{{pod}}",
                 "rate(process_cpu_seconds_total{$sel}[$__rate_interval])",
@@ -259,10 +259,17 @@ pub fn dashboard() -> Dashboard {
         )
         .about("CPU cores that each replica uses."),
         Panel::new(
+            "Tasks",
+            Lines,
+            "locale",
+            6,
+            &[("{{pod}}", "ipam_operator_tasks{$sel}")],
+        ),
+        Panel::new(
             "Restarts within an hour",
             Lines,
             "locale",
-            8,
+            6,
             &[("{{pod}}", "changes(process_start_time_seconds{$sel}[1h])")],
         )
         .about("Number of starts of each replica.")
