@@ -325,21 +325,21 @@ impl TestCluster {
         loop {
             ticks.tick().await;
             self.assert_observed();
-            let (wrong, handles, errors) = {
+            let (wrong, indexes, errors) = {
                 let checker = self.checker();
-                (checker.finish(), checker.wrong_handles(), checker.errors())
+                (checker.finish(), checker.wrong_indexes(), checker.errors())
             };
             if wrong.is_empty() || !errors.is_empty() || started.elapsed() >= DEADLINE {
                 return wrong;
             }
-            // A new process of the operator audits the handles at once, the others every hour. A
-            // release that is not complete yet needs no repair.
-            let remain = wrong.len() == handles.len() && handles == before;
+            // A new process of the operator audits handles and affinities at once, the others every
+            // hour. A release that is not complete yet needs no repair.
+            let remain = wrong.len() == indexes.len() && indexes == before;
             if remain && !std::mem::replace(&mut restarted, true) {
-                say(format!("to be repaired: {handles:#?}"));
-                self.operators().restart();
+                say(format!("to be repaired: {indexes:#?}"));
+                self.operators().restart("-TERM");
             }
-            before = handles;
+            before = indexes;
         }
     }
 

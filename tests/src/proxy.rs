@@ -129,6 +129,7 @@ pub struct Proxy {
     dir: TempDir,
     listener: TcpListener,
     server: Mutex<Option<AbortHandle>>,
+    limits: Mutex<PortLimits>,
 }
 
 impl Drop for Proxy {
@@ -188,6 +189,7 @@ impl Proxy {
             dir,
             listener,
             server: Mutex::default(),
+            limits: Mutex::new(LIMITS),
         }
     }
 
@@ -203,11 +205,17 @@ impl Proxy {
         let app = Router::new().fallback(pass).with_state(self.shared.clone());
         let listener = self.listener.try_clone().expect("a listener");
         let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
-        let mut tasks = JoinSet::new();
-        let server = tasks.spawn(async move { match serve(listener, app, tls, LIMITS).await {} });
+        let (mut tasks, limits) = (JoinSet::new(), *lock(&self.limits));
+        let server = tasks.spawn(async move { match serve(listener, app, tls, limits).await {} });
         tasks.detach_all();
         let before = lock(&self.server).replace(server);
         before.inspect(AbortHandle::abort);
+    }
+
+    /// Sets the time after which idle connections are closed, and cuts all connections.
+    pub fn close_idle_after(&self, idle: Duration) {
+        lock(&self.limits).head = idle;
+        self.serve();
     }
 
     /// Uses a new certificate, which clients do not trust yet, and cuts all connections.

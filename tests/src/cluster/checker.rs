@@ -68,6 +68,8 @@ pub struct Checker {
     /// Pods, nodes and virtual machines by the address that they use.
     users: BTreeMap<IpAddr, BTreeSet<String>>,
     leaks: BTreeMap<IpAddr, Leak>,
+    /// The `spec` of each block affinity.
+    affinities: BTreeMap<String, Value>,
     /// Pods without an address, with the time since when they could have one.
     waiting: BTreeMap<String, Duration>,
     /// Number of reclaimed addresses by owner.
@@ -99,6 +101,7 @@ impl Checker {
             owned: BTreeMap::new(),
             users: BTreeMap::new(),
             leaks: BTreeMap::new(),
+            affinities: BTreeMap::new(),
             waiting: BTreeMap::new(),
             collected: BTreeMap::new(),
             reclaimed: Vec::new(),
@@ -128,6 +131,11 @@ impl Checker {
                     self.pools
                         .insert(name.clone(), (net, spec["disabled"] == true));
                 }
+            }
+            WrittenKind::Affinity => {
+                self.affinities.remove(name);
+                self.affinities
+                    .extend(object.map(|o| (name.clone(), o["spec"].clone())));
             }
             WrittenKind::Handle => {
                 self.handles.remove(name);
@@ -477,14 +485,36 @@ impl Checker {
             format!("{ip} of {} is still leaked after {age:.1} s", leak.owner)
         }));
         found.extend(self.spare_blocks());
-        found.extend(self.wrong_handles());
+        found.extend(self.wrong_indexes());
         found
+    }
+
+    /// Returns what interrupted clients have left behind for index repair.
+    pub fn wrong_indexes(&self) -> Vec<String> {
+        [self.wrong_handles(), self.orphans()].concat()
+    }
+
+    /// Returns the affinities without a block of their node, and the empty blocks without a node.
+    fn orphans(&self) -> Vec<String> {
+        let blocks = || self.blocks.values().map(|(block, _)| block);
+        let owned: BTreeSet<_> = blocks()
+            .map(|block| (block.host.as_deref(), Some(block.net)))
+            .collect();
+        let affinities = self.affinities.iter().filter(|(_, spec)| {
+            let net = spec["cidr"].as_str().and_then(|cidr| cidr.parse().ok());
+            !owned.contains(&(spec["node"].as_str(), net))
+        });
+        let unowned = blocks().filter(|block| block.host.is_none() && block.slots.is_empty());
+        affinities
+            .map(|(name, spec)| format!("affinity {name} has no block: {spec}"))
+            .chain(unowned.map(|block| format!("empty block {} has no node", block.net)))
+            .collect()
     }
 
     /// Returns the handles whose count differs from the number of their addresses. If the client
     /// that allocated or released an address was interrupted, the count stays too high until the
     /// operator repairs it.
-    pub fn wrong_handles(&self) -> Vec<String> {
+    fn wrong_handles(&self) -> Vec<String> {
         let mut used = BTreeMap::<&str, u64>::new();
         for slot in self.slots.values() {
             if let ObservedAddress::Used { handle, .. } = slot {

@@ -8,6 +8,7 @@ pub mod trial;
 
 use http::Method;
 
+use self::Reaction::{Exports, Keeps, Logs, LogsLater, Reclaims};
 use self::Step::{
     DelayedWrites, DeleteBlocks, Disk, Etcd, FullEtcd, KillOperator, Permissions, RenewToken,
     ReplaceCertificate, ReplaceToken, Requests, RestoreBlocks, Server, TrustCertificate, WallClock,
@@ -63,6 +64,21 @@ pub enum Step {
     Server(ServerState),
 }
 
+/// What the operator must do while a fault lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reaction {
+    /// The operator logs this text.
+    Logs(&'static str),
+    /// The operator logs this text if the fault lasts as long as in a complete run.
+    LogsLater(&'static str),
+    /// The metrics of the operator contain this text.
+    Exports(&'static str),
+    /// The operator reclaims all leaks.
+    Reclaims,
+    /// The operator keeps both addresses of a pod that ends during the fault.
+    Keeps,
+}
+
 /// A fault, and what is expected of the operator.
 #[derive(Clone, Copy, Debug)]
 pub struct Disruption {
@@ -72,13 +88,15 @@ pub struct Disruption {
     pub start: &'static [Step],
     /// Steps that end the fault.
     pub end: &'static [Step],
-    /// Seconds for which the fault lasts: in an ordinary run, and in a complete one.
+    /// Seconds for which the fault lasts at least: in an ordinary run, and in a complete one.
     pub lasts: (u64, u64),
     /// Maximum number of seconds from the end of the fault until the operator is ready and no
     /// address is leaked.
     pub recovery: u64,
     /// Maximum number of requests of the operator within a second.
     pub requests: u32,
+    /// What the operator must do while the fault lasts.
+    pub reactions: &'static [Reaction],
 }
 
 fn any(_: &Method, _: &str) -> bool {
@@ -90,7 +108,7 @@ fn watches(_: &Method, uri: &str) -> bool {
 }
 
 fn ipam_writes(method: &Method, uri: &str) -> bool {
-    method != Method::GET && uri.contains("/ipam")
+    method != Method::GET && calico(method, uri)
 }
 
 fn calico(_: &Method, uri: &str) -> bool {
@@ -111,6 +129,7 @@ const fn row(
     lasts: (u64, u64),
     recovery: u64,
     requests: u32,
+    reactions: &'static [Reaction],
 ) -> Disruption {
     Disruption {
         name,
@@ -119,55 +138,78 @@ const fn row(
         lasts,
         recovery,
         requests,
+        reactions,
     }
 }
 
 const OVER: &[Step] = &[Requests(None)];
+const STEPS_DOWN: Reaction = Logs("lost leadership");
+const CLOCK_SKEW: Reaction = Exports(r#"{condition="ClockInStep"} 0"#);
 
 /// All faults.
 #[rustfmt::skip]
 pub const DISRUPTIONS: &[Disruption] = &[
     row("5 % of the replies to writes are lost",
-        (&[fail(ipam_writes, 20, Spoil::CutAnswer)], OVER), (2, 60), 30, 60),
+        (&[fail(ipam_writes, 20, Spoil::CutAnswer)], OVER), (2, 60), 30, 60,
+        &[Logs("action failed"), Reclaims]),
     row("Writes take effect after their deadline",
         (&[fail(ipam_writes, 1, Spoil::LandLate)], &[DelayedWrites, Requests(None)]),
-        (2, 60), 30, 60),
+        (2, 60), 30, 60,
+        &[Logs("action failed"), Keeps]),
     row("Replies break off in the middle",
-        (&[fail(any, 1, Spoil::CutAnswer)], OVER), (2, 60), 150, 60),
+        (&[fail(any, 1, Spoil::CutAnswer)], OVER), (2, 60), 150, 60,
+        &[STEPS_DOWN, Keeps]),
     row("Watches repeat old events",
-        (&[fail(watches, 1, Spoil::OldEvents)], OVER), (2, 60), 30, 60),
+        (&[fail(watches, 1, Spoil::OldEvents)], OVER), (2, 60), 30, 60,
+        &[Reclaims]),
     row("Watches stay open but send nothing",
-        (&[fail(watches, 1, Spoil::Silent)], OVER), (2, 200), 90, 60),
+        (&[fail(watches, 1, Spoil::Silent)], OVER), (2, 200), 90, 60,
+        &[LogsLater("no event or bookmark received"), Keeps]),
     row("Watches always expire (status 410)",
-        (&[fail(watches, 1, Spoil::Event(410))], OVER), (2, 60), 150, 60),
+        (&[fail(watches, 1, Spoil::Event(410))], OVER), (2, 60), 150, 60,
+        &[Logs("not ready, skipping pass"), Keeps]),
     row("The API server is busy (status 429 with `Retry-After`)",
-        (&[fail(any, 1, Spoil::Answer(429))], OVER), (2, 60), 90, 60),
+        (&[fail(any, 1, Spoil::Answer(429))], OVER), (2, 60), 90, 60,
+        &[Exports(r#"code="429""#), Keeps]),
     row("A conversion webhook returns invalid objects",
-        (&[fail(calico, 1, Spoil::InvalidObjects)], OVER), (2, 60), 90, 60),
+        (&[fail(calico, 1, Spoil::InvalidObjects)], OVER), (2, 60), 90, 60,
+        &[Logs("cannot be decoded"), Keeps]),
     row("The certificate authority of the API server is replaced",
-        (&[ReplaceCertificate], &[TrustCertificate]), (2, 60), 150, 60),
+        (&[ReplaceCertificate], &[TrustCertificate]), (2, 60), 150, 60,
+        &[Logs("certificate"), Keeps]),
     row("The token of the operator has expired",
-        (&[ReplaceToken], &[RenewToken]), (2, 60), 150, 60),
+        (&[ReplaceToken], &[RenewToken]), (2, 60), 150, 60,
+        &[Logs("401: "), Keeps]),
     row("The permissions of the operator are withdrawn and returned",
-        (&[Permissions(false)], &[Permissions(true)]), (2, 60), 150, 60),
+        (&[Permissions(false)], &[Permissions(true)]), (2, 60), 150, 60,
+        &[Logs("cannot list resource"), Keeps]),
     row("The wall clock jumps ahead by an hour",
-        (&[WallClock(3600)], &[WallClock(0)]), (1, 60), 30, 60),
+        (&[WallClock(3600)], &[WallClock(0)]), (1, 60), 30, 60,
+        &[CLOCK_SKEW, Reclaims]),
     row("The wall clock jumps back by an hour",
-        (&[WallClock(-3600)], &[WallClock(0)]), (1, 60), 30, 60),
+        (&[WallClock(-3600)], &[WallClock(0)]), (1, 60), 30, 60,
+        &[CLOCK_SKEW, Reclaims]),
     row("The disk for the log is full",
-        (&[Disk(true)], &[Disk(false)]), (2, 60), 30, 60),
+        (&[Disk(true)], &[Disk(false)]), (2, 60), 30, 60,
+        &[Reclaims]),
     row("The operator is killed, as at its memory limit",
-        (&[KillOperator], &[]), (0, 0), 30, 60),
+        (&[KillOperator], &[]), (0, 0), 30, 60, &[]),
     row("etcd is slow",
-        (&[Etcd(ServerState::Slow)], &[Etcd(ServerState::Running)]), (2, 60), 30, 60),
+        (&[Etcd(ServerState::Slow)], &[Etcd(ServerState::Running)]), (2, 60), 30, 60,
+        &[Reclaims]),
     row("The quota of etcd is exhausted",
-        (&[FullEtcd(true)], &[FullEtcd(false)]), (2, 60), 90, 60),
+        (&[FullEtcd(true)], &[FullEtcd(false)]), (2, 60), 90, 60,
+        &[Logs("database space exceeded"), STEPS_DOWN, Keeps]),
     row("etcd is killed",
-        (&[Etcd(ServerState::Killed)], &[Etcd(ServerState::Running)]), (2, 60), 90, 60),
+        (&[Etcd(ServerState::Killed)], &[Etcd(ServerState::Running)]), (2, 60), 90, 60,
+        &[STEPS_DOWN]),
     row("The API server is paused",
-        (&[Server(ServerState::Paused)], &[Server(ServerState::Running)]), (6, 60), 90, 60),
+        (&[Server(ServerState::Paused)], &[Server(ServerState::Running)]), (6, 60), 90, 60,
+        &[STEPS_DOWN, Keeps]),
     row("The API server is killed and restarted with an empty watch cache",
-        (&[Server(ServerState::Killed)], &[Server(ServerState::Running)]), (2, 60), 90, 80),
+        (&[Server(ServerState::Killed)], &[Server(ServerState::Running)]), (2, 60), 90, 80,
+        &[Logs("watch failed"), STEPS_DOWN, Keeps]),
     row("The definition of blocks is deleted, and restored with all blocks",
-        (&[DeleteBlocks], &[RestoreBlocks]), (2, 60), 90, 60),
+        (&[DeleteBlocks], &[RestoreBlocks]), (2, 60), 90, 60,
+        &[Logs("not ready, skipping pass")]),
 ];

@@ -28,12 +28,8 @@ const VALUES: [&str; 6] = [
     "--set-string",
     "nodeSelector.ipam-tests/scenario=system",
 ];
-const LIMITS: Limits = Limits {
-    reclaim: Duration::from_secs(90),
-    undisturbed: Duration::from_secs(90),
-    assign: Duration::from_secs(120),
-    spare_block: Duration::from_secs(180),
-};
+/// Time beyond the grace period in which a leak must be noticed, pass the rate limit and be released.
+const RECLAIM: Duration = Duration::from_secs(30);
 /// Maximum time in seconds until the operator notices a leak.
 const NOTICE: f64 = 10.0;
 /// Maximum usage of both replicas: processor cores and API requests per second.
@@ -59,6 +55,17 @@ pub struct LoadOptions {
     pub grace_period: Duration,
     /// Share of the lost calls in percent.
     pub lost: usize,
+}
+
+impl LoadOptions {
+    fn limits(&self) -> Limits {
+        Limits {
+            reclaim: self.grace_period + RECLAIM,
+            undisturbed: self.grace_period + RECLAIM,
+            assign: Duration::from_secs(120),
+            spare_block: Duration::from_secs(180),
+        }
+    }
 }
 
 /// Returns the CPU seconds and the API requests of all replicas of the operator since their start;
@@ -131,7 +138,7 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
     let names: Vec<String> = (0..options.pods / PODS)
         .map(|n| format!("web-{n}"))
         .collect();
-    let cluster = TestCluster::start(options.group, &options.operator, LIMITS).await;
+    let cluster = TestCluster::start(options.group, &options.operator, options.limits()).await;
     let mut load = start(&cluster, options, &names).await;
     load.run(&format!("fault del-lost {}%", options.lost)).await;
     let leads = async || cluster.operators().active_page().is_some();
@@ -163,7 +170,7 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
         options.group
     ));
     checks.is("violations", wrong.len().to_string(), "0");
-    times(&mut checks, &cluster);
+    times(&mut checks, &cluster, options.limits());
     checks.is("starts of the two replicas", starts.to_string(), "2");
     let memory = cluster.operators().usage().peak_mib;
     resources(&mut checks, before.zip(after), seconds, memory);
@@ -193,10 +200,10 @@ fn resources(
 }
 
 /// Adds the times until leaks were noticed and reclaimed.
-fn times(checks: &mut Checks, cluster: &TestCluster) {
+fn times(checks: &mut Checks, cluster: &TestCluster, limits: Limits) {
     let reclaimed = cluster.checker().times_to_reclaim();
     let delays = delays(cluster);
-    let limit = LIMITS.reclaim.as_secs_f64();
+    let limit = limits.reclaim.as_secs_f64();
     checks.note("leaked addresses reclaimed", reclaimed.len());
     for (what, times, percent, limit) in [
         ("half of them reclaimed within", &reclaimed, 50, limit),

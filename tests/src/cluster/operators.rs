@@ -43,6 +43,8 @@ struct Container {
     /// Number of ticks until the process is started again after a crash.
     pause: u32,
     ports: [u16; 3],
+    /// Whether the test has told the process to end.
+    signalled: bool,
 }
 
 impl Container {
@@ -150,21 +152,37 @@ impl Operators {
                 process: None,
                 pause: 0,
                 ports: free_ports(),
+                signalled: false,
             });
         container.pod = pod;
+    }
+
+    /// Forgets the processes that have ended. A restart must not hide a crash of the operator.
+    fn remove_ended(&mut self) {
+        self.stopping.retain(|process| !process.has_ended());
+        let mut crashed = false;
+        for container in self.containers.values_mut() {
+            let ended = container.process.take_if(|process| process.has_ended());
+            crashed |= ended.is_some() && !container.signalled;
+        }
+        assert!(
+            !crashed,
+            "the operator has ended by itself\n{}",
+            self.logs()
+        );
     }
 
     /// Starts the containers that do not run, and measures the others. Must be called regularly.
     ///
     /// # Panics
-    /// A container exceeds its memory limit.
+    /// A container exceeds its memory limit, or has ended by itself.
     pub fn tick(&mut self) {
-        self.stopping.retain(|process| !process.has_ended());
+        self.remove_ended();
         let Some(kubeconfig) = &self.kubeconfig else {
             return;
         };
         for (name, container) in &mut self.containers {
-            if let Some(process) = container.process.as_ref().filter(|p| !p.has_ended()) {
+            if let Some(process) = &container.process {
                 let used = process.id().and_then(memory).unwrap_or_default().peak;
                 let limit = limit_mib(&container.pod);
                 assert!(
@@ -197,6 +215,7 @@ impl Operators {
             environment.extend_from_slice(&self.variables);
             let process = Process::start_with(&self.program, &args, &environment, &log);
             container.process = Some(process);
+            container.signalled = false;
         }
     }
 
@@ -213,11 +232,14 @@ impl Operators {
         killed
     }
 
-    /// Stops all processes regularly, so that new ones start in their place.
-    pub fn restart(&self) {
-        let processes = self.containers.values().filter_map(|c| c.process.as_ref());
-        let ids = processes.filter_map(Process::id);
-        ids.for_each(|id| signal(id, "-TERM"));
+    /// Ends all processes with a signal such as `-TERM`, so that new ones start in their place.
+    pub fn restart(&mut self, how: &str) {
+        for container in self.containers.values_mut() {
+            if let Some(id) = container.process.as_ref().and_then(Process::id) {
+                container.signalled = true;
+                signal(id, how);
+            }
+        }
     }
 
     fn leading(&self) -> Option<&Container> {
@@ -258,6 +280,13 @@ impl Operators {
             let text = std::fs::read_to_string(&path).unwrap_or_default();
             (path, text)
         })
+    }
+
+    /// Returns how often a text occurs in the logs of all processes.
+    pub fn logged(&self, text: &str) -> usize {
+        self.read_logs()
+            .map(|(_, log)| log.matches(text).count())
+            .sum()
     }
 
     /// Returns the end of the log of each process.

@@ -1,15 +1,19 @@
 //! Replaces pods for a long time while random faults occur, and checks that the operator needs no
-//! more memory, file descriptors and threads at the end than at the beginning.
+//! more memory, file descriptors, threads and tasks at the end than at the beginning.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ipam::MonotonicClock;
+use ipam_metrics::further::TASKS;
+use tokio::task::block_in_place;
 use tokio::time::interval;
 
 use super::TestCluster;
 use super::disruptions::{DISRUPTIONS, Disruption, Stage, Step};
 use super::scenario::Scenario;
+use crate::large::observe::sum;
+use crate::large::probe::ask;
 use crate::large::process::{descriptors, memory};
 use crate::say;
 
@@ -19,11 +23,14 @@ const PODS: usize = 16;
 const ROUND: Duration = Duration::from_secs(60);
 /// Interval between two measurements.
 const SAMPLE: Duration = Duration::from_secs(1);
-/// Permitted growth of resident memory in MiB, of file descriptors and of threads.
-const GROWTH: [f64; 3] = [12.0, 16.0, 4.0];
+/// Permitted growth of resident memory in MiB, of file descriptors, of threads and of tasks. Each
+/// connection has a task, too.
+const GROWTH: Sample = [12.0, 16.0, 4.0, 32.0];
+/// Time after which an API server closes an idle connection.
+const IDLE: Duration = Duration::from_secs(90);
 
-/// Resident memory in MiB, file descriptors and threads of a process.
-type Sample = [f64; 3];
+/// Resident memory in MiB, file descriptors, threads and tasks of a process.
+type Sample = [f64; 4];
 
 /// Returns whether other programs than the operator can continue after a fault, and the processes
 /// of the operator survive it.
@@ -45,6 +52,14 @@ fn median(samples: &[Sample]) -> Sample {
     })
 }
 
+/// Measures a process; returns `None` while it does not watch the cluster.
+fn sample(id: u32, port: u16) -> Option<Sample> {
+    let (memory, open) = memory(id).zip(descriptors(id))?;
+    let (_, page) = block_in_place(|| ask(port, "/metrics")).ok()?;
+    let tasks = sum(&page, TASKS.name);
+    (tasks > 0.0).then_some([memory.resident, open as f64, memory.threads as f64, tasks])
+}
+
 /// Measures every process of the operator until `end`; returns the samples by process ID.
 async fn measure(
     cluster: &TestCluster,
@@ -54,11 +69,9 @@ async fn measure(
     let (mut samples, mut ticks) = (BTreeMap::<u32, Vec<Sample>>::new(), interval(SAMPLE));
     while clock.elapsed() < end {
         ticks.tick().await;
-        for (id, _) in cluster.operators().replicas() {
-            if let Some((memory, open)) = memory(id).zip(descriptors(id)) {
-                let sample = [memory.resident, open as f64, memory.threads as f64];
-                samples.entry(id).or_default().push(sample);
-            }
+        let replicas = cluster.operators().replicas();
+        for (id, port) in replicas {
+            samples.entry(id).or_default().extend(sample(id, port));
         }
     }
     samples
@@ -132,6 +145,10 @@ async fn rounds(
 /// # Panics
 /// The needs of the operator have grown, or the checker has found an error.
 pub async fn run(cluster: &TestCluster, lasts: Duration, seed: u64) {
+    // In a shorter run, the connections of a single burst of requests would look like growth.
+    if lasts > 10 * IDLE {
+        cluster.proxy().close_idle_after(IDLE);
+    }
     let mut load = Scenario::new(cluster, "soak").await;
     load.run(&format!(
         "nodes 2\ndeployment web {PODS}\nrunning web {PODS}\nfault del-lost 50%"
@@ -153,13 +170,14 @@ pub async fn run(cluster: &TestCluster, lasts: Duration, seed: u64) {
     for (id, samples) in samples {
         // The first quarter fills caches and pools of connections.
         let quarter = samples.len() / 4;
+        assert!(quarter > 0, "process {id} was not measured");
         let (first, last) = (&samples[quarter..2 * quarter], &samples[3 * quarter..]);
         let (before, after) = (median(first), median(last));
         let line = format!(
-            "process {id}: [MiB, file descriptors, threads] from {before:.0?} to {after:.0?}"
+            "process {id}: [MiB, file descriptors, threads, tasks] from {before:.0?} to {after:.0?}"
         );
         say(&line);
-        if (0..3).any(|n| after[n] > before[n] + GROWTH[n]) {
+        if (0..GROWTH.len()).any(|n| after[n] > before[n] + GROWTH[n]) {
             grown.push(line);
         }
     }

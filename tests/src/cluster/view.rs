@@ -160,6 +160,8 @@ pub enum ObservedAddress {
 /// A block.
 #[derive(Clone, Debug)]
 pub struct ObservedBlock {
+    /// Addresses of the block.
+    pub net: IpNet,
     /// Node that has the affinity.
     pub host: Option<String>,
     /// Addresses that are not free.
@@ -192,6 +194,7 @@ impl ObservedBlock {
             .as_str()
             .and_then(|a| a.strip_prefix("host:"));
         Some(Self {
+            net,
             host: host.map(Into::into),
             slots: slots
                 .filter_map(|(n, index)| Some((address(n), slot(index)?)))

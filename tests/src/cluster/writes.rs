@@ -10,11 +10,12 @@ use kube::Client;
 use serde_json::{Value, json};
 
 /// Kinds whose writes are observed, by the part of the etcd key that names them.
-const KINDS: [(&str, WrittenKind); 8] = [
+const KINDS: [(&str, WrittenKind); 9] = [
     ("/pods/", WrittenKind::Pod),
     ("/minions/", WrittenKind::Node),
     ("/ippools/", WrittenKind::Pool),
     ("/ipamblocks/", WrittenKind::Block),
+    ("/blockaffinities/", WrittenKind::Affinity),
     ("/ipamhandles/", WrittenKind::Handle),
     ("/virtualmachines/", WrittenKind::Machine),
     ("/configmaps/ipam-system/", WrittenKind::ConfigMap),
@@ -32,6 +33,8 @@ pub enum WrittenKind {
     Pool,
     /// IPAM blocks.
     Block,
+    /// Block affinities.
+    Affinity,
     /// IPAM handles.
     Handle,
     /// KubeVirt virtual machines.

@@ -336,3 +336,22 @@ fn a_leak_that_another_collector_may_have_reclaimed_is_not_judged() {
     assert_eq!(history.checker.leaks("ns/"), (0, 1));
     assert!(history.checker.times_to_reclaim().is_empty());
 }
+
+#[test]
+fn an_affinity_without_a_block_of_its_node_is_reported() {
+    let affinity = |node, cidr| json!({ "spec": { "node": node, "cidr": cidr } });
+    for (node, cidr) in [("a", "10.0.0.2/31"), ("b", "10.0.0.0/31")] {
+        let mut history = History::new();
+        history.write(WrittenKind::Affinity, "used", affinity("a", "10.0.0.0/31"));
+        history.write(WrittenKind::Affinity, "stale", affinity(node, cidr));
+        history.assert_finds("affinity stale has no block");
+    }
+}
+
+#[test]
+fn an_empty_block_without_a_node_is_reported() {
+    let mut history = History::new();
+    let spec = json!({ "cidr": "10.0.0.2/31", "allocations": [null, null] });
+    history.write(WrittenKind::Block, "unowned", json!({ "spec": spec }));
+    history.assert_finds("empty block 10.0.0.2/31 has no node");
+}

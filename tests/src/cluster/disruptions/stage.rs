@@ -4,12 +4,13 @@ use http::Method;
 use kube::Client;
 use serde_json::{Value, json};
 use tokio::sync::RwLockWriteGuard;
+use tokio::task::block_in_place;
 
 use super::{ServerState, Step};
 use crate::cluster::TestCluster;
 use crate::cluster::operators::NAME;
 use crate::control_plane::{ControlPlane, Slow, create};
-use crate::large::process::signal;
+use crate::large::probe::ask;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
@@ -76,14 +77,10 @@ impl<'a> Stage<'a> {
                 std::fs::write(offset, seconds.to_string()).expect("written");
             }
             Step::Disk(full) => {
-                let mut operators = self.cluster.operators();
-                operators.disk_full = full;
-                operators.restart();
+                self.cluster.operators().disk_full = full;
+                self.restart("-TERM").await;
             }
-            Step::KillOperator => {
-                let replicas = self.cluster.operators().replicas();
-                replicas.iter().for_each(|(id, _)| signal(*id, "-KILL"));
-            }
+            Step::KillOperator => self.restart("-KILL").await,
             Step::FullEtcd(full) => {
                 let action = if full { "ACTIVATE" } else { "DEACTIVATE" };
                 let alarm = json!({ "action": action, "alarm": "NOSPACE" });
@@ -95,6 +92,18 @@ impl<'a> Stage<'a> {
             Step::Etcd(state) => self.change(state, false).await,
             Step::Server(state) => self.change(state, true).await,
         }
+    }
+
+    /// Ends the operator with a signal, and waits until a new process responds.
+    async fn restart(&self, signal: &str) {
+        let old = self.cluster.operators().replicas();
+        self.cluster.operators().restart(signal);
+        let responds = async || {
+            let replicas = self.cluster.operators().replicas();
+            let mut new = replicas.iter().filter(|replica| !old.contains(replica));
+            new.any(|(_, port)| block_in_place(|| ask(*port, "/healthz")).is_ok())
+        };
+        self.cluster.until("a new process responds", responds).await;
     }
 
     /// Returns the control plane, to which no test client sends requests until it is dropped.

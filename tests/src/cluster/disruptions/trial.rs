@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::block_in_place;
 use tokio::time::interval;
 
-use super::{Disruption, Stage};
+use super::{Disruption, Reaction, Stage};
 use crate::cluster::checker::Limits;
 use crate::cluster::faults::PluginFault;
 use crate::cluster::operators::{NAME, NAMESPACE};
@@ -42,6 +42,8 @@ const VALUES: [&str; 12] = [
     "--set",
     "config.leaderElection.grace=1s",
 ];
+/// Time within which the operator must react to a fault, unless the fault lasts longer.
+const REACTION: Duration = Duration::from_secs(60);
 const NODE: &str = "node";
 const PODS: &str = "pods";
 
@@ -114,7 +116,13 @@ async fn leak(stage: &Stage<'_>, pod: &str) -> bool {
     let range = json!({ "key": key }).to_string().into_bytes();
     let request = http::Request::post("/v3/kv/deleterange").body(range);
     let done = stage.etcd.request_text(request.expect("a request")).await;
-    done.is_ok_and(|text| text.contains("\"deleted\""))
+    let deleted = done.is_ok_and(|text| text.contains("\"deleted\""));
+    if deleted {
+        // Until then, the cluster would appear to have no leaks.
+        let seen = async || stage.cluster.checker().leaks(&format!("{PODS}/{pod}")) != (0, 0);
+        stage.cluster.until("the checker sees the leak", seen).await;
+    }
+    deleted
 }
 
 /// Returns whether a replica leads, is ready, and no address is leaked.
@@ -128,17 +136,57 @@ fn is_right(cluster: &TestCluster) -> bool {
         })
 }
 
-/// Lets a fault last. Meanwhile, the operator must respond to its liveness probe.
-async fn last(cluster: &TestCluster, seconds: u64) {
+/// Lets a fault last for `seconds`, and longer until the operator has shown the expected reactions.
+/// Meanwhile, the operator must respond to its liveness probe.
+async fn last(
+    cluster: &TestCluster,
+    name: &str,
+    seconds: u64,
+    mut missing: Vec<(Reaction, usize)>,
+) {
     let (clock, mut ticks) = (MonotonicClock::start(), interval(TICK));
-    while clock.elapsed() < Duration::from_secs(seconds) {
+    let planned = Duration::from_secs(seconds);
+    while clock.elapsed() < planned || !missing.is_empty() {
+        missing.retain(|(reaction, before)| count(cluster, *reaction) <= *before);
+        let in_time = clock.elapsed() < planned.max(REACTION) || missing.is_empty();
+        assert!(
+            in_time,
+            "{name}: no {missing:?}\n{}",
+            cluster.operators().logs()
+        );
         ticks.tick().await;
         for (_, port) in cluster.operators().replicas() {
-            if let Ok((code, text)) = block_in_place(|| ask(port, "/healthz")) {
-                assert_eq!(code, 200, "{text}");
-            }
+            let (code, text) = block_in_place(|| ask(port, "/healthz")).expect("a response");
+            assert_eq!(code, 200, "{text}");
         }
     }
+}
+
+/// Returns how often the operator shows a reaction.
+fn count(cluster: &TestCluster, reaction: Reaction) -> usize {
+    match reaction {
+        Reaction::Logs(text) | Reaction::LogsLater(text) => cluster.operators().logged(text),
+        Reaction::Exports(text) => {
+            let replicas = cluster.operators().replicas();
+            let page = |(_, port)| block_in_place(|| ask(port, "/metrics")).ok();
+            let pages = replicas.into_iter().filter_map(page);
+            pages.map(|(_, page)| page.matches(text).count()).sum()
+        }
+        Reaction::Reclaims => usize::from(cluster.checker().leaks("").0 == 0),
+        // This reaction is checked at the end of the fault.
+        Reaction::Keeps => 1,
+    }
+}
+
+/// Returns the expected reactions to a fault that is about to begin, each with the count that the
+/// operator must exceed.
+fn expected(cluster: &TestCluster, fault: &Disruption, seconds: u64) -> Vec<(Reaction, usize)> {
+    let with_count = |&reaction| match reaction {
+        Reaction::LogsLater(_) if seconds < fault.lasts.1 => None,
+        Reaction::Logs(_) | Reaction::LogsLater(_) => Some((reaction, count(cluster, reaction))),
+        _ => Some((reaction, 0)),
+    };
+    fault.reactions.iter().filter_map(with_count).collect()
 }
 
 /// Injects a fault while addresses leak before, during and after it. Returns the number of seconds
@@ -158,12 +206,17 @@ async fn inject(
     )
     .await;
     cluster.proxy().peak_rate();
+    let reactions = expected(cluster, fault, seconds);
     assert!(leak(stage, &before).await);
     for step in fault.start {
         stage.perform(*step).await;
     }
     let leaked = leak(stage, &during).await;
-    last(cluster, seconds).await;
+    last(cluster, fault.name, seconds, reactions).await;
+    if fault.reactions.contains(&Reaction::Keeps) {
+        let leaks = cluster.checker().leaks(&format!("{PODS}/{during}"));
+        assert_eq!(leaks, (2, 0), "{}: kept and released addresses", fault.name);
+    }
     for step in fault.end {
         stage.perform(*step).await;
     }
@@ -195,7 +248,7 @@ pub async fn run(cluster: &TestCluster, faults: &[&Disruption], complete: bool) 
         };
         let (seconds, requests) = inject(&mut stage, number, fault, lasts).await;
         let line = format!(
-            "| {} | {lasts} s | {seconds:.1} s | {requests} |",
+            "| {} | at least {lasts} s | {seconds:.1} s | {requests} |",
             fault.name
         );
         say(&line);
