@@ -92,7 +92,7 @@ impl Target {
         if mangled {
             mutate::mangle(&mut changed, &mut random);
         } else {
-            (0..random.u8(..4)).for_each(|_| mutate::mutate(&mut changed, &mut random));
+            (0..random.u8(1..4)).for_each(|_| mutate::mutate(&mut changed, &mut random));
         }
         Input {
             intact,

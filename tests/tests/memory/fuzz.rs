@@ -14,6 +14,19 @@ fn random_changes_of_valid_inputs_violate_no_condition() {
     }
 }
 
+#[test]
+fn valid_inputs_violate_no_condition() {
+    for target in &TARGETS {
+        for intact in corpus(target.name) {
+            (target.check)(&Input {
+                intact,
+                changed: intact.clone(),
+                mangled: false,
+            });
+        }
+    }
+}
+
 /// Returns the fields that were lost or changed. Empty fields may be left out.
 fn lost(before: &Value, after: &Value, path: &str) -> Vec<String> {
     let inside = |name: &str, value, other| lost(value, other, &format!("{path}/{name}"));
