@@ -168,7 +168,8 @@ async fn play(cluster: &TestCluster, recording: &mut Recording) {
     recording.watch(cluster, |_, waiting| waiting > 0).await;
     recording.show("The pool is full, and new pods hang. Install the operator:");
     recording.show("  $ helm install ipam-operator charts/ipam-operator \\");
-    recording.show("      --set config.mode=enforce");
+    recording.show("      --set config.mode=enforce \\");
+    recording.show("      --set config.gc.leakGracePeriod=10s");
     cluster.install(&VALUES, false).await;
     recording
         .watch(cluster, |running, waiting| running == 12 && waiting == 0)
