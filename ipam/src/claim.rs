@@ -19,7 +19,7 @@ use crate::datastore::Datastore;
 use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, Owner};
 use crate::model::{Affinity, AffinityKind, AffinityState, BlockKind};
-use crate::modify::{RETRIES, purge_half_deleted};
+use crate::modify::{CreateError, RETRIES, create_over};
 use crate::store::{Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -59,6 +59,15 @@ impl From<ClaimError> for Error {
     }
 }
 
+impl From<CreateError> for ClaimError {
+    fn from(e: CreateError) -> Self {
+        match e {
+            CreateError::Read(e) => Self::Read(e),
+            CreateError::Write(e) => Self::Write(e),
+        }
+    }
+}
+
 fn stale(e: StoreError) -> ClaimError {
     match e {
         StoreError::Conflict | StoreError::Absent | StoreError::Exists => ClaimError::Stale,
@@ -88,9 +97,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         } else {
             row
         };
-        let block = match self.create_over::<BlockKind>(&cidr, block).await {
+        let block = match create_over::<BlockKind, _>(&self.store, &cidr, block).await {
             Ok(row) => row,
-            Err(StoreError::Exists) => {
+            Err(CreateError::Write(StoreError::Exists)) => {
                 let there = Table::<BlockKind>::get(&self.store, &cidr)
                     .await?
                     .ok_or(ClaimError::Stale)?;
@@ -103,7 +112,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 // read the old block fails with a conflict.
                 self.touch(there).await?
             }
-            Err(e) => return Err(ClaimError::Write(e)),
+            Err(e) => return Err(e.into()),
         };
         Ok((self.confirm(row).await?, block))
     }
@@ -125,16 +134,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let confirmed = |row: &Row<AffinityKind>| row.value.state.is_confirmed();
         let row = match known {
             Some(row) => row,
-            None => match self
-                .create_over::<AffinityKind>(&key, pending.clone())
-                .await
-            {
-                Ok(row) => return Ok(row),
-                Err(StoreError::Exists) => Table::<AffinityKind>::get(&self.store, &key)
-                    .await?
-                    .ok_or(ClaimError::Stale)?,
-                Err(e) => return Err(ClaimError::Write(e)),
-            },
+            None => {
+                match create_over::<AffinityKind, _>(&self.store, &key, pending.clone()).await {
+                    Ok(row) => return Ok(row),
+                    Err(CreateError::Write(StoreError::Exists)) => {
+                        Table::<AffinityKind>::get(&self.store, &key)
+                            .await?
+                            .ok_or(ClaimError::Stale)?
+                    }
+                    Err(e) => return Err(e.into()),
+                }
+            }
         };
         if confirmed(&row) {
             let block = match Table::<BlockKind>::get(&self.store, &cidr).await {
@@ -154,23 +164,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         )
         .await
         .map_err(stale)
-    }
-
-    /// Creates a row, after purging a half-deleted row with the same key.
-    pub(crate) async fn create_over<K: crate::store::Kind>(
-        &self,
-        key: &K::Key,
-        value: K::Value,
-    ) -> Result<Row<K>, StoreError>
-    where
-        S: Table<K>,
-    {
-        match Table::<K>::create(&self.store, key, value.clone()).await {
-            Err(StoreError::Exists) if purge_half_deleted::<K, S>(&self.store, key).await? => {
-                Table::<K>::create(&self.store, key, value).await
-            }
-            done => done,
-        }
     }
 
     async fn confirm(&self, row: Row<AffinityKind>) -> Result<Row<AffinityKind>, ClaimError> {

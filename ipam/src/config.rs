@@ -3,6 +3,7 @@
 use crate::clock::Clock;
 use crate::datastore::Datastore;
 use crate::model::{Config, ConfigKind};
+use crate::modify::{CreateError, create_over};
 use crate::store::{Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -28,10 +29,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                     .map_err(Error::of_write)
             }
             None if *config == Config::default() => Ok(()),
-            None => match self.create_over::<ConfigKind>(&(), config.clone()).await {
+            None => match create_over::<ConfigKind, _>(&self.store, &(), config.clone()).await {
                 Ok(_) => Ok(()),
-                Err(StoreError::Exists) => Err(StoreError::Conflict.into()),
-                Err(e) => Err(Error::of_write(e)),
+                Err(CreateError::Write(StoreError::Exists)) => Err(StoreError::Conflict.into()),
+                Err(CreateError::Write(e)) => Err(Error::of_write(e)),
+                Err(CreateError::Read(e)) => Err(e.into()),
             },
         }
     }

@@ -18,7 +18,7 @@ use crate::error_class::chain;
 use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, HandleId};
 use crate::model::{BlockKind, Handle, HandleKind};
-use crate::modify::{Change, ModifyError, RETRIES, modify, modify_from};
+use crate::modify::{Change, CreateError, ModifyError, RETRIES, create_over, modify, modify_from};
 use crate::pools::Family;
 use crate::store::{Row, StoreError, Table, Uid};
 use crate::{Error, Ipam};
@@ -199,7 +199,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 counted.add(n, row);
                 return Ok(());
             }
-            made = self.create_over::<HandleKind>(&key, new()).await;
+            made = match create_over(&self.store, &key, new()).await {
+                Ok(row) => Ok(row),
+                Err(CreateError::Read(e)) => return Err(ModifyError::Read(e)),
+                Err(CreateError::Write(e)) => Err(e),
+            };
         }
         Err(ModifyError::TooManyRetries)
     }
@@ -350,7 +354,8 @@ mod tests {
         let [first, second]: [BlockCidr; 2] =
             ["10.0.0.0/26", "fd00::/122"].map(|cidr| cidr.parse().expect("a block"));
         let block = Block::new(second, None, 0).expect("no reservation");
-        let row = block_on(ipam.create_over::<BlockKind>(&second, block)).expect("created");
+        let row =
+            block_on(Table::<BlockKind>::create(&ipam.store, &second, block)).expect("created");
         let mut counted = Counted::default();
         counted.also_count(&row, 2);
         let done = ipam.increment_handle("h", first, 1, None, &mut counted);

@@ -113,7 +113,11 @@ where
             (Change::Write(value, answer), Some(row)) => {
                 (store.update(Row { value, ..row }).await.map(drop), answer)
             }
-            (Change::Write(value, answer), None) => (create(store, key, value).await, answer),
+            (Change::Write(value, answer), None) => match create_over(store, key, value).await {
+                Ok(_) => return Ok(answer),
+                Err(CreateError::Read(e)) => return Err(ModifyError::Read(e)),
+                Err(CreateError::Write(e)) => (Err(e), answer),
+            },
             // If another client has deleted the row in the meantime, `f` is called again without a
             // row and decides what that means.
             (Change::Delete(answer), Some(row)) if injected(InjectedFault::GoneIsDeleted) => {
@@ -139,34 +143,37 @@ fn gone_is_fine(deleted: Result<(), StoreError>) -> Result<(), StoreError> {
     }
 }
 
-/// Creates a row. If a half-deleted row is in the way, it is purged, so that the next attempt can
-/// succeed.
-async fn create<K: Kind, S: Table<K>>(
+/// Reason why [`create_over`] did not create a row.
+#[derive(Debug)]
+pub(crate) enum CreateError {
+    /// A row is in the way and could not be read. Nothing was written.
+    Read(StoreError),
+    /// A write failed. [`StoreError::Exists`] means that another client has created the row.
+    Write(StoreError),
+}
+
+/// Creates a row. If a half-deleted row is in the way, its deletion is finished first. Another client
+/// may do the same concurrently.
+pub(crate) async fn create_over<K: Kind, S: Table<K>>(
     store: &S,
     key: &K::Key,
     value: K::Value,
-) -> Result<(), StoreError> {
-    let created = store.create(key, value).await;
-    if matches!(created, Err(StoreError::Exists)) {
-        purge_half_deleted(store, key).await?;
+) -> Result<Row<K>, CreateError> {
+    match store.create(key, value.clone()).await {
+        Err(StoreError::Exists) => {}
+        done => return done.map_err(CreateError::Write),
     }
-    created.map(drop)
-}
-
-/// Finishes the deletion of the row with this key if it is half-deleted. Another client may do the
-/// same concurrently. Returns whether there was such a row.
-pub(crate) async fn purge_half_deleted<K: Kind, S: Table<K>>(
-    store: &S,
-    key: &K::Key,
-) -> Result<bool, StoreError> {
-    // If it cannot be read, the caller finds the row still in the way and reads it itself.
-    let Ok(Some(row)) = store.half_deleted_row(key).await else {
-        return Ok(false);
+    // Other reads do not show a half-deleted row. Without this error, a claim would take the block
+    // for lost, and report a full pool.
+    let read = store.half_deleted_row(key).await;
+    let Some(row) = read.map_err(CreateError::Read)? else {
+        return Err(CreateError::Write(StoreError::Exists));
     };
     match store.purge(&row).await {
-        Ok(()) | Err(StoreError::Absent | StoreError::Conflict) => Ok(true),
-        Err(e) => Err(e),
+        Ok(()) | Err(StoreError::Absent | StoreError::Conflict) => {}
+        Err(e) => return Err(CreateError::Write(e)),
     }
+    store.create(key, value).await.map_err(CreateError::Write)
 }
 
 #[cfg(test)]

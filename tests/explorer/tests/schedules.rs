@@ -97,6 +97,16 @@ fn every_pair_with_up_to_one_fault_keeps_the_invariants() {
     );
 }
 
+/// Pairs are explored with failed reads only from some seeds. A failed read must not look like a
+/// full pool or a missing object from any of them.
+#[test]
+fn every_operation_reports_a_failed_read_that_changes_its_answer() {
+    let alone: Vec<_> = single_family().into_iter().map(|op| vec![op]).collect();
+    let seeds = Seed::ALL.iter().copied();
+    let seeds: Vec<_> = seeds.filter(|seed| seed.concerned().is_none()).collect();
+    report("single operations", &alone, &seeds, FaultLimit::One);
+}
+
 /// Explores the operations that meet an undecodable object, a limit on claims or a second family.
 #[test]
 fn special_seeds_keep_the_invariants() {
