@@ -98,7 +98,7 @@ pub struct KindWatcher {
     /// Whether the server was unreachable since the last full set. Its data store may have been
     /// replaced in the meantime.
     was_unreachable: bool,
-    /// Whether the server has returned from an outage, and the revision has not expired since.
+    /// Whether the server has returned from an outage, and no relist was scheduled since.
     returned: bool,
     /// Whether the current watch has delivered an event.
     delivered: bool,
@@ -311,7 +311,8 @@ impl KindWatcher {
             Some(Ok(Err(StoreError::NotServed(_)))) => self.not_served(),
             Some(Ok(Err(e))) => self.busy(&e),
             Some(Ok(Ok(list))) if self.went_back(&list.resource_version) => {
-                self.schedule_relist(WENT_BACK, Relist::RevisionBack)
+                self.returned = true;
+                self.schedule_relist(WENT_BACK, Relist::RevisionBack);
             }
             Some(Ok(Ok(_))) => {
                 (self.was_unreachable, self.returned) = (false, true);
@@ -521,17 +522,18 @@ impl KindWatcher {
         }
     }
 
-    /// Schedules a relist because the revision has expired. A restarted server knows no old
-    /// revisions. The relist then does not wait as long as if the outage continued.
+    /// Schedules a relist because the revision has expired.
     fn expired(&mut self) {
-        if std::mem::take(&mut self.returned) {
-            self.pauses = pauses(self.timings);
-        }
         self.schedule_relist(EXPIRED, Relist::Expired);
     }
 
-    /// Schedules a relist after a pause.
+    /// Schedules a relist after a pause. An outage often causes one: a restarted server knows no old
+    /// revisions, and the outage counts as silence. The relist then does not wait as long as if the
+    /// outage continued.
     fn schedule_relist(&mut self, why: &str, relist: Relist) {
+        if std::mem::take(&mut self.returned) {
+            self.pauses = pauses(self.timings);
+        }
         tracing::warn!(
             kind = self.kind,
             error = why,

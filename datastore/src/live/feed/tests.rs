@@ -302,9 +302,9 @@ async fn short_outage_does_not_cause_a_relist() {
     assert_eq!(lab.relists(Relist::Errors), 0);
 }
 
-/// A restarted server does not know the revision from which the watch resumes.
-#[tokio::test(start_paused = true)]
-async fn relist_after_an_outage_is_not_delayed_by_the_outage() {
+/// Returns a watcher whose pauses have grown during an outage. The server has returned with this
+/// revision.
+async fn after_an_outage(revision: &str) -> Lab {
     let (mut lab, watch) = Lab::synced().await;
     drop(watch);
     // A failed watch, and five lists with three retries each.
@@ -313,7 +313,34 @@ async fn relist_after_an_outage_is_not_delayed_by_the_outage() {
     }
     let request = lab.server.request().await;
     assert_eq!(request.what, "GET /pods?limit=1");
-    request.page("10", "", &[]).await;
+    request.page(revision, "", &[]).await;
+    lab
+}
+
+/// The outage counts as silence, so a quiet kind may be listed again soon afterwards.
+#[tokio::test(start_paused = true)]
+async fn relist_of_a_silent_watch_is_not_delayed_by_an_earlier_outage() {
+    let since = now().await;
+    let mut lab = after_an_outage("10").await;
+    let _silent = lab.resumed(10).await.begin(200, &[]);
+    let relist = lab.server.request().await;
+    assert!(relist.what.contains("sendInitialEvents"), "{}", relist.what);
+    between("the silence and the pause", since, relist.at, 181, 183);
+}
+
+#[tokio::test(start_paused = true)]
+async fn relist_of_a_restored_store_is_not_delayed_by_the_outage() {
+    let mut lab = after_an_outage("5").await;
+    let since = now().await;
+    let relist = lab.server.request().await;
+    assert!(relist.what.contains("sendInitialEvents"), "{}", relist.what);
+    between("the pause", since, relist.at, 1, 2);
+}
+
+/// A restarted server does not know the revision from which the watch resumes.
+#[tokio::test(start_paused = true)]
+async fn relist_after_an_outage_is_not_delayed_by_the_outage() {
+    let mut lab = after_an_outage("10").await;
     lab.resumed(10).await.status(410, &[]).await;
     let since = now().await;
     let relist = lab.server.request().await;
