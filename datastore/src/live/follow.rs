@@ -301,7 +301,7 @@ async fn reread(
         Ok(Err(e)) => e.to_string(),
         Err(_) => "no complete answer".into(),
     };
-    tracing::debug!(kind, error = %why, "undecodable objects not read again");
+    tracing::debug!(kind, error = %why, "undecodable or incomplete objects not read again");
     events
 }
 

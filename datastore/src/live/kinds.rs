@@ -261,11 +261,14 @@ impl Decoder {
     }
 
     fn note_completeness(&mut self, name: &Name, object: &Map<String, Value>) {
-        let is_missing = |field| object.get("spec").is_none_or(|spec| spec[field].is_null());
-        if main_field(self.watched).is_some_and(is_missing) {
-            self.incomplete.insert(name.clone());
-        } else {
+        let is_missing =
+            |field: &&str| object.get("spec").is_none_or(|spec| spec[*field].is_null());
+        let Some(field) = main_field(self.watched).filter(is_missing) else {
             self.incomplete.remove(name);
+            return;
+        };
+        if self.incomplete.insert(name.clone()) {
+            tracing::info!(kind = self.kind, name = %name.1, field, "object lacks a field and will be read again");
         }
     }
 
