@@ -35,7 +35,7 @@ use tokio::sync::{OnceCell, RwLock};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::interval;
 
-use crate::control_plane::{ControlPlane, Process, create, free_ports, tool};
+use crate::control_plane::{ControlPlane, Process, create, free_ports, helm, tool};
 use crate::proxy::Proxy;
 use crate::{repo, say};
 use agents::Agents;
@@ -214,9 +214,18 @@ impl TestCluster {
     /// Runs helm with the chart: `install` or `upgrade`, and the values.
     pub async fn helm(&self, command: &str, values: &[&str]) {
         let chart = repo("charts/ipam-operator").display().to_string();
-        let fixed = [command, NAME, &chart, "--namespace", NAMESPACE];
         let plane = self.plane.read().await;
-        tokio::task::block_in_place(|| plane.helm(&[&fixed, values].concat()));
+        let access = format!("--kubeconfig={}", plane.file("kubeconfig").display());
+        let fixed = [command, NAME, &chart, &access, "--namespace", NAMESPACE];
+        let args: Vec<_> = fixed
+            .iter()
+            .chain(values)
+            .map(ToString::to_string)
+            .collect();
+        // All scenarios share one task, and would miss short states while it is blocked.
+        let run = move || helm(&args.iter().map(String::as_str).collect::<Vec<_>>());
+        let done = tokio::task::spawn_blocking(run).await.expect("helm runs");
+        done.unwrap_or_else(|e| panic!("helm {command} {values:?}: {e}"));
     }
 
     /// Installs the operator. With `proxied`, its requests pass a proxy, so that a scenario can
@@ -268,9 +277,10 @@ impl TestCluster {
             ticks.tick().await;
             self.assert_observed();
             if started.elapsed() >= DEADLINE {
-                let found = self.checker().finish();
+                let mut found = self.agents().unused_faults();
+                found.extend(self.checker().finish());
                 let logs = self.operators().logs();
-                panic!("{what}: not within {DEADLINE:?}\n{logs}\n{found:#?}");
+                panic!("{what}: not within {DEADLINE:?}: {found:#?}\n{logs}");
             }
         }
     }

@@ -4,7 +4,7 @@
 //! Nodes become ready, and pods start and finish, by the stages of KWOK in
 //! `tests/data/kwok.yaml`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -79,6 +79,9 @@ struct State {
     /// UIDs of the nodes, and whether they are stopped.
     nodes: BTreeMap<String, (String, bool)>,
     faults: Faults,
+    /// Sandboxes whose teardown has begun. A repeated attempt gets no fault, because it would leak
+    /// fewer addresses than the scenario expects.
+    ending: BTreeSet<String>,
     /// Sandboxes that are torn down after another pod has taken the name of their pod.
     late: BTreeMap<String, Vec<Network>>,
 }
@@ -316,8 +319,10 @@ impl Agents {
 
     /// Calls the network plugin at the end of a sandbox.
     async fn tear_down(&self, name: &str, network: Network, exists: bool) -> Result<(), String> {
-        let fault = self.state().faults.next(name, &network.node, true);
-        match fault {
+        let container = network.container.clone();
+        let is_first = self.state().ending.insert(container.clone());
+        let fault = is_first.then(|| self.state().faults.next(name, &network.node, true));
+        match fault.flatten() {
             Some(PluginFault::DelLate) => {
                 let mut state = self.state();
                 state.late.entry(name.into()).or_default().push(network);
@@ -331,6 +336,7 @@ impl Agents {
                 self.plugin.del(name, &network).await?;
             }
         }
+        self.state().ending.remove(&container);
         Ok(())
     }
 

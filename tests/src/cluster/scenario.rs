@@ -321,16 +321,18 @@ impl<'a> Scenario<'a> {
         let path = format!("/api/v1/nodes/{node}");
         self.patch(&path, json!({ "spec": { "unschedulable": true } }))
             .await;
-        for pod in self
-            .pods(&format!("fieldSelector=spec.nodeName={node}"))
-            .await
-        {
+        let on_node = format!("fieldSelector=spec.nodeName={node}");
+        let mut pods = self.pods(&on_node).await;
+        pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+        for pod in pods {
             let name = pod["metadata"]["name"].as_str().expect("a name");
             let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction",
                 "metadata": { "name": name } });
             let path = format!("{}/eviction", super::agents::path(&self.own(name)));
             self.cluster.send(Method::POST, &path, eviction).await;
         }
+        let is_empty = async |_: &TestCluster, _: &str| self.pods(&on_node).await.is_empty();
+        self.until(&format!("{node} has no pods"), is_empty).await;
     }
 
     /// Lets the kubelet end some pods because of node pressure.
