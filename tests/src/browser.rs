@@ -8,9 +8,10 @@ use std::process::Command;
 /// Chromium is not installed, or fails.
 pub fn browse(args: &[&str], url: &str) -> (String, String) {
     let profile = tempfile::tempdir().expect("a folder");
+    // On a busy machine, the accessibility check of all pages takes minutes.
     let done = Command::new("timeout")
         .args([
-            "120",
+            "600",
             "chromium",
             "--headless",
             "--no-sandbox",
@@ -30,7 +31,7 @@ pub fn browse(args: &[&str], url: &str) -> (String, String) {
         .expect("Chromium runs (tests/tools/install --system-packages)");
     let [output, errors] =
         [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    assert!(done.status.success(), "{errors}");
+    assert!(done.status.success(), "{}: {errors}", done.status);
     (output, errors)
 }
 

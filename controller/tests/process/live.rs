@@ -136,11 +136,13 @@ async fn run_on_live_cluster(group: ApiGroup, file: &str, server_down: bool) {
             Err(())
         }
     };
+    // An API server that is starting may list neither group of Calico. The operator then begins with
+    // v1, and needs up to 95 s to change to v3.
     let ended = ends
         .retry(
             ConstantBuilder::default()
                 .with_delay(Duration::from_millis(500))
-                .with_max_times(120),
+                .with_max_times(300),
         )
         .await;
     if ended.is_err() {
@@ -152,7 +154,8 @@ async fn run_on_live_cluster(group: ApiGroup, file: &str, server_down: bool) {
             .map(|(k, v)| (k, v, got.get(k)))
             .collect();
         let more: Vec<_> = got.keys().filter(|k| !want.contains_key(*k)).collect();
-        panic!("differs from the simulation: {missing:#?}, unexpected: {more:#?}");
+        let log: Vec<_> = running.lines.try_iter().collect();
+        panic!("{log:#?}\ndiffers from the simulation: {missing:#?}, unexpected: {more:#?}");
     }
     let ready = get(&address, "/readyz").expect("answers").1;
     assert!(
