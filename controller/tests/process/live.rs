@@ -142,7 +142,7 @@ async fn run_on_live_cluster(group: ApiGroup, file: &str, server_down: bool) {
         .retry(
             ConstantBuilder::default()
                 .with_delay(Duration::from_millis(500))
-                .with_max_times(300),
+                .with_max_times(if server_down { 300 } else { 120 }),
         )
         .await;
     if ended.is_err() {
