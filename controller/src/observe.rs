@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chrono::TimeDelta;
 use ipam::Clock as _;
 use ipam_accounting::Time;
+use ipam_datastore::update::ResourceKind;
 use ipam_metrics::further as series;
 use ipam_metrics::{AtScrape, MetricsPage, Samples};
 use tokio::sync::mpsc;
@@ -126,13 +127,17 @@ impl Observer {
         });
     }
 
-    /// Reports that the cached cluster state is invalid: the process is not ready, no kind is
+    /// Reports that the state of the cluster is unknown: the process is not ready, no kind is
     /// synced, and the gauges of the cluster are removed.
     pub fn lose_cluster(&mut self, why: &str) {
         self.page.withdraw();
         (self.cluster, self.counted) = (Samples::default(), None);
         let (mut out, synced) = (self.page.further().for_standby(), ConditionType::Synced);
-        out.fill(&series::SYNCED, 0.0);
+        // Alerts need these series even if no pass has published them yet.
+        for kind in ResourceKind::ALL {
+            out.count(&series::SYNCED, &[kind.as_str()], 0_u64);
+        }
+        out.count(&series::LEADER, &[], self.status.is_leader());
         out.count(&series::CONDITION, &[synced.as_str()], 0_u64);
         self.page.publish_further(out);
         self.conditions.set(synced, false, why, self.clocks.now());

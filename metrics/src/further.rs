@@ -231,16 +231,6 @@ impl Samples {
         self.put(series, labels, Value::Histogram(buckets, count, sum));
     }
 
-    /// Sets all existing samples of a metric to the same value.
-    pub fn fill(&mut self, series: &'static SeriesDefinition, value: f64) {
-        let values = self
-            .0
-            .get_mut(series.name)
-            .into_iter()
-            .flat_map(|(_, values)| values.values_mut());
-        values.for_each(|v| *v = Value::Number(value));
-    }
-
     /// Adds other samples, which replace existing ones with the same labels.
     pub fn extend(&mut self, others: Samples) {
         for (name, (series, values)) in others.0 {

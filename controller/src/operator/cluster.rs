@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ipam::{Ipam, SystemClock};
-use ipam_datastore::live::discovery::discover;
+use ipam_datastore::live::discovery::served_group;
 use ipam_datastore::live::{ClusterWatcher, ConnectError, Connection};
 use ipam_datastore::{ApiGroup, KubeStore};
 use tokio::sync::oneshot;
@@ -41,6 +41,15 @@ pub fn elect(
         hold(own, lease, holder, leadership, async { drop(ended.await) }).await;
         Ok(())
     })
+}
+
+/// Reason why the API group of the cluster is unknown.
+#[derive(Debug, thiserror::Error)]
+enum DiscoveryError {
+    #[error(transparent)]
+    Request(#[from] ConnectError),
+    #[error("the API server serves no API group of Calico; check that Calico is installed")]
+    NoGroup,
 }
 
 /// The cluster to operate on.
@@ -93,7 +102,7 @@ impl Cluster {
                 }
                 Err(e) => {
                     tracing::warn!(error = %e, "API group discovery failed, retrying");
-                    context.observer.status.unready(&e.to_string());
+                    context.observer.lose_cluster(&e.to_string());
                 }
             }
             context.observer.status.beat();
@@ -104,10 +113,14 @@ impl Cluster {
         }
     }
 
-    async fn find_group(&self, fixed: Option<ApiGroup>) -> Result<ApiGroup, ConnectError> {
+    /// Returns the configured API group, or else the one that the server serves. It does not guess,
+    /// because correcting a wrong group takes more than a minute.
+    async fn find_group(&self, fixed: Option<ApiGroup>) -> Result<ApiGroup, DiscoveryError> {
         match fixed {
             Some(group) => Ok(group),
-            None => discover(&self.connection).await,
+            None => served_group(&self.connection)
+                .await?
+                .ok_or(DiscoveryError::NoGroup),
         }
     }
 }

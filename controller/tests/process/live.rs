@@ -136,13 +136,11 @@ async fn run_on_live_cluster(group: ApiGroup, file: &str, server_down: bool) {
             Err(())
         }
     };
-    // An API server that is starting may list neither group of Calico. The operator then begins with
-    // v1, and needs up to 95 s to change to v3.
     let ended = ends
         .retry(
             ConstantBuilder::default()
                 .with_delay(Duration::from_millis(500))
-                .with_max_times(if server_down { 300 } else { 120 }),
+                .with_max_times(120),
         )
         .await;
     if ended.is_err() {
@@ -181,6 +179,28 @@ async fn live_v1_cluster_reaches_the_simulated_state() {
 #[tokio::test(flavor = "multi_thread")]
 async fn live_v3_cluster_reaches_the_simulated_state_after_an_outage() {
     run_on_live_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml", true).await;
+}
+
+/// An API server that is starting also lists neither group for a moment.
+#[tokio::test(flavor = "multi_thread")]
+async fn operator_waits_until_an_api_group_of_calico_is_served() {
+    let plane = ControlPlane::bare(ApiGroup::V3).await;
+    let kubeconfig = plane.access().kubeconfig.expect("a file");
+    let args = ["run", "--listen", "127.0.0.1:0", "--kubeconfig"];
+    let mut running = Running::start(operator(&args).arg(kubeconfig));
+    let address = running.address();
+    let shows = |path, text| get(&address, path).is_some_and(|(_, page)| page.contains(text));
+    super::chart::until("the missing group is reported", async || {
+        shows("/readyz", "serves no API group of Calico")
+            && shows("/metrics", "ipam_operator_watch_synced{kind=\"block\"} 0\n")
+            && shows("/metrics", "\nipam_operator_leader 1\n")
+    })
+    .await;
+
+    plane.define("tests/data/crds/v3.yaml", |_| {}).await;
+    let first = running.wait_for("watching the cluster");
+    assert!(first.contains(&ApiGroup::V3.to_string()), "{first}");
+    running.stop("-TERM");
 }
 
 /// A stop is requested while a release hangs on an unresponsive store. The release is abandoned,

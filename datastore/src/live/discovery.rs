@@ -16,28 +16,33 @@ struct Named {
     name: String,
 }
 
-/// Chooses the API group from the names of the served groups: v3 if only v3 is served, otherwise
-/// v1. Where both are served, v3 is an aggregated API server on top of v1.
-pub fn choose<'a>(groups: impl IntoIterator<Item = &'a str>) -> ApiGroup {
+/// Chooses the API group from the names of the served groups. Where both are served, it chooses v1,
+/// because v3 is then an aggregated API server on top of v1.
+fn choose<'a>(groups: impl IntoIterator<Item = &'a str>) -> Option<ApiGroup> {
     let groups: Vec<&str> = groups.into_iter().collect();
-    let has = |group: ApiGroup| {
+    let has = |group: &ApiGroup| {
         group
             .api_version()
             .split_once('/')
             .is_some_and(|(name, _)| groups.contains(&name))
     };
-    if has(ApiGroup::V3) && !has(ApiGroup::V1) {
-        ApiGroup::V3
-    } else {
-        ApiGroup::V1
-    }
+    [ApiGroup::V1, ApiGroup::V3].into_iter().find(has)
 }
 
-/// Queries which API group the server serves.
+/// Queries which API group the server serves. Like Calico, it assumes v1 if the server lists neither.
 ///
 /// # Errors
 /// The server does not respond, or refuses the request.
 pub async fn discover(connection: &Connection) -> Result<ApiGroup, ConnectError> {
+    Ok(served_group(connection).await?.unwrap_or(ApiGroup::V1))
+}
+
+/// Queries which API group the server serves. Returns `None` if the server lists neither, because
+/// Calico is not installed or because the server is still starting.
+///
+/// # Errors
+/// The server does not respond, or refuses the request.
+pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, ConnectError> {
     let answer = connection
         .read(Purpose::Get, "APIGroup", "/apis")
         .await
@@ -57,10 +62,10 @@ mod tests {
     fn v3_is_chosen_only_if_v1_is_not_served() {
         let (v1, v3) = ("crd.projectcalico.org", "projectcalico.org");
         for (groups, want) in [
-            (&[][..], ApiGroup::V1),
-            (&[v1], ApiGroup::V1),
-            (&[v1, v3], ApiGroup::V1),
-            (&["apps", v3], ApiGroup::V3),
+            (&["apps"][..], None),
+            (&[v1], Some(ApiGroup::V1)),
+            (&[v3, v1], Some(ApiGroup::V1)),
+            (&["apps", v3], Some(ApiGroup::V3)),
         ] {
             assert_eq!(choose(groups.iter().copied()), want, "{groups:?}");
         }

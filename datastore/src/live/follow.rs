@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 
 use super::connection::Connection;
-use super::discovery::discover;
+use super::discovery::served_group;
 use super::feed::{FeedEvent, KindWatcher};
 use super::kinds::{DecodedEvent, Decoder, place, shape};
 use super::object::{ListedObject, Name};
@@ -329,8 +329,8 @@ async fn check_group(
             _ = ticks.tick() => true,
             () = notify.notified() => false,
         };
-        // A failed request says nothing about the group.
-        let Ok(found) = discover(store.connection()).await else {
+        // A failed request says nothing about the group, nor does a server that is still starting.
+        let Ok(Some(found)) = served_group(store.connection()).await else {
             continue;
         };
         let found = (found != store.group()).then_some(found);

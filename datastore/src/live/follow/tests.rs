@@ -394,6 +394,7 @@ async fn confirmed_change_of_the_api_group_invalidates_the_cache() {
         (new, &[][..]),
         (old, &["Some(V1)"]),
         (new, &["None"]),
+        (&["apps"], &[]),
         (new, &[]),
         (old, &["Some(V1)"]),
     ] {
