@@ -211,6 +211,9 @@ impl Inner {
     /// Returns the earlier states of these affinities, as versions of the existing rows, each with
     /// the index of one such state. Leaves out those that look like the current state.
     fn outdated(&self, rows: RowSet) -> BTreeMap<Vec<u64>, usize> {
+        if rows == 0 {
+            return BTreeMap::new();
+        }
         let versions = |state: &Vec<Row<AffinityKind>>| -> Vec<u64> {
             let chosen = state.iter().filter(|row| rows_of(&row.key) & rows != 0);
             chosen.map(|row| self.ledger.of(row)).collect()

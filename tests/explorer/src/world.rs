@@ -38,7 +38,8 @@ pub(super) enum Client {
 
 /// What preceded the first call of a client.
 struct Beginning {
-    stored: Stored,
+    /// Contents of the store; `None` if nothing had been written yet.
+    stored: Option<Stored>,
     /// Number of decisions and of writes.
     decisions: usize,
     writes: usize,
@@ -175,7 +176,7 @@ impl<'a> World<'a> {
     pub(super) fn execute(&mut self, choice: Choice) {
         if let Choice::Call(actor, _, ending) = choice {
             let began = self.began[actor].get_or_insert_with(|| Beginning {
-                stored: Stored::of(&self.store),
+                stored: (self.gate.writes() > 0).then(|| Stored::of(&self.store)),
                 decisions: self.decisions.len(),
                 writes: self.gate.writes(),
                 outdated: false,
@@ -226,7 +227,7 @@ impl<'a> World<'a> {
         // An outdated list may show any earlier state.
         let since = if began.outdated { 0 } else { began.decisions };
         let interference = Interference {
-            before: &began.stored,
+            before: began.stored.as_ref().unwrap_or(self.rows.initial()),
             during: &|| self.states(since),
             disturbed: self.disturbed(actor),
             read_failed: self.faulted == Some((actor, true)),
