@@ -17,6 +17,8 @@ FIRST = ["controller/process", "tests/server", "controller/cluster", "cli/proces
 # These binaries keep all cores busy for minutes. They run only when the others leave a core idle,
 # because tests with servers expect responses in time.
 IDLE = ["explorer/schedules", "explorer/operator"]
+# API servers and other Go programs need less CPU time if they collect garbage less often.
+GO_RUNTIME = {"GOGC": "400", "GOMEMLIMIT": "2GiB"}
 CARGO = ["cargo", "test", "--workspace", "--locked"]
 # Argument of the examples. Those that need no dump ignore it.
 DUMP = "../examples/leaky-cluster.yaml"
@@ -44,7 +46,7 @@ def run(test):
     """Runs a binary; returns its name, exit status, duration and output."""
     name, folder, command = test
     started = time.monotonic()
-    environment = {**os.environ, "CARGO_MANIFEST_DIR": folder}
+    environment = {**GO_RUNTIME, **os.environ, "CARGO_MANIFEST_DIR": folder}
     first = ["chrt", "--idle", "0"] if name in IDLE else []
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     done = subprocess.run([*first, *command], cwd=folder, env=environment, **pipes)
