@@ -181,6 +181,17 @@ fn source_files_are_short_and_the_code_map_lists_every_crate() {
     }
 }
 
+/// The test profile in Cargo.toml enables debug assertions for only one of our crates.
+#[test]
+fn no_debug_assertion_is_disabled_in_tests() {
+    let has_one = |of: &&str| {
+        let mut files = sources(of).into_iter();
+        files.any(|(path, text)| !path.ends_with("tidy.rs") && text.contains("debug_assert"))
+    };
+    let found: Vec<_> = CRATES.into_iter().filter(has_one).collect();
+    assert_eq!(found, ["metrics"]);
+}
+
 #[test]
 fn the_reason_for_every_dependency_is_documented() {
     let reasons = std::fs::read_to_string(repo("docs/dependencies.md")).expect("found");
