@@ -133,7 +133,8 @@ impl Observer {
         self.page.withdraw();
         (self.cluster, self.counted) = (Samples::default(), None);
         let (mut out, synced) = (self.page.further().for_standby(), ConditionType::Synced);
-        // Alerts need these series even if no pass has published them yet.
+        // Alerts and dashboards need these series even if no pass has published them yet.
+        out.set(&series::BUILD, &publish::BUILD_LABELS, 1.0);
         for kind in ResourceKind::ALL {
             out.count(&series::SYNCED, &[kind.as_str()], 0_u64);
         }

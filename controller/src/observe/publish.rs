@@ -21,6 +21,15 @@ use crate::state::feed::{UpdateSource, bad_by_kind};
 use crate::state::policy::Mode;
 use crate::state::view::{Gate, View};
 
+/// Version and revision of this program.
+pub(super) const BUILD_LABELS: [&str; 2] = [
+    env!("CARGO_PKG_VERSION"),
+    match option_env!("IPAM_REVISION") {
+        Some(revision) => revision,
+        None => "unknown",
+    },
+];
+
 impl Observer {
     pub(super) fn publish(
         &mut self,
@@ -40,14 +49,7 @@ impl Observer {
         }
         out.extend(self.counters.samples(&self.totals, active));
         out.extend(source.samples());
-        out.set(
-            &series::BUILD,
-            &[
-                env!("CARGO_PKG_VERSION"),
-                option_env!("IPAM_REVISION").unwrap_or("unknown"),
-            ],
-            1.0,
-        );
+        out.set(&series::BUILD, &BUILD_LABELS, 1.0);
         out.count(&series::LEADER, &[], active);
         for mode in [Mode::Enforce, Mode::Audit] {
             out.count(&series::MODE, &[mode.as_str()], state.policy.mode == mode);

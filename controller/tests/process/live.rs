@@ -181,7 +181,7 @@ async fn live_v3_cluster_reaches_the_simulated_state_after_an_outage() {
     run_on_live_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml", true).await;
 }
 
-/// An API server that is starting also lists neither group for a moment.
+/// Calico is installed after the operator. An API server that is starting looks the same.
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_waits_until_an_api_group_of_calico_is_served() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
@@ -192,6 +192,7 @@ async fn operator_waits_until_an_api_group_of_calico_is_served() {
     let shows = |path, text| get(&address, path).is_some_and(|(_, page)| page.contains(text));
     super::chart::until("the missing group is reported", async || {
         shows("/readyz", "serves no API group of Calico")
+            && shows("/metrics", "ipam_operator_build_info{")
             && shows("/metrics", "ipam_operator_watch_synced{kind=\"block\"} 0\n")
             && shows("/metrics", "\nipam_operator_leader 1\n")
     })

@@ -29,7 +29,7 @@ fn choose<'a>(groups: impl IntoIterator<Item = &'a str>) -> Option<ApiGroup> {
     [ApiGroup::V1, ApiGroup::V3].into_iter().find(has)
 }
 
-/// Queries which API group the server serves. Like Calico, it assumes v1 if the server lists neither.
+/// Returns the [`served_group`], or v1 if there is none, as Calico does.
 ///
 /// # Errors
 /// The server does not respond, or refuses the request.
