@@ -48,6 +48,8 @@ fn every_command_is_tried() {
 /// Waits until the audit log has all requests, and returns their verbs and resources.
 async fn requests(plane: &ControlPlane, known: &mut usize) -> BTreeMap<String, BTreeSet<String>> {
     let mut ticks = interval(Duration::from_millis(200));
+    // Without this, the first tick would come at once.
+    ticks.reset();
     let mut all = plane.audited();
     loop {
         ticks.tick().await;
@@ -67,6 +69,22 @@ async fn requests(plane: &ControlPlane, known: &mut usize) -> BTreeMap<String, B
     verbs
 }
 
+/// Waits until a user may list pods. The API server applies a new role binding with a delay.
+async fn authorized(plane: &ControlPlane, user: &str) {
+    let client = plane.client().await;
+    let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
+    let review = json!({ "spec": { "user": user,
+        "resourceAttributes": { "verb": "list", "resource": "pods" } } });
+    let mut ticks = interval(Duration::from_millis(100));
+    for _ in 0..600 {
+        ticks.tick().await;
+        if create(&client, path, &review).await["status"]["allowed"] == true {
+            return;
+        }
+    }
+    panic!("{user} is not authorized after one minute");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn permissions_of_every_command_are_documented() {
     let plane = ControlPlane::start(ApiGroup::V3).await;
@@ -81,6 +99,7 @@ async fn permissions_of_every_command_are_documented() {
         "subjects": [{ "kind": "ServiceAccount", "name": "user", "namespace": "default" }] });
     let path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
     create(&client, path, &binding).await;
+    authorized(&plane, "system:serviceaccount:default:user").await;
     let access = plane.access_as(&plane.token_of("default", "user").await);
     let kubeconfig = access.kubeconfig.expect("a file").display().to_string();
 

@@ -352,9 +352,16 @@ async fn tls_certificate_is_reloaded() {
         .output()
         .expect("runs")
     };
+    // The port opens before the operator is ready.
+    super::chart::until("the operator is ready", async || {
+        healthcheck(&["--insecure"]).status.success()
+    })
+    .await;
+    let verified = healthcheck(&[]);
     assert!(
-        healthcheck(&["--insecure"]).status.success() && !healthcheck(&[]).status.success(),
-        "the certificate is self-signed"
+        !verified.status.success()
+            && String::from_utf8_lossy(&verified.stderr).contains("invalid peer certificate"),
+        "the certificate is self-signed: {verified:?}"
     );
     let mut config = kube::Config::new(format!("https://{address}").parse().expect("an address"));
     config.accept_invalid_certs = true;

@@ -20,11 +20,12 @@ async fn missing_write_permissions_are_reported() {
         )
     })
     .await;
+    until("the probe shows the condition", async || {
+        get(&address, "/readyz").is_some_and(|(_, text)| text.contains("WritesPermitted: "))
+    })
+    .await;
     let (head, text) = get(&address, "/readyz").expect("answers");
-    assert!(
-        head.contains("200") && text.contains("WritesPermitted: "),
-        "the replica stays ready: {text}"
-    );
+    assert!(head.contains("200"), "the replica stays ready: {text}");
     let failed = |page: &str| {
         page.lines().any(|l| {
             l.starts_with("ipam_gc_failures_total{")
