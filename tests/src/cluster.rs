@@ -40,7 +40,7 @@ use crate::proxy::Proxy;
 use crate::{repo, say};
 use agents::Agents;
 use checker::{Checker, Limits};
-use operators::{NAME, NAMESPACE, Operators};
+use operators::{NAME, NAMESPACE, Operators, ProcessUsage};
 use plugin::Plugin;
 use writes::Write;
 
@@ -251,8 +251,9 @@ impl TestCluster {
         self.proxy.get().expect("a proxy")
     }
 
-    /// Starts a second collector of leaks, which knows nothing of the first one.
-    pub async fn collector(&self) -> Process {
+    /// Starts a second collector of leaks, which knows nothing of the first one. Returns its process
+    /// and its port for metrics and probes.
+    pub async fn collector(&self) -> (Process, u16) {
         let plane = self.plane.read().await;
         let [port, admin, _] = free_ports();
         let args = [
@@ -261,10 +262,12 @@ impl TestCluster {
             format!("--listen=127.0.0.1:{port}"),
             format!("--admin-listen=127.0.0.1:{admin}"),
             "--leader-elect=false".into(),
+            "--mode=enforce".into(),
             "--leak-grace-period=2s".into(),
         ];
         let program = self.operators().program().to_owned();
-        Process::start(&program, &args, &plane.file("collector.log"))
+        let process = Process::start(&program, &args, &plane.file("collector.log"));
+        (process, port)
     }
 
     /// Waits for a condition.
@@ -283,6 +286,12 @@ impl TestCluster {
                 panic!("{what}: not within {DEADLINE:?}: {found:#?}\n{logs}");
             }
         }
+    }
+
+    /// Waits until a replica of the operator acts.
+    pub async fn until_a_replica_leads(&self) {
+        let leads = async || self.operators().active_page().is_some();
+        self.until("a replica leads", leads).await;
     }
 
     fn assert_observed(&self) {
@@ -361,30 +370,36 @@ impl TestCluster {
         let mut wrong = self.rest().await;
         wrong.extend(self.agents().unused_faults());
         assert!(wrong.is_empty(), "{}\n{wrong:#?}", self.operators().logs());
-        let (times, undisturbed, (_, reclaimed)) = {
-            let checker = self.checker();
-            let undisturbed = checker.reclaimed().map(|leak| leak.undisturbed).max();
-            (
-                checker.times_to_reclaim(),
-                undisturbed.unwrap_or_default(),
-                checker.leaks(""),
-            )
+        let ProcessUsage { starts, peak_mib } = self.operators().usage();
+        let checker = self.checker();
+        let times = |disturbed: bool| {
+            let leaks = checker.reclaimed();
+            let leaks = leaks.filter(|leak| leak.after_disturbance.is_some() == disturbed);
+            distribution(leaks.map(|leak| leak.took).collect())
         };
-        let usage = self.operators().usage();
+        let recovery = checker
+            .reclaimed()
+            .filter_map(|leak| leak.after_disturbance.filter(|time| *time < leak.took));
         say(format!(
-            "{}: {reclaimed} leaks reclaimed, {} of them by the operator alone, half of these within \
-             {:.1} s, 90 % within {:.1} s, all within {:.1} s, and within {:.1} s of the last \
-             disturbance; {} starts of the operator, {:.0} MiB at most",
+            "{}: {} leaks reclaimed; {starts} starts of the operator, {peak_mib:.0} MiB at most\n\
+             by the operator alone, before its first disturbance: {}\n\
+             by the operator alone, afterwards: {}\n\
+             those that a disturbance delayed, counted from the last one: {}",
             self.group,
-            times.len(),
-            percentile(&times, 50),
-            percentile(&times, 90),
-            percentile(&times, 100),
-            undisturbed.as_secs_f64(),
-            usage.starts,
-            usage.peak_mib
+            checker.leaks("").1,
+            times(false),
+            times(true),
+            distribution(recovery.collect()),
         ));
     }
+}
+
+/// Describes how many times there are, and how long they are.
+fn distribution(mut times: Vec<Duration>) -> String {
+    times.sort();
+    let [half, most, all] = [50, 90, 100].map(|percent| percentile(&times, percent));
+    let count = times.len();
+    format!("{count}, half within {half:.1} s, 90 % within {most:.1} s, all within {all:.1} s")
 }
 
 /// Returns the time in seconds that a share of the sorted times does not exceed.

@@ -132,9 +132,13 @@ pub struct Proxy {
     limits: Mutex<PortLimits>,
 }
 
+/// A staged fault that never occurred shows that a test does not test what it says.
 impl Drop for Proxy {
     fn drop(&mut self) {
         lock(&self.server).take().inspect(AbortHandle::abort);
+        let left = std::mem::take(&mut *lock(&self.shared.plan));
+        let checked = left.is_empty() || std::thread::panicking();
+        assert!(checked, "faults that did not occur: {left:?}");
     }
 }
 
@@ -289,6 +293,11 @@ impl Proxy {
                 .map(async |request| forward(&self.shared.client, request).await.status()),
         )
         .await
+    }
+
+    /// Removes the faults that have not occurred, and returns their number.
+    pub fn withdraw(&self) -> usize {
+        std::mem::take(&mut *lock(&self.shared.plan)).len()
     }
 
     /// Returns whether every fault has occurred.

@@ -10,13 +10,13 @@ use ipam_tests::cluster::{TestCluster, scenario, soak};
 use ipam_tests::files;
 use tokio::sync::Mutex;
 
-/// A leak waits for the grace period of 3 s, for the rate limit, and for a new leader if the
-/// operator has crashed. The limits leave room for a machine that is busy with other tests.
+/// A leak may wait for the grace period of 3 s, for a scan after 1.5 s, and for the 10 s that the
+/// 500 leaks of all scenarios need at 50 releases per second. The other limits leave room for a
+/// machine that is busy with other tests.
 const LIMITS: Limits = Limits {
-    reclaim: Duration::from_secs(240),
-    undisturbed: Duration::from_secs(60),
+    reclaim: Duration::from_millis(3_000 + 1_500 + 10_000),
+    recovery: Duration::from_secs(60),
     assign: Duration::from_secs(150),
-    spare_block: Duration::from_secs(90),
 };
 
 const VALUES: [&str; 16] = [
@@ -41,6 +41,16 @@ const VALUES: [&str; 16] = [
 /// The clusters run one after the other: each of them keeps two cores busy.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
+/// Returns the limits of the scenarios. If other tests compete for the processors, `tests/run` sets
+/// `BUSY_MACHINE`, and requests may take half a minute more.
+fn limits() -> Limits {
+    let busy = std::env::var_os("BUSY_MACHINE").map(|_| Duration::from_secs(30));
+    Limits {
+        reclaim: LIMITS.reclaim + busy.unwrap_or_default(),
+        ..LIMITS
+    }
+}
+
 /// Starts a cluster on which the operator is installed.
 async fn start(group: ApiGroup, limits: Limits) -> TestCluster {
     let program = Path::new(env!("CARGO_BIN_EXE_ipam-operator"));
@@ -51,12 +61,13 @@ async fn start(group: ApiGroup, limits: Limits) -> TestCluster {
         cluster.add_node(name, "a", "system").await;
     }
     cluster.install(&VALUES, true).await;
+    cluster.until_a_replica_leads().await;
     cluster
 }
 
 async fn run(group: ApiGroup) {
     let _alone = ALONE.lock().await;
-    let cluster = start(group, LIMITS).await;
+    let cluster = start(group, limits()).await;
     let only = std::env::var("SCENARIO").unwrap_or_default();
     let scenarios: Vec<_> = files("tests/cluster", &["txt"])
         .into_iter()
@@ -66,6 +77,7 @@ async fn run(group: ApiGroup) {
         })
         .filter(|(name, _)| name.contains(&only))
         .collect();
+    assert!(!scenarios.is_empty(), "no scenario is named {only}");
     scenario::run(&cluster, &scenarios).await;
     cluster.settle().await;
 }
@@ -107,7 +119,7 @@ async fn operator_needs_no_more_resources_after_churn_and_random_faults() {
     let seed = number("SOAK_SEED").unwrap_or_else(|| std::process::id().into());
     // The checker does not know these faults, and the operator needs up to 150 s to recover.
     let limits = Limits {
-        undisturbed: LIMITS.reclaim,
+        reclaim: Duration::from_secs(240),
         ..LIMITS
     };
     let cluster = start(ApiGroup::V3, limits).await;

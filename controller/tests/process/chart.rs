@@ -416,6 +416,7 @@ async fn check_permissions(group: ApiGroup, file: &str) {
         })
         .await;
         listing.stop("-TERM");
+        assert!(proxy.withdraw() < 16, "no streaming list was refused");
 
         let mut running = installed.start("ipam-0", None).await;
         let address = running.address();

@@ -1,6 +1,5 @@
 //! Shows on a simulated cluster how leaked addresses fill a pool, and how the operator reclaims
-//! them;
-//! `tests/demo` builds and starts this.
+//! them. `tests/demo` builds and starts this.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,18 +11,21 @@ use ipam::MonotonicClock;
 use ipam_datastore::ApiGroup;
 use ipam_tests::browser::screenshot;
 use ipam_tests::cluster::TestCluster;
-use ipam_tests::cluster::checker::Limits;
+use ipam_tests::cluster::checker::{Checker, Limits};
 use ipam_tests::cluster::scenario::Scenario;
 use ipam_tests::say;
 use tokio::task::block_in_place;
 use tokio::time::interval;
 
 const POOL: &str = "10.10.0.0/27@30";
+/// Number of addresses of the pool.
+const SIZE: usize = 32;
+/// Time after which the demonstration gives up waiting for its next state.
+const DEADLINE: Duration = Duration::from_secs(180);
 const LIMITS: Limits = Limits {
     reclaim: Duration::MAX,
-    undisturbed: Duration::MAX,
+    recovery: Duration::MAX,
     assign: Duration::MAX,
-    spare_block: Duration::MAX,
 };
 const VALUES: [&str; 10] = [
     "--set",
@@ -64,6 +66,25 @@ struct Arguments {
     record: Option<PathBuf>,
 }
 
+/// Numbers of the pods and addresses of the Deployment.
+struct Counts {
+    running: usize,
+    /// Pods for which the network plugin has found no address.
+    stuck: usize,
+    taken: usize,
+}
+
+impl Counts {
+    fn of(checker: &Checker) -> Self {
+        let cidr = POOL.split('@').next().expect("a CIDR");
+        Self {
+            running: checker.pods("shop/", |pod| !pod.used().is_empty()),
+            stuck: checker.pods("shop/", |pod| pod.waits() && pod.stuck),
+            taken: checker.taken(cidr.parse().expect("a CIDR")),
+        }
+    }
+}
+
 /// Lines of the terminal and pictures of the status page, each with its time.
 struct Recording {
     clock: MonotonicClock,
@@ -80,19 +101,16 @@ impl Recording {
     }
 
     /// Shows the state of the cluster each time that it changes, until a condition holds.
-    async fn watch(&mut self, cluster: &TestCluster, holds: impl Fn(usize, usize) -> bool) {
+    async fn watch(&mut self, cluster: &TestCluster, holds: impl Fn(&Counts) -> bool) {
         let (mut ticks, mut last) = (interval(Duration::from_secs(1)), String::new());
-        let cidr = POOL.split('@').next().expect("a CIDR");
-        let pool = cidr.parse().expect("a CIDR");
+        let started = MonotonicClock::start();
         loop {
             ticks.tick().await;
-            let (running, waiting, taken) = {
-                let checker = cluster.checker();
-                let waiting = checker.without_address("shop", "");
-                (checker.running("shop"), waiting, checker.taken(pool))
-            };
+            assert!(started.elapsed() < DEADLINE, "no progress since:{last}");
+            let now = Counts::of(&cluster.checker());
             let state = format!(
-                "  {running:2} pods run, {waiting:2} hang, {taken:2} of 32 addresses taken"
+                "  {:2} pods run, {:2} hang, {:2} of {SIZE} addresses taken",
+                now.running, now.stuck, now.taken
             );
             let changed = state != last;
             if changed {
@@ -102,7 +120,7 @@ impl Recording {
             if self.pages.as_ref().is_some_and(|p| changed || p.is_empty()) {
                 self.photograph(cluster);
             }
-            if holds(running, waiting) {
+            if holds(&now) {
                 return;
             }
         }
@@ -161,22 +179,24 @@ async fn play(cluster: &TestCluster, recording: &mut Recording) {
     recording.show("A Deployment with 12 pods has a pool of 32 addresses.");
     shop.run(&format!("nodes 3\npool {POOL}\ndeployment web 12"))
         .await;
-    recording.watch(cluster, |running, _| running == 12).await;
+    recording.watch(cluster, |now| now.running == 12).await;
     recording.show("Rolling updates, but each old pod leaks its address:");
     shop.run("fault del-lost 100%\nrollout web\nrunning web 12\nrollout web")
         .await;
-    recording.watch(cluster, |_, waiting| waiting > 0).await;
+    recording
+        .watch(cluster, |now| now.taken == SIZE && now.stuck > 0)
+        .await;
     recording.show("The pool is full, and new pods hang. Install the operator:");
     recording.show("  $ helm install ipam-operator charts/ipam-operator \\");
     recording.show("      --set config.mode=enforce \\");
     recording.show("      --set config.gc.leakGracePeriod=10s");
     cluster.install(&VALUES, false).await;
     recording
-        .watch(cluster, |running, waiting| running == 12 && waiting == 0)
+        .watch(cluster, |now| now.running == 12 && now.stuck == 0)
         .await;
     shop.run("running web 12\nreclaimed 24").await;
     recording.show("All leaked addresses are reclaimed, and the pods run:");
-    recording.watch(cluster, |running, _| running == 12).await;
+    recording.watch(cluster, |now| now.taken == 12).await;
 }
 
 async fn run(program: &Path, record: Option<&Path>) {

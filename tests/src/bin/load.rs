@@ -16,7 +16,7 @@ struct Arguments {
     /// Path of the operator's binary.
     operator: PathBuf,
     /// API group of Calico's objects: v1 or v3.
-    #[arg(long, default_value = "v1")]
+    #[arg(long, default_value = "v1", value_parser = ["v1", "v3"])]
     group: String,
     /// Number of nodes.
     #[arg(long, default_value_t = 500)]

@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::faults::{Faults, PluginFault};
 use super::plugin::{Network, Plugin};
-use super::view::{CONTAINER, OLDER, POD_IP, POD_IPS, Pod, TUNNEL, annotation};
+use super::view::{CONTAINER, CREATING, OLDER, POD_IP, POD_IPS, Pod, TUNNEL, annotation};
 use super::writes::{Write, WrittenKind};
 
 /// Pause before a failed call of the plugin is repeated with a new sandbox.
@@ -46,6 +46,8 @@ enum Step {
     Report(Network),
     ReportOldAddress(Network),
     TearDown(Network),
+    /// Ends the sandboxes of earlier pods of the same name.
+    TearDownLate,
     Remove,
 }
 
@@ -82,7 +84,7 @@ struct State {
     /// Sandboxes whose teardown has begun. A repeated attempt gets no fault, because it would leak
     /// fewer addresses than the scenario expects.
     ending: BTreeSet<String>,
-    /// Sandboxes that are torn down after another pod has taken the name of their pod.
+    /// Sandboxes that are torn down when another pod runs under the name of their pod.
     late: BTreeMap<String, Vec<Network>>,
 }
 
@@ -124,11 +126,12 @@ impl Agents {
     pub fn networks(&self, pods: &str) -> Vec<Network> {
         let state = self.state();
         let own = state.pods.values().filter(|pod| pod.name.starts_with(pods));
-        own.filter_map(|pod| match &pod.sandbox {
-            Sandbox::Up { network, .. } => Some(network.clone()),
+        let up = own.filter_map(|pod| match &pod.sandbox {
+            Sandbox::Up { network, .. } => Some(network),
             _ => None,
-        })
-        .collect()
+        });
+        let late = state.late.iter().filter(|(name, _)| name.starts_with(pods));
+        up.chain(late.flat_map(|(_, late)| late)).cloned().collect()
     }
 
     /// Returns the network plugin.
@@ -235,9 +238,11 @@ impl Agents {
     /// Returns the name of a pod, its last object and the next step; `None` if there is no step.
     fn next(&self, uid: &str) -> Option<(String, Arc<Value>, Step)> {
         let mut state = self.state();
-        let State { pods, nodes, .. } = &mut *state;
+        let State {
+            pods, nodes, late, ..
+        } = &mut *state;
         let entry = pods.get_mut(uid)?;
-        let step = next_step(entry, nodes);
+        let step = next_step(entry, nodes, late.contains_key(&entry.name));
         if let Some((object, step)) = step {
             return Some((entry.name.clone(), object, step));
         }
@@ -253,13 +258,12 @@ impl Agents {
         let _working = self.workers.acquire().await;
         let path = path(name);
         let sandbox = match step {
-            Step::SetUp => self.set_up(name, pod).await?,
+            Step::SetUp => match self.set_up(name, pod).await {
+                Ok(sandbox) => sandbox,
+                Err(why) => return self.report_stuck(&path, pod).await.and(Err(why)),
+            },
             Step::Report(network) => {
                 self.report(&path, &network.ips, &network.container).await?;
-                let late = self.state().late.remove(name).unwrap_or_default();
-                for old in late {
-                    self.plugin.del(name, &old).await?;
-                }
                 Sandbox::Up {
                     network,
                     reported: true,
@@ -277,6 +281,7 @@ impl Agents {
                 self.tear_down(name, network, !pod.is_null()).await?;
                 Sandbox::Down
             }
+            Step::TearDownLate => return self.tear_down_late(name).await,
             Step::Remove => {
                 self.remove(&path, uid).await?;
                 Sandbox::Removed
@@ -340,6 +345,16 @@ impl Agents {
         Ok(())
     }
 
+    /// Calls the network plugin for the sandboxes of earlier pods of this name.
+    async fn tear_down_late(&self, name: &str) -> Result<(), String> {
+        let late = self.state().late.get(name).cloned().unwrap_or_default();
+        for network in late {
+            self.plugin.del(name, &network).await?;
+        }
+        self.state().late.remove(name);
+        Ok(())
+    }
+
     /// Changes the pods that have reported their addresses but do not run yet. If KWOK fails to start
     /// a pod, for example because etcd accepts no writes, it waits for the next change.
     pub async fn remind(&self) {
@@ -367,6 +382,19 @@ impl Agents {
         let annotations = json!({ POD_IP: first, POD_IPS: ips.join(","), CONTAINER: container });
         let change = json!({ "metadata": { "annotations": annotations } });
         self.patch(path, change).await
+    }
+
+    /// Shows in the status of a pod that the network plugin has failed.
+    async fn report_stuck(&self, path: &str, pod: &Value) -> Result<(), String> {
+        if Pod::decode(pod).stuck {
+            return Ok(());
+        }
+        let spec = &pod["spec"]["containers"][0];
+        let container = json!({ "name": spec["name"], "image": spec["image"], "ready": false,
+            "restartCount": 0, "state": { "waiting": { "reason": CREATING } } });
+        let change = json!({ "metadata": { "uid": pod["metadata"]["uid"] },
+            "status": { "containerStatuses": [container] } });
+        self.patch(&format!("{path}/status"), change).await
     }
 
     /// Changes an object; succeeds if the object does not exist any more.
@@ -414,10 +442,12 @@ impl Agents {
     }
 }
 
-/// Returns the next step for a pod, with the last object of the pod.
+/// Returns the next step for a pod, with the last object of the pod. `late` is whether an earlier
+/// pod of the same name still has a sandbox.
 fn next_step(
     entry: &Entry,
     nodes: &BTreeMap<String, (String, bool)>,
+    late: bool,
 ) -> Option<(Arc<Value>, Step)> {
     let works = |node: &str| nodes.get(node).is_some_and(|(_, stopped)| !stopped);
     let Some(object) = &entry.object else {
@@ -441,6 +471,7 @@ fn next_step(
         Sandbox::Up { network, .. } if !network.old.is_empty() && pod.running => {
             Step::ReportOldAddress(network.clone())
         }
+        Sandbox::Up { .. } if late && pod.running => Step::TearDownLate,
         Sandbox::Absent | Sandbox::Down if pod.deleting => Step::Remove,
         _ => return None,
     };

@@ -14,17 +14,19 @@ use serde_json::Value;
 use super::view::{NODE, ObservedAddress, ObservedBlock, Pod, VM, tunnels};
 use super::writes::{Write, WrittenKind};
 
+/// Age from which no disturbance of the operator excuses a leak.
+const LONGEST: Duration = Duration::from_secs(240);
+
 /// Limits that the checker enforces.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Maximum time until a leak is reclaimed.
     pub reclaim: Duration,
-    /// Maximum part of this time after the last [disturbance](Checker::disturb) of the operator.
-    pub undisturbed: Duration,
+    /// Time after a [disturbance](Checker::disturb) of the operator in which it may reclaim leaks
+    /// later than that.
+    pub recovery: Duration,
     /// Maximum time for which a pod waits although its pool has a free address.
     pub assign: Duration,
-    /// Maximum time for which a node keeps a second empty block.
-    pub spare_block: Duration,
 }
 
 /// A leaked address.
@@ -33,8 +35,6 @@ struct Leak {
     handle: String,
     owner: String,
     since: Duration,
-    /// Whether another collector may reclaim the address before the operator does.
-    assisted: bool,
 }
 
 /// A leaked address that was reclaimed by the operator alone.
@@ -46,8 +46,9 @@ pub struct Reclaimed {
     pub since: Duration,
     /// Time until the address was reclaimed.
     pub took: Duration,
-    /// Part of this time after the last disturbance of the operator.
-    pub undisturbed: Duration,
+    /// Time from the last disturbance of the operator until the address was reclaimed; `None` if
+    /// there was no disturbance.
+    pub after_disturbance: Option<Duration>,
 }
 
 /// State of the cluster, and what was wrong with it at any time.
@@ -60,7 +61,7 @@ pub struct Checker {
     /// Existing virtual machines, as owners of addresses.
     machines: BTreeSet<String>,
     pools: BTreeMap<String, (IpNet, bool)>,
-    blocks: BTreeMap<String, (ObservedBlock, Duration)>,
+    blocks: BTreeMap<String, ObservedBlock>,
     handles: BTreeMap<String, u64>,
     slots: BTreeMap<IpAddr, ObservedAddress>,
     /// Addresses by the owner that their allocation names.
@@ -75,11 +76,12 @@ pub struct Checker {
     /// Number of reclaimed addresses by owner.
     collected: BTreeMap<String, usize>,
     reclaimed: Vec<(String, Reclaimed)>,
-    /// Holder of the operator's Lease.
-    leader: String,
+    /// Holder of the operator's Lease; `None` until there is a Lease.
+    leader: Option<String>,
     /// Time of the last disturbance of the operator.
-    disturbed: Duration,
-    assisted: bool,
+    disturbed: Option<Duration>,
+    /// Beginnings of the owners whose leaks another program may release before the operator does.
+    assisted: BTreeSet<String>,
     /// Whether deleted blocks are about to be restored.
     restoring: bool,
     violations: BTreeSet<String>,
@@ -105,9 +107,9 @@ impl Checker {
             waiting: BTreeMap::new(),
             collected: BTreeMap::new(),
             reclaimed: Vec::new(),
-            leader: String::new(),
-            disturbed: Duration::ZERO,
-            assisted: false,
+            leader: None,
+            disturbed: None,
+            assisted: BTreeSet::new(),
             restoring: false,
             violations: BTreeSet::new(),
         }
@@ -151,8 +153,8 @@ impl Checker {
             WrittenKind::Lease => {
                 let holder = object.and_then(|lease| lease["spec"]["holderIdentity"].as_str());
                 let holder = holder.unwrap_or_default();
-                if self.leader != holder {
-                    self.leader = holder.into();
+                let before = self.leader.replace(holder.into());
+                if before.is_some_and(|before| before != holder) {
                     self.disturb();
                 }
             }
@@ -239,7 +241,7 @@ impl Checker {
         let old = self
             .blocks
             .remove(name)
-            .map(|(b, _)| b.slots)
+            .map(|b| b.slots)
             .unwrap_or_default();
         let slots = new.as_ref().map(|b| b.slots.clone()).unwrap_or_default();
         let changed: BTreeSet<IpAddr> = old
@@ -263,7 +265,7 @@ impl Checker {
             }
         }
         if let Some(block) = new {
-            self.blocks.insert(name.into(), (block, self.now));
+            self.blocks.insert(name.into(), block);
         }
         changed.into_iter().for_each(|ip| self.check(ip));
     }
@@ -290,8 +292,13 @@ impl Checker {
             Some(ObservedAddress::Used { handle, owner }) => Some((handle, owner)),
             _ => None,
         };
-        let leaked = current.filter(|(_, owner)| self.is_leaked(owner, ip));
         let known = self.leaks.get(&ip);
+        let leaked = current.filter(|(handle, owner)| {
+            // A new pod of the same name does not inherit the addresses of the old one.
+            let pod = self.pods.get(*owner);
+            let is_new = pod.is_some_and(|pod| pod.reported().next().is_none());
+            self.is_leaked(owner, ip) || (is_new && known.is_some_and(|l| l.handle == **handle))
+        });
         if known.map(|l| &l.handle) == leaked.map(|(handle, _)| handle) {
             return;
         }
@@ -299,17 +306,16 @@ impl Checker {
             handle: handle.clone(),
             owner: owner.clone(),
             since: self.now,
-            assisted: self.assisted,
         });
         let released = known.filter(|l| current.is_none_or(|(handle, _)| *handle != l.handle));
         if let Some(old) = released {
             *self.collected.entry(old.owner.clone()).or_default() += 1;
-            if !old.assisted {
+            if !self.assisted.iter().any(|own| old.owner.starts_with(own)) {
                 let reclaimed = Reclaimed {
                     ip,
                     since: old.since,
                     took: self.now - old.since,
-                    undisturbed: self.now - old.since.max(self.disturbed),
+                    after_disturbance: self.disturbed.map(|at| self.now - at),
                 };
                 self.reclaimed.push((old.owner.clone(), reclaimed));
             }
@@ -401,13 +407,14 @@ impl Checker {
         })
     }
 
-    /// Returns the names of the pods in a namespace that begin with `prefix` and have no address.
-    pub fn without_address(&self, namespace: &str, prefix: &str) -> usize {
-        let start = format!("{namespace}/{prefix}");
-        self.waiting
-            .keys()
-            .filter(|name| name.starts_with(&start))
-            .count()
+    /// Returns the number of pods whose `namespace/name` begins with `prefix`, and that meet a
+    /// condition.
+    pub fn pods(&self, prefix: &str, condition: impl Fn(&Pod) -> bool) -> usize {
+        let own = self
+            .pods
+            .iter()
+            .filter(|(name, _)| name.starts_with(prefix));
+        own.filter(|(_, pod)| condition(pod)).count()
     }
 
     /// Returns the numbers of current and reclaimed leaks whose owner begins with `prefix`.
@@ -421,20 +428,17 @@ impl Checker {
         (open.count(), reclaimed.map(|(_, n)| n).sum())
     }
 
-    /// Sets whether another collector reclaims leaks, too. The time until a leak is reclaimed then
-    /// shows nothing about the operator, and is not judged.
-    pub fn assist(&mut self, assisted: bool) {
-        self.assisted = assisted;
-        for leak in self.leaks.values_mut() {
-            // Without the other collector, the time begins again.
-            (leak.assisted, leak.since) = (assisted, self.now);
-        }
+    /// Records that from now on, another program may release the leaks whose owner begins with
+    /// `prefix`. The time until such a leak is reclaimed shows nothing about the operator, and is not
+    /// judged.
+    pub fn assist(&mut self, prefix: &str) {
+        self.assisted.insert(prefix.into());
     }
 
-    /// Records that the operator could not work until now: a replica has become the leader, or the
-    /// API server has started.
+    /// Records that the operator could not work until now: the leader has changed, or the API server
+    /// has restarted.
     pub fn disturb(&mut self) {
-        self.disturbed = self.now;
+        self.disturbed = Some(self.now);
     }
 
     /// Sets whether all blocks are deleted and restored, as from a backup. Their deletion then does
@@ -465,14 +469,14 @@ impl Checker {
         let mut found: Vec<String> = self.violations.iter().cloned().collect();
         let limits = self.limits;
         let slow = self.reclaimed.iter().filter(|(_, leak)| {
-            leak.took > limits.reclaim || leak.undisturbed > limits.undisturbed
+            let recovered = leak
+                .after_disturbance
+                .is_none_or(|time| time > limits.recovery);
+            leak.took > limits.reclaim && (recovered || leak.took > LONGEST)
         });
         found.extend(slow.map(|(owner, leak)| {
-            let [took, undisturbed] = [leak.took, leak.undisturbed].map(|time| time.as_secs_f64());
-            format!(
-                "a leak of {owner} was reclaimed after {took:.1} s, {undisturbed:.1} s after the \
-                 last disturbance"
-            )
+            let took = leak.took.as_secs_f64();
+            format!("a leak of {owner} was reclaimed after {took:.1} s")
         }));
         found
     }
@@ -496,7 +500,7 @@ impl Checker {
 
     /// Returns the affinities without a block of their node, and the empty blocks without a node.
     fn orphans(&self) -> Vec<String> {
-        let blocks = || self.blocks.values().map(|(block, _)| block);
+        let blocks = || self.blocks.values();
         let owned: BTreeSet<_> = blocks()
             .map(|block| (block.host.as_deref(), Some(block.net)))
             .collect();
@@ -534,16 +538,11 @@ impl Checker {
 
     fn spare_blocks(&self) -> Vec<String> {
         let mut spare = BTreeMap::<&str, Vec<&str>>::new();
-        for (name, (block, since)) in &self.blocks {
+        for (name, block) in &self.blocks {
             if let Some(host) = &block.host
                 && block.slots.is_empty()
             {
-                let known = self.nodes.contains_key(host);
-                let names = spare.entry(host).or_default();
-                // The last block of a node may stay, and the first one that is old may be the last.
-                if !known || self.now - *since > self.limits.spare_block {
-                    names.push(name);
-                }
+                spare.entry(host).or_default().push(name);
             }
         }
         let allowed = |host| usize::from(self.nodes.contains_key(host));
@@ -552,13 +551,6 @@ impl Checker {
             .filter(|(host, names)| names.len() > allowed(*host))
             .map(|(host, names)| format!("{host} keeps the empty blocks {names:?}"))
             .collect()
-    }
-
-    /// Returns the number of pods in a namespace that use an address.
-    pub fn running(&self, namespace: &str) -> usize {
-        let own = format!("{namespace}/");
-        let pods = self.pods.iter().filter(|(name, _)| name.starts_with(&own));
-        pods.filter(|(_, pod)| !pod.used().is_empty()).count()
     }
 }
 

@@ -61,9 +61,8 @@ impl LoadOptions {
     fn limits(&self) -> Limits {
         Limits {
             reclaim: self.grace_period + RECLAIM,
-            undisturbed: self.grace_period + RECLAIM,
+            recovery: self.grace_period + RECLAIM,
             assign: Duration::from_secs(120),
-            spare_block: Duration::from_secs(180),
         }
     }
 }
@@ -141,8 +140,7 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
     let cluster = TestCluster::start(options.group, &options.operator, options.limits()).await;
     let mut load = start(&cluster, options, &names).await;
     load.run(&format!("fault del-lost {}%", options.lost)).await;
-    let leads = async || cluster.operators().active_page().is_some();
-    cluster.until("a replica leads", leads).await;
+    cluster.until_a_replica_leads().await;
 
     let (before, clock) = (usage(&cluster), MonotonicClock::start());
     let mut replaced = 0;

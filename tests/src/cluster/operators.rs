@@ -266,6 +266,12 @@ impl Operators {
             .collect()
     }
 
+    /// Returns the names of the pods whose process runs.
+    pub fn pods(&self) -> Vec<String> {
+        let running = self.containers.values().filter(|c| c.process.is_some());
+        running.map(|c| c.pod_name().to_owned()).collect()
+    }
+
     /// Returns the highest resource usage.
     pub fn usage(&self) -> ProcessUsage {
         self.usage

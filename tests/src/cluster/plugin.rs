@@ -146,8 +146,14 @@ impl Plugin {
                 let connection = Connection::new(proxy.access()).await;
                 let store =
                     KubeStore::new(connection.map_err(|e| e.to_string())?, self.store.group());
-                self.assign(name, &pod, &Ipam::new(store, SystemClock), &handle)
-                    .await
+                let ipam = Ipam::new(store, SystemClock);
+                let got = self.assign(name, &pod, &ipam, &handle).await;
+                // An earlier request can fail, for example while the API server restarts.
+                assert!(
+                    proxy.withdraw() == 0 || got.is_err(),
+                    "{fault:?} did not occur"
+                );
+                got
             }
         };
         if fault.is_some_and(PluginFault::is_crash) {

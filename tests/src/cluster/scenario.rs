@@ -5,18 +5,22 @@
 use std::collections::BTreeMap;
 
 use chrono::TimeDelta;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use http::Method;
 use ipam::MonotonicClock;
+use ipam_metrics::further::{RECLAIMED, REFUSALS};
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use super::TestCluster;
 use super::agents::STOPPED;
 use super::faults::PluginFault;
 use super::machines::Machine;
 use super::operators::{NAME, NAMESPACE};
-use super::view::{FIXED, POOLS_V4, POOLS_V6};
+use super::view::{FIXED, POOLS_V4, POOLS_V6, Pod};
 use crate::control_plane::Process;
+use crate::large::observe::sum;
+use crate::large::probe::ask;
 use crate::proxy::Spoil;
 use crate::say;
 
@@ -32,27 +36,39 @@ pub struct Scenario<'a> {
     /// Virtual machines by name.
     pub(super) machines: BTreeMap<String, Machine>,
     rollouts: usize,
-    /// Second collector of leaks.
-    collector: Option<Process>,
+    /// Second collector of leaks, and its port for metrics and probes.
+    collector: Option<(Process, u16)>,
 }
 
-/// Runs scenarios at the same time, and afterwards those with a second collector, which would hide
-/// how long the operator takes for the leaks of the others. Each has a name and a text.
+/// Runs scenarios at the same time. Each has a name and a text.
+///
+/// Two kinds of scenarios would hide how long the operator takes for the leaks of the others. Those
+/// that disturb the operator begin when two thirds of the others have ended, and those with a second
+/// collector when all have.
 ///
 /// # Panics
 /// A step is not known, or its condition does not hold in time.
 pub async fn run(cluster: &TestCluster, scenarios: &[(String, String)]) {
+    let ended = Semaphore::new(0);
     let run = async |(name, text): &(String, String)| {
         let started = MonotonicClock::start();
         Scenario::new(cluster, name).await.run(text).await;
         say(format!("{name}: {:.1} s", started.elapsed().as_secs_f64()));
+        ended.add_permits(1);
     };
     let (assisted, alone): (Vec<_>, Vec<_>) = scenarios
         .iter()
         .partition(|(_, text)| text.contains("collector start"));
-    for together in [alone, assisted] {
-        join_all(together.into_iter().map(&run)).await;
-    }
+    let (disturbing, others): (Vec<_>, Vec<_>) = alone
+        .into_iter()
+        .partition(|(_, text)| text.contains("\noperator "));
+    let enough = others.len() * 2 / 3;
+    let later = async {
+        drop(ended.acquire_many(enough as u32).await);
+        join_all(disturbing.into_iter().map(&run)).await;
+    };
+    join(join_all(others.into_iter().map(&run)), later).await;
+    join_all(assisted.into_iter().map(&run)).await;
 }
 
 fn number(word: &str) -> u64 {
@@ -106,14 +122,9 @@ impl<'a> Scenario<'a> {
             }
             ["nodes" | "node" | "zone" | "drain", ..] => self.node(words).await,
             ["pool", ..] => self.pool(words).await,
-            ["operator" | "api-server" | "collector", ..] => self.disturb(words).await,
-            ["fault", kind, share, target @ ..] => {
-                let known = PluginFault::ALL.into_iter().find(|(name, _)| name == kind);
-                let (_, fault) = known.unwrap_or_else(|| panic!("no fault {kind}"));
-                let pods = target.first().copied().unwrap_or_default();
-                let target = self.own(pods);
-                self.cluster.agents().inject(fault, number(share), &target);
-            }
+            ["operator" | "api-server", ..] => self.disturb(words).await,
+            ["collector", step] => self.collect(step).await,
+            ["fault", kind, share, target @ ..] => self.inject(kind, number(share), target),
             ["backdate", minutes] => {
                 let by = TimeDelta::minutes(number(minutes) as i64);
                 let agents = self.cluster.agents();
@@ -123,11 +134,14 @@ impl<'a> Scenario<'a> {
                 }
             }
             ["evict", pods, n] => self.evict(pods, number(n) as usize).await,
-            ["waiting", pods, n] => {
-                let what = format!("{n} pods of {pods} wait for an address");
-                self.until(&what, async |cluster, namespace| {
-                    cluster.checker().without_address(namespace, pods) >= number(n) as usize
-                })
+            [state @ ("waiting" | "stuck"), pods, n] => {
+                let has_state = |pod: &Pod| pod.waits() && (pod.stuck || *state == "waiting");
+                self.until(
+                    &format!("{n} pods of {pods} are {state}"),
+                    async |cluster, _| {
+                        cluster.checker().pods(&self.own(pods), has_state) >= number(n) as usize
+                    },
+                )
                 .await;
             }
             ["sandboxes", n] => {
@@ -147,6 +161,19 @@ impl<'a> Scenario<'a> {
             }
             _ => panic!("{}: no such step: {words:?}", self.namespace),
         }
+    }
+
+    fn inject(&self, kind: &str, percent: u64, target: &[&str]) {
+        let known = PluginFault::ALL.into_iter().find(|(name, _)| *name == kind);
+        let (_, fault) = known.unwrap_or_else(|| panic!("no fault {kind}"));
+        let target = match target {
+            ["node", node] => format!("{}-{node}", self.namespace),
+            pods => self.own(&pods.concat()),
+        };
+        if fault == PluginFault::DelLate {
+            self.cluster.checker().assist(&self.own(""));
+        }
+        self.cluster.agents().inject(fault, percent, &target);
     }
 
     pub(super) async fn until(&self, what: &str, holds: impl AsyncFn(&TestCluster, &str) -> bool) {
@@ -379,9 +406,10 @@ impl<'a> Scenario<'a> {
         let cluster = self.cluster;
         match words {
             ["operator", "crash", "while", "releasing"] => {
-                let (_, before) = cluster.checker().leaks("");
+                let reclaimed = || cluster.checker().reclaimed().count();
+                let before = reclaimed();
                 self.until("the operator releases an address", async |cluster, _| {
-                    cluster.checker().leaks("").1 > before && cluster.operators().kill_leader()
+                    reclaimed() > before && cluster.operators().kill_leader()
                 })
                 .await;
             }
@@ -404,7 +432,13 @@ impl<'a> Scenario<'a> {
             ["operator", "upgrade", values @ ..] => {
                 let set = values.iter().flat_map(|value| ["--set", value]);
                 let values = [&["--reuse-values"], &set.collect::<Vec<_>>()[..]].concat();
+                let old = cluster.operators().pods();
                 cluster.helm("upgrade", &values).await;
+                self.until("two new pods of the operator run", async |cluster, _| {
+                    let pods = cluster.operators().pods();
+                    pods.len() == 2 && pods.iter().all(|pod| !old.contains(pod))
+                })
+                .await;
             }
             ["api-server", "restart"] => {
                 let mut plane = cluster.plane.write().await;
@@ -413,15 +447,28 @@ impl<'a> Scenario<'a> {
                 plane.ready().await;
                 cluster.checker().disturb();
             }
-            ["collector", "start"] => {
-                self.collector = Some(cluster.collector().await);
-                cluster.checker().assist(true);
-            }
-            ["collector", "stop"] => {
-                self.collector = None;
-                cluster.checker().assist(false);
-            }
             _ => panic!("{}: no such step: {words:?}", self.namespace),
+        }
+    }
+
+    /// Starts or stops the second collector.
+    async fn collect(&mut self, step: &str) {
+        match (step, self.collector.take()) {
+            ("start", None) => {
+                self.cluster.checker().assist(&self.own(""));
+                let (process, port) = self.cluster.collector().await;
+                self.until("the second collector is ready", async |_, _| {
+                    ask(port, "/readyz").is_ok_and(|(status, _)| status == 200)
+                })
+                .await;
+                self.collector = Some((process, port));
+            }
+            ("stop", Some((_process, port))) => {
+                let (_, page) = ask(port, "/metrics").expect("the second collector still runs");
+                let tried = sum(&page, RECLAIMED.name) + sum(&page, REFUSALS.name);
+                assert!(tried > 0.0, "the second collector has tried no release");
+            }
+            _ => panic!("{}: collector {step} is not possible", self.namespace),
         }
     }
 }

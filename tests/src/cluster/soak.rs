@@ -154,8 +154,7 @@ pub async fn run(cluster: &TestCluster, lasts: Duration, seed: u64) {
         "nodes 2\ndeployment web {PODS}\nrunning web {PODS}\nfault del-lost 50%"
     ))
     .await;
-    let leads = async || cluster.operators().active_page().is_some();
-    cluster.until("a replica leads", leads).await;
+    cluster.until_a_replica_leads().await;
     say(format!("SOAK_SEED={seed}"));
     let clock = MonotonicClock::start();
     let (samples, (replaced, injected)) = futures::join!(

@@ -30,6 +30,8 @@ pub const NODE: &str = "node ";
 pub const VM: &str = "vm ";
 /// Annotation of a node with its tunnel address.
 pub const TUNNEL: &str = "projectcalico.org/IPv4IPIPTunnelAddr";
+/// Reason for which a container waits after the network plugin has failed.
+pub const CREATING: &str = "ContainerCreating";
 
 /// Returns the text of an annotation, or an empty text.
 pub fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
@@ -70,6 +72,8 @@ pub struct Pod {
     pub running: bool,
     /// Whether the phase is `Succeeded` or `Failed`.
     pub finished: bool,
+    /// Whether the network plugin has failed, so that the pod stays in [`CREATING`].
+    pub stuck: bool,
     /// Whether the pod is being deleted.
     pub deleting: bool,
     /// Whether the pod uses the network of its node.
@@ -107,6 +111,7 @@ impl Pod {
             node: spec["nodeName"].as_str().unwrap_or_default().into(),
             running: phase == "Running",
             finished: ["Succeeded", "Failed"].contains(&phase),
+            stuck: status["containerStatuses"][0]["state"]["waiting"]["reason"] == CREATING,
             deleting: object["metadata"]["deletionTimestamp"].is_string(),
             host_network: spec["hostNetwork"] == true,
             torn_down: annotated == Some(""),

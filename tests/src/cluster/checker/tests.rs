@@ -21,9 +21,8 @@ impl History {
     fn new() -> Self {
         let limits = Limits {
             reclaim: 10 * SECOND,
-            undisturbed: 10 * SECOND,
+            recovery: 5 * SECOND,
             assign: 10 * SECOND,
-            spare_block: 60 * SECOND,
         };
         let mut history = Self {
             checker: Checker::new(limits),
@@ -178,9 +177,8 @@ fn a_leak_is_reclaimed_in_time() {
 
 #[test]
 fn a_leak_is_reclaimed_soon_after_the_last_disturbance() {
-    let found = |leader: &str| {
+    let found = |before: u32, leader: &str, seconds: u32| {
         let mut history = History::new();
-        history.checker.limits.undisturbed = 5 * SECOND;
         let lead = |history: &mut History, holder: &str| {
             let lease = json!({ "spec": { "holderIdentity": holder } });
             history.write(WrittenKind::Lease, "lease", lease);
@@ -188,15 +186,35 @@ fn a_leak_is_reclaimed_soon_after_the_last_disturbance() {
         lead(&mut history, "a");
         history.remove(WrittenKind::Handle, "h");
         history.remove(WrittenKind::Pod, "ns/web");
-        history.wait(2);
+        history.wait(before);
         lead(&mut history, leader);
-        history.wait(4);
+        history.wait(seconds - 1);
         history.block("10.0.0.0/31", &["", ""]);
         history.found()
     };
-    assert_eq!(found("b"), [""; 0]);
-    let late = "a leak of ns/web was reclaimed after 8.0 s, 8.0 s after the last disturbance";
-    assert_eq!(found("a"), [late]);
+    let late = |seconds| format!("a leak of ns/web was reclaimed after {seconds}.0 s");
+    assert_eq!(found(10, "b", 5), [""; 0]);
+    assert_eq!(found(10, "b", 6), [late(17)]);
+    assert_eq!(found(10, "a", 5), [late(16)]);
+    assert_eq!(found(238, "b", 1), [""; 0]);
+    assert_eq!(found(239, "b", 1), [late(241)]);
+}
+
+#[test]
+fn a_leak_is_timed_while_a_new_pod_of_the_same_name_waits() {
+    let mut history = History::new();
+    history.remove(WrittenKind::Handle, "h");
+    history.remove(WrittenKind::Pod, "ns/web");
+    history.write(WrittenKind::Pod, "ns/web", json!({}));
+    history.pod("web", "Pending", &[]);
+    history.block("10.0.0.0/31", &["", ""]);
+    assert_eq!(history.checker.times_to_reclaim(), [3 * SECOND]);
+    history.block("10.0.0.0/31", &["new:web", ""]);
+    assert_eq!(
+        history.checker.leaks("ns/"),
+        (0, 1),
+        "the address of the new pod is no leak"
+    );
 }
 
 #[test]
@@ -248,7 +266,6 @@ fn a_node_keeps_one_empty_block_and_a_departed_node_none() {
     history.wait(100);
     assert_eq!(history.found(), [""; 0]);
     history.block("10.0.0.3/32", &[""]);
-    history.wait(61);
     history.assert_finds("a keeps the empty blocks [\"10.0.0.2/32\", \"10.0.0.3/32\"]");
     let mut departed = History::new();
     departed.block("10.0.0.2/32", &[""]);
@@ -327,7 +344,7 @@ fn a_virtual_machine_keeps_its_address_until_it_is_deleted() {
 #[test]
 fn a_leak_that_another_collector_may_have_reclaimed_is_not_judged() {
     let mut history = History::new();
-    history.checker.assist(true);
+    history.checker.assist("ns/");
     history.remove(WrittenKind::Pod, "ns/web");
     history.remove(WrittenKind::Handle, "h");
     history.wait(20);

@@ -24,9 +24,8 @@ use crate::{repo, say};
 
 const LIMITS: Limits = Limits {
     reclaim: Duration::from_secs(600),
-    undisturbed: Duration::from_secs(600),
+    recovery: Duration::from_secs(600),
     assign: Duration::from_secs(150),
-    spare_block: Duration::from_secs(600),
 };
 const VALUES: [&str; 12] = [
     "--set",
