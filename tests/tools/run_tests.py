@@ -2,6 +2,7 @@
 """Builds all tests and examples of the workspace, and runs their binaries, two at a time.
 
 Called by tests/run. Prints the output of each binary when it ends, and a summary at the end.
+The build time of each target is written to target/cargo-timings.
 Exits with status 1 if a test failed.
 """
 import concurrent.futures
@@ -29,7 +30,7 @@ def binaries():
 
     A name consists of the folder and the target, because several packages have a target `process`.
     """
-    build = [*CARGO, "--no-run", "--message-format", "json-render-diagnostics"]
+    build = [*CARGO, "--no-run", "--timings", "--message-format", "json-render-diagnostics"]
     output = subprocess.run(build, stdout=subprocess.PIPE, check=True, text=True).stdout
     messages = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
     found = []
@@ -46,7 +47,8 @@ def run(test):
     """Runs a binary; returns its name, exit status, duration and output."""
     name, folder, command = test
     started = time.monotonic()
-    environment = {**GO_RUNTIME, **os.environ, "CARGO_MANIFEST_DIR": folder}
+    # BUSY_MACHINE tells the leak scenarios that other tests delay the operator's requests.
+    environment = {**GO_RUNTIME, **os.environ, "CARGO_MANIFEST_DIR": folder, "BUSY_MACHINE": "1"}
     first = ["chrt", "--idle", "0"] if name in IDLE else []
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     done = subprocess.run([*first, *command], cwd=folder, env=environment, **pipes)
@@ -57,6 +59,7 @@ def run(test):
 
 
 def main():
+    os.environ["RUSTC_WORKSPACE_WRAPPER"] = os.path.abspath("tests/tools/rustc-wrapper")
     started = time.monotonic()
     tests = binaries()
     print(f"built {len(tests)} binaries in {time.monotonic() - started:.0f} s", flush=True)
