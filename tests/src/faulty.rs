@@ -38,6 +38,8 @@ struct Faults {
     before_scan: BTreeMap<&'static str, Write>,
     /// Objects of a kind that cached lists return: a `Vec<Row<K>>`.
     cached: BTreeMap<&'static str, Box<dyn std::any::Any + Send>>,
+    /// Kinds of `cached` whose cached list nobody has read.
+    unread: BTreeSet<&'static str>,
     /// Number of times that the next scan of a kind restarts.
     restarts: BTreeMap<&'static str, usize>,
 }
@@ -63,6 +65,7 @@ impl Faults {
             .before_scan
             .keys()
             .chain(faults.restarts.keys())
+            .chain(&faults.unread)
             .map(|kind| format!("scan of {kind}"));
         lasting
             .chain(once)
@@ -192,6 +195,7 @@ impl Faulty {
     pub fn lag<K: StoredKind>(&self) {
         let rows = self.store.rows::<K>();
         self.faults().cached.insert(K::NAME, Box::new(rows));
+        self.faults().unread.insert(K::NAME);
     }
 
     /// Adds an object that cannot be decoded and whose key is unknown.
@@ -269,7 +273,10 @@ impl<K: StoredKind> Table<K> for Faulty {
         let list = self.faults().lasting(&format!("list {}", K::NAME));
         list.map_or(Ok(()), Err)?;
         let listing = Table::<K>::list(&self.store, select, fresh).await?;
-        let faults = self.faults();
+        let mut faults = self.faults();
+        if fresh == Freshness::Cached {
+            faults.unread.remove(K::NAME);
+        }
         let cached = faults.cached.get(K::NAME);
         let cached = cached.and_then(|rows| rows.downcast_ref::<Vec<Row<K>>>());
         Ok(match cached.filter(|_| fresh == Freshness::Cached) {

@@ -8,7 +8,7 @@ pub mod on_server;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
@@ -21,19 +21,15 @@ use ipam_accounting::inventory::Completeness;
 use ipam_datastore::Update;
 use ipam_datastore::text::go_duration;
 use ipam_datastore::update::{ResourceKind, SyncState};
-use ipam_metrics::MetricsPage;
 use ipam_operator::clocks::{Now, SimClock};
 use ipam_operator::config::{IndexRepairMode, OperatorConfig};
 use ipam_operator::execute::event::ActionEvent;
-use ipam_operator::execute::guard::{NoopGuard, Refusal};
+use ipam_operator::execute::guard::NoopGuard;
 use ipam_operator::execute::index_repair::Repairs;
 use ipam_operator::execute::recheck::{LiveNode, Recheck};
 use ipam_operator::execute::report::PassReport;
 use ipam_operator::http::explain::explain;
 use ipam_operator::observe::Observer;
-use ipam_operator::observe::counters::ProcessMetrics;
-use ipam_operator::observe::gauges::Gauges;
-use ipam_operator::observe::usage::usage;
 use ipam_operator::operator::Operator;
 use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
 use ipam_operator::state::view::View;
@@ -53,19 +49,34 @@ struct Live {
     nodes: BTreeMap<String, Lookup<LiveNode>>,
     vms: BTreeMap<(String, String), Lookup<()>>,
     vmis: BTreeMap<(String, String), Lookup<VmiFacts>>,
+    /// Kinds and names of the objects for which no recheck has asked since they were set.
+    unread: Mutex<BTreeSet<String>>,
+}
+
+impl Live {
+    fn read(&self, object: &str) {
+        self.unread
+            .lock()
+            .expect("no test has panicked")
+            .remove(object);
+    }
 }
 
 impl Recheck for Live {
     async fn pod(&self, namespace: &str, name: &str) -> Option<Lookup<PodFacts<String>>> {
+        self.read(&format!("pod {namespace}/{name}"));
         self.pods.get(&(namespace.into(), name.into())).cloned()
     }
     async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
+        self.read(&format!("node {name}"));
         self.nodes.get(name).cloned()
     }
     async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {
+        self.read(&format!("vm {namespace}/{name}"));
         self.vms.get(&(namespace.into(), name.into())).copied()
     }
     async fn vmi(&self, namespace: &str, name: &str) -> Option<Lookup<VmiFacts>> {
+        self.read(&format!("vmi {namespace}/{name}"));
         self.vmis.get(&(namespace.into(), name.into())).copied()
     }
 }
@@ -99,7 +110,6 @@ pub struct World {
     not_ready: Option<String>,
     repaired: Vec<String>,
     due: Option<Time>,
-    page: MetricsPage,
     observed: events::ObservedEvents,
     /// Offset of the wall clock from the steady clock.
     wall_ahead: TimeDelta,
@@ -148,7 +158,6 @@ impl Default for World {
             not_ready: None,
             repaired: Vec::new(),
             due: None,
-            page: MetricsPage::default(),
             observed: events::ObservedEvents::default(),
             next_row: 0,
             outbox: None,
@@ -262,7 +271,12 @@ impl World {
         if !self.repaired.is_empty() {
             return Err(format!("at the end, repaired: {:?}", self.repaired));
         }
-        let never = self.faulty.never();
+        self.observed
+            .end()
+            .map_err(|got| format!("at the end: {got}"))?;
+        let mut never = self.faulty.never();
+        let unread = self.live.unread.get_mut().expect("no test has panicked");
+        never.extend(unread.iter().map(|object| format!("recheck of {object}")));
         if never.is_empty() {
             Ok(())
         } else {
@@ -281,6 +295,10 @@ impl World {
         let failed = repairs.failed.iter();
         self.failures
             .extend(failed.map(|(f, e)| format!("repair {}: {e}", f.object)));
+        if repairs.stale > 0 {
+            self.failures
+                .push(format!("stale: {} repairs", repairs.stale));
+        }
         let done = repairs.done.iter();
         self.repaired
             .extend(done.map(|f| format!("{} {}", f.kind.name(), f.object)));
@@ -363,24 +381,12 @@ impl World {
         self.events.extend(done.events);
         self.failures
             .extend(done.failures.into_iter().map(|f| f.text));
-        // What a pass refused as outdated is decided again in the next one.
-        let refusals = done
-            .refusals
-            .into_iter()
-            .filter(|(refusal, _)| *refusal != Refusal::Outdated);
+        let refusals = done.refusals.into_iter();
         self.failures
             .extend(refusals.map(|(refusal, why)| format!("{}: {why}", refusal.as_str())));
         self.not_ready = done.not_ready.as_ref().map(ToString::to_string);
         if done.not_ready.is_none() {
             self.due = done.next_due;
-            let policy = self.operator.policy();
-            let Operator { view, ledger, .. } = &mut self.operator;
-            self.page.publish(usage(view, ledger));
-            let gauges = Gauges::new(view, ledger, &policy, now);
-            let mut samples = gauges.samples(&view.gate().unwrap_or_default());
-            let counters = ProcessMetrics::of_leader();
-            samples.extend(counters.samples(&ledger.done, policy.active));
-            self.page.publish_further(samples);
         }
         quiet
     }
@@ -389,7 +395,7 @@ impl World {
     /// reason.
     fn refused(&mut self, want: &[&str], reason: impl Fn(&str) -> bool) -> Result<(), String> {
         let failures: BTreeSet<String> = std::mem::take(&mut self.failures).into_iter().collect();
-        let found = |subject: &&str| failures.iter().any(|f| f.contains(subject) && reason(f));
+        let found = |subject: &&str| failures.iter().any(|f| names(f, subject) && reason(f));
         if failures.len() == want.len() && want.iter().all(found) {
             Ok(())
         } else {
@@ -432,7 +438,7 @@ impl World {
                 why.starts_with("stale: ") || why.starts_with("conflict: ")
             }),
             ["metric", name, value] => {
-                let text = self.page.text();
+                let text = self.observer().page.text();
                 let line = format!("{name} {value}");
                 if text.lines().any(|l| l == line) {
                     Ok(())
@@ -441,7 +447,7 @@ impl World {
                 }
             }
             ["no", name] => {
-                let text = self.page.text();
+                let text = self.observer().page.text();
                 match text
                     .lines()
                     .find(|l| !l.starts_with('#') && l.contains(name))
@@ -576,6 +582,11 @@ impl World {
             .filter_map(|(cidr, ordinal, _)| Some(ip(cidr, ordinal)?.to_string()))
             .collect()
     }
+}
+
+/// Returns whether the text of a refusal names an address or a block.
+fn names(text: &str, subject: &str) -> bool {
+    text.split_whitespace().any(|word| word == subject)
 }
 
 fn duration(text: &str) -> Result<TimeDelta, String> {

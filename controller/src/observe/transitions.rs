@@ -92,10 +92,11 @@ impl TransitionTracker {
             };
             if state != before {
                 let percent = (fill * 100.0).floor();
-                let (usable, in_use, cooling) = (counts.usable(), counts.in_use, counts.cooling);
+                // These allocations include leaked addresses.
+                let (usable, allocated, cooling) = (counts.usable(), counts.in_use, counts.cooling);
                 let text = format!(
                     "{percent} % of {usable} usable addresses are assigned \
-                     ({in_use} in use, {cooling} in cooldown)"
+                     ({allocated} allocated, {cooling} in cooldown)"
                 );
                 events.say(
                     Regarding::Pool(name.into()),

@@ -19,6 +19,8 @@ pub(super) struct ObservedEvents {
     file: NamedTempFile,
     notes: mpsc::Receiver<PendingEvent>,
     sent: Vec<PendingEvent>,
+    /// Whether the script has expected an event.
+    expected: bool,
 }
 
 impl Default for ObservedEvents {
@@ -46,6 +48,7 @@ impl Default for ObservedEvents {
             file,
             notes,
             sent: Vec::new(),
+            expected: false,
         }
     }
 }
@@ -60,6 +63,15 @@ impl ObservedEvents {
             .then(|| self.context.config.clone())
     }
 
+    /// Checks that a script that expects some events has expected all of them.
+    pub(super) fn end(&mut self) -> Result<(), String> {
+        if self.expected {
+            self.expect("none", "")
+        } else {
+            Ok(())
+        }
+    }
+
     /// Checks that exactly one event with this reason was sent about this object since the last
     /// successful check. With `: TEXT` after the object, the event's type, a comma and its whole
     /// text must match, too. The reason `none` checks that no unexpected event was sent.
@@ -67,6 +79,7 @@ impl ObservedEvents {
     /// # Errors
     /// The events that were sent instead.
     pub(super) fn expect(&mut self, reason: &str, about: &str) -> Result<(), String> {
+        self.expected = true;
         self.sent
             .extend(std::iter::from_fn(|| self.notes.try_recv().ok()));
         let (about, want) = about

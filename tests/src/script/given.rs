@@ -141,6 +141,8 @@ impl World {
 
     /// Sets what the recheck finds.
     fn found_live(&mut self, what: &str, name: &str, rest: &[&str]) -> Done {
+        let unread = self.live.unread.get_mut().expect("no test has panicked");
+        unread.insert(format!("{what} {name}"));
         match what {
             "pod" => drop(self.live.pods.insert(pair(name)?, pod(rest, self.now())?)),
             "node" => {

@@ -38,7 +38,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::{World, duration, lines};
+use super::{World, duration, lines, names};
 use crate::control_plane::ControlPlane;
 
 /// Namespace and name prefix of the markers; their addresses belong to no pod of a script.
@@ -100,6 +100,9 @@ pub async fn run(plane: &ControlPlane, script: &str) -> Result<(), String> {
         on.line(line)
             .await
             .map_err(|e| format!("line {number}: {line}\n  {e}"))?;
+    }
+    if !on.meanwhile.is_empty() {
+        return Err("never happened: no step follows the last `meanwhile`".into());
     }
     on.world.end()
 }
@@ -442,6 +445,11 @@ impl OnServer {
                 self.step().await;
             }
             ["audit"] => self.audit().await,
+            // A watch may or may not report a change before the pass ends.
+            ["tolerate", "outdated", subject] => {
+                let tolerated = |text: &str| text.starts_with("outdated: ") && names(text, subject);
+                self.world.failures.retain(|text| !tolerated(text));
+            }
             ["without-marker"] => self.pod_marker = false,
             ["meanwhile", rest @ ..] => {
                 self.world.given(rest)?;

@@ -111,6 +111,11 @@ fn nothing_is_created_from_cached_lists() {
     assert_eq!(lab.ips(&want("a", 4)).len(), 4);
     all_in(&lab.ips(&want("b", 4)), "10.0.0.4/30");
     assert_eq!(lab.blocks().len(), 1);
+    assert_eq!(
+        lab.faulty.never(),
+        ["scan of IPAMBlock"],
+        "no cached list of blocks is read"
+    );
 }
 
 #[test]

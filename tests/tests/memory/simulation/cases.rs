@@ -56,6 +56,19 @@ fn a_case_fails_if_its_end_is_not_as_expected() {
             Some("never happened"),
         ),
         (
+            "live pod n/other gone\nstep\nexpect release 10.0.0.0\n",
+            Some("never happened"),
+        ),
+        (
+            "active no\nstep\nactive yes\nstep\nexpect release 10.0.0.0\n\
+             expect event BecameLeader Lease\n",
+            Some("AddressesReclaimed"),
+        ),
+        (
+            "live pod n/p unsure\nstep\nexpect refused 0.0.0.0\n",
+            Some("expect refused"),
+        ),
+        (
             "step\nexpect release 10.0.0.0\nrace block 10.0.0.0/30 a\n",
             Some("never happened"),
         ),
