@@ -111,6 +111,7 @@ fn overview(state: &StateSnapshot<'_>, asked: &PageQuery, report: &PassSummary) 
         (parts::key())
         (parts::pools(pools, asked, "/"))
         h2 { a href="/blocks" { "Blocks" } }
+        p.note { "Each square is a block: " (parts::SQUARES_KEY) "." }
         (parts::grid(&blocks[..blocks.len().min(SQUARES)]))
         h2 { "Next pass" }
         (next(state, report))
@@ -205,7 +206,7 @@ fn blocks(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
                 a href=(by("block")) { "CIDR" } ", " a href=(by("-used")) {
                     "usage" } ", " a href=(by("node")) { "node" } ", " a href=(by("-leaks")) {
                     "leaks" }
-                " · darker squares have more addresses in use, framed squares have leaks"
+                " · " (parts::SQUARES_KEY)
             }
             @if asked.pool.is_some() || asked.node.is_some() { " · " a href="/blocks" {
                 "show all blocks" } }

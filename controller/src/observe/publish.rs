@@ -109,6 +109,7 @@ impl Observer {
         };
         self.status.set(PassSummary {
             mode: Some(policy.mode),
+            simulated: !view.is_live(),
             paused: policy.paused,
             active: policy.active,
             leader: String::new(),

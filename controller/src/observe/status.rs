@@ -31,6 +31,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct PassSummary {
     /// Operating mode; `None` before the first pass.
     pub mode: Option<Mode>,
+    /// Whether the operator runs on a dump instead of a cluster.
+    pub simulated: bool,
     /// Whether all writes are suspended.
     pub paused: bool,
     /// Whether this replica may act.

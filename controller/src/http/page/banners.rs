@@ -12,31 +12,72 @@ use crate::state::policy::Mode;
 /// Renders the banners. `state` is `None` if the main loop was not asked.
 pub fn banners(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
     html! {
-        @if state.is_some_and(|s| !s.view.is_live()) { p.banner {
+        @if report.simulated { p.banner {
             "Simulation: no cluster is changed." } }
         @if report.mode == Some(Mode::Audit) { p.banner {
             "Audit mode: the operator only shows what it would release." } }
         @if !report.active && !report.leader.is_empty() { p.banner {
             "This replica is a standby. To see the page of the leader, run "
             code { "kubectl " @if !report.namespace.is_empty() { "-n " (report.namespace) " " }
-                "port-forward pod/" (report.leader) " 9095" } "." } }
+                "port-forward pod/" (report.leader) " " (admin_port(report)) } "." } }
         @if let Some(why) = &report.unready { div.alert role="alert" {
             "Not ready, nothing is released: " (why) } }
         @for (kind, condition) in report.conditions.bad() { div.alert role="status" {
             strong { (kind.as_str()) } " " (condition.message)
-            @if let (ConditionType::BrakeEngaged, Some(state)) = (kind, state) { (brake(state)) }
+            @if kind == ConditionType::BrakeEngaged { (brake(state, report)) }
         } }
     }
 }
 
+/// Returns the number of the admin port, which is the same for all replicas.
+fn admin_port(report: &PassSummary) -> &str {
+    let mut lines = report.config.as_array().into_iter().flatten();
+    let line = lines.find(|line| line["key"] == "server.adminListen");
+    let address = line.and_then(|line| line["value"].as_str()?.rsplit_once(':'));
+    address.map_or("9095", |(_, port)| port)
+}
+
 /// Renders what the circuit breaker holds back, and how to permit it.
-fn brake(state: &StateSnapshot<'_>) -> Markup {
+fn brake(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
+    let due = report.brake["due"].as_u64();
+    let now = state.map(|state| state.now.wall).or(report.finished);
     html! {
-        ul { @for ((pool, reason), n) in state.braked() { li {
-            (n) " in pool " (pool) ": " (reason) } } }
+        @if let Some(state) = state { ul { @for ((pool, reason), n) in state.braked() { li {
+            (n) " in pool " (pool) ": " (reason) } } } }
         "Examine some of the " a href="/leaks" { "leaks" } ". If their release is correct, permit "
         "it in the configuration of the operator ("
         a href={ (RUNBOOKS) "#ipamreleasesbraked" } { "runbook" } "):"
-        pre { (brake_allowance(state.ledger.brake.counted.due, state.now.wall)) }
+        @if let Some((due, now)) = due.zip(now) { pre { (brake_allowance(due, now)) } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ipam_accounting::Time;
+    use serde_json::json;
+
+    use super::{ConditionType, PassSummary, banners};
+
+    #[test]
+    fn banners_are_complete_without_the_main_loop() {
+        let mut report = PassSummary {
+            simulated: true,
+            leader: "ipam-0".into(),
+            finished: Some(Time::UNIX_EPOCH),
+            brake: json!({ "due": 7 }),
+            config: json!([{ "key": "server.adminListen", "value": "[::]:8080" }]),
+            ..PassSummary::default()
+        };
+        let engaged = ConditionType::BrakeEngaged;
+        report.conditions.set(engaged, true, "", Time::UNIX_EPOCH);
+        let html = banners(None, &report).into_string();
+        for part in [
+            "Simulation: no cluster is changed",
+            "port-forward pod/ipam-0 8080",
+            "#ipamreleasesbraked",
+            "upTo: 7, until: &quot;1970-01-01T01:00:00Z",
+        ] {
+            assert!(html.contains(part), "{part}: {html}");
+        }
     }
 }

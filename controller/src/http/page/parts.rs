@@ -129,6 +129,10 @@ pub fn bar(c: &Counts, leaks: u128) -> Markup {
     }
 }
 
+/// Legend of the squares of blocks.
+pub const SQUARES_KEY: &str =
+    "darker squares have more addresses in use, framed squares have leaks";
+
 /// Renders the legend of the colours.
 pub fn key() -> Markup {
     html! {

@@ -1,6 +1,6 @@
-// Reloads the page every 30 seconds while nobody types, and only if the operator responds.
+// Reloads the page every 30 seconds while nobody uses the keyboard, and only if the operator responds.
 setInterval(() => {
-  if (!document.hidden && document.activeElement === document.body) {
+  if (!document.hidden && !document.activeElement?.matches("input, :focus-visible")) {
     fetch("/style.css").then(() => location.reload(), () => {});
   }
 }, 30000);

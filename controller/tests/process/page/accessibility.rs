@@ -74,6 +74,7 @@ fn page_with_banners() -> String {
         namespace: "kube-system".into(),
         unready: Some("caches not synced: Pod".into()),
         conditions,
+        brake: serde_json::json!({ "due": 1 }),
         ..PassSummary::default()
     };
     let script = "brake 0.1 1 1h\nnode a\npool p 10.0.0.0/24\n\
