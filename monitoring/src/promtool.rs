@@ -64,23 +64,13 @@ fn of_replica(name: &str, labels: &str, replica: &str, values: &str) -> Value {
         "values": values })
 }
 
-/// Returns the same series for a second replica `b`, which must not affect the result: 0 if the
-/// query takes the maximum, 1 if it takes the minimum. `None` if the query does not aggregate the
-/// series over replicas.
+/// Returns the same series for a second replica `b`, which must not affect the result: 1 if the
+/// query takes the minimum over the replicas or looks for a replica with 0, and otherwise 0. `None`
+/// if the series names its replica.
 fn of_second(query: &str, series: &str) -> Option<Value> {
     let (name, labels, _) = parts(series);
-    // Recorded series are aggregated over all replicas, too.
-    let takes = |how: &str| {
-        query.contains(&format!("{how}({name}"))
-            || (how == "M" && query.contains("ippool:") && name.starts_with("ipam_ippool"))
-    };
-    let value = if takes("m") {
-        1
-    } else if takes("M") {
-        0
-    } else {
-        return None;
-    };
+    let looks_for_zero = query.starts_with(name) && query.ends_with("== 0");
+    let value = u8::from(looks_for_zero || query.contains(&format!("m({name}")));
     (!names_replica(labels)).then(|| of_replica(name, labels, "b", &format!("{value}x2000")))
 }
 

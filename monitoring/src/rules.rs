@@ -34,8 +34,9 @@ pub struct Alert {
     pub description: &'static str,
 }
 
-/// End of each summary: the cluster, if the metrics have such a label.
-const CLUSTER: &str = "{{ with $labels.cluster }} in cluster {{ . }}{{ end }}";
+/// End of each summary: the cluster, if the metrics or the external labels of Prometheus name it.
+const CLUSTER: &str =
+    "{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}";
 
 /// Share of a pool's usable addresses that is allocated.
 pub const FILL: &str =

@@ -88,6 +88,11 @@ tolerations:
 {{- regexFind "[0-9]+$" $listen }}
 {{- end }}
 
+{{- define "ipam-operator.adminPort" -}}
+{{- $config := include "ipam-operator.config" . | fromYaml -}}
+{{- dig "server" "adminListen" "127.0.0.1:9095" $config | regexFind "[0-9]+$" }}
+{{- end }}
+
 {{/*
 Configuration keys that take effect only after a restart. A change of any other key must not restart
 the pods, because a restart resets all grace periods.
@@ -146,6 +151,42 @@ the pods, because a restart resets all grace periods.
 {{- end -}}
 {{- if or $served (eq $of.renderMode "alwaysRender") -}}yes{{- end -}}
 {{- end -}}
+{{- end }}
+
+{{/* Fails if values would silently disable alerts or have no effect. Arguments: (list root rules). */}}
+{{- define "ipam-operator.checkRules" -}}
+{{- $root := index . 0 -}}
+{{- $of := $root.Values.prometheusRule -}}
+{{- $alerts := list -}}
+{{- range $group := (index . 1).groups -}}
+{{- range $group.rules }}{{ $alerts = append $alerts .alert }}{{ end -}}
+{{- end -}}
+{{- range concat $of.disabled (keys $of.severities $of.durations) -}}
+{{- if not (has . $alerts) -}}
+{{- fail (printf "prometheusRule: there is no alert %s; files/rules.yaml of the chart lists them" .) -}}
+{{- end -}}
+{{- end -}}
+{{- $labels := include "ipam-operator.labels" $root | fromYaml -}}
+{{- range $name, $own := dict "serviceMonitor" $root.Values.metrics.service.labels "podMonitor" $root.Values.podLabels -}}
+{{- $monitor := get $root.Values $name -}}
+{{- $job := get (merge dict $own $labels) $monitor.jobLabel -}}
+{{- if and $monitor.enabled $monitor.jobLabel (ne $job "ipam-operator") (eq $of.selector "job=\"ipam-operator\"") -}}
+{{- fail (printf "%s.jobLabel changes the label job, so the alerts would find no metrics: set prometheusRule.selector" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* A text whose commands name the objects of this release. Arguments: (list root text). */}}
+{{- define "ipam-operator.withNames" -}}
+{{- $root := index . 0 -}}
+{{- $default := "app.kubernetes.io/name=ipam-operator" -}}
+{{- $label := printf "app.kubernetes.io/name=%s" (include "ipam-operator.name" $root) -}}
+{{- $status := ternary "`ipamctl status`" (printf "`ipamctl status --selector %s`" $label) (eq $label $default) -}}
+{{- index . 1
+  | replace $default $label
+  | replace "`ipamctl status`" $status
+  | replace "-n ipam-operator " (printf "-n %s " (include "ipam-operator.namespace" $root))
+  | replace "deploy/ipam-operator " (printf "deploy/%s " (include "ipam-operator.fullname" $root)) }}
 {{- end }}
 
 {{/* The scrape settings of a ServiceMonitor or PodMonitor. Arguments: (list root values). */}}

@@ -2,6 +2,7 @@
 {{- $of := .Values.prometheusRule }}
 {{- $thresholds := dict "IPAMPoolNearlyFull" "> 0.9" "IPAMCoolingFillsPool" "> 0.2" "IPAMLeaksHigh" "> 0.25" }}
 {{- $rules := .Files.Get "files/rules.yaml" | fromYaml }}
+{{- include "ipam-operator.checkRules" (list . $rules) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -24,6 +25,7 @@ spec:
         {{- with get $thresholds $rule.alert }}
         {{- $_ := set $rule "expr" (replace . (printf "> %v" (get $of.thresholds $rule.alert)) $rule.expr) }}
         {{- end }}
+        {{- $_ := set $rule.annotations "description" (include "ipam-operator.withNames" (list $ $rule.annotations.description)) }}
         {{- $_ := set $rule "for" (get $of.durations $rule.alert | default $rule.for) }}
         {{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" $of.runbookUrl (lower $rule.alert)) }}
         {{- with $of.grafanaUrl }}

@@ -88,9 +88,6 @@ fn rendered([name, set, example]: &[String; 3]) -> (Result<Objects, String>, Obj
     (render(&without), after)
 }
 
-/// Maximum number of listed changes per row: names and selectors occur in every object.
-const LIMIT: usize = 20;
-
 #[test]
 fn chart_values_change_only_the_expected_objects() {
     let mut all = BTreeSet::new();
@@ -113,12 +110,8 @@ fn chart_values_change_only_the_expected_objects() {
             format!(" with {}", required_values(set))
         };
         writeln!(text, "{name}={example}{with}").expect("text");
-        changes
-            .iter()
-            .take(LIMIT)
-            .for_each(|change| writeln!(text, "    {change}").expect("text"));
-        if let Some(more @ 1..) = changes.len().checked_sub(LIMIT) {
-            writeln!(text, "    {more} more").expect("text");
+        for change in changes {
+            writeln!(text, "    {change}").expect("text");
         }
     }
     golden([("tests/data/chart/values.txt", text)]);
@@ -246,6 +239,16 @@ fn invalid_values_are_rejected_with_a_message() {
             "/networkPolicy/apiServer/cidrs/0",
         ),
         ("adminPage.expose=true", "networkPolicy.enabled"),
+        (
+            "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
+             prometheusRule.severities.IPAMPoolFul=page",
+            "there is no alert IPAMPoolFul",
+        ),
+        (
+            "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
+             serviceMonitor.enabled=true,serviceMonitor.jobLabel=app.kubernetes.io/version",
+            "set prometheusRule.selector",
+        ),
         ("adminPage.port=0", "/adminPage/port"),
         (
             "config.server.listen=127.0.0.1:9094",
@@ -279,6 +282,34 @@ fn invalid_values_are_rejected_with_a_message() {
         let output = helm(&["template", "ipam-operator", CHART, "--set", wrong]).expect_err(wrong);
         assert!(output.contains(message), "{wrong}: {output}");
     }
+}
+
+#[test]
+fn commands_of_alerts_name_the_objects_of_the_release() {
+    let values = "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
+                  nameOverride=leaks,namespaceOverride=net,fullnameOverride=collector";
+    let objects = format!("{:?}", render(&["--set", values]).expect("valid"));
+    for command in [
+        "kubectl -n net logs -l app.kubernetes.io/name=leaks ",
+        "kubectl -n net logs deploy/collector ",
+        "`ipamctl status --selector app.kubernetes.io/name=leaks`",
+    ] {
+        assert!(objects.contains(command), "{command}");
+    }
+    for default in [
+        "-n ipam-operator",
+        "name=ipam-operator",
+        "deploy/ipam-operator",
+    ] {
+        assert!(!objects.contains(default), "{default}");
+    }
+}
+
+/// The Service is headless, so nothing translates its port.
+#[test]
+fn the_test_pod_connects_to_the_port_of_the_container() {
+    let values = "config.server.listen=[::]:9194,metrics.service.port=80";
+    assert!(template(&["--set", values]).contains(".svc:9194/readyz"));
 }
 
 /// Definitions of the kinds of the Prometheus operator.

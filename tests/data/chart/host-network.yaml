@@ -393,7 +393,7 @@ spec:
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck
-        - --url=http://ipam-operator.ops.svc:9094/readyz
+        - --url=http://ipam-operator.ops.svc:9194/readyz
       securityContext:
         allowPrivilegeEscalation: false
         capabilities:

@@ -24,7 +24,8 @@ spec:
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       args:
         - healthcheck
-        - --url={{ include "ipam-operator.scheme" . }}://{{ include "ipam-operator.fullname" . }}.{{ include "ipam-operator.namespace" . }}.svc:{{ .Values.metrics.service.port }}/readyz
+        {{- /* The Service is headless, so nothing translates its port to that of the container. */}}
+        - --url={{ include "ipam-operator.scheme" . }}://{{ include "ipam-operator.fullname" . }}.{{ include "ipam-operator.namespace" . }}.svc:{{ include "ipam-operator.port" . }}/readyz
         {{- if eq (include "ipam-operator.scheme" .) "https" }}
         - --insecure
         {{- end }}
