@@ -321,7 +321,9 @@ impl Example {
             let status = {
                 let log = self.folder.path().join("log");
                 let log = File::options().create(true).append(true).open(log);
-                let log = tracing_subscriber::fmt().with_writer(log.expect("a file"));
+                // The chart selects this format.
+                let format = tracing_subscriber::fmt().json().flatten_event(true);
+                let log = format.with_writer(log.expect("a file"));
                 let _logging = log.finish().set_default();
                 operator(alert, *leads)
             };
