@@ -263,6 +263,8 @@ def run(tests, limit, **variables):
         os.killpg(process.pid, signal.SIGKILL)
         process.communicate()
         return "no end"
+    if -process.returncode in (signal.SIGXCPU, signal.SIGKILL):
+        return "no end"
     failed = re.findall(rb"^test (\S+) .*FAILED$", out, re.M)
     return None if process.returncode == 0 else failed[0].decode() if failed else "crash"
 
@@ -283,10 +285,14 @@ def reach(tree, workers):
             start = time.monotonic()
             failed = run([test], TOO_SLOW, MUTANT_REACHED=file.name)
             test.seconds = time.monotonic() - start
-            if failed:
-                print(f"does not take part: {test.name}: {failed}", flush=True)
-            else:
-                test.reached = {int(line) for line in file}
+            reached = {int(line) for line in file}
+        if failed == "no end":
+            print(f"is too slow to take part: {test.name}", flush=True)
+        # Tests of the repository reach no mutant, and may object to the changed source.
+        elif failed and reached:
+            sys.exit(f"{test.name} fails without a mutant")
+        else:
+            test.reached = reached
         return test
 
     return [test for test in workers.map(once, tests) if test.reached]
@@ -349,13 +355,15 @@ def main():
     root, out, listed, accepted = (pathlib.Path(argument).absolute() for argument in sys.argv[1:5])
     part, parts = map(int, sys.argv[5].split("/"))
     # The tests of the schedule explorer decide about the guards of injected faults.
-    mutants = [mutant for mutant in json.loads(listed.read_text()) if "match guard injected(" not in mutant["name"]]
+    every = json.loads(listed.read_text())
+    mutants = [mutant for mutant in every if "match guard injected(" not in mutant["name"]]
     tree, results = out / "tree", out / "results.json"
     commit = prepare(root, tree)
     known = json.loads(results.read_text()) if results.exists() else {"commit": None}
     if known["commit"] != commit:
         known = {"commit": commit, "caught": {}, "survivors": [], "before": known.get("before", {}) | known.get("caught", {})}
     unviable = build(tree, mutants)
+    print(f"of {len(every)} mutants, {len(unviable)} do not compile and {len(every) - len(mutants)} concern injected faults", flush=True)
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as workers:
         judge = Judge(reach(tree, workers))
         names = {n: m["name"] for n, m in enumerate(mutants) if n not in unviable and n % parts == part - 1}
