@@ -677,3 +677,12 @@ async fn busy_server_delays_the_next_list() {
     );
     between("a pause", at, lab.server.request().await.at, 25, 27);
 }
+
+#[tokio::test(start_paused = true)]
+async fn busy_server_delays_the_next_watch() {
+    let mut lab = Lab::new();
+    let request = lab.server.request().await;
+    let at = now().await;
+    request.status(429, &[("retry-after", "25")]).await;
+    between("a pause", at, lab.server.request().await.at, 25, 27);
+}
