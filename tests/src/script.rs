@@ -4,11 +4,12 @@
 
 mod events;
 mod given;
+mod live;
 pub mod on_server;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
@@ -16,7 +17,6 @@ use ipam::audit::{AuditSnapshot, Finding, MissingKinds};
 use ipam::model::{ClusterInfo, ClusterKind};
 use ipam::{Clock, Ipam, MemStore};
 use ipam_accounting::Time;
-use ipam_accounting::facts::{Lookup, PodFacts, VmiFacts};
 use ipam_accounting::inventory::Completeness;
 use ipam_datastore::Update;
 use ipam_datastore::text::go_duration;
@@ -26,7 +26,6 @@ use ipam_operator::config::{IndexRepairMode, OperatorConfig};
 use ipam_operator::execute::event::ActionEvent;
 use ipam_operator::execute::guard::NoopGuard;
 use ipam_operator::execute::index_repair::Repairs;
-use ipam_operator::execute::recheck::{LiveNode, Recheck};
 use ipam_operator::execute::report::PassReport;
 use ipam_operator::http::explain::explain;
 use ipam_operator::observe::Observer;
@@ -34,51 +33,13 @@ use ipam_operator::operator::Operator;
 use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
 use ipam_operator::state::view::View;
 
+use self::live::Live;
 use crate::faulty::Faulty;
 use crate::{files, repo};
 
 /// Returns the time at which every script starts.
 pub fn start() -> Time {
     Time::UNIX_EPOCH + TimeDelta::days(20_000)
-}
-
-/// Results of the recheck before a release, where they differ from the view.
-#[derive(Debug, Default)]
-struct Live {
-    pods: BTreeMap<(String, String), Lookup<PodFacts<String>>>,
-    nodes: BTreeMap<String, Lookup<LiveNode>>,
-    vms: BTreeMap<(String, String), Lookup<()>>,
-    vmis: BTreeMap<(String, String), Lookup<VmiFacts>>,
-    /// Kinds and names of the objects for which no recheck has asked since they were set.
-    unread: Mutex<BTreeSet<String>>,
-}
-
-impl Live {
-    fn read(&self, object: &str) {
-        self.unread
-            .lock()
-            .expect("no test has panicked")
-            .remove(object);
-    }
-}
-
-impl Recheck for Live {
-    async fn pod(&self, namespace: &str, name: &str) -> Option<Lookup<PodFacts<String>>> {
-        self.read(&format!("pod {namespace}/{name}"));
-        self.pods.get(&(namespace.into(), name.into())).cloned()
-    }
-    async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
-        self.read(&format!("node {name}"));
-        self.nodes.get(name).cloned()
-    }
-    async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {
-        self.read(&format!("vm {namespace}/{name}"));
-        self.vms.get(&(namespace.into(), name.into())).copied()
-    }
-    async fn vmi(&self, namespace: &str, name: &str) -> Option<Lookup<VmiFacts>> {
-        self.read(&format!("vmi {namespace}/{name}"));
-        self.vmis.get(&(namespace.into(), name.into())).copied()
-    }
 }
 
 /// The wall clock of a script.
