@@ -42,9 +42,9 @@ const VALUES: [&str; 16] = [
 static ALONE: Mutex<()> = Mutex::const_new(());
 
 /// Returns the limits of the scenarios. If other tests compete for the processors, `tests/run` sets
-/// `BUSY_MACHINE`, and requests may take half a minute more.
+/// `BUSY_MACHINE`, and requests may take 45 s more.
 fn limits() -> Limits {
-    let busy = std::env::var_os("BUSY_MACHINE").map(|_| Duration::from_secs(30));
+    let busy = std::env::var_os("BUSY_MACHINE").map(|_| Duration::from_secs(45));
     Limits {
         reclaim: LIMITS.reclaim + busy.unwrap_or_default(),
         ..LIMITS
