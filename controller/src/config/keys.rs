@@ -205,6 +205,9 @@ keys! {
     "leaderElection.grace" ValueKind::Duration(span(1, 30)), "4s", restart, Some("lease-grace"),
         "How long before the end of `leaderElection.leaseDuration` a leader whose renewals fail \
          stops acting. Must be at least 1s shorter than `leaderElection.leaseDuration`.";
+    "compatibility" ValueKind::OneOf(&["", "251a9ad"]), "\"\"", live, Some("compatibility"),
+        "Earlier release whose label values of metrics and whose JSON of `/explain` the operator \
+         uses. Empty: those of the current release.";
 }
 
 /// Returns the key with a given path.
@@ -302,6 +305,7 @@ impl ValueKind {
     pub fn allowed(self) -> String {
         match self {
             ValueKind::Flag => "true or false".into(),
+            ValueKind::OneOf(["", words @ ..]) => format!("{}, or empty", words.join(", ")),
             ValueKind::OneOf(words) => format!("one of {}", words.join(", ")),
             ValueKind::Group => "one of auto, v1, v3".into(),
             ValueKind::Text => "a string".into(),

@@ -147,6 +147,10 @@ fn errors_name_key_value_range_and_nearest_key() {
             "is not a duration from 1s to 168h",
         ),
         ("mode: watch\n", "\"watch\" is not one of enforce, audit"),
+        (
+            "compatibility: v1\n",
+            "compatibility (file f.yaml): \"v1\" is not 251a9ad, or empty",
+        ),
         ("paused: \"yes\"\n", "\"yes\" is not true or false"),
         ("mode: audit\nmode: enforce\n", "duplicate"),
         (
