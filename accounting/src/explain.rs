@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use chrono::SecondsFormat;
 use ipnet::IpNet;
 
+pub use crate::compat::explain::*;
 use crate::facts::{Lookup, NodeId, OwnerClass, PodId, VmId};
 use crate::inventory::{AllocRef, BlockOwner, Inventory, Reporter};
 use crate::judge::{Evidence as _, InUse, Leak, Unknown, Verdict, VerdictKind, judge};

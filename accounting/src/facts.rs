@@ -10,6 +10,7 @@ use chrono::{DateTime, FixedOffset, Utc};
 use smallvec::SmallVec;
 
 use crate::Time;
+pub use crate::compat::facts::*;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {

@@ -31,6 +31,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use crate::Time;
+pub use crate::compat::inventory::*;
 use crate::facts::{
     EntryFingerprint, HandleKey, Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds, VmId,
     VmiFacts,

@@ -40,6 +40,7 @@
 //! | [`inventory`] | compact cache of a cluster |
 //! | [`explain`] | explanation of the verdict on an address |
 
+mod compat;
 pub mod explain;
 pub mod facts;
 pub mod inventory;

@@ -7,7 +7,9 @@ use std::fmt;
 
 use chrono::TimeDelta;
 
-use crate::Time;
+#[doc(hidden)]
+pub use crate::Time;
+pub use crate::compat::schedule::*;
 use crate::facts::OwnerClass;
 use crate::judge::{Leak, Verdict};
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub use crate::compat::group::*;
+
 /// An API group that stores Calico's objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApiGroup {

@@ -27,6 +27,7 @@
 
 mod advice;
 mod bad;
+mod compat;
 pub mod dump;
 mod explained;
 pub mod facts;
@@ -41,6 +42,7 @@ pub mod update;
 pub mod wire;
 
 pub use advice::{advice, brake_allowance};
+pub use compat::group::*;
 pub use dump::{Dump, DumpError, load};
 pub use explained::explained;
 pub use group::ApiGroup;

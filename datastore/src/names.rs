@@ -8,6 +8,7 @@ use ipam::model::AffinitySelection;
 use ipnet::IpNet;
 use sha2::Digest as _;
 
+pub use crate::compat::names::*;
 use crate::group::ApiGroup;
 
 /// Label with the hash of the owner's name.

@@ -2,6 +2,8 @@
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
+pub use crate::compat::text::*;
+
 /// Parses a duration in Go's text form, such as `1h30m`, `15m0s` or `0s`. Returns `None` if the
 /// text is not a duration.
 pub fn go_duration(text: &str) -> Option<TimeDelta> {

@@ -12,6 +12,7 @@ use ipam_accounting::facts::{Lookup, NodeFacts, PodFacts, VmiFacts};
 use ipam_accounting::inventory::{AffinityRow, Completeness, Quarantine, RowState};
 use serde_json::{Map, Value};
 
+pub use crate::compat::update::*;
 use crate::group::ApiGroup;
 use crate::opt_out::OptOut;
 use crate::text::go_duration;

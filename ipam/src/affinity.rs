@@ -10,6 +10,7 @@ pub use self::by_cidr::ClaimedBlocks;
 use crate::block::Block;
 use crate::blocks::BlockIndex;
 use crate::clock::Clock;
+pub use crate::compat::affinity::*;
 use crate::datastore::Datastore;
 use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, Owner, check_host};

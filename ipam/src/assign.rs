@@ -16,6 +16,7 @@ pub use self::request::{
 };
 pub(crate) use self::turns::HostQueues;
 use crate::clock::Clock;
+pub use crate::compat::assign::*;
 use crate::datastore::Datastore;
 use crate::pools::Family;
 use crate::{Error, Ipam};

@@ -21,6 +21,7 @@ pub use self::read::AuditSnapshot;
 pub use self::unclear::MissingKinds;
 use crate::block::released_ahead;
 use crate::clock::Time;
+pub use crate::compat::audit::*;
 
 /// Returns the findings of a snapshot, sorted and without duplicates. With `cluster`, also compares
 /// the allocations with the addresses that pods and nodes report.

@@ -16,6 +16,7 @@ use ipam_accounting::set::Ranges;
 use ipnet::IpNet;
 
 use crate::clock::Time;
+pub use crate::compat::block::*;
 use crate::error_class::ErrorClass;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::row::Extra;

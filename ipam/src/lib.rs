@@ -61,6 +61,7 @@ mod blocks;
 mod claim;
 pub mod clock;
 pub mod cold;
+mod compat;
 pub mod config;
 pub mod datastore;
 pub mod error;
@@ -93,6 +94,10 @@ pub use assign::{
 };
 pub use block::{Attribute, Block, HostReserve};
 pub use clock::{Clock, MonotonicClock, SystemClock, Time};
+#[cfg(feature = "fault-injection")]
+#[doc(hidden)]
+pub use compat::planted;
+pub use compat::root::*;
 pub use datastore::Datastore;
 pub use error::{Error, ErrorClass};
 pub use futures::Stream;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::{Stream, StreamExt};
 
+pub use crate::compat::mem::*;
 use crate::model::{
     AffinityKind, BlockKind, ClusterKind, ConfigKind, HandleKind, NodeKind, PoolKind,
     ReservationKind,

@@ -7,6 +7,7 @@ use ipam_accounting::set::AddrSet;
 use ipnet::IpNet;
 
 use crate::block::Block;
+pub use crate::compat::model::*;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::row::Kind;
 

@@ -7,6 +7,7 @@ use ipam_accounting::facts::{Attrs, sanitise};
 
 use crate::block::{Attribute, Block, BlockError};
 use crate::clock::Clock;
+pub use crate::compat::owners::*;
 use crate::datastore::Datastore;
 use crate::fault_injection::{InjectedFault, injected};
 use crate::handles::Counted;

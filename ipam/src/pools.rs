@@ -13,6 +13,7 @@ use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
 use crate::block::HostReserve;
+pub use crate::compat::pools::*;
 use crate::error_class::ErrorClass;
 use crate::ids::BlockCidr;
 use crate::model::{Allocatable, Pool, PoolKind};

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use crate::clock::Clock;
+pub use crate::compat::promote::*;
 use crate::datastore::Datastore;
 use crate::ids::HandleId;
 use crate::owners::{OwnerRef, OwnerUpdate, Side};

@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use crate::block::{Attribute, BlockError};
 use crate::blocks::BlockIndex;
 use crate::clock::Clock;
+pub use crate::compat::queries::*;
 use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, HandleId};
 use crate::model::{BlockKind, HandleKind, PoolKind, Reservation, ReservationKind};

@@ -29,8 +29,10 @@ use crate::block::{BlockError, BlockRelease, ReleaseOption, Released, Stale};
 use crate::blocks::BlockIndex;
 use crate::clock::{Clock, round_up};
 use crate::cold::put_back;
+pub use crate::compat::release::*;
 use crate::datastore::Datastore;
-use crate::error_class::chain;
+#[doc(hidden)]
+pub use crate::error_class::chain;
 use crate::fault_injection::{InjectedFault, injected};
 use crate::handles::HandleRelease;
 use crate::ids::{BlockCidr, HandleId, Owner};

@@ -10,6 +10,7 @@ use crate::audit::confirm::{as_seen, contradicting_affinity, recounted, stale_af
 use crate::audit::{Finding, FindingKind, FindingSubject, SubjectRow};
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
+pub use crate::compat::repair::*;
 use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{

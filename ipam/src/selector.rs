@@ -12,6 +12,7 @@ use std::str::FromStr;
 
 pub use self::lexer::SelectorError;
 use self::lexer::{Token, tokens};
+pub use crate::compat::selector::*;
 
 /// Labels of a node or namespace.
 pub type Labels = BTreeMap<String, String>;

@@ -22,6 +22,7 @@ use std::future::Future;
 
 use futures::Stream;
 
+pub use crate::compat::store::*;
 use crate::error_class::ErrorClass;
 use crate::ids::BlockCidr;
 pub use crate::row::{Extra, Kind, Revision, Row, Uid};

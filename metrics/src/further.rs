@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+pub use crate::compat::further::*;
 use crate::encode::escaped;
 
 /// Prometheus type of a metric.

@@ -16,6 +16,7 @@
 //! assert!(page.text().contains("ipam_ippool_size{ippool=\"default\"} 256"));
 //! ```
 
+mod compat;
 mod encode;
 pub mod further;
 
@@ -23,6 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+pub use compat::root::*;
 pub use further::Samples;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType};

@@ -27,3 +27,4 @@ pub use self::load::{load, load_facts};
 pub use self::loaded::Dump;
 pub use self::rows::DumpRows;
 pub use self::save::save;
+pub use crate::compat::dump::*;

@@ -4,6 +4,7 @@ use serde::Deserialize;
 
 use super::connection::{ConnectError, Connection};
 use super::response::Purpose;
+pub use crate::compat::discovery::*;
 use crate::group::ApiGroup;
 
 #[derive(Deserialize)]
@@ -18,7 +19,7 @@ struct Named {
 
 /// Chooses the API group from the names of the served groups. Where both are served, it chooses v1,
 /// because v3 is then an aggregated API server on top of v1.
-fn choose<'a>(groups: impl IntoIterator<Item = &'a str>) -> Option<ApiGroup> {
+pub(crate) fn preferred<'a>(groups: impl IntoIterator<Item = &'a str>) -> Option<ApiGroup> {
     let groups: Vec<&str> = groups.into_iter().collect();
     let has = |group: &ApiGroup| {
         group
@@ -51,7 +52,7 @@ pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, C
         answer.map_err(|e| ConnectError::new(format!("discovery: {}", ipam::error::chain(&e))))?;
     let found: Groups =
         serde_json::from_slice(&body).map_err(|e| ConnectError::new(format!("discovery: {e}")))?;
-    Ok(choose(found.groups.iter().map(|g| g.name.as_str())))
+    Ok(preferred(found.groups.iter().map(|g| g.name.as_str())))
 }
 
 #[cfg(test)]
@@ -67,7 +68,7 @@ mod tests {
             (&[v3, v1], Some(ApiGroup::V1)),
             (&["apps", v3], Some(ApiGroup::V3)),
         ] {
-            assert_eq!(choose(groups.iter().copied()), want, "{groups:?}");
+            assert_eq!(preferred(groups.iter().copied()), want, "{groups:?}");
         }
     }
 }

@@ -30,10 +30,13 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 pub use self::timings::Timings;
 use super::liveness::Dependency;
-use super::object::{Content, ListedObject, Name, Shape};
+#[doc(hidden)]
+pub use super::object::Name;
+use super::object::{Content, ListedObject, Shape};
 use super::store::KubeStore;
 use super::traffic::{Relist, Traffic};
 use super::watch::{Broken, Event, Events, Rejected, open};
+pub use crate::compat::feed::*;
 
 /// Number of consecutive errors, possibly caused by the revision, after which the kind is relisted.
 const ERRORS: u32 = 5;

@@ -28,6 +28,7 @@ use super::quarantine::{Answer, QuarantineTracker, answers};
 use super::response::Purpose;
 use super::store::KubeStore;
 use super::traffic::TrafficCounts;
+pub use crate::compat::follow::*;
 use crate::update::{ResourceKind, SyncState, Update};
 
 /// Capacity of the channel in messages.

@@ -43,6 +43,7 @@ pub mod times;
 pub mod traffic;
 mod watch;
 
+pub use crate::compat::live::*;
 pub use connection::{Access, ConnectError, Connection, Endpoint};
 pub use feed::{FeedEvent, KindWatcher, Timings};
 pub use follow::{ClusterWatcher, DISCOVERY_INTERVAL, Invalidated};

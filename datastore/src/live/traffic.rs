@@ -9,6 +9,8 @@ use http::StatusCode;
 use ipam::clock::Time;
 use ipam::{Clock as _, MonotonicClock, SystemClock};
 
+pub use crate::compat::traffic::*;
+
 /// Upper bounds of the histogram buckets for request durations, in seconds.
 pub const BUCKETS: [f64; 10] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 60.0];
 /// Number of responses from which the clock skew is computed.

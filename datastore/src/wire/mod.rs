@@ -16,6 +16,7 @@ use ipam::model::{
 use ipam::store::{Extra, Kind, Revision, Row, Uid};
 use serde_json::{Map, Value, json};
 
+pub use crate::compat::wire::*;
 use crate::group::ApiGroup;
 
 pub use pools::part_of_pool;

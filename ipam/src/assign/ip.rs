@@ -16,7 +16,7 @@ use crate::handles::{CountError, Counted};
 use crate::ids::{BlockCidr, HandleId, Owner, check_handle, check_host};
 use crate::model::{AffinityKind, AffinitySelection, BlockKind, Config, PoolKind};
 use crate::modify::{ModifyError, RETRIES};
-use crate::pools::{Enabled, Family, Use, certain, enabled, pool_for_assign};
+use crate::pools::{Enabled, Family, certain, enabled, pool_for_assign};
 use crate::store::{Freshness, Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -40,7 +40,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             self.list::<PoolKind>((), Freshness::Latest)
         )?;
         let pools = certain(&pools);
-        let (pool, cidr) = pool_for_assign(&pools, args.ip, args.intended_use.map(Use::as_str))?;
+        let (pool, cidr) = pool_for_assign(&pools, args.ip, args.intended_use.as_deref())?;
         let mut counted = Counted::default();
         let done = self
             .assign_counted(args, &config, &pools, &pool, cidr, &mut counted)
@@ -244,9 +244,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             let accepted: Vec<Enabled> = enabled(pools, family)
                 .into_iter()
                 .filter(|p| {
-                    args.intended_use.is_none_or(|wanted| {
-                        p.pool.allowed_uses.iter().any(|u| u == wanted.as_str())
-                    })
+                    let wanted = args.intended_use.as_ref();
+                    wanted.is_none_or(|wanted| p.pool.allowed_uses.contains(wanted))
                 })
                 .collect();
             let counts = |cidr: BlockCidr| {

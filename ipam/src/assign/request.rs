@@ -146,7 +146,7 @@ impl AutoAssign {
     }
 
     pub(crate) fn owner(&self) -> Owner {
-        owner(&self.host, Some(self.intended_use))
+        owner(&self.host, Some(self.intended_use.as_str()))
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {
@@ -227,7 +227,7 @@ pub struct AssignIp {
     pub(super) host: String,
     pub(super) handle: Option<String>,
     pub(super) attrs: Attrs,
-    pub(super) intended_use: Option<Use>,
+    pub(super) intended_use: Option<String>,
     pub(super) reserve: Option<HostReserve>,
     pub(super) max_blocks: u32,
     pub(super) max_per_handle: Option<u32>,
@@ -248,10 +248,11 @@ impl AssignIp {
         }
     }
 
-    /// Sets the intended use. The allowed uses of the pool are checked only if this is set.
+    /// Sets the intended use: a [`Use`], or its name in the allowed uses of a pool. The allowed
+    /// uses of the pool are checked only if this is set.
     #[must_use]
-    pub fn intended_use(mut self, intended_use: Use) -> Self {
-        self.intended_use = Some(intended_use);
+    pub fn intended_use(mut self, intended_use: impl AsRef<str>) -> Self {
+        self.intended_use = Some(intended_use.as_ref().into());
         self
     }
 
@@ -263,7 +264,7 @@ impl AssignIp {
     }
 
     pub(super) fn owner(&self) -> Owner {
-        owner(&self.host, self.intended_use)
+        owner(&self.host, self.intended_use.as_deref())
     }
 }
 
@@ -307,8 +308,8 @@ macro_rules! common_options {
 common_options!(AutoAssign AssignIp);
 
 /// Returns the owner of the blocks from which a request is served.
-pub(super) fn owner(host: &str, intended_use: Option<Use>) -> Owner {
-    if intended_use == Some(Use::LoadBalancer) {
+pub(super) fn owner(host: &str, intended_use: Option<&str>) -> Owner {
+    if intended_use == Some(Use::LoadBalancer.as_str()) {
         Owner::Virtual(host.into())
     } else {
         Owner::Host(host.into())
