@@ -1,4 +1,7 @@
 //! Recording rules and alerts.
+//!
+//! With `compatibility: 251a9ad`, some label values have underscores instead of hyphens. Queries
+//! accept both.
 
 use ipam_metrics::RUNBOOKS;
 use serde_json::{Value, json};
@@ -123,9 +126,10 @@ alerts! {
          Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the \
          reasons.";
     IPAMLeaksHigh Warning "15m"
-        "sum without (ippool, state) (M(ipam_gc_leaks{state!~\"opted-out|handle-held\"})) > 100 \
-         and sum without (ippool, state) (M(ipam_gc_leaks{state!~\"opted-out|handle-held\"})) > \
-         0.25 * sum without (ippool, node) (M(ipam_allocations_in_use))"
+        "sum without (ippool, state) (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held\"})) \
+         > 100 and sum without (ippool, state) \
+         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held\"})) > 0.25 * sum without \
+         (ippool, node) (M(ipam_allocations_in_use))"
         "Many of the allocated addresses are leaked"
         "No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. \
          Either pods end without releasing their addresses, or ipam-operator does not see all \
@@ -139,13 +143,13 @@ alerts! {
          them with `ipamctl explain`. If their release is correct, permit it: `ipamctl status` \
          shows the numbers and the necessary `brake.allow`.";
     IPAMHandlesHeld Info "24h"
-        "M(ipam_gc_held_handles{reason!=\"opted-out\"}) > 0"
+        "M(ipam_gc_held_handles{reason!~\"opted[-_]out\"}) > 0"
         "{{ $value }} IPAM handles with leaked addresses are kept ({{ $labels.reason }})"
         "The addresses of a handle are released together or not at all, and another address of \
          these handles is or may be in use. Run `ipamctl check --only leaked` to list the \
          addresses.";
     IPAMDepartedNodesStuck Warning "2h"
-        "M(ipam_departed_nodes{state=~\"due|in-use|unknown|cooling\"}) > 0"
+        "M(ipam_departed_nodes{state=~\"due|in[-_]use|unknown|cooling\"}) > 0"
         "{{ $value }} deleted nodes still have blocks or addresses ({{ $labels.state }})"
         "These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to \
          find the nodes, and `ipamctl explain node/NAME` for the reason.";

@@ -85,7 +85,7 @@ groups:
       description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain`.
       runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamleakshigh
       summary: Many of the allocated addresses are leaked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted-out|handle-held"})) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted-out|handle-held"})) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service) (ipam_allocations_in_use{job="ipam-operator"}))
+    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service) (ipam_allocations_in_use{job="ipam-operator"}))
     for: 15m
     labels:
       severity: warning
@@ -103,7 +103,7 @@ groups:
       description: The addresses of a handle are released together or not at all, and another address of these handles is or may be in use. Run `ipamctl check --only leaked` to list the addresses.
       runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamhandlesheld
       summary: '{{ $value }} IPAM handles with leaked addresses are kept ({{ $labels.reason }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
-    expr: max without (instance, pod, container, endpoint, service) (ipam_gc_held_handles{job="ipam-operator", reason!="opted-out"}) > 0
+    expr: max without (instance, pod, container, endpoint, service) (ipam_gc_held_handles{job="ipam-operator", reason!~"opted[-_]out"}) > 0
     for: 24h
     labels:
       severity: info
@@ -112,7 +112,7 @@ groups:
       description: These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to find the nodes, and `ipamctl explain node/NAME` for the reason.
       runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamdepartednodesstuck
       summary: '{{ $value }} deleted nodes still have blocks or addresses ({{ $labels.state }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
-    expr: max without (instance, pod, container, endpoint, service) (ipam_departed_nodes{job="ipam-operator", state=~"due|in-use|unknown|cooling"}) > 0
+    expr: max without (instance, pod, container, endpoint, service) (ipam_departed_nodes{job="ipam-operator", state=~"due|in[-_]use|unknown|cooling"}) > 0
     for: 2h
     labels:
       severity: warning

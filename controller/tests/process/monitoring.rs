@@ -231,6 +231,33 @@ fn queries_use_all_metrics_and_only_existing_ones() {
     assert!(unused.is_empty(), "metrics without a query: {unused:?}");
 }
 
+/// With `compatibility: 251a9ad`, the values of these labels have underscores instead of hyphens.
+#[test]
+fn queries_accept_both_spellings_of_label_values() {
+    let panels = dashboards::all().into_iter();
+    let panels = panels.flat_map(|d| queries(&d.json())).map(|(_, q)| q);
+    let alerts = ALERTS.iter().map(|alert| alert.query.to_owned());
+    let mut checked = 0;
+    for query in alerts.chain(panels) {
+        let parts: Vec<&str> = query.split('"').collect();
+        for pair in parts.chunks_exact(2) {
+            let (before, value) = (pair[0], pair[1]);
+            let label = before.trim_end_matches(['=', '!', '~']);
+            let renamed = ["state", "reason", "class", "result"];
+            if renamed.iter().any(|name| label.ends_with(name)) {
+                let rest = if before.ends_with('~') {
+                    value.replace("[-_]", "")
+                } else {
+                    value.to_owned()
+                };
+                assert!(!rest.contains(['-', '_']), "use [-_] for {value}: {query}");
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 0);
+}
+
 #[test]
 fn dashboards_have_a_valid_layout() {
     let titles: BTreeSet<String> = dashboards::all()

@@ -100,8 +100,9 @@ fn every_label_value_in_a_documented_query_exists() {
                     continue;
                 };
                 for value in values.split('"').next().unwrap_or_default().split('|') {
-                    let known =
-                        metrics.contains(&format!("\n| `{value}` |")) || kinds.contains(value);
+                    let value = value.replace("[-_]", "-");
+                    let known = metrics.contains(&format!("\n| `{value}` |"))
+                        || kinds.contains(value.as_str());
                     assert!(known, "{}: {label}={value}", file.display());
                     queried += 1;
                 }
