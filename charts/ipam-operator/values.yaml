@@ -20,7 +20,8 @@ commonLabels: {}
 imagePullSecrets: []
 
 # -- Number of replicas. One replica is the leader and releases addresses; the others are standbys
-# and take over if the leader fails.
+# and take over if the leader fails. A Deployment that was
+# [scaled to 0](../../docs/operations.md#stopping-the-operator) stays at 0 during upgrades.
 replicaCount: 2
 # -- Number of old ReplicaSets to keep for rollbacks.
 revisionHistoryLimit: 10
@@ -46,10 +47,12 @@ image:
   pullPolicy: IfNotPresent
 
 # -- Content of the operator's configuration file, described in
-# [docs/configuration.md](../../docs/configuration.md). In `mode: audit`, the operator reports leaked
-# addresses and releases none. Check its reports, then set `mode: enforce`.
+# [docs/configuration.md](../../docs/configuration.md). If `mode` is not set, empty or `audit`,
+# the operator reports leaked addresses and releases none. Check its reports, then set
+# `mode: enforce`. An [upgrade from release 251a9ad](../../docs/upgrading.md) without `mode` keeps
+# the mode that was in effect.
 config:
-  mode: audit
+  # mode: audit
   log:
     format: json
   server:
@@ -243,7 +246,7 @@ serviceMonitor:
   # -- Annotations to add to the ServiceMonitor.
   annotations: {}
   # -- Label of the Service whose value becomes the label `job` of the metrics. Empty: `job` is
-  # `ipam-operator`, which the alerts and dashboards expect.
+  # `ipam-operator`, or `nameOverride` if `prometheusRule.selector` selects only that job.
   jobLabel: ""
   # -- Labels of the Service to copy to the metrics.
   targetLabels: []
@@ -285,7 +288,7 @@ podMonitor:
   # -- Annotations to add to the PodMonitor.
   annotations: {}
   # -- Label of the pods whose value becomes the label `job` of the metrics. Empty: `job` is
-  # `ipam-operator`, which the alerts and dashboards expect.
+  # `ipam-operator`, or `nameOverride` if `prometheusRule.selector` selects only that job.
   jobLabel: ""
   # -- Labels of the pods to copy to the metrics.
   podTargetLabels: []
@@ -325,7 +328,7 @@ prometheusRule:
   # -- Label matchers that select the operator's metrics in the expressions of the alerts.
   selector: job="ipam-operator"
   # -- URL of the runbooks for the dashboards, and for the annotation `runbook_url` of the alerts,
-  # where the chart appends `#` and the name of the alert in lower case.
+  # where the chart appends `#` and the name of the alert in lower case. Empty: the default.
   runbookUrl: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md
   # -- URL of Grafana for the annotation `dashboard_url` of the alerts. Empty: no such annotation.
   grafanaUrl: ""
@@ -404,5 +407,6 @@ extraVolumeMounts: []
 extraContainers: []
 # -- Init containers of the pods.
 extraInitContainers: []
-# -- Additional Kubernetes objects to create with the release. They may contain Helm templates.
+# -- Additional Kubernetes objects to create with the release. They may contain Helm templates,
+# unless `config.compatibility` is `251a9ad`.
 extraObjects: []

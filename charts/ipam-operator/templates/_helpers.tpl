@@ -41,7 +41,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 
 {{- define "ipam-operator.image" -}}
 {{- $name := .Values.image.repository }}
-{{- with default .Values.image.registry .Values.global.imageRegistry }}{{ $name = printf "%s/%s" . $name }}{{ end }}
+{{- with default .Values.image.registry (.Values.global).imageRegistry }}{{ $name = printf "%s/%s" . $name }}{{ end }}
 {{- if .Values.image.digest -}}
 {{ $name }}@{{ .Values.image.digest }}
 {{- else -}}
@@ -52,7 +52,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{/* Where the pods of the chart may run, and with which image pull secrets. */}}
 {{- define "ipam-operator.placement" -}}
 {{- $secrets := .Values.imagePullSecrets -}}
-{{- range .Values.global.imagePullSecrets -}}
+{{- range (.Values.global).imagePullSecrets -}}
 {{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) -}}
 {{- end -}}
 {{- with $secrets }}
@@ -83,13 +83,12 @@ tolerations:
 {{- end }}
 
 {{- define "ipam-operator.port" -}}
-{{- $config := include "ipam-operator.config" . | fromYaml -}}
-{{- $listen := dig "server" "listen" "[::]:9094" $config -}}
-{{- regexFind "[0-9]+$" $listen }}
+{{- $config := include "ipam-operator.settings" . | fromYaml -}}
+{{- regexFind "[0-9]+$" $config.server.listen }}
 {{- end }}
 
 {{- define "ipam-operator.adminPort" -}}
-{{- $config := include "ipam-operator.config" . | fromYaml -}}
+{{- $config := include "ipam-operator.settings" . | fromYaml -}}
 {{- dig "server" "adminListen" "127.0.0.1:9095" $config | regexFind "[0-9]+$" }}
 {{- end }}
 
@@ -98,7 +97,7 @@ Configuration keys that take effect only after a restart. A change of any other 
 the pods, because a restart resets all grace periods.
 */}}
 {{- define "ipam-operator.restartConfig" -}}
-{{- $config := include "ipam-operator.config" . | fromYaml -}}
+{{- $config := include "ipam-operator.settings" . | fromYaml -}}
 {{- dict
   "apiGroup" (dig "datastore" "apiGroup" "" $config)
   "maxInFlight" (dig "datastore" "maxInFlight" "" $config)
@@ -110,21 +109,36 @@ the pods, because a restart resets all grace periods.
 {{- end }}
 
 {{- define "ipam-operator.leaseName" -}}
-{{- dig "leaderElection" "leaseName" "ipam-operator" .Values.config }}
+{{- dig "leaderElection" "leaseName" "ipam-operator" (default dict .Values.config) }}
 {{- end }}
 
 {{- define "ipam-operator.leaseNamespace" -}}
-{{- default (include "ipam-operator.namespace" .) (dig "leaderElection" "leaseNamespace" "" .Values.config) }}
+{{- default (include "ipam-operator.namespace" .) (dig "leaderElection" "leaseNamespace" "" (default dict .Values.config)) }}
 {{- end }}
 
-{{/* The configuration file: `config`, with keys that follow from other values. */}}
-{{- define "ipam-operator.config" -}}
-{{- $config := deepCopy (omit .Values.config "apiVersion" "kind") -}}
-{{- if regexMatch "^(127\\.|\\[::1\\]|localhost:)" (dig "server" "listen" "" $config) -}}
-{{- fail "config.server.listen must not be a loopback address: the kubelet and Prometheus connect to the address of the pod" -}}
+{{/* The mode of the operator, which also decides its permissions. */}}
+{{- define "ipam-operator.mode" -}}
+{{- if include "ipam-operator.inheritsEnforce" . -}}
+enforce
+{{- else -}}
+{{- default "audit" (.Values.config).mode -}}
 {{- end -}}
-{{- if and (gt (int .Values.replicaCount) 1) (not (dig "leaderElection" "enabled" true $config)) -}}
-{{- fail "config.leaderElection.enabled=false requires replicaCount=1: otherwise all replicas would act at once" -}}
+{{- end }}
+
+{{/* The configuration file. */}}
+{{- define "ipam-operator.config" -}}
+{{- set (include "ipam-operator.settings" . | fromYaml) "mode" (include "ipam-operator.mode" .) | toYaml -}}
+{{- end }}
+
+{{/*
+`config`, with keys that follow from other values. The mode is left out, because finding it may take
+requests to the cluster.
+*/}}
+{{- define "ipam-operator.settings" -}}
+{{- $config := deepCopy (omit (default dict .Values.config) "apiVersion" "kind" "mode") -}}
+{{- /* An empty `config:` removes the defaults of the chart, and the operator's own do not suit a pod. */ -}}
+{{- if not (dig "server" "listen" "" $config) -}}
+{{- $config = merge $config (dict "log" (dict "format" "json") "server" (dict "listen" "[::]:9094")) -}}
 {{- end -}}
 {{- $server := dict -}}
 {{- if .Values.metrics.tls.secretName -}}
@@ -153,23 +167,26 @@ the pods, because a restart resets all grace periods.
 {{- end -}}
 {{- end }}
 
-{{/* Fails if values would silently disable alerts or have no effect. Arguments: (list root rules). */}}
-{{- define "ipam-operator.checkRules" -}}
-{{- $root := index . 0 -}}
-{{- $of := $root.Values.prometheusRule -}}
-{{- $alerts := list -}}
-{{- range $group := (index . 1).groups -}}
-{{- range $group.rules }}{{ $alerts = append $alerts .alert }}{{ end -}}
+{{/* The names of all alerts, separated by spaces. */}}
+{{- define "ipam-operator.alerts" -}}
+{{- range (.Files.Get "files/rules.yaml" | fromYaml).groups -}}
+{{- range .rules }}{{ with .alert }}{{ . }} {{ end }}{{ end -}}
 {{- end -}}
-{{- range concat $of.disabled (keys $of.severities $of.durations) -}}
-{{- if not (has . $alerts) -}}
-{{- fail (printf "prometheusRule: there is no alert %s; files/rules.yaml of the chart lists them" .) -}}
+{{- end }}
+
+{{/* Fails if values would silently disable alerts or have no effect. */}}
+{{- define "ipam-operator.checkRules" -}}
+{{- $root := . -}}
+{{- $of := $root.Values.prometheusRule -}}
+{{- range $alert, $_ := $of.durations -}}
+{{- if not (include "ipam-operator.alerts" $root | splitList " " | has $alert) -}}
+{{- fail (printf "prometheusRule: there is no alert %s; files/rules.yaml of the chart lists them" $alert) -}}
 {{- end -}}
 {{- end -}}
 {{- $labels := include "ipam-operator.labels" $root | fromYaml -}}
 {{- range $name, $own := dict "serviceMonitor" $root.Values.metrics.service.labels "podMonitor" $root.Values.podLabels -}}
 {{- $monitor := get $root.Values $name -}}
-{{- $job := get (merge dict $own $labels) $monitor.jobLabel -}}
+{{- $job := get (merge dict $own $labels) (default "" $monitor.jobLabel) -}}
 {{- if and $monitor.enabled $monitor.jobLabel (ne $job "ipam-operator") (eq $of.selector "job=\"ipam-operator\"") -}}
 {{- fail (printf "%s.jobLabel changes the label job, so the alerts would find no metrics: set prometheusRule.selector" $name) -}}
 {{- end -}}
@@ -203,7 +220,7 @@ scheme: {{ include "ipam-operator.scheme" $root }}
 tlsConfig:
   {{- toYaml (default (dict "insecureSkipVerify" true) $of.tlsConfig) | nindent 2 }}
 {{- end }}
-{{- $job := ternary list (list (dict "targetLabel" "job" "replacement" "ipam-operator")) (ne $of.jobLabel "") }}
+{{- $job := ternary list (list (dict "targetLabel" "job" "replacement" (include "ipam-operator.job" $root))) (not (empty $of.jobLabel)) }}
 {{- with concat $job $of.relabelings }}
 relabelings:
   {{- toYaml . | nindent 2 }}
@@ -215,7 +232,7 @@ metricRelabelings:
 {{- end }}
 
 {{- define "ipam-operator.scheme" -}}
-{{- $config := include "ipam-operator.config" . | fromYaml -}}
+{{- $config := include "ipam-operator.settings" . | fromYaml -}}
 {{- ternary "https" "http" (ne (dig "server" "tls" "certFile" "" $config) "") -}}
 {{- end }}
 
@@ -254,6 +271,6 @@ spec:
     matchLabels:
       {{- include "ipam-operator.selectorLabels" $root | nindent 6 }}
   {{ index . 3 }}:
-    - {{- mergeOverwrite (include "ipam-operator.endpoint" (list $root $of) | fromYaml) $of.endpoint | toYaml | nindent 6 }}
+    - {{- mergeOverwrite (include "ipam-operator.endpoint" (list $root $of) | fromYaml) (default dict $of.endpoint) | toYaml | nindent 6 }}
 {{- end -}}
 {{- end }}

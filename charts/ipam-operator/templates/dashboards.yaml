@@ -18,6 +18,10 @@ metadata:
   {{- end }}
 data:
   {{ base $path }}: |
-    {{- regexReplaceAllLiteral `"[^"]*/docs/runbooks\.md"` ($.Files.Get $path) (toJson $.Values.prometheusRule.runbookUrl) | nindent 4 }}
+    {{- $dashboard := $.Files.Get $path }}
+    {{- with $.Values.prometheusRule.runbookUrl }}
+    {{- $dashboard = regexReplaceAllLiteral `"[^"]*/docs/runbooks\.md"` $dashboard (toJson .) }}
+    {{- end }}
+    {{- $dashboard | nindent 4 }}
 {{- end }}
 {{- end }}

@@ -2,6 +2,7 @@
 {{- $startup := dict "httpGet" (merge (dict "path" "/healthz") $probe) "periodSeconds" 2 "failureThreshold" 30 }}
 {{- $liveness := dict "httpGet" (merge (dict "path" "/healthz") $probe) "periodSeconds" 10 "failureThreshold" 3 }}
 {{- $readiness := dict "httpGet" (merge (dict "path" "/readyz") $probe) "periodSeconds" 5 "failureThreshold" 2 }}
+{{- $stopped := include "ipam-operator.stopped" . }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -12,12 +13,12 @@ metadata:
     {{- with .Values.deploymentLabels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-  {{- with .Values.deploymentAnnotations }}
+  {{- with merge (ternary (dict "ipam-operator/stopped" "true") dict (eq $stopped "yes")) (default dict .Values.deploymentAnnotations) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  replicas: {{ .Values.replicaCount }}
+  replicas: {{ if $stopped }}0{{ else }}{{ .Values.replicaCount }}{{ end }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   strategy:
     {{- $strategy := .Values.strategy }}

@@ -2,7 +2,7 @@
 {{- $of := .Values.prometheusRule }}
 {{- $thresholds := dict "IPAMPoolNearlyFull" "> 0.9" "IPAMCoolingFillsPool" "> 0.2" "IPAMLeaksHigh" "> 0.25" }}
 {{- $rules := .Files.Get "files/rules.yaml" | fromYaml }}
-{{- include "ipam-operator.checkRules" (list . $rules) }}
+{{- include "ipam-operator.checkRules" . }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -22,12 +22,14 @@ spec:
         {{- if not (has (default "" $rule.alert) $of.disabled) }}
         {{- $_ := set $rule "expr" (replace "job=\"ipam-operator\"" $of.selector $rule.expr) }}
         {{- if $rule.alert }}
-        {{- with get $thresholds $rule.alert }}
-        {{- $_ := set $rule "expr" (replace . (printf "> %v" (get $of.thresholds $rule.alert)) $rule.expr) }}
+        {{- with get (default dict $of.thresholds) $rule.alert }}
+        {{- $_ := set $rule "expr" (replace (get $thresholds $rule.alert) (printf "> %v" .) $rule.expr) }}
         {{- end }}
         {{- $_ := set $rule.annotations "description" (include "ipam-operator.withNames" (list $ $rule.annotations.description)) }}
-        {{- $_ := set $rule "for" (get $of.durations $rule.alert | default $rule.for) }}
-        {{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" $of.runbookUrl (lower $rule.alert)) }}
+        {{- $_ := set $rule "for" (get (default dict $of.durations) $rule.alert | default $rule.for) }}
+        {{- with $of.runbookUrl }}
+        {{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" . (lower $rule.alert)) }}
+        {{- end }}
         {{- with $of.grafanaUrl }}
         {{- $to := "ipam-overview?" }}
         {{- if contains "$labels.ippool" $rule.annotations.summary }}
@@ -38,7 +40,7 @@ spec:
         {{- $_ := set $rule.annotations "dashboard_url" (printf "%s/d/%s{{ with $labels.cluster }}&var-cluster={{ . }}{{ end }}" (trimSuffix "/" .) $to) }}
         {{- end }}
         {{- $_ := set $rule.labels "severity" (get $of.severities $rule.alert | default $rule.labels.severity) }}
-        {{- $_ := set $rule "labels" (mergeOverwrite $rule.labels $of.alertLabels) }}
+        {{- $_ := set $rule "labels" (mergeOverwrite $rule.labels (default dict $of.alertLabels)) }}
         {{- end }}
         - {{- toYaml $rule | nindent 10 }}
         {{- end }}

@@ -1,9 +1,11 @@
 //! Tests the chart on a real API server: the installed operator works with exactly the permissions
 //! that the chart grants, with both API groups and in every mode.
 
-mod values;
-
+mod mode;
+mod releases;
 mod replicas;
+mod stop;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -92,6 +92,8 @@ fn rendered([name, set, example]: &[String; 3]) -> (Result<Objects, String>, Obj
 fn chart_values_change_only_the_expected_objects() {
     let mut all = BTreeSet::new();
     names(&defaults(), "", &mut all);
+    // This value has no entry, so that the chart can tell whether the user has set it.
+    all.insert("config.mode".into());
     let values = values();
     let listed: BTreeSet<String> = values.iter().map(|[name, ..]| name.clone()).collect();
     assert_eq!(all, listed, "VALUES must list each value");
@@ -241,7 +243,7 @@ fn invalid_values_are_rejected_with_a_message() {
         ("adminPage.expose=true", "networkPolicy.enabled"),
         (
             "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
-             prometheusRule.severities.IPAMPoolFul=page",
+             prometheusRule.durations.IPAMPoolFul=1m",
             "there is no alert IPAMPoolFul",
         ),
         (
@@ -251,16 +253,8 @@ fn invalid_values_are_rejected_with_a_message() {
         ),
         ("adminPage.port=0", "/adminPage/port"),
         (
-            "config.server.listen=127.0.0.1:9094",
-            "must not be a loopback address",
-        ),
-        (
-            "config.server.listen=[::1]:9094",
-            "must not be a loopback address",
-        ),
-        (
-            "config.leaderElection.enabled=false",
-            "requires replicaCount=1",
+            "adminPage.expose=true,networkPolicy.enabled=true,hostNetwork=true",
+            "network policies do not protect pods with hostNetwork",
         ),
         (
             "prometheusRule.thresholds.IPAMLeaksHigh=25",
@@ -282,6 +276,82 @@ fn invalid_values_are_rejected_with_a_message() {
         let output = helm(&["template", "ipam-operator", CHART, "--set", wrong]).expect_err(wrong);
         assert!(output.contains(message), "{wrong}: {output}");
     }
+}
+
+/// Returns the warnings in the notes of an installation with these values.
+fn warnings(values: &str) -> Vec<String> {
+    let install = ["install", "ipam-operator", CHART, "--dry-run=client"];
+    let text = helm(&[&install[..], &["--set", values]].concat());
+    let text = text.unwrap_or_else(|e| panic!("{values}: {e}"));
+    let warnings = text.lines().filter_map(|l| l.strip_prefix("WARNING: "));
+    warnings.map(str::to_owned).collect()
+}
+
+#[test]
+fn doubtful_values_are_accepted_with_a_warning() {
+    for (values, message) in [
+        ("config.server.listen=127.0.0.1:9094", "a loopback address"),
+        ("config.server.listen=[::1]:9094", "a loopback address"),
+        ("config.leaderElection.enabled=false", "Set replicaCount=1"),
+        (
+            "PR,prometheusRule.disabled={IPAMPoolFull,IPAMPoolFul}",
+            "there is no alert IPAMPoolFul;",
+        ),
+        (
+            "PR,prometheusRule.severities.IPAMPoolFul=page",
+            "there is no alert IPAMPoolFul;",
+        ),
+        (
+            "config.optOut.namespaces={db,Shop}",
+            "namespaces contains \"Shop\"",
+        ),
+        ("config.optOut.nodes={node/n1}", "contains \"node/n1\""),
+        ("config.optOut.pools={10.0.0.0/8}", "pools contains"),
+    ] {
+        let found = warnings(&values.replace("PR", &required_values("PR")));
+        assert!(
+            matches!(&found[..], [one] if one.contains(message)),
+            "{values}: {found:?}"
+        );
+    }
+    let harmless = "config.leaderElection.enabled=false,replicaCount=1,\
+                    config.optOut.namespaces={db, shop},config.optOut.nodes={n1.example}";
+    assert_eq!(warnings(harmless), [""; 0]);
+}
+
+/// The monitors give the metrics the label `job` that the alerts select.
+#[test]
+fn the_job_follows_the_name_only_if_the_alerts_select_it() {
+    for (selector, job) in [
+        (r#"job="leaks""#, "leaks"),
+        (r#"env="prod", job =~ "leak.*|other""#, "leaks"),
+        (r#"job="ipam-operator""#, "ipam-operator"),
+        (r#"job="ipam-operator",env="prod""#, "ipam-operator"),
+        (r#"job=~"leaks|ipam-operator""#, "ipam-operator"),
+        (r#"cronjob="leaks""#, "ipam-operator"),
+        (r#"job!="leaks""#, "ipam-operator"),
+    ] {
+        let objects = render(&[
+            "--set",
+            "nameOverride=leaks,podMonitor.enabled=true,podMonitor.renderMode=alwaysRender",
+            "--set-literal",
+            &format!("prometheusRule.selector={selector}"),
+        ]);
+        let monitor = &objects.expect("valid")["PodMonitor ops/ipam-operator-leaks"];
+        assert_eq!(
+            monitor["spec"]["podMetricsEndpoints"][0]["relabelings"],
+            json!([{ "targetLabel": "job", "replacement": job }]),
+            "{selector}"
+        );
+    }
+}
+
+#[test]
+fn an_empty_runbook_url_means_the_default() {
+    let on = required_values("PR") + ",grafanaDashboard.enabled=true";
+    let empty = render(&["--set", &on, "--set", "prometheusRule.runbookUrl="]);
+    let default = render(&["--set", &on]).expect("valid");
+    assert_eq!(changes(&default, &empty.expect("valid")), [""; 0]);
 }
 
 #[test]

@@ -119,6 +119,11 @@ fn values_schema_contains_the_configuration_schema() {
     let path = format!("{CHART}/values.schema.json");
     let text = std::fs::read_to_string(ipam_tests::repo(&path)).expect("found");
     let mut schema: Value = serde_json::from_str(&text).expect("JSON");
-    schema["properties"]["config"] = ipam_operator::config::show::schema();
+    let mut config = ipam_operator::config::show::schema();
+    // The chart turns an empty `config` or `mode` into audit mode.
+    config["type"] = json!(["object", "null"]);
+    let modes = config["properties"]["mode"]["enum"].as_array_mut();
+    modes.expect("modes").extend([json!(""), Value::Null]);
+    schema["properties"]["config"] = config;
     ipam_tests::golden::golden([(path, format!("{schema:#}\n"))]);
 }
