@@ -58,6 +58,10 @@ async fn emergency_stop_holds_through_upgrades() {
         assert_eq!(installation.replicas().await, 2, "{name}: still started");
         assert!(!notes.contains("stays stopped"), "{notes}");
 
+        let force = format!("--force-conflicts={}", name == "server");
+        installation.upgrade(CHART, &["--set", "replicaCount=3", &force]);
+        assert_eq!(installation.replicas().await, 3, "{name}: values apply");
+
         installation.stop();
         installation.upgrade(CHART, &["--reuse-values"]);
         assert_eq!(installation.replicas().await, 0, "{name}: stopped again");
