@@ -1,9 +1,12 @@
 //! The commands `completion` and `man`: completion scripts and manual pages.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Command};
 use clap_complete::Shell;
+use clap_mangen::Man;
+use ipam_datastore::files::write_file;
 
 use crate::Error;
 use crate::output::CommandResult;
@@ -43,6 +46,18 @@ pub fn run(args: &CompletionArgs, mut cli: Command) -> CommandResult {
 pub fn man(args: &ManArgs, cli: Command) -> Result<CommandResult, Error> {
     let failed = |e| Error::File(args.folder.display().to_string(), e);
     std::fs::create_dir_all(&args.folder).map_err(failed)?;
-    clap_mangen::generate_to(cli, &args.folder).map_err(failed)?;
+    let mut cli = cli.disable_help_subcommand(true);
+    cli.build();
+    pages(&cli, &args.folder)?;
     Ok(CommandResult::default())
+}
+
+/// Writes the pages of a command and its subcommands.
+fn pages(command: &Command, folder: &Path) -> Result<(), Error> {
+    let page = Man::new(command.clone());
+    let path = folder.join(page.get_filename());
+    let failed = |e: io::Error| Error::File(path.display().to_string(), e);
+    write_file(&path, &[], failed, |out| page.render(out).map_err(failed))?;
+    let mut shown = command.get_subcommands().filter(|c| !c.is_hide_set());
+    shown.try_for_each(|subcommand| pages(subcommand, folder))
 }

@@ -24,6 +24,7 @@
 //! | [`live`] | a live API server as a store |
 //! | [`pseudonyms`] | replacement of names in dumps |
 //! | [`dump`] | the output of `kubectl get -o yaml` as a store, and back |
+//! | [`files`] | writing of files through a temporary name |
 
 mod advice;
 mod bad;
@@ -31,6 +32,7 @@ mod compat;
 pub mod dump;
 mod explained;
 pub mod facts;
+pub mod files;
 pub mod group;
 pub mod live;
 pub mod names;
