@@ -53,8 +53,8 @@ pub struct GracePeriodArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "15m")]
     pub leak_grace_period: TimeDelta,
 
-    /// Treat the files as complete for this kind, even if they contain no such objects, or only
-    /// pods of a single namespace. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
+    /// Treat the files as complete for this kind, even if they contain no such objects, or none of
+    /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
     #[arg(long, value_name = "KIND", requires = "from")]
     pub complete: Vec<CompleteKind>,
 

@@ -384,7 +384,7 @@ fn once(args: &CheckArgs) -> Result<CommandResult, Error> {
     loaded.cache.set_time(Some(now));
     let findings = loaded.findings(now)?;
     if let Some(path) = &args.report {
-        report::write(&loaded, &findings, &limits, now, path)?;
+        report::write(&loaded, &findings, &limits, now, path, &args.source.files())?;
     }
     let (mut problems, mut summary) = (Vec::new(), CheckSummary::default());
     let blocks = if args.show_all_ips || !args.filter.is_empty() {

@@ -1,17 +1,17 @@
 //! The command `collect`: writes the IPAM objects of a cluster to a file.
 
-use std::fs::File;
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ipam_datastore::live::collect::collect;
+use ipam_datastore::files::write_file;
+use ipam_datastore::live::collect::collect_list;
 use ipam_datastore::pseudonyms::Pseudonyms;
 use serde_json::Value;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::output::{CommandResult, remove_part};
+use crate::output::CommandResult;
 use crate::progress::Progress;
 use crate::snapshot::ClusterClient;
 
@@ -52,13 +52,12 @@ pub fn run(args: &CollectArgs) -> Result<CommandResult, Error> {
         };
     }
     let name = args.file.display().to_string();
-    let file = File::create(&args.file).map_err(|e| Error::File(name.clone(), e))?;
-    let written = write(&cluster, names.as_ref(), file).map_err(|e| {
-        remove_part(&args.file);
-        match e {
-            Error::File(_, e) => Error::File(name.clone(), e),
+    let failed = |e| Error::File(name.clone(), e);
+    let written = write_file(&args.file, &args.cluster.files(), failed, |out| {
+        write(&cluster, names.as_ref(), out).map_err(|e| match e {
+            Error::File(_, e) => failed(e),
             e => e,
-        }
+        })
     })?;
     Ok(CommandResult::done(format!(
         "{written} objects written to {name}. Read the file with the option --from.\n"
@@ -84,8 +83,8 @@ fn write(
             progress.set(written);
         }
     };
-    cluster.wait(collect(&cluster.store, names, each))?;
-    done.and_then(|()| out.write_all(b"\n]}\n"))
+    let metadata = cluster.wait(collect_list(&cluster.store, names, each))?;
+    done.and_then(|()| writeln!(out, "\n],\"metadata\":{metadata}}}"))
         .and_then(|()| out.flush())
         .map_err(failed)?;
     Ok(written)

@@ -29,6 +29,7 @@ pub mod completion;
 pub mod configure;
 pub mod diff;
 pub mod explain;
+mod files;
 pub mod lock;
 pub mod output;
 pub mod progress;

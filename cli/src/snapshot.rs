@@ -286,8 +286,8 @@ pub fn loaded(source: &InputArgs, complete: &[CompleteKind]) -> Result<Loaded, E
         &mut |n| progress.set(n),
     )?;
     drop(progress);
-    let missing = dump.missing;
-    if missing.blocks && missing.affinities && missing.handles && missing.pools {
+    let kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
+    if !kinds.iter().any(|kind| dump.counts.contains_key(*kind)) {
         return Err(Error::NoIpam);
     }
     Ok(reading.finish(dump, None))

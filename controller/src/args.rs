@@ -152,8 +152,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "TIME", value_parser = time, requires = "load")]
     pub now: Option<DateTime<Utc>>,
 
-    /// Treat the dump as complete for this kind, even if it contains no such objects, or only pods
-    /// of a single namespace. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
+    /// Treat the dump as complete for this kind, even if it contains no such objects, or none of
+    /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
     #[arg(long, value_name = "KIND", requires = "load")]
     pub complete: Vec<CompleteKind>,
 

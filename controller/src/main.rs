@@ -9,6 +9,7 @@ use clap::Parser as _;
 use ipam::{Clock as _, SystemClock};
 use ipam_datastore::ApiGroup;
 use ipam_datastore::dump::save;
+use ipam_datastore::files::refuse_input;
 use ipam_datastore::live::discovery::discover;
 use ipam_datastore::live::{Access, Connection, DISCOVERY_INTERVAL, controllers_settings};
 use ipam_operator::args::{
@@ -282,6 +283,10 @@ fn on_dumps(
     set_log: SetLog,
 ) -> anyhow::Result<()> {
     config.lease = None;
+    if let Some(path) = &run.save {
+        let inputs = [run.load.clone(), Vec::from_iter(run.sources.file())].concat();
+        refuse_input(path, &inputs).with_context(|| path.display().to_string())?;
+    }
     let mut session = Session::load(&run.load, &run.complete, &config, &mut |_| {})?;
     session
         .dump

@@ -2,27 +2,26 @@
 //! release` accept.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufWriter, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use futures::executor::block_on;
 use ipam::audit::{Finding, FindingKind, SubjectRow};
 use ipam::model::HandleKind;
 use ipam::store::Scanned;
-use ipam::{HandleId, Owner, Table};
+use ipam::{BlockCidr, HandleId, Owner, Table};
 use ipam_accounting::facts::is_windows_handle;
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::{GracePeriods, LeakState};
 use ipam_accounting::{Time, VerdictKind};
 use ipam_datastore::ApiGroup;
+use ipam_datastore::files::write_file;
 use ipam_datastore::names::calico_uid;
 use ipam_datastore::wire::ClusterDetails;
 use serde::{Deserialize, Serialize};
 
 use super::{CheckedAllocation, each_allocation};
 use crate::Error;
-use crate::output::remove_part;
+use crate::output::note;
 use crate::snapshot::Loaded;
 
 /// A report of all allocated addresses.
@@ -119,13 +118,17 @@ impl Report {
         let information = loaded.information().ok_or(Error::NoClusterInformation)?;
         let details = ClusterDetails::of(&information);
         let mut allocations = BTreeMap::<String, Vec<ReportedAllocation>>::new();
+        let doubt = doubt(loaded);
         each_allocation(loaded, limits, now, |row, ordinal, checked| {
             let (owner, seq) = (row.value.owner(), row.value.seq_of(ordinal));
             let ip = checked.ip.to_string();
-            allocations
-                .entry(ip)
-                .or_default()
-                .push(reported(loaded, checked, owner, seq));
+            allocations.entry(ip).or_default().push(reported(
+                loaded,
+                checked,
+                owner,
+                seq,
+                doubt.as_deref(),
+            ));
         })?;
         Ok(Self {
             version: version(&details),
@@ -149,11 +152,20 @@ pub fn version(details: &ClusterDetails) -> String {
     }
 }
 
+/// Returns why a missing object may keep any address that seems leaked. Calico's tool releases what
+/// a report lists without another check, so such a report must list nothing.
+fn doubt(loaded: &Loaded) -> Option<String> {
+    let gaps = loaded.dump.gaps();
+    (loaded.cluster.is_none() && !gaps.is_empty())
+        .then(|| format!("the dump may lack objects of kind {}", gaps.join(", ")))
+}
+
 fn reported(
     loaded: &Loaded,
     a: CheckedAllocation,
     owner: Option<Owner>,
     seq: i64,
+    doubt: Option<&str>,
 ) -> ReportedAllocation {
     let attribute = |name: &str| a.attributes.get(name).cloned().unwrap_or_default();
     let host = match owner {
@@ -165,7 +177,9 @@ fn reported(
     let cooling = a.verdict == VerdictKind::Cooling;
     // An address that must not be released counts as in use, whoever reads the report.
     let held = a.state.is_some_and(LeakState::is_held);
-    let kept = !cooling && (a.verdict != VerdictKind::Leaked || held);
+    let leaked = a.verdict == VerdictKind::Leaked && !held;
+    let doubt = doubt.filter(|_| leaked);
+    let kept = !cooling && (!leaked || doubt.is_some());
     let users: Vec<String> = loaded
         .cache
         .reporter_names(a.ip)
@@ -177,7 +191,7 @@ fn reported(
         .collect();
     let owners = match users.is_empty() {
         false => Some(users),
-        true if kept => Some(vec![a.why.clone()]),
+        true if kept => Some(vec![doubt.unwrap_or(&a.why).to_owned()]),
         true => None,
     };
     ReportedAllocation {
@@ -212,10 +226,14 @@ fn leaked_handles(loaded: &Loaded, findings: &[Finding]) -> Result<Vec<LeakedHan
             }
         })
         .collect();
+    // The addresses of a handle may be in a block that was left out of the dump.
+    let all_blocks = loaded.dump.is_complete("IPAMBlock");
+    let known = |block: &BlockCidr| all_blocks || loaded.cache.block_of(block.net()).is_some();
     let mut leaked = Vec::new();
     let each = &mut |scanned: Scanned<HandleKind>| {
         if let Scanned::Row(row) = scanned
             && let Some(revision) = orphans.get(&row.key)
+            && row.value.blocks.keys().all(known)
         {
             let uid = Some(row.uid.0).filter(|uid| !uid.is_empty());
             leaked.push(LeakedHandle {
@@ -230,25 +248,28 @@ fn leaked_handles(loaded: &Loaded, findings: &[Finding]) -> Result<Vec<LeakedHan
     Ok(leaked)
 }
 
-/// Writes a report to a file.
+/// Writes a report to a file, which must not be one of `inputs`.
 pub(super) fn write(
     loaded: &Loaded,
     findings: &[Finding],
     limits: &GracePeriods,
     now: Time,
     path: &Path,
+    inputs: &[PathBuf],
 ) -> Result<(), Error> {
     let report = Report::new(loaded, findings, limits, now)?;
     let failed = |e: std::io::Error| Error::File(path.display().to_string(), e);
-    let mut file = BufWriter::new(File::create(path).map_err(failed)?);
-    let written = serde_json::to_writer_pretty(&mut file, &report)
-        .map_err(std::io::Error::from)
-        .and_then(|()| file.write_all(b"\n"))
-        .and_then(|()| file.flush());
-    written.map_err(|e| {
-        remove_part(path);
-        failed(e)
-    })
+    write_file(path, inputs, failed, |out| {
+        serde_json::to_writer_pretty(&mut *out, &report).map_err(|e| failed(e.into()))?;
+        out.write_all(b"\n").map_err(failed)
+    })?;
+    if let Some(why) = doubt(loaded) {
+        note(format_args!(
+            "warning: the report lists every address as in use, because {why}: write the dump with \
+             `ipamctl collect`, or follow the notes above"
+        ));
+    }
+    Ok(())
 }
 
 /// Reads a report.

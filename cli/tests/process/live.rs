@@ -338,6 +338,15 @@ async fn ends_collections_cleanly(lab: &Lab) {
     let (_, err, code) = run(&["collect", &file_name, "--kubeconfig", &access]);
     assert!(code == Some(1) && err.contains("forbidden"), "{err}");
     assert!(!file.exists());
+    std::fs::write(&file, "old").expect("written");
+    run(&["collect", &file_name, "--kubeconfig", &access]);
+    assert_eq!(std::fs::read_to_string(&file).expect("kept"), "old");
+    assert_eq!(folder.read_dir().expect("readable").count(), 1);
+    let (_, err, code) = run(&["collect", &access, "--kubeconfig", &access]);
+    assert!(
+        code == Some(1) && err.contains("is also the input"),
+        "{err}"
+    );
 }
 
 async fn collects(lab: &Lab) {
@@ -362,6 +371,10 @@ async fn collects(lab: &Lab) {
             assert_eq!(dump, live);
             assert!(!text.contains("managedFields"));
         }
+        let marked = ipam_datastore::load(&[file.path().into()], &[], &mut |_| {}, &mut |_| {});
+        let marked = marked.expect("loads");
+        let kinds = ["Pod", "Node", "Namespace", "VirtualMachine", "IPAMBlock"];
+        assert_eq!(kinds.map(|kind| marked.is_complete(kind)), [true; 5]);
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod docs;
 mod dumps;
+mod files;
 mod habits;
 mod kubelet;
 mod live;

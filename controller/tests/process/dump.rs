@@ -1,6 +1,8 @@
 //! Tests the operator on a dump: fast-forward simulation, and the real main loop with its HTTP
 //! ports.
 
+use ipam_tests::dumps::file;
+
 use super::{Running, get, operator, repo};
 
 const RUN: [&str; 5] = [
@@ -61,6 +63,24 @@ fn invalid_arguments_and_input_exit_with_1() {
         (Some(1), 1),
         "{err}"
     );
+}
+
+#[test]
+fn saving_never_replaces_an_input() {
+    let example = std::fs::read_to_string(repo(RUN[2])).expect("readable");
+    let settings = "apiVersion: ipam-operator/v1\nkind: OperatorConfig\n";
+    let (dump, config) = (file(&example), file(settings));
+    for (target, content) in [(&dump, example.as_str()), (&config, settings)] {
+        let mut command = operator(&["run", "--fast-forward"]);
+        for (flag, file) in [("--load", &dump), ("--config", &config), ("--save", target)] {
+            command.arg(flag).arg(file.path());
+        }
+        let out = command.output().expect("runs");
+        let err = String::from_utf8(out.stderr).expect("text");
+        assert!(err.contains("is also the input"), "{err}");
+        assert_eq!((out.status.code(), out.stdout.len()), (Some(1), 0));
+        assert!(std::fs::read_to_string(target.path()).expect("readable") == content);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use super::error::DumpError;
@@ -14,6 +14,7 @@ use super::pieces::heads;
 #[derive(Debug)]
 pub struct Input {
     pub(super) name: String,
+    pub(super) path: PathBuf,
     file: File,
     /// Kind and `apiVersion` of every document, read on first use.
     pub(super) heads: OnceLock<Result<Vec<Head>, DumpError>>,
@@ -40,6 +41,7 @@ impl Input {
         Ok(Self {
             file: file.map_err(|e| DumpError::new(&name, e.to_string()))?,
             name,
+            path: path.into(),
             heads: OnceLock::new(),
         })
     }

@@ -9,6 +9,7 @@ use std::io::BufRead;
 use std::ops::Range;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::error::DumpError;
@@ -51,9 +52,11 @@ pub(super) fn cut_json(
         .and_then(|head| reader.end().map(|()| head));
     match (failed, done) {
         (Some(e), _) => Err(e),
-        (None, done) => each(Piece::End(
-            done.map_err(|e| DumpError::new(name, e.to_string()))?,
-        )),
+        (None, done) => {
+            let (head, metadata) = done.map_err(|e| DumpError::new(name, e.to_string()))?;
+            each(Piece::Metadata(&metadata))?;
+            each(Piece::End(head))
+        }
     }
 }
 
@@ -195,31 +198,31 @@ impl Splitter {
 }
 
 /// Visitor of a top-level object or array. Calls back with the text of every object and returns the
-/// kind and `apiVersion` of the top level.
+/// kind and `apiVersion` of the top level, with the metadata if that is a list.
 struct Top<'a, F>(&'a mut F);
 
 /// Visitor of the items of a list.
 struct Items<'a, F>(&'a mut F);
 
 impl<'de, F: FnMut(&str) -> bool> DeserializeSeed<'de> for Top<'_, F> {
-    type Value = Head;
-    fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<Head, D::Error> {
+    type Value = (Head, Value);
+    fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<Self::Value, D::Error> {
         d.deserialize_any(self)
     }
 }
 
 impl<'de, F: FnMut(&str) -> bool> Visitor<'de> for Top<'_, F> {
-    type Value = Head;
+    type Value = (Head, Value);
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object or a list of objects")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<Head, A::Error> {
-        Items(self.0).visit_seq(seq).map(|()| Head::default())
+    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<Self::Value, A::Error> {
+        Items(self.0).visit_seq(seq).map(|()| Default::default())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Head, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let (mut rest, mut listed) = (serde_json::Map::new(), false);
         while let Some(key) = map.next_key::<String>()? {
             if key == "items" {
@@ -231,19 +234,16 @@ impl<'de, F: FnMut(&str) -> bool> Visitor<'de> for Top<'_, F> {
                 rest.insert(key, map.next_value()?);
             }
         }
-        let text = |field: &str| {
-            rest.get(field)
-                .and_then(serde_json::Value::as_str)
-                .map(str::to_owned)
-        };
+        let text = |field: &str| rest.get(field).and_then(Value::as_str).map(str::to_owned);
         let head = Head {
             kind: text("kind"),
             api_version: text("apiVersion"),
         };
         if !listed {
-            (self.0)(&serde_json::Value::Object(rest).to_string());
+            (self.0)(&Value::Object(rest).to_string());
+            return Ok((head, Value::Null));
         }
-        Ok(head)
+        Ok((head, rest.remove("metadata").unwrap_or_default()))
     }
 }
 
@@ -279,7 +279,7 @@ impl<'de, F: FnMut(&str) -> bool> Visitor<'de> for Items<'_, F> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 

@@ -1,7 +1,10 @@
 //! Loading of dumps into a store and a cache, object by object.
 
 mod completeness;
+mod coverage;
 mod decode;
+mod outline;
+mod owners;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -13,9 +16,13 @@ use ipam::model::{HandleKind, Node, NodeKind};
 use ipam::selector::Labels;
 use ipam::store::{Extra, Revision, Row, Uid};
 use ipam_accounting::facts::Lookup;
+use ipam_accounting::inventory::Completeness;
 use serde_json::{Map, Value};
 
+use self::coverage::Coverage;
 use self::decode::{Batch, BatchedText, DecodedObject, DecodedText, decode_core, decode_row};
+use self::outline::Outline;
+use self::owners::Owners;
 use super::complete::CompleteKind;
 use super::error::DumpError;
 use super::groups::{Groups, is_used};
@@ -25,6 +32,7 @@ use super::objects::objects;
 use super::piece::{Piece, TextFormat};
 use super::pieces::cut;
 use super::places::LeftRows;
+use super::rows::DumpRows;
 use super::workers::Workers;
 use crate::bad::{QuarantinedObject, concerns_handles, holds};
 use crate::facts::CoreObject;
@@ -85,10 +93,12 @@ fn load_with(
             }
             Ok::<_, DumpError>(())
         };
+        let mut outline = Outline::default();
         thread::scope(|scope| {
             let mut workers = Workers::new(scope, move |batch: &Batch| batch.decode(input, leave));
             let (mut batch, mut refused) = (Batch::default(), false);
             let end = cut(&input.name, input.reader(), |piece| {
+                outline.take(&piece);
                 if let Piece::Object(object) = piece {
                     batch.add(index, &object);
                 }
@@ -109,6 +119,7 @@ fn load_with(
             }
             end
         })?;
+        loader.coverage.end(input, outline);
     }
     Ok(loader.finish(inputs, complete))
 }
@@ -122,10 +133,16 @@ pub(crate) struct Loader<'a> {
     counts: BTreeMap<String, u64>,
     /// Number of objects of each kind that is not used.
     unused: BTreeMap<String, u64>,
-    /// Kinds of rows that were listed completely from a cluster.
+    /// Kinds that were listed completely from a cluster.
     listed: BTreeSet<&'static str>,
     settings: Option<ControllerSettings>,
-    namespaces: BTreeSet<String>,
+    coverage: Coverage,
+    owners: Owners,
+    /// Kinds of which the dump is known to have all objects, and known to lack some.
+    complete: BTreeSet<&'static str>,
+    partial: BTreeSet<&'static str>,
+    /// See [`Dump::gaps`].
+    gaps: BTreeSet<&'static str>,
     /// Labels of the namespaces.
     labels: BTreeMap<String, Labels>,
     /// Kinds with an object that could not be decoded and has no readable name.
@@ -149,7 +166,11 @@ impl<'a> Loader<'a> {
             unused: BTreeMap::new(),
             listed: BTreeSet::new(),
             settings: None,
-            namespaces: BTreeSet::new(),
+            coverage: Coverage::default(),
+            owners: Owners::default(),
+            complete: BTreeSet::new(),
+            partial: BTreeSet::new(),
+            gaps: BTreeSet::new(),
             labels: BTreeMap::new(),
             nameless: BTreeSet::new(),
             left: None,
@@ -232,7 +253,7 @@ impl Loader<'_> {
         *self.unused.entry(name).or_default() += 1;
     }
 
-    /// Records that a kind of rows was listed completely, so that a missing row proves its absence.
+    /// Records that a kind was listed completely, so that a missing object proves its absence.
     pub(crate) fn listed(&mut self, kind: &'static str) {
         self.listed.insert(kind);
     }
@@ -254,6 +275,7 @@ impl Loader<'_> {
     }
 
     fn count(&mut self, kind: &str) {
+        self.coverage.object(kind);
         match self.counts.get_mut(kind) {
             Some(count) => *count += 1,
             None => drop(self.counts.insert(kind.into(), 1)),
@@ -262,7 +284,10 @@ impl Loader<'_> {
 
     /// Passes a change to the sink, if there is one.
     fn pass(&mut self, update: Option<Update>) {
-        update.into_iter().for_each(|u| (self.sink)(u));
+        if let Some(update) = update {
+            self.owners.take(&update);
+            (self.sink)(update);
+        }
     }
 
     /// Keeps what only nodes and namespaces are read for.
@@ -285,7 +310,7 @@ impl Loader<'_> {
 
     fn opt_out(&mut self, watched: ResourceKind, name: String, opt_out: Option<OptOut>) {
         if opt_out.is_some() {
-            (self.sink)(Update::OptOut(watched, name, opt_out));
+            self.pass(Some(Update::OptOut(watched, name, opt_out)));
         }
     }
 
@@ -298,7 +323,7 @@ impl Loader<'_> {
         update: Update,
     ) {
         match self.compare(key, content) {
-            Before::Nothing => (self.sink)(update),
+            Before::Nothing => self.pass(Some(update)),
             Before::Same => {}
             Before::Different => {
                 let object =
@@ -353,7 +378,7 @@ impl Loader<'_> {
             _ => return,
         };
         self.bad.push(QuarantinedObject::new(kind, object, error));
-        update.into_iter().for_each(|u| (self.sink)(u));
+        self.pass(update);
     }
 
     fn bad_row(&mut self, kind: &str, object: &Value, error: &FieldError) {
@@ -368,14 +393,28 @@ impl Loader<'_> {
     }
 
     pub(crate) fn finish(mut self, inputs: Vec<Input>, complete: &[CompleteKind]) -> Dump {
-        let completeness = self.completeness(complete);
-        let missing = self.missing();
+        let (inputs, left) = (Arc::<[Input]>::from(inputs), self.left.take().map(Arc::new));
+        let rows = DumpRows::new(
+            self.store.clone(),
+            left.clone().map(|left| (inputs.clone(), left)),
+            self.groups.group().unwrap_or(ApiGroup::V1),
+        );
+        self.settle_kinds(complete);
+        let mut completeness = self.completeness();
+        if let Err(e) = self.doubt_owners(&completeness, &rows) {
+            self.notes.push(format!("missing owners are unknown: {e}"));
+            completeness = Completeness::default();
+        }
+        let (missing, mark) = (self.missing(), self.mark());
+        self.note_opt_outs();
         let handles = if concerns_handles(&self.bad) {
             self.store.rows::<HandleKind>()
         } else {
             Vec::new()
         };
-        let holds = holds(&self.bad, (!handles.is_empty()).then_some(&handles));
+        let mut holds = holds(&self.bad, (!handles.is_empty()).then_some(&handles));
+        // A departed node may have addresses in use in a block that the dump lacks.
+        holds.all_nodes |= self.partial.contains("IPAMBlock");
         (self.sink)(Update::Completeness(completeness.clone()));
         (self.sink)(Update::Quarantine(holds.clone()));
         if self.copies > 0 {
@@ -405,8 +444,11 @@ impl Loader<'_> {
             namespaces: self.labels,
             notes: self.notes,
             counts: self.counts,
-            inputs: inputs.into(),
-            left: self.left.map(Arc::new),
+            inputs,
+            left,
+            complete: self.complete,
+            gaps: self.gaps,
+            mark,
         }
     }
 }

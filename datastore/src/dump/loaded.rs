@@ -1,6 +1,6 @@
 //! What is loaded from the input files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ipam::audit::MissingKinds;
@@ -9,6 +9,7 @@ use ipam::{MemStore, UndecodableObject};
 use ipam_accounting::inventory::{Completeness, Quarantine};
 
 use super::input::Input;
+use super::mark::Mark;
 use super::places::LeftRows;
 use super::rows::DumpRows;
 use crate::group::ApiGroup;
@@ -25,9 +26,11 @@ pub struct Dump {
     pub bad: Vec<UndecodableObject>,
     /// Everything that must not be released because of [`Self::bad`].
     pub holds: Quarantine,
-    /// Kinds of rows of which the dump has no object.
+    /// Kinds of rows of which the dump has no object, or not all.
     pub missing: MissingKinds,
-    /// Kinds of which the dump is complete, so that a missing object proves its absence.
+    /// Kinds of which the dump is complete, so that a missing object proves its absence. The sink
+    /// has received the exceptions as uncertain objects, such as the pods of a namespace of which
+    /// the dump has none.
     pub completeness: Completeness,
     /// Configuration of Calico's kube-controllers, if present.
     pub settings: Option<ControllerSettings>,
@@ -40,9 +43,25 @@ pub struct Dump {
     pub(super) inputs: Arc<[Input]>,
     /// Rows that stay in the files; `None` if the store contains all rows.
     pub(super) left: Option<Arc<LeftRows>>,
+    pub(super) complete: BTreeSet<&'static str>,
+    pub(super) gaps: BTreeSet<&'static str>,
+    /// Mark for a saved copy.
+    pub(super) mark: Mark,
 }
 
 impl Dump {
+    /// Returns whether the dump is known to have all objects of a kind, such as `IPAMBlock`: they
+    /// were listed from a cluster, or the dump or the user says so.
+    pub fn is_complete(&self, kind: &str) -> bool {
+        self.complete.contains(kind)
+    }
+
+    /// Returns the kinds of which objects seem to be missing that could keep any leaked address:
+    /// by reporting it, by an opt-out, or by another address of its handle.
+    pub fn gaps(&self) -> Vec<&'static str> {
+        self.gaps.iter().copied().collect()
+    }
+
     /// Returns all rows, wherever they are.
     pub fn rows(&self) -> DumpRows {
         DumpRows::new(

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::lenient::Lenient;
-use super::piece::{Head, TextFormat};
+use super::piece::{Head, List, TextFormat};
 
 /// Parses the text of one object.
 pub(super) fn parse<T: DeserializeOwned>(text: &str, form: TextFormat) -> Result<T, String> {
@@ -28,16 +28,32 @@ pub(super) fn objects(
     form: TextFormat,
     head: &dyn Fn() -> Result<Head, String>,
 ) -> Result<Vec<Map<String, Value>>, String> {
+    contents(text, form, head).map(|contents| contents.objects)
+}
+
+/// The objects of a piece, and the lists in the piece that contain them.
+#[derive(Default)]
+pub(super) struct Contents {
+    pub objects: Vec<Map<String, Value>>,
+    pub lists: Vec<List>,
+}
+
+/// Does the same as [`objects`], and returns the lists as well.
+pub(super) fn contents(
+    text: &str,
+    form: TextFormat,
+    head: &dyn Fn() -> Result<Head, String>,
+) -> Result<Contents, String> {
     let Lenient(value) = parse(text, form)?;
-    let mut objects = Vec::new();
-    expand(value, head, &mut objects)?;
-    Ok(objects)
+    let mut contents = Contents::default();
+    expand(value, head, &mut contents)?;
+    Ok(contents)
 }
 
 fn expand(
     value: Value,
     head: &dyn Fn() -> Result<Head, String>,
-    objects: &mut Vec<Map<String, Value>>,
+    contents: &mut Contents,
 ) -> Result<(), String> {
     let Value::Object(mut map) = value else {
         return Err(format!(
@@ -51,10 +67,15 @@ fn expand(
         api_version: text("apiVersion"),
     };
     if map.contains_key("items") && list.kind.as_ref().is_none_or(|kind| kind.ends_with("List")) {
+        contents.lists.push(List {
+            kind: list.kind.clone(),
+            metadata: map.remove("metadata").unwrap_or_default(),
+            items: map["items"].as_array().map_or(0, Vec::len) as u64,
+        });
         return match map.remove("items") {
             Some(Value::Array(items)) => items
                 .into_iter()
-                .try_for_each(|item| expand(item, &|| Ok(list.clone()), objects)),
+                .try_for_each(|item| expand(item, &|| Ok(list.clone()), contents)),
             Some(Value::Null) => Ok(()),
             _ => Err("items is not a list".into()),
         };
@@ -66,7 +87,7 @@ fn expand(
         map.insert("kind".into(), kind.into());
         map.entry("apiVersion").or_insert(api_version.into());
     }
-    objects.push(map);
+    contents.objects.push(map);
     Ok(())
 }
 

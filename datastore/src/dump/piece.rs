@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use serde_json::Value;
+
 /// Text format of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TextFormat {
@@ -20,6 +22,8 @@ pub(super) enum Piece<'a> {
     Frame(&'a str),
     /// An object.
     Object(ObjectText<'a>),
+    /// The metadata of the list that the current document is. Its text is part of a frame.
+    Metadata(&'a Value),
     /// The end of a document.
     End(Head),
 }
@@ -35,6 +39,15 @@ pub(super) struct ObjectText<'a> {
     pub document: usize,
     /// Position of the text in the input, or of a larger text that contains the object.
     pub bytes: Range<u64>,
+}
+
+/// A list, without its objects.
+#[derive(Debug, Default)]
+pub(super) struct List {
+    pub kind: Option<String>,
+    pub metadata: Value,
+    /// Number of objects.
+    pub items: u64,
 }
 
 /// Kind and `apiVersion` at the top level of a document.

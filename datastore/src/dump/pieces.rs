@@ -2,8 +2,11 @@
 
 use std::io::BufRead;
 
+use serde_json::{Value, json};
+
 use super::error::DumpError;
 use super::json::cut_json;
+use super::objects::parse;
 use super::piece::{Head, ObjectText, Piece, TextFormat};
 
 /// Splits input into pieces, in order. The concatenated pieces equal the input, except for the
@@ -126,6 +129,18 @@ fn is_field(line: &str) -> bool {
         && line.contains(':')
 }
 
+/// Returns the field `metadata` of the frame of a list.
+fn metadata(frame: &str) -> Option<Value> {
+    let mut lines = frame.split_inclusive('\n');
+    let first = lines.find(|line| field(line, "metadata").is_some())?;
+    let text = first.to_owned() + &lines.take_while(|l| !is_field(l)).collect::<String>();
+    match parse::<Value>(&text, TextFormat::Document) {
+        Ok(mut fields) => fields.get_mut("metadata").map(Value::take),
+        // The text may be cut off in the token for the next page.
+        Err(_) => text.contains("continue").then(|| json!({"continue": "?"})),
+    }
+}
+
 impl<F: FnMut(Piece<'_>) -> Result<(), DumpError>> Cutter<'_, F> {
     fn take(&mut self, line: &str) -> Result<(), DumpError> {
         let marker = |mark| {
@@ -222,6 +237,9 @@ impl<F: FnMut(Piece<'_>) -> Result<(), DumpError>> Cutter<'_, F> {
     }
 
     fn frame(&mut self) -> Result<(), DumpError> {
+        if let Some(metadata) = metadata(&self.held) {
+            (self.each)(Piece::Metadata(&metadata))?;
+        }
         let done = if self.held.is_empty() {
             Ok(())
         } else {
@@ -282,7 +300,7 @@ mod tests {
                     assert!(there == object.text || is_whole, "{there}");
                     out.push((object.text.to_owned(), Some(object.form)));
                 }
-                Piece::End(_) => {}
+                Piece::Metadata(_) | Piece::End(_) => {}
             }
             Ok(())
         });

@@ -1,7 +1,6 @@
 //! Saving of a dump: a copy of the input in which changed rows are replaced or omitted.
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{self, Write};
 use std::path::Path;
 
 use ipam::mem::StoredKind;
@@ -13,11 +12,12 @@ use super::loaded::Dump;
 use super::objects::objects;
 use super::piece::{Head, ObjectText, Piece, TextFormat};
 use super::pieces::cut;
+use crate::files::write_file;
 use crate::group::ApiGroup;
 use crate::wire::{Wire, decode, encode};
 
 /// First line of every saved dump.
-const MARK: &str = "# Simulated by ipam-operator: this is not the state of any cluster.\n";
+const FIRST_LINE: &str = "# Simulated by ipam-operator: this is not the state of any cluster.\n";
 
 /// What happens to an object when the dump is saved.
 enum Fate {
@@ -28,14 +28,23 @@ enum Fate {
 
 /// Writes the dump with the current rows of the store. Rows keep the `resourceVersion` and UID with
 /// which they were loaded, so applying the file to the original cluster is a compare-and-swap. A
-/// single YAML input keeps its layout; any other input becomes one YAML list.
+/// single YAML input keeps its layout; any other input becomes one YAML list. A comment
+/// records of which kinds the input was known to have all objects, or to lack some.
 ///
 /// # Errors
-/// The input cannot be read again, or the file cannot be written.
+/// The input cannot be read again, or the file is an input or cannot be written.
 pub fn save(dump: &Dump, path: &Path) -> Result<(), DumpError> {
-    let failed = |e: std::io::Error| DumpError::new(path.display().to_string(), e.to_string());
-    let mut out = BufWriter::new(File::create(path).map_err(failed)?);
-    out.write_all(MARK.as_bytes()).map_err(failed)?;
+    let failed = |e: io::Error| DumpError::new(path.display().to_string(), e.to_string());
+    let inputs: Vec<_> = dump.inputs.iter().map(|i| i.path.clone()).collect();
+    write_file(path, &inputs, failed, |out| write(dump, out, &failed))
+}
+
+fn write(
+    dump: &Dump,
+    out: &mut dyn Write,
+    failed: &dyn Fn(io::Error) -> DumpError,
+) -> Result<(), DumpError> {
+    write!(out, "{FIRST_LINE}{}", dump.mark.comment()).map_err(failed)?;
     let keeps_layout = dump.inputs.len() == 1 && !is_json(dump)?;
     if !keeps_layout {
         out.write_all(b"apiVersion: v1\nitems:\n").map_err(failed)?;
@@ -44,7 +53,7 @@ pub fn save(dump: &Dump, path: &Path) -> Result<(), DumpError> {
         cut(&input.name, input.reader(), |piece| {
             let text = match piece {
                 Piece::Frame(text) if keeps_layout => text.to_owned(),
-                Piece::Frame(_) | Piece::End(_) => return Ok(()),
+                Piece::Frame(_) | Piece::Metadata(_) | Piece::End(_) => return Ok(()),
                 Piece::Object(ObjectText {
                     text,
                     form,
@@ -64,13 +73,15 @@ pub fn save(dump: &Dump, path: &Path) -> Result<(), DumpError> {
                         .map_err(|why| DumpError::new(&input.name, why))?
                 }
             };
-            out.write_all(text.as_bytes()).map_err(failed)
+            // A last line without an end would look truncated, although the mark denies that.
+            let ends = text.is_empty() || text.ends_with('\n') || dump.mark.lacks_pods();
+            write!(out, "{text}{}", if ends { "" } else { "\n" }).map_err(failed)
         })?;
     }
     if !keeps_layout {
         out.write_all(b"kind: List\n").map_err(failed)?;
     }
-    out.flush().map_err(failed)
+    Ok(())
 }
 
 fn is_json(dump: &Dump) -> Result<bool, DumpError> {

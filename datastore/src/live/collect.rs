@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 
 use super::kinds::place;
 use super::store::KubeStore;
+use crate::dump::Mark;
 use crate::facts::pruned;
 use crate::pseudonyms::Pseudonyms;
 use crate::update::ResourceKind;
@@ -33,9 +34,27 @@ pub async fn collect(
     pseudonyms: Option<&Pseudonyms>,
     each: &mut (dyn FnMut(Value) + Send),
 ) -> Result<(), StoreError> {
-    let group = store.group();
+    collect_list(store, pseudonyms, each).await.map(drop)
+}
+
+/// Does the same as [`collect`], and returns the `metadata` for a list of these objects, by which a
+/// reader knows of which kinds the list has all objects.
+///
+/// # Errors
+/// Those of [`collect`].
+pub async fn collect_list(
+    store: &KubeStore,
+    pseudonyms: Option<&Pseudonyms>,
+    each: &mut (dyn FnMut(Value) + Send),
+) -> Result<Value, StoreError> {
+    let (group, mut mark) = (store.group(), Mark::default());
     for (kind, plural) in stored_kinds(group) {
         let path = format!("/apis/{}/{plural}", group.api_version());
+        let mut objects = 0;
+        let mut each = |object| {
+            objects += 1;
+            each(object);
+        };
         let mut take = |mut object: Map<String, Value>| {
             object.insert("apiVersion".into(), group.api_version().into());
             object.insert("kind".into(), kind.into());
@@ -47,10 +66,12 @@ pub async fn collect(
                 Some(names) => names
                     .row(kind, group, object)
                     .into_iter()
-                    .for_each(&mut *each),
+                    .for_each(&mut each),
             }
         };
-        read(store, kind, &path, &mut take).await?;
+        if read(store, kind, &path, &mut take).await? {
+            mark.complete(kind, objects);
+        }
     }
     for watched in CORE {
         let (kind, path) = place(watched, group);
@@ -60,7 +81,9 @@ pub async fn collect(
             .rsplit_once('/')
             .map_or("v1", |(version, _)| version)
             .to_owned();
+        let mut objects = 0;
         let mut take = |mut object: Map<String, Value>| {
+            objects += 1;
             object.insert("apiVersion".into(), version.as_str().into());
             object.insert("kind".into(), kind.into());
             let object = pruned(&Value::Object(object));
@@ -69,21 +92,23 @@ pub async fn collect(
                 Some(names) => names.core(object),
             });
         };
-        read(store, kind, &path, &mut take).await?;
+        if read(store, kind, &path, &mut take).await? {
+            mark.complete(kind, objects);
+        }
     }
-    Ok(())
+    Ok(mark.metadata())
 }
 
-/// Lists a kind. A kind that the server does not serve has no objects.
+/// Lists a kind. Returns whether the server serves the kind.
 async fn read(
     store: &KubeStore,
     kind: &'static str,
     path: &str,
     take: &mut (dyn FnMut(Map<String, Value>) + Send),
-) -> Result<(), StoreError> {
+) -> Result<bool, StoreError> {
     match store.each(kind, path, "", Freshness::Latest, take).await {
-        Err(StoreError::NotServed(_)) => Ok(()),
-        done => done.map(drop),
+        Err(StoreError::NotServed(_)) => Ok(false),
+        done => done.map(|_| true),
     }
 }
 
@@ -113,8 +138,12 @@ mod tests {
         };
         let mut objects = Vec::new();
         let each = &mut |object: Value| objects.push(object);
-        let done = server.during(collect(&store, None, each), answer).await;
-        assert_eq!(done, Ok(()));
+        let done = server
+            .during(collect_list(&store, None, each), answer)
+            .await;
+        let mark = "BlockAffinity=0,IPAMBlock=1,IPAMHandle=0,IPPool=0,Namespace=0,Node=0,Pod=1";
+        let metadata = json!({"annotations": {"ipam-operator/objects": mark}});
+        assert_eq!(done, Ok(metadata), "virtual machines are not served");
         let block = json!({"apiVersion": "projectcalico.org/v3", "kind": "IPAMBlock",
             "metadata": {"name": "10-0-0-0-30"}, "spec": empty_block()});
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},

@@ -78,7 +78,10 @@ pub async fn snapshot(
             .each(kind, &path, "", Freshness::Latest, &mut take)
             .await
         {
-            Ok(_) => complete.extend(proves),
+            Ok(_) => {
+                loader.listed(kind);
+                complete.extend(proves);
+            }
             Err(StoreError::NotServed(_)) if watched.optional() => {}
             Err(e) => return Err(DumpError::new(kind, e.to_string())),
         }

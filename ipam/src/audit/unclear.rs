@@ -7,7 +7,8 @@ use crate::ids::BlockCidr;
 use crate::model::{AffinityKind, BlockKind, HandleKind};
 use crate::store::{Kind as _, UndecodableObject};
 
-/// Kinds of objects that a source does not contain at all. Checks that depend on them are skipped.
+/// Kinds of objects that a source does not contain, or only in part. Checks that depend on them are
+/// skipped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MissingKinds {
     /// There are no blocks.

@@ -72,6 +72,7 @@ impl Space {
             enabled: of(false),
             pools: of(true),
             complete: !snapshot.pools.is_empty()
+                && !snapshot.missing.pools
                 && readable
                 && bad(PoolKind::NAME).next().is_none(),
             unclear: snapshot.bad.iter().filter_map(|b| b.block).collect(),

@@ -39,6 +39,7 @@ mod simulation {
     mod example;
     mod foreign_objects;
     mod invalid_input;
+    mod partial_dumps;
     mod plans;
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::super::groups::is_used;
 use super::super::input::Input;
-use super::super::objects::{hash, objects, parse};
+use super::super::objects::{Contents, contents, hash, parse};
 use super::super::piece::{Head, ObjectText, TextFormat};
 use super::super::places::Place;
 use super::super::rows::{is_left, row_hash};
@@ -118,11 +118,12 @@ fn decode_text(
     if let Some(core) = core_object(text, form, head) {
         return vec![Ok(decode_core(&core))];
     }
-    match objects(text, form, head) {
-        Ok(objects) => objects
-            .into_iter()
-            .map(|object| decode_object(object, leave))
-            .collect(),
+    match contents(text, form, head) {
+        Ok(Contents { objects, lists }) => {
+            let list = |list| Ok(DecodedObject::other(|loader| loader.coverage.list(list)));
+            let objects = objects.into_iter().map(|o| decode_object(o, leave));
+            objects.chain(lists.into_iter().map(list)).collect()
+        }
         Err(why) => vec![Err(why)],
     }
 }
@@ -198,9 +199,6 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
         loader.count(&kind);
         if let Some((labels, opt_out)) = about_node {
             loader.labelled(&kind, &name, labels, opt_out);
-        }
-        if kind == "Pod" && !loader.namespaces.contains(&namespace) {
-            loader.namespaces.insert(namespace.clone());
         }
         if let Some((content, update)) = facts {
             loader.once((&kind, &namespace, &name), (key, content), update);

@@ -33,7 +33,8 @@ use tempfile::NamedTempFile;
 const CORPUS: &str = "tests/data/foreign-objects.yaml";
 const GROUPS: [ApiGroup; 2] = [ApiGroup::V1, ApiGroup::V3];
 /// Kinds of which a missing object does not exist.
-const COMPLETE: [CompleteKind; 2] = [
+const COMPLETE: [CompleteKind; 3] = [
+    CompleteKind::Pod,
     CompleteKind::VirtualMachine,
     CompleteKind::VirtualMachineInstance,
 ];

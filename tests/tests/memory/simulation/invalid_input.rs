@@ -67,7 +67,7 @@ fn block(cidr: &str, handles: [&str; 2], change: &[(&str, &str)]) -> String {
 /// Objects that prove that the pods and the node do not exist.
 const WORLD: &str = "- {apiVersion: v1, kind: Node, metadata: {name: alive}}
 - {apiVersion: v1, kind: Pod, metadata: {namespace: a, name: x}, spec: {nodeName: alive}, status: {podIP: 10.9.9.9}}
-- {apiVersion: v1, kind: Pod, metadata: {namespace: b, name: x}, spec: {nodeName: alive}, status: {podIP: 10.9.9.8}}
+- {apiVersion: v1, kind: Pod, metadata: {namespace: ns, name: x}, spec: {nodeName: alive}, status: {podIP: 10.9.9.8}}
 ";
 
 fn handle(id: &str, cidr: &str) -> String {
