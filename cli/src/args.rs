@@ -55,7 +55,7 @@ pub struct GracePeriodArgs {
 
     /// Treat the files as complete for this kind, even if they contain no such objects, or none of
     /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
-    #[arg(long, value_name = "KIND", requires = "from")]
+    #[arg(long, value_name = "KIND")]
     pub complete: Vec<CompleteKind>,
 
     /// Time as of which the addresses are judged, in RFC 3339 format. Default: the current time.

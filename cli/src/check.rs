@@ -237,7 +237,7 @@ fn all_blocks(loaded: &Loaded) -> BTreeSet<BlockCidr> {
 }
 
 /// Passes every allocated address of these blocks to `each`, with its block and ordinal.
-fn each_allocation_of(
+pub(crate) fn each_allocation_of(
     loaded: &Loaded,
     blocks: &BTreeSet<BlockCidr>,
     limits: &GracePeriods,
@@ -374,10 +374,19 @@ pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<Ch
 /// # Errors
 /// The objects cannot be loaded, or the report cannot be written.
 pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
-    watched(&args.watch, || once(args))
+    watched(&args.watch, || Ok(checked(args)?.0))
 }
 
-fn once(args: &CheckArgs) -> Result<CommandResult, Error> {
+/// What the result of a check is based on.
+pub(crate) struct Checked {
+    pub loaded: Loaded,
+    /// The findings that the filters select.
+    pub findings: Vec<Finding>,
+    pub now: Time,
+}
+
+/// Runs the command once.
+pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Error> {
     let mut loaded = loaded(&args.source, &args.judging.complete)?;
     args.filter.require_known(&loaded)?;
     let (limits, now) = (args.judging.limits(), args.judging.now());
@@ -412,8 +421,11 @@ fn once(args: &CheckArgs) -> Result<CommandResult, Error> {
         .render_with(&problems, Some(&summary), |screen| {
             text::text(&problems, &summary, screen)
         })?;
-    Ok(CommandResult {
-        text,
-        problems: text::count(&problems) > 0,
-    })
+    let problems = text::count(&problems) > 0;
+    let checked = Checked {
+        loaded,
+        findings,
+        now,
+    };
+    Ok((CommandResult { text, problems }, checked))
 }

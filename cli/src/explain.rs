@@ -77,5 +77,9 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     let text = args.output.render(&items, |screen| {
         objects::text(&loaded, &target, &items, &pods, screen)
     })?;
-    Ok(CommandResult::done(text))
+    let ExplainTarget::Address(ip) = target else {
+        return Ok(CommandResult::done(text));
+    };
+    let judging = (&limits, args.judging.now());
+    crate::compat::explanation(text, &args.output, &loaded, ip, judging).map(CommandResult::done)
 }

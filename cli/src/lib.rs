@@ -20,11 +20,14 @@
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | [`schema`] | the JSON schema of all results |
+//! | `compat` | arguments and JSON of release 251a9ad |
 
 pub mod args;
 pub mod check;
 pub mod collect;
 pub mod command;
+#[doc(hidden)]
+pub mod compat;
 pub mod completion;
 pub mod configure;
 pub mod diff;
@@ -124,8 +127,9 @@ pub const PROBLEMS: u8 = 2;
 
 /// Runs a command and returns its result.
 fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
+    compat::selected()?;
     match &cli.command {
-        Command::Check(args) => check::run(args),
+        Command::Check(args) => compat::check(args),
         Command::Collect(args) => collect::run(args),
         Command::Completion(args) => Ok(completion::run(args, Cli::command())),
         Command::Configure(args) => configure::run(args),

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::CommandFactory as _;
 use ipamctl::command::Cli;
 use ipamctl::split::USAGE;
 
@@ -27,7 +27,7 @@ fn parsed() -> Result<Cli, clap::Error> {
             .bin_name("kubectl ipam")
             .mut_subcommand("split", |split| split.override_usage(usage));
     }
-    Cli::from_arg_matches(&command.try_get_matches()?)
+    ipamctl::compat::parse(command)
 }
 
 fn main() -> ExitCode {

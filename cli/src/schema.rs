@@ -32,6 +32,7 @@ fn list<T: Item>(generator: &mut SchemaGenerator, summary: Option<Schema>) -> Va
     if let Some(summary) = summary {
         schema["properties"]["summary"] = summary.into();
     }
+    crate::compat::describe(T::KIND, &mut schema);
     schema
 }
 

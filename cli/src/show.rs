@@ -11,12 +11,15 @@ use ipam::model::Config;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub(crate) use self::address::AssignmentState;
 pub use self::address::{AddressAssignment, assignment};
 pub use self::borrowed::BorrowedAddress;
 pub use self::node::NodeBlocks;
+pub(crate) use self::pools::AddressCounts;
 pub use self::pools::{BlockRow, ORPHANS, PoolRow, percent, utilization};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs, address_of};
+use crate::compat;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text};
 use crate::snapshot::{Loaded, loaded};
 use crate::watch::{WatchArgs, watched};
@@ -131,7 +134,8 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
             Some(ip) => {
                 let found = assignment(&loaded, ip);
                 let items = std::slice::from_ref(&found);
-                args.output.render(items, |_| address::text(&found))?
+                let text = args.output.render(items, |_| address::text(&found))?;
+                compat::assignment(text, &args.output, &found)?
             }
             None => view(args, &loaded)?,
         }))
@@ -141,10 +145,7 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
 fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
     let out = &args.output;
     if args.blocks {
-        let rows = utilization(loaded);
-        return out.render(&rows, |screen| {
-            pools::text(&rows, true, args.judging.now(), screen)
-        });
+        return pool_view(args, loaded);
     }
     if args.borrowed {
         let (mut rows, unclear) = borrowed::borrowed(loaded);
@@ -165,8 +166,15 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
             node::text(&node, args.judging.now(), screen)
         });
     }
+    pool_view(args, loaded)
+}
+
+fn pool_view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
     let rows = utilization(loaded);
-    out.render(&rows, |screen| {
-        pools::text(&rows, false, args.judging.now(), screen)
+    if let Some(text) = compat::utilization(&args.output, &rows)? {
+        return Ok(text);
+    }
+    args.output.render(&rows, |screen| {
+        pools::text(&rows, args.blocks, args.judging.now(), screen)
     })
 }

@@ -1,5 +1,7 @@
 //! JSON form of the explanation of an address.
 
+pub(crate) mod compat;
+
 use std::net::IpAddr;
 
 use ipam_accounting::Verdict;

@@ -46,6 +46,7 @@ pub mod wire;
 pub use advice::{advice, brake_allowance};
 pub use compat::group::*;
 pub use dump::{Dump, DumpError, load};
+pub use explained::compat::restore_251a9ad;
 pub use explained::explained;
 pub use group::ApiGroup;
 pub use live::KubeStore;

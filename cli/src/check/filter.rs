@@ -91,7 +91,7 @@ impl FilterArgs {
     }
 
     /// Returns whether an address is selected.
-    pub(super) fn selects(&self, loaded: &Loaded, a: &CheckedAllocation) -> bool {
+    pub(crate) fn selects(&self, loaded: &Loaded, a: &CheckedAllocation) -> bool {
         let block = || a.block.parse().ok().and_then(|cidr| owner(loaded, cidr));
         let on_node = self.node.is_none()
             || fits(&self.node, a.node.as_deref())

@@ -104,12 +104,30 @@ This page is generated from the program.
 
 With `-o json` or `-o yaml`, all commands but `collect` and `completion` print a list with `apiVersion`, `kind` and `items`.
 [ipamctl.schema.json](ipamctl.schema.json) describes the items.
+[Scripts for release 251a9ad](#scripts-for-release-251a9ad) describes further, deprecated keys.
 
 | Exit status | Meaning |
 |---|---|
 | 0 | The command succeeded and found no problem. |
 | 1 | The command failed, or its arguments are invalid. |
 | 2 | The command found problems, or refused a part of the request. |
+
+## Scripts for release 251a9ad
+
+With `-o json`, three commands also print the top-level keys of release 251a9ad, with the values of that release.
+New scripts should read `items`.
+
+| Command | Further keys |
+|---|---|
+| `check`, without `--watch` | `allocations` has every allocated address, in address order, and `findings` has the findings. Filters apply to both, so `--only findings` shortens the output for a large cluster. |
+| `explain ADDRESS` | The explanation, with `when`, `held` and `reportedBy`. `rule` is the old id of the rule, or its name if the rule is newer. |
+| `show --ip` | `ip`, `state`, `block`, `handle`, `active` and `alternate`. A leaked address has the state `in use`. |
+
+In that release, `show -o json` printed an array of pools, in which `inUse` included leaked addresses.
+The environment variable `IPAM_OPERATOR_COMPATIBILITY=251a9ad` selects this form.
+Any other value that is not empty is an error.
+
+`check`, `explain` and `show` also accept several files after one `--from`, as in `ipamctl check --from *.yaml`.
 
 ## For users of calicoctl
 

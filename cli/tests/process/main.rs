@@ -1,5 +1,6 @@
 //! Tests the output and exit status of the built program.
 
+mod compat;
 mod docs;
 mod dumps;
 mod files;

@@ -23,6 +23,7 @@ pub fn ipamctl(args: &[&str]) -> Command {
         "KUBECONFIG",
         "KUBERNETES_SERVICE_HOST",
         "COLUMNS",
+        "IPAM_OPERATOR_COMPATIBILITY",
         "NO_COLOR",
     ] {
         command.env_remove(name);

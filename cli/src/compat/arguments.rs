@@ -1,0 +1,47 @@
+//! Several files after one `--from`, for the commands that release 251a9ad had.
+
+use clap::error::ErrorKind;
+use clap::{Command as Parser, FromArgMatches as _};
+
+use crate::command::{Cli, Command};
+
+/// Parses the command line of the process with `parser`, the parser of [`Cli`].
+///
+/// # Errors
+/// The command line is invalid, or asks for help.
+pub fn parse(mut parser: Parser) -> Result<Cli, clap::Error> {
+    for name in ["check", "explain", "show"] {
+        // `mut_subcommand` would move the command to the end of the list.
+        if let Some(command) = parser.find_subcommand_mut(name) {
+            *command = command.clone().mut_arg("from", |from| from.num_args(1..));
+        }
+    }
+    match parser.clone().try_get_matches() {
+        Err(e) if e.kind() == ErrorKind::MissingRequiredArgument => {
+            target_after_files(parser).ok_or(e)
+        }
+        matches => Cli::from_arg_matches(&matches?),
+    }
+}
+
+/// Parses `explain --from FILE TARGET`, in which `--from` takes the target as a further file.
+fn target_after_files(parser: Parser) -> Option<Cli> {
+    let optional = |explain: Parser| {
+        explain.mut_arg("target", |target| target.required(false).default_value(""))
+    };
+    let parser = parser.mut_subcommand("explain", optional);
+    let matches = parser.try_get_matches().ok()?;
+    let (mut files, mut target) = (0, None);
+    let explain = matches.subcommand_matches("explain")?;
+    for values in explain.get_raw_occurrences("from")? {
+        files += values.len();
+        if values.len() > 1 {
+            target = Some(files - 1);
+        }
+    }
+    let mut cli = Cli::from_arg_matches(&matches).ok()?;
+    if let Command::Explain(args) = &mut cli.command {
+        args.target = args.source.from.remove(target?).to_str()?.into();
+    }
+    Some(cli)
+}
