@@ -28,8 +28,6 @@ use crate::state::rate::Rate;
 
 /// Longest time ahead for which an allowance of the circuit breaker may be granted.
 const LONGEST_ALLOWANCE: TimeDelta = TimeDelta::hours(24);
-/// Shortest time that a leader must have to confirm a renewal of its Lease.
-const SHORTEST_RENEWAL: Duration = Duration::from_secs(1);
 
 /// What to do about handles and affinities that contradict the blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,7 +191,7 @@ impl OperatorConfig {
             wrong.push("server.tls: certFile and keyFile must be set together".into());
         }
         if let Some(lease) = &self.lease
-            && lease.grace + SHORTEST_RENEWAL > lease.duration
+            && lease.grace >= lease.duration
         {
             let why = "must be at least 1s shorter than leaderElection.leaseDuration";
             wrong.push(format!("leaderElection.grace: {why}"));
@@ -312,11 +310,12 @@ impl TypedValues<'_> {
                 .to_std()
                 .unwrap_or_default()
         };
+        let duration = short("leaderElection.leaseDuration");
         LeaseSettings {
             name: self.text("leaderElection.leaseName"),
             namespace: self.text("leaderElection.leaseNamespace"),
-            duration: short("leaderElection.leaseDuration"),
-            grace: short("leaderElection.grace"),
+            duration,
+            grace: crate::compat::lease_grace(duration, short("leaderElection.grace")),
         }
     }
 }

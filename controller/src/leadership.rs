@@ -23,6 +23,7 @@ use tokio::time::timeout;
 
 use self::elector::{Elector, LeaseChange, Lost, Record, Step, Timing};
 use crate::clocks::{RealClocks, pause};
+use crate::compat::LeaseWriter;
 use crate::config::LeaseSettings;
 
 pub mod elector;
@@ -44,6 +45,9 @@ struct State {
     work_ended: AtomicBool,
     /// Identity of the replica that holds the Lease; empty if unknown.
     holder: Mutex<String>,
+    /// Message with which the API server has forbidden a request for the Lease, until a write is
+    /// permitted.
+    denied: Mutex<Option<String>>,
 }
 
 /// Whether this replica may act. Clones share the state.
@@ -68,6 +72,7 @@ impl Leadership {
             changed: Notify::new(),
             work_ended: AtomicBool::new(false),
             holder: Mutex::default(),
+            denied: Mutex::default(),
         }))
     }
 
@@ -98,6 +103,13 @@ impl Leadership {
         let holder = self.0.holder.lock().unwrap_or_else(PoisonError::into_inner);
         let pod = holder.rsplit_once('_').map_or("", |(pod, _)| pod);
         pod.into()
+    }
+
+    /// Returns why this replica cannot become the leader, if it lacks a permission.
+    pub(crate) fn denied(&self) -> Option<String> {
+        let denied = self.0.denied.lock().unwrap_or_else(PoisonError::into_inner);
+        let why = denied.as_ref().filter(|_| !self.active())?;
+        Some(format!("no permission to acquire the Lease: {why}"))
     }
 
     /// Sets the holder of the Lease; returns whether it has changed.
@@ -187,6 +199,9 @@ struct Candidate {
     unwritten: bool,
     /// Whether the last failed step was a conflict: another process wrote the Lease first.
     raced: bool,
+    writer: LeaseWriter,
+    /// Whether a write was permitted, and no request has been forbidden since.
+    permitted: bool,
 }
 
 impl Candidate {
@@ -214,6 +229,8 @@ impl Candidate {
             failing: None,
             unwritten: false,
             raced: false,
+            writer: LeaseWriter::default(),
+            permitted: false,
         }
     }
 
@@ -252,6 +269,7 @@ impl Candidate {
                     self.succeeded();
                     self.elector.read(self.now(), read);
                     self.object = object;
+                    self.check_permission().await;
                 }
             }
             Step::Write(change) => self.write(change, now).await,
@@ -277,14 +295,18 @@ impl Candidate {
             LeaseChange::Renew => "renew",
             LeaseChange::Vacate => "release",
         };
+        let mut writer = self.writer;
         let request = async {
             if change == LeaseChange::Create {
                 api.create(&how, &object).await
             } else {
-                api.replace(&name, &how, &object).await
+                writer.write(&api, &name, &object, false).await
             }
         };
-        if let Some(stored) = self.ask(what, sent, request).await {
+        let stored = self.ask(what, sent, request).await;
+        self.writer = writer;
+        if let Some(stored) = stored {
+            self.set_denied(None);
             self.unwritten = false;
             self.succeeded();
             self.elector
@@ -292,6 +314,41 @@ impl Candidate {
             self.object = Some(stored);
         } else {
             self.unwritten = !self.raced;
+        }
+    }
+
+    /// Tests with a dry run whether this replica may write a Lease that another replica holds.
+    /// Otherwise, a standby would notice a missing permission only when it has to take over.
+    async fn check_permission(&mut self) {
+        let held = self.elector.seen().is_some_and(|r| !r.holder.is_empty());
+        let (api, now) = (self.api(), self.now());
+        let unchecked = held && !self.permitted && !self.elector.active(now);
+        let Some(object) = self.object.as_ref().filter(|_| unchecked) else {
+            return;
+        };
+        let request = self.writer.write(&api, &self.name, object, true);
+        match timeout(self.elector.limit(now), request).await {
+            Ok(Ok(_)) => self.set_denied(None),
+            Ok(Err(kube::Error::Api(status))) => match StatusCode::from_u16(status.code) {
+                Ok(StatusCode::FORBIDDEN) => self.set_denied(Some(status.message)),
+                // A conflict, or a webhook without support for dry runs: both follow authorization.
+                Ok(StatusCode::CONFLICT | StatusCode::BAD_REQUEST) => self.set_denied(None),
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// Publishes why a request was forbidden, or that a write was permitted.
+    fn set_denied(&mut self, why: Option<String>) {
+        self.permitted = why.is_none();
+        let denied = &self.leadership.0.denied;
+        let before = std::mem::replace(
+            &mut *denied.lock().unwrap_or_else(PoisonError::into_inner),
+            why.clone(),
+        );
+        if let (None, Some(error)) = (before, why) {
+            tracing::warn!(error, "no permission to acquire the lease");
         }
     }
 
@@ -321,6 +378,9 @@ impl Candidate {
             Ok(Ok(answer)) => return Some(answer),
             Ok(Err(kube::Error::Api(status))) => {
                 self.raced = status.code == StatusCode::CONFLICT.as_u16();
+                if status.code == StatusCode::FORBIDDEN.as_u16() {
+                    self.set_denied(Some(status.message.clone()));
+                }
                 if status.code == StatusCode::UNAUTHORIZED.as_u16() {
                     // The token file may have been rotated. Leader election has its own connection,
                     // which nothing else re-authenticates.

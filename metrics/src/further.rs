@@ -243,6 +243,29 @@ impl Samples {
         }
     }
 
+    /// Renames the values of one label of a counter or gauge. Samples whose labels become equal are
+    /// added up.
+    pub fn relabel(
+        &mut self,
+        series: &'static SeriesDefinition,
+        label: &str,
+        rename: impl Fn(&str) -> &str,
+    ) {
+        let Some((_, samples)) = self.0.remove(series.name) else {
+            return;
+        };
+        for (values, sample) in samples {
+            let pairs = series.labels.iter().zip(&values);
+            let labels: Vec<&str> = pairs
+                .map(|(name, value)| if *name == label { rename(value) } else { value })
+                .collect();
+            match sample {
+                Value::Number(n) => self.add(series, &labels, n),
+                histogram @ Value::Histogram(..) => self.put(series, &labels, histogram),
+            }
+        }
+    }
+
     /// Returns the samples that a standby replica exposes.
     #[must_use]
     pub fn for_standby(&self) -> Self {

@@ -204,7 +204,8 @@ keys! {
         "Time that must pass after the last renewal of the Lease before a standby takes over.";
     "leaderElection.grace" ValueKind::Duration(span(1, 30)), "4s", restart, Some("lease-grace"),
         "How long before the end of `leaderElection.leaseDuration` a leader whose renewals fail \
-         stops acting. Must be at least 1s shorter than `leaderElection.leaseDuration`.";
+         stops acting. Must be shorter than `leaderElection.leaseDuration`; a value that leaves \
+         less than 1s for a renewal is reduced, with a warning.";
     "compatibility" ValueKind::OneOf(&["", "251a9ad"]), "\"\"", live, Some("compatibility"),
         "Earlier release whose label values of metrics and whose JSON of `/explain` the operator \
          uses. Empty: those of the current release.";

@@ -7,6 +7,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 
 use super::keys::{KEYS, key};
+use crate::compat::lease_grace_warning;
 
 /// Source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +134,10 @@ impl Values {
                 }
             }
             values.insert(key.path, (value, source));
+        }
+        let [duration, grace] = ["leaderElection.leaseDuration", "leaderElection.grace"];
+        if let Some(why) = lease_grace_warning(&values[duration].0, &values[grace].0) {
+            notes.insert(grace, Remark::Unwise(why));
         }
         let calico = given
             .variables

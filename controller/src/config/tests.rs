@@ -178,7 +178,7 @@ fn errors_name_key_value_range_and_nearest_key() {
             "must be at least 1s shorter",
         ),
         (
-            "leaderElection: {leaseDuration: 6s, grace: 5500ms}\n",
+            "leaderElection: {leaseDuration: 6s, grace: 6001ms}\n",
             "must be at least 1s shorter",
         ),
     ] {
@@ -330,6 +330,29 @@ fn file_is_accepted_again_after_read_errors() {
     write("paused: maybe\n");
     assert!(matches!(configured.look(now), Reload::Rejected(why) if why == invalid));
     assert_eq!(configured.rejected, Some(invalid));
+}
+
+#[test]
+fn lease_grace_that_leaves_no_time_for_a_renewal_is_reduced() {
+    for (given, used, warned) in [
+        ("4500ms", 4000, true),
+        ("4s", 4000, false),
+        ("3s", 3000, false),
+    ] {
+        let flags = [
+            ("leaderElection.leaseDuration", "5s"),
+            ("leaderElection.grace", given),
+        ];
+        let values = Values::gather(&overrides(&flags, &[]), None).expect("valid");
+        let config = OperatorConfig::of(&values, Time::UNIX_EPOCH).expect("consistent");
+        let grace = config.lease.expect("enabled").grace;
+        assert_eq!(grace, Duration::from_millis(used), "{given}");
+        let warning = "leaves less than 1s to renew the Lease, so 4s is used";
+        assert_eq!(
+            values.notes.get("leaderElection.grace"),
+            warned.then(|| Remark::Unwise(warning.into())).as_ref()
+        );
+    }
 }
 
 #[test]

@@ -254,8 +254,12 @@ async fn explain(
             .await;
         return page.map_or_else(|| busy(&status), |page| Html(page).into_response());
     }
+    let compatibility = status.compatibility();
     let answer = status
-        .ask(move |state| crate::http::explain::explain(state, ip))
+        .ask(move |state| {
+            let current = crate::http::explain::explain(state, ip);
+            compatibility.explanation(&state.view.cache, ip, current)
+        })
         .await;
     answer.map_or_else(|| busy(&status), |answer| json(&answer))
 }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, future, stream};
 use serde_json::{Value, json};
@@ -97,6 +97,7 @@ impl Shared {
 async fn serve(
     State(shared): State<Shared>,
     method: Method,
+    uri: Uri,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
@@ -119,6 +120,12 @@ async fn serve(
             Err(StatusCode::from_u16(code).expect("a status"))
         }
         Mode::Refuse(code) => Err(StatusCode::from_u16(code).expect("a status")),
+        _ if uri
+            .query()
+            .is_some_and(|query| query.contains("dryRun=All")) =>
+        {
+            shared.answer(&Method::GET, &body)
+        }
         _ => shared.answer(&method, &body),
     };
     match answer {

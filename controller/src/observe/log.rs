@@ -44,6 +44,7 @@ pub fn action(e: &ActionEvent, simulated: bool) {
     let (ip, block) = (e.ip.map(|ip| ip.to_string()), e.block.as_deref());
     let (handle, node, owner) = (e.handle.as_deref(), e.node.as_deref(), e.owner.as_deref());
     let (action, message) = (e.action.as_str(), e.action.sentence(would || simulated));
+    let legacy_message = crate::compat::legacy_message(e.action, would);
     let Some(trail) = &e.trail else {
         let ips: Vec<String> = e.ips.iter().map(ToString::to_string).collect();
         let ips = (!ips.is_empty()).then(|| ips.join(","));
@@ -55,6 +56,7 @@ pub fn action(e: &ActionEvent, simulated: bool) {
             node,
             ips,
             why = e.why,
+            legacy_message,
             "{message}"
         );
         return;
@@ -76,6 +78,7 @@ pub fn action(e: &ActionEvent, simulated: bool) {
         why = e.why,
         since,
         evidence,
+        legacy_message,
         "{message}"
     );
 }

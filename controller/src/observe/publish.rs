@@ -8,6 +8,7 @@ use ipam_metrics::further as series;
 use serde_json::{Value, json};
 
 use super::Observer;
+use crate::compat::Compatibility;
 use crate::config::file::FollowedConfig;
 use crate::config::show;
 use crate::execute::event::ActionKind;
@@ -91,6 +92,7 @@ impl Observer {
             out.set(&series::SKEW, &[], skew.as_seconds_f64());
         }
         out.count(&series::DROPPED, &[], self.lost_events());
+        Compatibility::of(&config_file.values).relabel(&mut out);
         self.page
             .publish_further(if active { out } else { out.for_standby() });
     }

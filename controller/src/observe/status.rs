@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::clocks::RealClocks;
+use crate::compat::{self, Compatibility};
 use crate::execute::guard::{ExecutionGuard, Refusal};
 use crate::leadership::Leadership;
 use crate::observe::cluster_names::ClusterNames;
@@ -80,6 +81,7 @@ struct Inner {
     step: Option<(&'static str, Time)>,
     stopping: bool,
     report: Option<Arc<PassSummary>>,
+    compatibility: Compatibility,
 }
 
 /// Status of the main loop. Clones share the state.
@@ -144,6 +146,20 @@ impl Status {
     /// Returns whether this replica is the leader at this moment.
     pub fn is_leader(&self) -> bool {
         self.leadership.active()
+    }
+
+    pub(crate) fn compatibility(&self) -> Compatibility {
+        self.with(|inner| inner.compatibility)
+    }
+
+    pub(crate) fn set_compatibility(&self, compatibility: Compatibility) {
+        self.with(|inner| inner.compatibility = compatibility);
+    }
+
+    /// Returns why the process is not ready after a pass. A replica that can never become the
+    /// leader must not replace one that works.
+    fn why_unready(&self, report: &PassSummary) -> Option<String> {
+        report.unready.clone().or_else(|| self.leadership.denied())
     }
 
     /// Requests a stop: no new action is started.
@@ -219,7 +235,8 @@ impl Status {
                 format!("not ready: the first pass has not finished\n{why}"),
             );
         };
-        let mut text = match &report.unready {
+        let unready = self.why_unready(&report);
+        let mut text = match &unready {
             Some(why) => format!("not ready: {why}\n"),
             None => "ok\n".to_owned(),
         };
@@ -235,6 +252,7 @@ impl Status {
             .gates
             .iter()
             .for_each(|(gate, why)| text += &line(gate.as_str(), why, "open", "closed"));
+        text += compat::role_line(report.active);
         text += if report.active {
             "leader\n"
         } else {
@@ -247,7 +265,7 @@ impl Status {
         {
             text += &format!("{}: {}\n", kind.as_str(), condition.message);
         }
-        (report.unready.is_none(), text)
+        (unready.is_none(), text)
     }
 
     /// Returns the complete status as JSON.
@@ -266,7 +284,7 @@ impl Status {
         json!({
             "mode": report.mode.map_or("", Mode::as_str),
             "paused": report.paused,
-            "unready": report.unready,
+            "unready": self.why_unready(&report),
             "leader": self.leadership.active(),
             "leaderPod": self.leadership.pod(),
             "version": env!("CARGO_PKG_VERSION"),
@@ -284,6 +302,7 @@ impl Status {
     pub fn summary(&self) -> PassSummary {
         let mut summary = self.report().map(|r| (*r).clone()).unwrap_or_default();
         summary.conditions = self.conditions(&summary);
+        summary.unready = self.why_unready(&summary);
         summary.active = self.leadership.active();
         summary.leader = self.leadership.pod();
         summary.cluster.clone_from(&self.cluster);
@@ -405,7 +424,10 @@ mod tests {
             )
         );
         status.set(PassSummary::default());
-        assert_eq!(status.ready(), (true, format!("ok\nstandby\n{line}")));
+        assert_eq!(
+            status.ready(),
+            (true, format!("ok\npassive\nstandby\n{line}"))
+        );
         let shown = status.json()["conditions"]
             .as_array()
             .and_then(|all| all.first().cloned())
@@ -447,7 +469,7 @@ mod tests {
             ..PassSummary::default()
         });
         let text = "ok\nblock ok\npod not synced: 403\nDatastoreReady closed: the datastore is \
-                    locked\nstandby\nPaused: releases and repairs are suspended\n";
+                    locked\npassive\nstandby\nPaused: releases and repairs are suspended\n";
         assert_eq!(status.ready(), (true, text.into()));
         status.unready("cached state invalidated, resynchronising");
         assert!(!status.ready().0);

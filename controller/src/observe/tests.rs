@@ -259,7 +259,7 @@ async fn healthy_cluster_has_good_conditions_and_is_ready() {
                  open\nIPAMConfigValid open\nSelfCheck open\n";
     assert_eq!(
         test.context.observer.status.ready(),
-        (true, format!("ok\n{kinds}{gates}leader\n"))
+        (true, format!("ok\n{kinds}{gates}active\nleader\n"))
     );
     for kind in [ResourceKind::Pool, ResourceKind::Vm] {
         test.operator

@@ -8,6 +8,7 @@ use ipam_accounting::Time;
 use tokio::sync::{Notify, mpsc};
 
 use crate::clocks::RealClocks;
+use crate::compat::Compatibility;
 use crate::config::file::FollowedConfig;
 use crate::config::{OperatorConfig, Reload, Remark};
 use crate::execute::event::ActionEvent;
@@ -54,6 +55,7 @@ impl RunContext {
     ) -> Self {
         let (mut status, questions) = Status::new(clocks, leadership.clone());
         status.cluster.configured.clone_from(&config.cluster_name);
+        status.set_compatibility(Compatibility::of(&config_file.values));
         Self {
             clocks,
             observer: Observer::new(clocks, status, &config, events, simulated),
@@ -94,6 +96,8 @@ impl RunContext {
                 }
                 self.observer
                     .config_changed(&self.config, &config, &changed, &restart);
+                let compatibility = Compatibility::of(&self.config_file.values);
+                self.observer.status.set_compatibility(compatibility);
                 (self.set_log)(&config.log_level);
                 self.config = *config;
                 true

@@ -7,6 +7,8 @@ mod replicas;
 mod stop;
 mod values;
 
+mod roles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -2,6 +2,7 @@
 
 mod chart;
 mod commands;
+mod compat;
 mod disruptions;
 mod dump;
 mod exposure;
