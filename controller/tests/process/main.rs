@@ -6,6 +6,7 @@ mod compat;
 mod disruptions;
 mod dump;
 mod exposure;
+mod gate;
 mod image;
 mod live;
 mod monitoring;

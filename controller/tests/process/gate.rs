@@ -1,0 +1,228 @@
+//! The compatibility gate: the programs and libraries still offer what each release offered.
+//!
+//! A folder of `tests/compat/releases` has the files that a release has written, and its surface:
+//! probes, such as command lines, each with the facts that the release has shown. The gate repeats
+//! the probes. Every recorded fact must hold; new facts do not matter.
+
+mod facts;
+mod probe;
+mod record;
+#[path = "../../../tests/compat/rust.rs"]
+mod rust;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use self::facts::Facts;
+use self::probe::Programs;
+use super::repo;
+
+const ON_FILES: &str = "surface.txt";
+const ON_CLUSTER: &str = "surface-cluster.txt";
+
+const ADVICE: &str = "\
+What a release offered must keep working. Restore the old name or meaning beside the new one, in \
+the `compat` module of the crate, and never edit tests/compat/releases. Only if the released result \
+was wrong, describe the correction in docs/upgrading.md and add it to tests/compat/exceptions.yaml.";
+
+/// The only reasons for which something that a release offered may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Reason {
+    CorrectedResult,
+    RustSignature,
+    HolderIdentity,
+    AuditMessage,
+}
+
+/// An entry of `tests/compat/exceptions.yaml`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Exception {
+    release: String,
+    reason: Reason,
+    probe: String,
+    #[serde(default)]
+    facts: Vec<String>,
+    page: String,
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    let path = path.as_ref();
+    std::fs::read_to_string(path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+}
+
+fn exceptions() -> Vec<Exception> {
+    yaml_serde::from_str(&read(repo("tests/compat/exceptions.yaml"))).expect("exceptions")
+}
+
+fn folder(release: &str) -> PathBuf {
+    repo("tests/compat/releases").join(release)
+}
+
+fn releases() -> BTreeSet<String> {
+    let entries = std::fs::read_dir(folder("")).expect("a folder");
+    let names = entries.map(|entry| entry.expect("readable").file_name());
+    names.map(|name| name.to_string_lossy().into()).collect()
+}
+
+/// Returns the probes of a surface, each with its facts.
+fn probes(surface: &str) -> Vec<(&str, Vec<&str>)> {
+    let mut probes: Vec<(&str, Vec<&str>)> = Vec::new();
+    for line in surface
+        .lines()
+        .filter(|l| !l.is_empty() && !l.starts_with('#'))
+    {
+        match line.strip_prefix("  ") {
+            Some(fact) => probes.last_mut().expect("a probe").1.push(fact),
+            None => probes.push((line, Vec::new())),
+        }
+    }
+    probes
+}
+
+/// Returns a line for each lost fact without an exception, and for each exception without a loss.
+fn complaints(lost: &[&str], excepted: &[&str]) -> Vec<String> {
+    let breaks = lost.iter().filter(|fact| !excepted.contains(fact));
+    let unneeded = excepted.iter().filter(|fact| !lost.contains(fact));
+    breaks
+        .map(|fact| format!("no longer true: {fact}"))
+        .chain(unneeded.map(|fact| format!("remove from tests/compat/exceptions.yaml: {fact}")))
+        .collect()
+}
+
+/// Repeats the probes of a surface, and returns a report that is empty if all is well.
+async fn compare(programs: &Programs, release: &str, surface: &str) -> String {
+    let (surface, exceptions) = (read(folder(release).join(surface)), exceptions());
+    let mut report = String::new();
+    for (probe, mut lost) in probes(&surface) {
+        let (facts, error) = programs.observe(probe).await;
+        lost.retain(|fact| !facts.has(fact) && !programs.accepts_hidden(probe, fact));
+        let excepted: Vec<&str> = exceptions
+            .iter()
+            .filter(|e| e.release == release && e.probe == probe)
+            .flat_map(|e| e.facts.iter().map(String::as_str))
+            .collect();
+        let complaints = complaints(&lost, &excepted);
+        if !complaints.is_empty() {
+            let _ = writeln!(report, "release {release}, {probe}");
+            for line in complaints.iter().chain([&error]).filter(|l| !l.is_empty()) {
+                let _ = writeln!(report, "    {line}");
+            }
+        }
+    }
+    report
+}
+
+fn current(release: &str) -> Programs {
+    let operator = Path::new(env!("CARGO_BIN_EXE_ipam-operator"));
+    Programs::new(
+        operator.parent().expect("a folder"),
+        &repo("."),
+        &folder(release),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_offer_what_each_release_offered() {
+    let mut report = String::new();
+    for release in releases() {
+        report += &compare(&current(&release).on_dump().await, &release, ON_FILES).await;
+    }
+    assert!(report.is_empty(), "{ADVICE}\n\n{report}");
+}
+
+/// The operator takes over the Lease that the release has left, and `ipamctl` reads its report.
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_succeed_each_release_on_an_api_server() {
+    let mut report = String::new();
+    for release in releases() {
+        let programs = current(&release).on_cluster("successor-0").await;
+        report += &compare(&programs, &release, ON_CLUSTER).await;
+        if release == "251a9ad" {
+            let run = rust::release_251a9ad::program::on_cluster(programs.kubeconfig());
+            run.await.expect("the program reads the cluster");
+        }
+    }
+    assert!(report.is_empty(), "{ADVICE}\n\n{report}");
+}
+
+#[test]
+fn every_exception_is_used_and_on_the_upgrade_page() {
+    let page = read(repo("docs/upgrading.md"));
+    let exceptions = exceptions();
+    for e in &exceptions {
+        assert!(
+            page.contains(&e.page),
+            "describe this in docs/upgrading.md: {e:?}"
+        );
+        let allowed = match e.reason {
+            Reason::CorrectedResult => true,
+            Reason::RustSignature => e.release == "251a9ad" && e.facts.is_empty(),
+            Reason::HolderIdentity => e.release == "251a9ad" && e.probe == "holder LEASE",
+            Reason::AuditMessage => {
+                e.release == "251a9ad" && e.facts.iter().all(|f| f.contains(": message = "))
+            }
+        };
+        assert!(allowed, "the reason does not cover this exception: {e:?}");
+        if e.reason != Reason::RustSignature {
+            let surface = [ON_FILES, ON_CLUSTER]
+                .map(|s| read(folder(&e.release).join(s)))
+                .concat();
+            let used = !e.facts.is_empty() && surface.lines().any(|line| line == e.probe);
+            assert!(used, "remove from tests/compat/exceptions.yaml: {e:?}");
+        }
+    }
+    for release in releases() {
+        let line = format!("\"releases/{release}\");");
+        assert!(
+            read(repo("tests/compat/rust.rs")).contains(&line),
+            "add {release} to rust.rs"
+        );
+        let code = ["paths.rs", "program.rs"]
+            .map(|f| read(folder(&release).join(f)))
+            .concat();
+        let marked = code
+            .split("// exception ")
+            .skip(1)
+            .filter_map(|m| m.split(':').next());
+        let listed = exceptions
+            .iter()
+            .filter(|e| e.release == release && e.reason == Reason::RustSignature);
+        assert_eq!(
+            marked.collect::<BTreeSet<_>>(),
+            listed.map(|e| e.probe.as_str()).collect(),
+            "the Rust program of {release} and tests/compat/exceptions.yaml must agree"
+        );
+    }
+}
+
+#[test]
+fn additions_pass_but_losses_and_unneeded_exceptions_fail() {
+    let facts = |json: &str| {
+        let mut facts = Facts::default();
+        facts.json("$", &serde_json::from_str(json).expect("JSON"), false);
+        facts
+    };
+    let released = facts(r#"{"items": [{"state": "leaked", "seq": 1, "pool": null}]}"#).promised;
+    let check = |json: &str, excepted: &[&str]| {
+        let now = facts(json);
+        let lost = released.iter().map(String::as_str).filter(|f| !now.has(f));
+        complaints(&lost.collect::<Vec<_>>(), excepted)
+    };
+    let more =
+        r#"{"items": [{"state": "leaked", "seq": 2, "pool": "a"}, {"state": "new"}], "n": 2}"#;
+    assert_eq!(check(more, &[]), [""; 0]);
+
+    let changed = r#"{"items": [{"state": "lost", "seq": "1"}]}"#;
+    let state = r#"$.items[].state = "leaked""#;
+    let lost = ["$.items[].pool exists", "$.items[].seq: number", state];
+    let lost = lost.map(|fact| format!("no longer true: {fact}"));
+    assert_eq!(check(changed, &[]), lost);
+    assert_eq!(check(changed, &[state]), lost[..2]);
+    let unneeded = format!("remove from tests/compat/exceptions.yaml: {state}");
+    assert_eq!(check(more, &[state]), [unneeded]);
+}

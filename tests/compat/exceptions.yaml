@@ -1,0 +1,81 @@
+# What a release offered, and later ones cannot. `page` is a text of docs/upgrading.md that tells
+# users. `probe` and `facts` are lines of the release's surface; for a Rust signature, `probe` is the
+# name in the comments of its program. The exceptions of the chart are in its own tests.
+#
+# Reasons: corrected-result, and only for 251a9ad: rust-signature, holder-identity, audit-message.
+
+- release: 251a9ad
+  reason: corrected-result
+  probe: status ipamctl check --from nodes.yaml NOW
+  facts: ["exit status: 0"]
+  page: on files without IPAM objects
+
+- release: 251a9ad
+  reason: holder-identity
+  probe: holder LEASE
+  facts: [holderIdentity equals the name of the pod]
+  page: read `leaderPod` from `/status`
+
+- release: 251a9ad
+  reason: audit-message
+  probe: audit-trail UNTIL release-address,collect-cold,release-block ipam-operator run --load cluster.yaml NOW --mode audit --leak-grace-period 1s --log-format json
+  facts:
+  - 'collect-cold: message = "cooled addresses would be freed"'
+  - 'release-address: message = "address would be released"'
+  - 'release-block: message = "block would be given back"'
+  page: compare `legacy_message`
+
+- release: 251a9ad
+  reason: audit-message
+  probe: audit-trail UNTIL release-address,collect-cold,release-block,release-host ipam-operator run --load cluster.yaml NOW --leak-grace-period 1s --log-format json
+  facts:
+  - 'collect-cold: message = "cooled addresses freed"'
+  - 'release-address: message = "address released"'
+  - 'release-block: message = "block given back"'
+  - 'release-host: message = "departed node cleaned up"'
+  page: compare `legacy_message`
+
+- release: 251a9ad
+  reason: audit-message
+  probe: audit-trail UNTIL release-address,collect-cold,release-block,release-host ipam-operator run --mode enforce --leader-elect=false --leak-grace-period 1s --log-format json
+  facts:
+  - 'collect-cold: message = "cooled addresses freed"'
+  - 'release-address: message = "address released"'
+  - 'release-block: message = "block given back"'
+  - 'release-host: message = "departed node cleaned up"'
+  page: compare `legacy_message`
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: auto-assign
+  page: "AutoAssign::new(host, Use::Workload).v4(n4).v6(n6)"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: claim-affinity
+  page: "let ClaimedBlocks { claimed, of_others }"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: ensure-block
+  page: "let EnsuredBlocks { v4, v6 }"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: error-variants
+  page: "`AlreadyAssigned`, `NotAssigned`, `HandleNotFound`"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: owned-by
+  page: "release.judged(attribute.fingerprint())"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: release-by-handle
+  page: "ipam.release_by_handle(&id).await?.ips"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: table
+  page: "and implement `scan`"
