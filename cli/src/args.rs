@@ -9,7 +9,7 @@ use ipam::{Clock as _, SystemClock};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_datastore::ApiGroup;
 use ipam_datastore::dump::CompleteKind;
-use ipam_datastore::text::{duration, time};
+use ipam_datastore::text::{address, duration, time};
 
 use crate::Error;
 
@@ -112,11 +112,12 @@ pub struct WriteArgs {
     pub yes: bool,
 }
 
-/// Parses an address, with or without the prefix `ip/` of the output format `name`.
+/// Parses an address, with or without the prefix `ip/` of the output format `name`. An
+/// IPv4-mapped IPv6 address becomes its IPv4 form.
 ///
 /// # Errors
 /// The text is not an address.
 pub fn address_of(text: &str) -> Result<IpAddr, Error> {
-    let address = text.strip_prefix("ip/").unwrap_or(text);
-    address.parse().map_err(|_| Error::Address(address.into()))
+    let text = text.strip_prefix("ip/").unwrap_or(text);
+    address(text).ok_or_else(|| Error::Address(text.into()))
 }

@@ -24,6 +24,7 @@ pub use self::filter::FilterArgs;
 pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, as_optional_text, as_text, name_of};
 use crate::progress::Progress;
 use crate::snapshot::{Loaded, loaded};
@@ -52,6 +53,10 @@ pub struct CheckArgs {
     /// Options for verdicts and grace periods.
     #[command(flatten)]
     pub judging: GracePeriodArgs,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
 
     /// Source of the objects.
     #[command(flatten)]
@@ -389,6 +394,7 @@ pub(crate) struct Checked {
 pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Error> {
     let mut loaded = loaded(&args.source, &args.judging.complete)?;
     args.filter.require_known(&loaded)?;
+    args.opt_outs.apply(&mut loaded)?.warn();
     let (limits, now) = (args.judging.limits(), args.judging.now());
     loaded.cache.set_time(Some(now));
     let findings = loaded.findings(now)?;

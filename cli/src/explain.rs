@@ -12,6 +12,7 @@ pub use self::address::{ExplainedAddress, RelatedAddress};
 pub use self::target::ExplainTarget;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::snapshot::loaded;
 use crate::stuck::{StuckPod, waiting, waiting_for};
@@ -37,6 +38,10 @@ pub struct ExplainArgs {
     #[command(flatten)]
     pub judging: GracePeriodArgs,
 
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
+
     /// Source of the objects.
     #[command(flatten)]
     pub source: InputArgs,
@@ -53,6 +58,7 @@ pub struct ExplainArgs {
 pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     target::check(&args.target)?;
     let mut loaded = loaded(&args.source, &args.judging.complete)?;
+    args.opt_outs.apply(&mut loaded)?.warn();
     loaded.cache.set_time(Some(args.judging.now()));
     let limits = args.judging.limits();
     let target = ExplainTarget::find(&loaded, &args.target, args.namespace.as_deref())?;

@@ -17,6 +17,7 @@
 //! | [`command`] | the list of commands |
 //! | [`args`] | arguments that several commands share |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
+//! | [`opt_outs`] | the opt-outs of the operator's configuration |
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | [`schema`] | the JSON schema of all results |
@@ -34,6 +35,7 @@ pub mod diff;
 pub mod explain;
 mod files;
 pub mod lock;
+pub mod opt_outs;
 pub mod output;
 pub mod progress;
 pub mod release;

@@ -26,6 +26,7 @@ use self::candidates::{Candidate, Decision, Expected, decide};
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, address_of};
 use crate::check::LeakedHandle;
+use crate::opt_outs::OptOutArgs;
 use crate::output::{
     CommandResult, Item, OutputArgs, Screen, TextTable, folded, note, text as column,
 };
@@ -35,7 +36,9 @@ use crate::snapshot::{ClusterClient, Loaded, read};
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 An address is released only if it is leaked: its owner does not exist or no longer uses it. Addresses \
-     that are in use, or whose state is uncertain, are refused. The command asks for confirmation, reads \
+     that are in use, whose state is uncertain, or that an annotation or the configuration of the \
+     operator excludes from releases, are refused. The grace period, circuit breaker and rate limit \
+     of the operator do not apply. The command asks for confirmation, reads \
      the owners again immediately before each release, and never releases an allocation that has changed \
      in the meantime.")]
 pub struct ReleaseArgs {
@@ -53,9 +56,10 @@ pub struct ReleaseArgs {
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["addresses", "ip"])]
     pub from_report: Vec<PathBuf>,
 
-    /// Accept reports that were written for another version of Calico, and reports while the
-    /// datastore is not locked. Addresses in use are refused nevertheless.
-    #[arg(long, requires = "from_report")]
+    /// Continue although the opt-outs of an installed operator are invalid or cannot be read. Accept
+    /// reports that were written for another version of Calico, and reports while the datastore is
+    /// not locked. Addresses that are in use or known to be opted out are refused nevertheless.
+    #[arg(long)]
     pub force: bool,
 
     /// Also release addresses whose allocation names no pod, tunnel or virtual machine as its
@@ -63,6 +67,10 @@ pub struct ReleaseArgs {
     /// that a pod, node or Service reports are refused nevertheless.
     #[arg(long, conflicts_with = "from_report")]
     pub unowned: bool,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
 
     /// Confirmation.
     #[command(flatten)]
@@ -232,6 +240,7 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
         .collect::<Result<Vec<_>, _>>()?;
     let mut loaded = read(ClusterClient::connect(&args.cluster)?)?;
     let read_at = MonotonicClock::start();
+    args.opt_outs.apply(&mut loaded)?.accept(args.force)?;
     loaded.cache.set_time(Some(SystemClock.now()));
     let (wanted, handles) = if args.from_report.is_empty() {
         let wanted = named.into_iter().map(Expected::any).collect();
@@ -242,6 +251,7 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let services = evidence::services(&loaded, args.unowned)?;
     let decisions = decide(&loaded, &wanted, services.as_ref());
     let (candidates, mut results) = split(decisions);
+    let handles = reports::not_opted_out(&loaded, handles, &mut results);
     if args.write.dry_run {
         results.extend(
             candidates
@@ -307,6 +317,8 @@ fn release_all(
     for batch in candidates.chunks(BATCH) {
         if !std::mem::take(&mut is_recent) {
             loaded = read_again(loaded, !args.from_report.is_empty())?;
+            let problems = args.opt_outs.apply(&mut loaded)?;
+            problems.require_complete(args.force)?;
             services = evidence::services(&loaded, args.unowned)?;
         }
         results.extend(release(&mut loaded, batch, services.as_ref())?);

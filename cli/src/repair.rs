@@ -8,7 +8,6 @@ use ipam::audit::{Finding, ObjectName};
 use ipam::error::chain;
 use ipam::repair::Repaired;
 use ipam::{Clock as _, Ipam, SystemClock};
-use ipam_datastore::opt_outs::{ActiveOptOuts, OptOuts};
 use ipam_datastore::text::duration;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -17,6 +16,7 @@ use tokio::time::interval;
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs};
 use crate::lock::require_lock;
+use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note};
 use crate::release::confirmed;
 use crate::snapshot::{ClusterClient, Loaded, read};
@@ -34,10 +34,14 @@ pub struct RepairArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]
     pub wait: TimeDelta,
 
-    /// Repair although the datastore is not locked. Calico may then change the objects at the same
-    /// time.
+    /// Repair although the datastore is not locked, so that Calico may change the objects at the same
+    /// time, or although the opt-outs of an installed operator are invalid or cannot be read.
     #[arg(long)]
     pub force: bool,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
 
     /// Confirmation.
     #[command(flatten)]
@@ -115,8 +119,7 @@ fn result(finding: &Finding, result: RepairStatus, message: impl Into<String>) -
 
 /// Returns the findings that can be repaired and whose objects are not opted out.
 fn repairable(loaded: &Loaded) -> Result<Vec<Finding>, Error> {
-    let configured = OptOuts::default();
-    let opt_outs = ActiveOptOuts::new(&loaded.cache, &loaded.opt_outs, &configured);
+    let opt_outs = loaded.active_opt_outs();
     let mut findings = loaded.findings(SystemClock.now())?;
     findings.retain(|finding| finding.subject.is_some() && !opt_outs.keeps(finding));
     Ok(findings)
@@ -149,8 +152,10 @@ fn text(rows: &[RepairResult], screen: &Screen) -> String {
 /// # Errors
 /// The cluster cannot be read, or the repair cannot be confirmed.
 pub fn run(args: &RepairArgs) -> Result<CommandResult, Error> {
-    let loaded = read(ClusterClient::connect(&args.cluster)?)?;
+    let mut loaded = read(ClusterClient::connect(&args.cluster)?)?;
+    let problems = args.opt_outs.apply(&mut loaded)?;
     let mut found = repairable(&loaded)?;
+    problems.accept(args.force || args.write.dry_run || found.is_empty())?;
     // Blocks are deleted first, while the addresses that pods report are known from a moment ago.
     found.sort_by_key(|finding| finding.deleted_block().is_none());
     let of =
@@ -171,7 +176,9 @@ pub fn run(args: &RepairArgs) -> Result<CommandResult, Error> {
     let cluster = loaded.cluster.ok_or(Error::NoKubeconfig)?;
     cluster.wait(pause(args.wait.to_std().unwrap_or_default()));
     // Objects are read again: a finding is equal only if its object has not changed.
-    let loaded = read(cluster)?;
+    let mut loaded = read(cluster)?;
+    let problems = args.opt_outs.apply(&mut loaded)?;
+    problems.require_complete(args.force)?;
     require_lock(&loaded, args.force)?;
     let still = repairable(&loaded)?;
     let cluster = loaded.cluster.as_ref().ok_or(Error::NoKubeconfig)?;

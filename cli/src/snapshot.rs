@@ -13,7 +13,7 @@ use ipam_accounting::{Inventory, Time};
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
 use ipam_datastore::live::discovery::discover;
 use ipam_datastore::live::{Access, Connection, snapshot};
-use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOuts};
+use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::wire::ClusterDetails;
 use ipam_datastore::{Dump, KubeStore, Update};
 use tokio::runtime::Runtime;
@@ -104,6 +104,10 @@ pub struct Loaded {
     pub opt_outs: OptOutAnnotations,
     /// Cluster from which the objects were read; `None` for files.
     pub cluster: Option<ClusterClient>,
+    /// Opt-outs of the operator's configuration; empty until `OptOutArgs::apply` has read them.
+    pub configured: OptOuts,
+    /// What is needed to find opt-outs without effect.
+    pub review: OptOutReview,
 }
 
 impl Loaded {
@@ -114,7 +118,14 @@ impl Loaded {
             cache,
             opt_outs: OptOutAnnotations::default(),
             cluster: None,
+            configured: OptOuts::default(),
+            review: OptOutReview::default(),
         }
+    }
+
+    /// Returns the opt-outs of annotations and of the operator's configuration.
+    pub(crate) fn active_opt_outs(&self) -> ActiveOptOuts<'_> {
+        ActiveOptOuts::new(&self.cache, &self.opt_outs, &self.configured)
     }
 
     /// Returns the IPAM configuration: the stored one, or the defaults if there is none.
@@ -177,8 +188,7 @@ impl Loaded {
         limits: &GracePeriods,
         now: Time,
     ) -> (LeakState, Option<HeldBy>) {
-        let configured = OptOuts::default();
-        let opt_outs = ActiveOptOuts::new(&self.cache, &self.opt_outs, &configured);
+        let opt_outs = self.active_opt_outs();
         let opted_out =
             |block: &CachedBlock, slot: &Slot| opt_outs.allocation(block, slot).is_some();
         let state = self.cache.unit_state(
@@ -213,12 +223,14 @@ pub fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
 struct Reading {
     cache: Inventory,
     opt_outs: OptOutAnnotations,
+    review: OptOutReview,
     notes: Vec<String>,
 }
 
 impl Reading {
     fn take(&mut self, update: &Update) {
         self.notes.extend(obstacle(update));
+        self.review.apply(update);
         match update {
             Update::OptOut(kind, name, says) => self.opt_outs.put(*kind, name, says.clone()),
             Update::Pool(RowEvent::Put(row)) => {
@@ -240,6 +252,8 @@ impl Reading {
             cache: self.cache,
             opt_outs: self.opt_outs,
             cluster,
+            configured: OptOuts::default(),
+            review: self.review,
         }
     }
 }

@@ -8,6 +8,7 @@ use ipam::error::chain;
 use ipam::model::{Pool, PoolKind};
 use ipam::{Freshness, Row, StoreError, Table};
 use ipam_datastore::KubeStore;
+use ipam_datastore::text::network;
 use ipam_datastore::wire::part_of_pool;
 use ipnet::IpNet;
 use schemars::JsonSchema;
@@ -43,7 +44,8 @@ pub struct SplitArgs {
     pub name: Option<String>,
 
     /// CIDR of the pool to split, instead of its name.
-    #[arg(long, value_name = "CIDR", conflicts_with = "name")]
+    #[arg(long, value_name = "CIDR", conflicts_with = "name",
+        value_parser = |text: &str| network(text).ok_or("not a CIDR"))]
     pub cidr: Option<IpNet>,
 
     /// Show the resulting pools, and write nothing.

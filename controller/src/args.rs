@@ -1,6 +1,7 @@
 //! The command line. The configuration flags are generated from the list of configuration keys.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use chrono::{DateTime, Utc};
@@ -80,9 +81,11 @@ pub struct ConfigSources {
 impl ConfigSources {
     /// Returns the values given by flags and environment variables.
     pub fn given(&self) -> Overrides {
+        let text = |text: OsString| text.to_string_lossy().into_owned();
+        let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
         Overrides {
             flags: self.flags.0.clone(),
-            variables: std::env::vars().collect(),
+            variables: variables.collect(),
         }
     }
 

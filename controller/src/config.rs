@@ -8,6 +8,7 @@ pub mod file;
 pub mod keys;
 pub mod show;
 pub mod sources;
+mod variables;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub use self::file::Reload;
 pub use self::sources::{ConfigError, Overrides, Remark, ValueSource, Values};
 use crate::state::brake::{Allowance, Limit};
 use crate::state::departures::DepartureLimit;
-use crate::state::opt_outs::OptOuts;
+use crate::state::opt_outs::{OptOutSettings, OptOuts};
 use crate::state::policy::Mode;
 use crate::state::rate::Rate;
 
@@ -69,7 +70,7 @@ pub struct LeaseSettings {
 pub struct OperatorConfig {
     /// Whether actions are executed or only reported.
     pub mode: Mode,
-    /// Whether all writes are suspended.
+    /// Whether all writes are suspended: by the key `paused`, or because opt-outs may be missing.
     pub paused: bool,
     /// API group of the IPAM objects; `None`: discovered from the cluster.
     pub api_group: Option<ApiGroup>,
@@ -146,7 +147,7 @@ impl OperatorConfig {
             } else {
                 Mode::Enforce
             },
-            paused: v.flag("paused"),
+            paused: v.flag("paused") || !values.opt_outs.mistakes.is_empty(),
             api_group: keys::group(&v.text("datastore.apiGroup")).flatten(),
             cluster_guid: v.text("datastore.clusterGUID"),
             max_in_flight: v.whole("datastore.maxInFlight") as usize,
@@ -165,7 +166,7 @@ impl OperatorConfig {
             allow: keys::allow(&values.get("brake.allow").0)
                 .map(|(up_to, until)| Allowance { up_to, until }),
             departed: v.departed(),
-            opt_outs: v.opt_outs(),
+            opt_outs: OptOutSettings::opt_outs(std::slice::from_ref(&values.opt_outs)),
             events: v.events(),
             zeros: v.text("metrics.nodeSeries") == "all",
             log_level: v.text("log.level"),
@@ -246,16 +247,6 @@ impl TypedValues<'_> {
         self.value(path).as_str().and_then(go_duration)
     }
 
-    fn names(&self, path: &str) -> Vec<String> {
-        self.value(path)
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .map(str::to_owned)
-            .collect()
-    }
-
     fn rate(&self) -> Rate {
         let per_pass = self.whole("release.maxPerPass") as usize;
         Rate {
@@ -281,17 +272,6 @@ impl TypedValues<'_> {
             nodes: self.whole("brake.departed.minNodes") as usize,
             window,
         }
-    }
-
-    fn opt_outs(&self) -> OptOuts {
-        let [pools, namespaces, nodes, cidrs] = ["pools", "namespaces", "nodes", "cidrs"]
-            .map(|what| self.names(&format!("optOut.{what}")));
-        OptOuts::configured(
-            pools,
-            namespaces,
-            nodes,
-            cidrs.iter().filter_map(|t| keys::cidr(t)),
-        )
     }
 
     fn events(&self) -> EventSettings {

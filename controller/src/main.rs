@@ -140,8 +140,11 @@ fn configuration(show: &ConfigArgs) -> anyhow::Result<()> {
         println!("{:#}", show::schema());
         return Ok(());
     }
+    let given = show.sources.given();
+    given.unknown_variables().iter().for_each(|text| warn(text));
     let (configured, config) =
-        FollowedConfig::first(show.sources.given(), show.sources.file(), SystemClock.now())?;
+        FollowedConfig::first(given, show.sources.file(), SystemClock.now())?;
+    require_safe(&configured)?;
     let asked = show.cluster.kubeconfig.is_some() || show.cluster.context.is_some();
     let settings = if asked {
         runtime()?.block_on(async {
@@ -164,12 +167,31 @@ fn configuration(show: &ConfigArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Prints a warning of a command that has no log.
+fn warn(text: &str) {
+    eprintln!("warning: {}", escape_controls(text));
+}
+
+/// Fails if an operator with this configuration would release nothing because of a mistake.
+fn require_safe(configured: &FollowedConfig) -> anyhow::Result<()> {
+    match configured.suspension() {
+        Some(why) => anyhow::bail!("with this configuration, nothing is released: {why}"),
+        None => Ok(()),
+    }
+}
+
 fn operate(run: &RunArgs) -> anyhow::Result<()> {
     let (configured, config) =
         FollowedConfig::first(run.sources.given(), run.sources.file(), SystemClock.now())?;
     let set_log = start_log(&config)?;
     for (key, note) in &configured.values.notes {
         tracing::warn!(key, %note, "configuration warning");
+    }
+    for note in run.sources.given().unknown_variables() {
+        tracing::warn!(%note, "configuration warning");
+    }
+    if run.fast_forward {
+        require_safe(&configured)?;
     }
     if run.load.is_empty() {
         on_a_cluster(run, configured, config, set_log)
@@ -305,6 +327,8 @@ fn on_dumps(
             .now
             .unwrap_or_else(|| SystemClock.now().trunc_subsecs(0));
         let document = session.fast_forward(start);
+        let ineffective = session.operator.view.review.warnings(&config.opt_outs);
+        ineffective.iter().for_each(|warning| warn(&warning.text));
         match run.output {
             TimelineFormat::Text => print!("{}", document.text(&source, start)),
             TimelineFormat::Json => println!("{}", serde_json::to_string(&document)?),

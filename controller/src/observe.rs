@@ -10,6 +10,7 @@ pub mod dependencies;
 pub mod events;
 pub mod gauges;
 pub mod log;
+mod opt_outs;
 mod publish;
 pub mod sender;
 pub mod snapshot;
@@ -37,6 +38,7 @@ use crate::observe::conditions::{ConditionType, Conditions};
 use crate::observe::counters::ProcessMetrics;
 use crate::observe::dependencies::Dependencies;
 use crate::observe::events::{EventAggregator, EventReason, PendingEvent, Regarding};
+use crate::observe::opt_outs::OptOutReporter;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::{PassSummary, Status};
 use crate::observe::transitions::TransitionTracker;
@@ -73,6 +75,7 @@ pub struct Observer {
     /// Whether all gates have been open before.
     was_ready: bool,
     transitions: TransitionTracker,
+    opt_outs: OptOutReporter,
     was_active: Option<bool>,
     /// When the expensive gauges of the cluster were last computed.
     counted: Option<Time>,
@@ -107,6 +110,7 @@ impl Observer {
             closed: None,
             was_ready: false,
             transitions: TransitionTracker::default(),
+            opt_outs: OptOutReporter::default(),
             was_active: None,
             counted: None,
         }
@@ -235,6 +239,8 @@ impl Observer {
             self.announce(state.index_repair, &kinds);
         }
         self.set_conditions(state, pass, config_file, became_active);
+        self.opt_outs
+            .suspension(config_file.suspension(), &mut self.events);
         self.events.add_pass(pass, policy.mode);
         if !policy.active {
             self.page.withdraw();
@@ -264,6 +270,7 @@ impl Observer {
         let nearly_full = self.event_settings.nearly_full;
         self.transitions
             .report(&gauges, &ipam_config, nearly_full, &mut self.events);
+        self.opt_outs.warnings(state, &mut self.events);
         self.cluster.extend(audits::findings(state.index_repair));
     }
 

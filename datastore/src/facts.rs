@@ -14,7 +14,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::opt_out::OptOut;
+use crate::opt_out::{OptOut, StrayKey};
 
 pub use pruned::pruned;
 
@@ -361,6 +361,18 @@ impl CoreObject {
     /// Returns the opt-out annotation of the object, if it has one.
     pub fn opt_out(&self) -> Option<OptOut> {
         OptOut::of(|key| self.annotation(key).map(str::to_owned))
+    }
+
+    /// Returns the keys that look like an opt-out, but have no effect.
+    pub(crate) fn stray_keys(&self, can_opt_out: bool) -> Vec<StrayKey> {
+        let metadata = self.metadata.as_ref();
+        let labels = metadata.iter().flat_map(|m| &m.labels);
+        let annotations = metadata.iter().flat_map(|m| &m.annotations);
+        StrayKey::among(
+            can_opt_out,
+            labels.flat_map(BTreeMap::keys),
+            annotations.flat_map(BTreeMap::keys),
+        )
     }
 
     /// Extracts the facts of a VM instance.

@@ -20,7 +20,8 @@
 //! | [`update`] | changes that watches and dumps report to a cache |
 //! | `bad` | quarantine of objects that cannot be decoded |
 //! | [`opt_out`], [`opt_outs`] | objects whose addresses must not be released |
-//! | [`text`] | durations and times as text |
+//! | [`config_file`] | the text of the operator's configuration file |
+//! | [`text`] | durations, times and addresses as text |
 //! | [`live`] | a live API server as a store |
 //! | [`pseudonyms`] | replacement of names in dumps |
 //! | [`dump`] | the output of `kubectl get -o yaml` as a store, and back |
@@ -29,6 +30,7 @@
 mod advice;
 mod bad;
 mod compat;
+pub mod config_file;
 pub mod dump;
 mod explained;
 pub mod facts;

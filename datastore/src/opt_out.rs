@@ -1,7 +1,11 @@
 //! The annotation that forbids releasing the addresses of a pool, namespace or node.
 
+mod stray;
+
 use serde_json::{Map, Value};
 
+pub use self::stray::StrayKey;
+pub(crate) use self::stray::resembling;
 use crate::wire::V3_METADATA;
 
 /// Key of the annotation, on pools, namespaces and nodes.

@@ -1,6 +1,9 @@
 //! Opt-outs: pools, namespaces, nodes and CIDRs whose addresses must not be released. Such
 //! addresses are still counted and judged like all others.
 
+mod review;
+mod settings;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::Owner;
@@ -11,7 +14,10 @@ use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::{AddrSet, Ranges};
 use ipnet::IpNet;
 
+pub use self::review::{OptOutReview, OptOutWarning};
+pub use self::settings::OptOutSettings;
 use crate::opt_out::OptOut;
+use crate::text::canonical;
 use crate::update::ResourceKind;
 
 /// Opt-outs from the configuration, by name and by address.
@@ -21,7 +27,7 @@ pub struct OptOuts {
     namespaces: BTreeSet<String>,
     nodes: BTreeSet<String>,
     cidrs: Ranges,
-    nets: usize,
+    nets: BTreeSet<IpNet>,
 }
 
 /// The kind of object whose opt-out keeps an address.
@@ -60,11 +66,9 @@ impl OptOuts {
         nodes: Vec<String>,
         cidrs: impl Iterator<Item = IpNet>,
     ) -> Self {
-        let (mut set, mut nets) = (AddrSet::new(), 0);
-        for net in cidrs {
-            set.insert(net);
-            nets += 1;
-        }
+        let nets: BTreeSet<IpNet> = cidrs.map(canonical).collect();
+        let mut set = AddrSet::new();
+        nets.iter().for_each(|net| set.insert(*net));
         let (pools, namespaces, nodes) = (
             pools.into_iter().collect(),
             namespaces.into_iter().collect(),
@@ -193,7 +197,7 @@ impl<'a> ActiveOptOuts<'a> {
     /// Returns the number of opt-outs of a kind that are in force.
     pub fn count(&self, because: OptOutKind) -> u64 {
         let Some(names) = self.configured.names(because) else {
-            return self.configured.nets as u64;
+            return self.configured.nets.len() as u64;
         };
         let said = self
             .annotated

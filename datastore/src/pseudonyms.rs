@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::facts::{NETWORK_STATUS, NETWORKS_STATUS, NODE_LABELS, without_names};
 use crate::group::ApiGroup;
-use crate::opt_out::{DO_NOT_RELEASE, OptOut};
+use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey};
 use crate::wire::{V3_METADATA, Wire, decode, encode};
 
 /// Replaces the names of nodes, namespaces, pods and VMs. The same name always gets the same
@@ -123,6 +123,7 @@ impl Pseudonyms {
     /// example, an annotation may contain the whole object as a user has written it.
     fn settings(&self, object: Map<String, Value>) -> Value {
         let opt_out = OptOut::read(&object);
+        let stray = StrayKey::of_pool(&object);
         let mut object = Value::Object(object);
         let hidden = object["metadata"]["annotations"][V3_METADATA].as_str();
         let hidden: Option<Value> = hidden.and_then(|text| serde_json::from_str(text).ok());
@@ -135,6 +136,13 @@ impl Pseudonyms {
                 let annotations = json!({ DO_NOT_RELEASE: opt_out.value });
                 metadata.insert("annotations".into(), annotations);
             }
+        }
+        for key in stray {
+            let (field, key) = match key {
+                StrayKey::Label(key) => ("labels", key),
+                StrayKey::Annotation(key) => ("annotations", key),
+            };
+            object["metadata"][field][key] = "".into();
         }
         for (path, kind) in [
             ("/spec/nodeSelector", "node"),

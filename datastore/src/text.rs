@@ -1,6 +1,9 @@
-//! Durations and times in the text forms of command lines and Kubernetes objects.
+//! Durations, times and addresses in the text forms of command lines and Kubernetes objects.
+
+use std::net::IpAddr;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use ipnet::{IpNet, Ipv4Net};
 
 pub use crate::compat::text::*;
 
@@ -64,10 +67,59 @@ pub fn to_rfc3339(t: DateTime<Utc>) -> String {
     t.to_rfc3339_opts(SecondsFormat::AutoSi, true)
 }
 
+/// Parses an address, which may be written as a CIDR of full length. An IPv4-mapped IPv6 address
+/// becomes its IPv4 form.
+pub fn address(text: &str) -> Option<IpAddr> {
+    let net = network(text).filter(|net| net.prefix_len() == net.max_prefix_len())?;
+    Some(net.addr())
+}
+
+/// Parses a CIDR, or an address as a CIDR of full length. Host bits are cleared, and an IPv4-mapped
+/// IPv6 CIDR becomes its IPv4 form.
+pub fn network(text: &str) -> Option<IpNet> {
+    let text = text.trim();
+    let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
+    let net = canonical(single().or_else(|| text.parse().ok())?);
+    // A mapped address with the prefix length of IPv4 would stand for a range of IPv6.
+    (net.addr() == net.addr().to_canonical()).then(|| net.trunc())
+}
+
+/// Returns the IPv4 form of a CIDR of IPv4-mapped IPv6 addresses, and any other CIDR unchanged.
+pub(crate) fn canonical(net: IpNet) -> IpNet {
+    match (net.addr().to_canonical(), net.prefix_len().checked_sub(96)) {
+        (IpAddr::V4(ip), Some(length)) => Ipv4Net::new(ip, length).map_or(net, IpNet::V4),
+        _ => net,
+    }
+}
+
+/// Returns the letters and digits of a text in lower case, for comparisons that ignore spelling.
+pub(crate) fn letters(text: &str) -> String {
+    let kept = text.chars().filter(char::is_ascii_alphanumeric);
+    kept.map(|c| c.to_ascii_lowercase()).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use super::go_duration;
+    use super::{address, go_duration, network};
     use chrono::TimeDelta;
+
+    #[test]
+    fn mapped_addresses_and_cidrs_are_their_ipv4_form() {
+        for (text, want) in [
+            ("::ffff:10.9.0.3", Some("10.9.0.3/32")),
+            ("::FFFF:a09:3/128", Some("10.9.0.3/32")),
+            ("::ffff:10.9.0.3/120", Some("10.9.0.0/24")),
+            ("::ffff:0:0/96", Some("0.0.0.0/0")),
+            ("::ffff:10.9.0.0/24", None),
+            ("::10.9.0.3", Some("::a09:3/128")),
+            ("::/0", Some("::/0")),
+        ] {
+            let net = network(text).map(|net| net.to_string());
+            assert_eq!(net.as_deref(), want, "{text}");
+        }
+        assert_eq!(address("10.9.0.3/32"), "10.9.0.3".parse().ok());
+        assert_eq!(address("10.9.0.3/31"), None);
+    }
 
     #[test]
     fn durations_in_go_text() {

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 pub use crate::compat::update::*;
 use crate::group::ApiGroup;
-use crate::opt_out::OptOut;
+use crate::opt_out::{OptOut, StrayKey};
 use crate::text::go_duration;
 
 /// Leak collection settings of Calico's kube-controllers.
@@ -217,9 +217,27 @@ pub enum Update {
     /// The server serves another API group than the one that is watched; `None` if that is no
     /// longer the case.
     OtherGroup(Option<ApiGroup>),
+    /// A namespace, by name, and whether it exists.
+    Namespace(String, bool),
+    /// The keys of an object that look like an opt-out, but have no effect. The name of an object
+    /// in a namespace is `namespace/name`.
+    StrayKeys(ResourceKind, String, Vec<StrayKey>),
 }
 
 impl Update {
+    /// Returns the stray keys of an object, whose namespace may be empty.
+    pub(crate) fn stray_keys(
+        kind: ResourceKind,
+        namespace: &str,
+        name: &str,
+        keys: Vec<StrayKey>,
+    ) -> Self {
+        match namespace {
+            "" => Self::StrayKeys(kind, name.into(), keys),
+            _ => Self::StrayKeys(kind, format!("{namespace}/{name}"), keys),
+        }
+    }
+
     /// Applies the change to a cache. Configuration, cluster information, settings, opt-outs and
     /// synchronisation states are not part of the cache and are ignored.
     pub fn apply(&self, cache: &mut Inventory) {
@@ -276,6 +294,8 @@ impl Update {
             | Update::Cluster(_)
             | Update::Settings(_)
             | Update::OptOut(..)
+            | Update::Namespace(..)
+            | Update::StrayKeys(..)
             | Update::Sync(..)
             | Update::OtherGroup(_) => {}
         }

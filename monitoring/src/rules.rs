@@ -256,8 +256,9 @@ alerts! {
     IPAMOperatorConfigRejected Warning "15m"
         "ipam_operator_condition{$sel, condition=\"ConfigAccepted\"} == 0"
         "The configuration of ipam-operator is invalid"
-        "{{ $labels.instance }} keeps its previous configuration, or ignores an invalid \
-         `leakGracePeriod` of KubeControllersConfiguration. Run `ipamctl status` to see which.";
+        "{{ $labels.instance }} keeps its previous configuration, releases nothing because of a \
+         mistake in its opt-outs, or ignores an invalid `leakGracePeriod` of \
+         KubeControllersConfiguration. Run `ipamctl status` to see which.";
     IPAMConfigInvalid Warning "10m"
         "m(ipam_operator_condition{condition=\"IPAMConfigValid\"}) == 0"
         "The IPAM configuration of the cluster is invalid"

@@ -262,7 +262,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorConfigRejected
     annotations:
-      description: '{{ $labels.instance }} keeps its previous configuration, or ignores an invalid `leakGracePeriod` of KubeControllersConfiguration. Run `ipamctl status` to see which.'
+      description: '{{ $labels.instance }} keeps its previous configuration, releases nothing because of a mistake in its opt-outs, or ignores an invalid `leakGracePeriod` of KubeControllersConfiguration. Run `ipamctl status` to see which.'
       runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorconfigrejected
       summary: The configuration of ipam-operator is invalid{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: ipam_operator_condition{job="ipam-operator", condition="ConfigAccepted"} == 0

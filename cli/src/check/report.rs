@@ -218,6 +218,7 @@ fn leaked_handles(loaded: &Loaded, findings: &[Finding]) -> Result<Vec<LeakedHan
     let orphans: BTreeMap<&HandleId, &str> = findings
         .iter()
         .filter(|finding| finding.kind == FindingKind::HandleOrphan)
+        .filter(|finding| !loaded.active_opt_outs().keeps(finding))
         .filter_map(|finding| {
             let subject = finding.subject.as_ref()?;
             match &subject.row {

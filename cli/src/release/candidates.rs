@@ -10,7 +10,6 @@ use ipam_accounting::facts::UnixSeconds;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, Unknown};
 use ipam_accounting::schedule::{GracePeriods, Member, ReleaseState};
-use ipam_datastore::opt_outs::{ActiveOptOuts, OptOuts};
 
 use super::evidence::Services;
 use super::{ReleaseResult, ReleaseStatus};
@@ -210,8 +209,7 @@ fn is_young(verdict: Verdict, allocated: Option<UnixSeconds>, now: Option<UnixSe
 /// do not apply, because a user has decided. With `unowned`, an allocation without a known owner
 /// counts as leaked if no pod or node reports its address.
 fn state(loaded: &Loaded, at: AllocRef, unowned: bool) -> ReleaseState {
-    let (cache, now, configured) = (&loaded.cache, SystemClock.now(), OptOuts::default());
-    let opt_outs = ActiveOptOuts::new(cache, &loaded.opt_outs, &configured);
+    let (cache, now, opt_outs) = (&loaded.cache, SystemClock.now(), loaded.active_opt_outs());
     let member = |block: &CachedBlock, slot: &Slot| {
         let member = cache.member(block, slot, now);
         match member.verdict {

@@ -10,6 +10,7 @@ use ipam::model::HandleKind;
 use ipam::repair::Repaired;
 use ipam::{Clock as _, HandleId, Ipam, SystemClock};
 use ipam_datastore::names::calico_uid;
+use ipam_datastore::text::address;
 use ipam_datastore::wire::ClusterDetails;
 
 use super::candidates::Expected;
@@ -91,7 +92,7 @@ fn addresses(reports: &[Report]) -> Vec<Expected> {
             .filter_map(|a| {
                 let handle = Some(HandleId::new(&a.handle).as_str().to_owned());
                 let handle = handle.filter(|handle| !handle.is_empty());
-                Some((a.ip.parse().ok()?, (handle, a.sequence_number?)))
+                Some((address(&a.ip)?, (handle, a.sequence_number?)))
             })
             .collect()
     };
@@ -122,6 +123,29 @@ fn handles(reports: &[Report]) -> Vec<LeakedHandle> {
     all.filter(everywhere).cloned().collect()
 }
 
+/// Why a handle of an opted-out pool or node is kept.
+const OPTED_OUT: &str = "the pool or node of the handle is excluded from releases";
+
+fn is_opted_out(loaded: &Loaded, handle: &LeakedHandle) -> bool {
+    let id = HandleId::new(&handle.id);
+    let found = loaded.dump.store.peek::<HandleKind>(&id);
+    found.is_some_and(|(row, _)| {
+        let blocks: Vec<_> = row.value.blocks.keys().map(|block| block.net()).collect();
+        loaded.active_opt_outs().rows(&blocks, None)
+    })
+}
+
+/// Returns the handles that no opt-out keeps, and adds a result for each of the others.
+pub(super) fn not_opted_out(
+    loaded: &Loaded,
+    mut handles: Vec<LeakedHandle>,
+    results: &mut Vec<ReleaseResult>,
+) -> Vec<LeakedHandle> {
+    let kept = handles.extract_if(.., |handle| is_opted_out(loaded, handle));
+    results.extend(kept.map(|handle| handle.result(ReleaseStatus::Refused, OPTED_OUT)));
+    handles
+}
+
 /// Deletes handles that still have no address in any block, and have not changed since the reports.
 pub(super) fn release_handles(
     loaded: &Loaded,
@@ -133,6 +157,9 @@ pub(super) fn release_handles(
     let findings = loaded.findings(SystemClock.now())?;
     let ipam = Ipam::new(cluster.store.clone(), SystemClock);
     let results = handles.iter().map(|handle| {
+        if is_opted_out(loaded, handle) {
+            return handle.result(ReleaseStatus::Refused, OPTED_OUT);
+        }
         let Some(finding) = unchanged(loaded, &findings, handle) else {
             let reason = "the handle has an address, or has changed since the report";
             return handle.result(ReleaseStatus::Refused, reason);

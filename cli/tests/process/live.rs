@@ -26,7 +26,7 @@ pub struct Lab {
 }
 
 impl Lab {
-    async fn new(group: ApiGroup) -> Self {
+    pub async fn new(group: ApiGroup) -> Self {
         let plane = ControlPlane::start(group).await;
         plane.fill(GROUPS[usize::from(group == ApiGroup::V3)]).await;
         let store = KubeStore::new(plane.connection().await, group);
@@ -65,7 +65,7 @@ impl Lab {
     }
 
     /// Runs commands, and returns what they printed and the addresses that they released.
-    async fn released(&self, commands: &[&str]) -> (String, Vec<String>) {
+    pub async fn released(&self, commands: &[&str]) -> (String, Vec<String>) {
         let before = self.allocated().await;
         let text = self.session(commands);
         let after = self.allocated().await;
@@ -74,7 +74,7 @@ impl Lab {
         (text, gone.collect())
     }
 
-    async fn handle(&self, id: &str) -> Option<Row<HandleKind>> {
+    pub async fn handle(&self, id: &str) -> Option<Row<HandleKind>> {
         Table::<HandleKind>::get(&self.store, &HandleId::new(id))
             .await
             .expect("readable")

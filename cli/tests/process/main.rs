@@ -7,6 +7,7 @@ mod files;
 mod habits;
 mod kubelet;
 mod live;
+mod opt_outs;
 mod permissions;
 mod pools;
 mod problems;

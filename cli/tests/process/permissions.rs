@@ -16,8 +16,8 @@ use crate::shell::{GROUPS, session};
 
 /// Commands with their names in the table. Each finds something to do.
 const COMMANDS: [(&str, &str); 14] = [
-    ("check", "check"),
     ("collect", "collect /dev/null"),
+    ("check", "check"),
     ("diff", "diff examples/leaky-cluster.v3.yaml"),
     ("explain", "explain 10.48.7.10"),
     ("show", "show"),
@@ -70,7 +70,7 @@ async fn requests(plane: &ControlPlane, known: &mut usize) -> BTreeMap<String, B
 }
 
 /// Waits until a user may list pods. The API server applies a new role binding with a delay.
-async fn authorized(plane: &ControlPlane, user: &str) {
+pub async fn authorized(plane: &ControlPlane, user: &str) {
     let client = plane.client().await;
     let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
     let review = json!({ "spec": { "user": user,
@@ -104,7 +104,7 @@ async fn permissions_of_every_command_are_documented() {
     let kubeconfig = access.kubeconfig.expect("a file").display().to_string();
 
     let mut table = String::from("| Command | Permissions |\n|---|---|\n");
-    // Most commands read the whole cluster, as `check` does.
+    // Most commands read the whole cluster, as `collect` does.
     let (mut known, mut all) = (0, BTreeSet::new());
     for (name, command) in COMMANDS {
         let text = session(&[command], &["--kubeconfig", &kubeconfig], None);
@@ -112,10 +112,10 @@ async fn permissions_of_every_command_are_documented() {
         let mut verbs = requests(&plane, &mut known).await;
         let mut texts = Vec::new();
         if let Some(listed) = verbs.get_mut("list") {
-            if name == "check" {
+            if name == "collect" {
                 all.clone_from(listed);
             } else if listed.is_superset(&all) {
-                texts.push("the lists of `check`".to_owned());
+                texts.push("the lists of `collect`".to_owned());
                 listed.retain(|resource| !all.contains(resource));
             }
         }

@@ -3,8 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use ipam_accounting::Time;
+use ipam_datastore::config_file;
+use ipam_datastore::opt_outs::OptOutSettings;
 
 use super::{ConfigError, OperatorConfig, Overrides, Values};
+
+/// Why writes are suspended if a file that may have new opt-outs cannot be parsed.
+const UNREADABLE: &str = "the opt-outs of the file cannot be read";
 
 /// Outcome of checking the configuration file for changes.
 #[derive(Debug)]
@@ -30,12 +35,14 @@ pub struct FollowedConfig {
     missing: bool,
     /// Why the file was rejected at the last check; `None` if it was valid.
     pub rejected: Option<String>,
+    /// Why the rejected file may protect more than the values in force.
+    unapplied: Option<String>,
     /// Time at which values were last applied.
     pub taken: Time,
 }
 
 fn read(path: &Path) -> Result<String, ConfigError> {
-    std::fs::read_to_string(path).map_err(|e| ConfigError(vec![format!("{}: {e}", path.display())]))
+    config_file::read(path).map_err(|e| ConfigError(vec![format!("{}: {e}", path.display())]))
 }
 
 fn gather(
@@ -70,6 +77,7 @@ impl FollowedConfig {
                 values,
                 missing: false,
                 rejected: None,
+                unapplied: None,
                 taken: now,
             },
             config,
@@ -88,6 +96,9 @@ impl FollowedConfig {
                 // Forget the text, so that the next readable version is evaluated even if it is
                 // unchanged.
                 self.text = None;
+                if path.exists() {
+                    self.unapplied = Some(UNREADABLE.into());
+                }
                 return self.reject(e.to_string());
             }
             Ok(text) => text,
@@ -97,6 +108,7 @@ impl FollowedConfig {
             return Reload::Same;
         }
         self.text = Some(text.clone());
+        self.unapplied = self.unapplied_in(&text);
         match gather(&self.given, Some(&path), Some(&text), now) {
             Err(e) => self.reject(e.to_string()),
             Ok((mut values, _)) => {
@@ -106,6 +118,7 @@ impl FollowedConfig {
                     Ok(config) => {
                         let changed = values.changed_from(&self.values);
                         (self.values, self.rejected, self.taken) = (values, None, now);
+                        self.unapplied = None;
                         Reload::Taken(Box::new(config), changed, restart)
                     }
                 }
@@ -113,14 +126,43 @@ impl FollowedConfig {
         }
     }
 
-    /// Returns whether the file has changed and is valid, so that the next [`look`](Self::look)
-    /// would apply it.
+    /// Returns whether the file has changed, so that the next [`look`](Self::look) would apply it or
+    /// suspend all writes.
     pub fn has_changed(&self, now: Time) -> bool {
         let Some(path) = &self.path else { return false };
-        let new = read(path)
-            .ok()
-            .filter(|text| Some(text) != self.text.as_ref());
-        new.is_some_and(|text| gather(&self.given, Some(path), Some(&text), now).is_ok())
+        let Ok(text) = read(path) else {
+            return self.unapplied.is_none() && path.exists();
+        };
+        Some(&text) != self.text.as_ref()
+            && (gather(&self.given, Some(path), Some(&text), now).is_ok()
+                || self.unapplied_in(&text).is_some())
+    }
+
+    /// Returns why nothing may be written although the operator runs: the file has opt-outs that
+    /// are not in force, because of a mistake in them or because the file was rejected.
+    pub fn suspension(&self) -> Option<String> {
+        let mistakes = &self.values.opt_outs.mistakes;
+        let of_values = (!mistakes.is_empty()).then(|| mistakes.join("; "));
+        self.unapplied.clone().or(of_values)
+    }
+
+    /// Returns whether all writes are suspended, for any reason.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.values.get("paused").0 == true || self.suspension().is_some()
+    }
+
+    /// Returns which protection would be lost if a text were rejected.
+    fn unapplied_in(&self, text: &str) -> Option<String> {
+        let Ok(file) = config_file::parse(text) else {
+            return OptOutSettings::are_mentioned(text).then(|| UNREADABLE.into());
+        };
+        let new = OptOutSettings::of(&file);
+        let added = new.beyond(&self.values.opt_outs).map(|(kind, entry)| {
+            let key = kind.key();
+            format!("{key}: \"{entry}\" is not in force, because the file is invalid")
+        });
+        let all: Vec<String> = new.mistakes.iter().cloned().chain(added).collect();
+        (!all.is_empty()).then(|| all.join("; "))
     }
 
     fn reject(&mut self, why: String) -> Reload {

@@ -3,7 +3,7 @@
 
 use chrono::TimeDelta;
 use ipam_datastore::ApiGroup;
-use ipam_datastore::text::{go_duration, time};
+use ipam_datastore::text::{go_duration, network, time};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
@@ -358,10 +358,7 @@ pub fn group(text: &str) -> Option<Option<ApiGroup>> {
 
 /// Parses a CIDR, or a single address as a CIDR of full length.
 pub fn cidr(text: &str) -> Option<IpNet> {
-    text.parse::<IpNet>()
-        .ok()
-        .map(|net| net.trunc())
-        .or_else(|| text.parse::<std::net::IpAddr>().ok().map(IpNet::from))
+    network(text)
 }
 
 /// Parses an allowance of the circuit breaker: number of addresses and expiry time.

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ipam_datastore::config_file;
+use ipam_datastore::opt_outs::{OptOutKind, OptOutSettings};
 use serde_json::{Map, Value};
 
 use super::keys::{KEYS, key};
@@ -47,6 +49,8 @@ pub struct Values {
     values: BTreeMap<&'static str, (Value, ValueSource)>,
     /// Remarks on individual keys.
     pub notes: BTreeMap<&'static str, Remark>,
+    /// The opt-outs of the file. Their mistakes do not prevent a start, but suspend all writes.
+    pub(super) opt_outs: OptOutSettings,
 }
 
 /// A remark on the value of a key.
@@ -98,12 +102,14 @@ impl Values {
     pub fn gather(given: &Overrides, file: Option<(&str, &str)>) -> Result<Self, ConfigError> {
         let mut wrong = Vec::new();
         let (mut values, mut notes) = (BTreeMap::new(), BTreeMap::new());
+        let mut opt_outs = OptOutSettings::default();
         let entries = match file.map(|(path, text)| (path, read(text))) {
             None => BTreeMap::new(),
-            Some((path, Ok(entries))) => entries
-                .into_iter()
-                .map(|(key, value)| (key, (value, ValueSource::File(path.into()))))
-                .collect(),
+            Some((path, Ok((entries, settings)))) => {
+                opt_outs = settings;
+                let of_file = |(key, value)| (key, (value, ValueSource::File(path.into())));
+                entries.into_iter().map(of_file).collect()
+            }
             Some((path, Err(errors))) => {
                 wrong.extend(errors.into_iter().map(|e| format!("{path}: {e}")));
                 BTreeMap::new()
@@ -139,6 +145,7 @@ impl Values {
         if let Some(why) = lease_grace_warning(&values[duration].0, &values[grace].0) {
             notes.insert(grace, Remark::Unwise(why));
         }
+        notes.extend(corrections(&opt_outs));
         let calico = given
             .variables
             .get("CALICO_API_GROUP")
@@ -167,7 +174,11 @@ impl Values {
             ));
         }
         if wrong.is_empty() {
-            Ok(Self { values, notes })
+            Ok(Self {
+                values,
+                notes,
+                opt_outs,
+            })
         } else {
             Err(ConfigError(wrong))
         }
@@ -207,29 +218,28 @@ impl Values {
     }
 }
 
-/// Parses a configuration file into values by key.
-fn read(text: &str) -> Result<BTreeMap<&'static str, Value>, Vec<String>> {
-    // Parsing into a YAML value first reports duplicate keys as errors.
-    let value: yaml_serde::Value = yaml_serde::from_str(text).map_err(|e| vec![e.to_string()])?;
-    let value: Value = yaml_serde::from_value(value).map_err(|e| vec![e.to_string()])?;
-    let Value::Object(mut map) = value else {
-        return Err(vec!["must be a mapping of configuration keys".into()]);
-    };
-    let mut wrong = Vec::new();
-    for (name, want) in [
-        ("apiVersion", "ipam-operator/v1"),
-        ("kind", "OperatorConfig"),
-    ] {
-        match map.remove(name) {
-            Some(Value::String(text)) if text == want => {}
-            Some(other) => wrong.push(format!("{name}: {other} is not {want}")),
-            None => wrong.push(format!("{name}: missing, must be {want}")),
-        }
-    }
+/// Returns a remark for each list of opt-outs with corrected entries.
+fn corrections(opt_outs: &OptOutSettings) -> impl Iterator<Item = (&'static str, Remark)> {
+    OptOutKind::ALL.into_iter().filter_map(|kind| {
+        let own = opt_outs.corrections.iter().filter(|(of, _)| *of == kind);
+        let texts: Vec<&str> = own.map(|(_, text)| text.as_str()).collect();
+        (!texts.is_empty()).then(|| (kind.key(), Remark::Unwise(texts.join("; "))))
+    })
+}
+
+/// Parses a configuration file into values by key, and its opt-outs.
+fn read(text: &str) -> Result<(BTreeMap<&'static str, Value>, OptOutSettings), Vec<String>> {
+    let mut map = config_file::parse(text).map_err(|e| vec![e])?;
+    let mut wrong = config_file::take_header(&mut map);
     let mut said = BTreeMap::new();
     walk("", &map, &mut said, &mut wrong);
+    let opt_outs = OptOutSettings::of(&map);
+    for kind in OptOutKind::ALL {
+        said.entry(kind.key())
+            .and_modify(|list| *list = opt_outs.entries(kind).into());
+    }
     if wrong.is_empty() {
-        Ok(said)
+        Ok((said, opt_outs))
     } else {
         Err(wrong)
     }
@@ -253,6 +263,8 @@ fn walk(
             (None, Value::Object(map)) if KEYS.iter().any(|k| k.path.starts_with(&below)) => {
                 walk(&path, map, said, wrong)
             }
+            // All keys of the section may be commented out.
+            (None, Value::Null) if KEYS.iter().any(|k| k.path.starts_with(&below)) => {}
             (None, value) if KEYS.iter().any(|k| k.path.starts_with(&below)) => wrong.push(
                 format!("{path}: {value} is not a mapping of configuration keys"),
             ),

@@ -153,10 +153,7 @@ fn errors_name_key_value_range_and_nearest_key() {
         ),
         ("paused: \"yes\"\n", "\"yes\" is not true or false"),
         ("mode: audit\nmode: enforce\n", "duplicate"),
-        (
-            "optOut:\n  cidrs: [10.0.0.0/33]\n",
-            "is not a list of CIDRs or addresses",
-        ),
+        ("optOut:\n  cidr: []\n", "did you mean optOut.cidrs?"),
         ("server:\n  listen: localhost\n", "is not address:port"),
         (
             "server: 9094\n",
@@ -352,6 +349,35 @@ fn lease_grace_that_leaves_no_time_for_a_renewal_is_reduced() {
             values.notes.get("leaderElection.grace"),
             warned.then(|| Remark::Unwise(warning.into())).as_ref()
         );
+    }
+}
+
+#[test]
+fn opt_outs_that_are_not_in_force_suspend_writes_and_interrupt_a_pass() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (path, now) = (folder.path().join("config.yaml"), Time::UNIX_EPOCH);
+    let write = |body: &[u8]| std::fs::write(&path, [HEAD.as_bytes(), body].concat());
+    write(b"optOut: {cidrs: [10.0.0.0/33]}").expect("written");
+    let (mut configured, config) =
+        FollowedConfig::first(overrides(&[], &[]), Some(path.clone()), now).expect("starts");
+    assert!(config.paused);
+    assert_eq!(
+        configured.suspension().as_deref(),
+        Some("optOut.cidrs: \"10.0.0.0/33\" is not an address or CIDR")
+    );
+    for rejected in [
+        &b"modus: audit\noptOut: {nodes: [a]}"[..],
+        b"optOut: {nodes: [a}",
+        b"optOut: {nodes: [a]} # M\xfcller",
+    ] {
+        write(b"").expect("written");
+        assert!(matches!(configured.look(now), Reload::Taken(config, ..) if !config.paused));
+        write(rejected).expect("written");
+        assert!(configured.has_changed(now) && !configured.is_paused());
+        // A file that cannot be read is rejected at the second attempt.
+        (0..2).for_each(|_| drop(configured.look(now)));
+        assert!(configured.rejected.is_some() && configured.is_paused());
+        assert!(!configured.has_changed(now));
     }
 }
 

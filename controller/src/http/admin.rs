@@ -12,6 +12,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use futures::stream;
+use ipam_datastore::text::address;
 use ipam_metrics::MetricsPage;
 use prometheus::TextEncoder;
 use prometheus::core::Collector as _;
@@ -193,13 +194,7 @@ fn busy(status: &Status) -> Response {
 
 async fn show(status: Status, place: PageKind, asked: PageQuery) -> Response {
     // A search for an IP address leads directly to its explanation.
-    if let (PageKind::Search, Some(ip)) = (
-        place,
-        asked
-            .q
-            .as_deref()
-            .and_then(|q| q.trim().parse::<IpAddr>().ok()),
-    ) {
+    if let (PageKind::Search, Some(ip)) = (place, asked.q.as_deref().and_then(address)) {
         return Redirect::to(&page::explain(ip)).into_response();
     }
     let report = status.summary();
@@ -243,7 +238,7 @@ async fn explain(
     Query(about): Query<About>,
 ) -> Response {
     let asked = about.ip.unwrap_or_default();
-    let Ok(ip) = asked.trim().parse::<IpAddr>() else {
+    let Some(ip) = address(&asked) else {
         let text = "the parameter `ip` must be an IP address, as in /explain?ip=10.0.0.1\n";
         return (StatusCode::BAD_REQUEST, text).into_response();
     };

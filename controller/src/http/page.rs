@@ -15,6 +15,7 @@ use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::set::overlap;
+use ipam_datastore::text::network;
 use ipnet::IpNet;
 use maud::{Markup, html};
 
@@ -57,7 +58,7 @@ impl PageKind {
         let content = match self {
             PageKind::Overview => overview(state, asked, report),
             PageKind::Blocks => blocks(state, asked),
-            PageKind::Block => block(state, asked, cidr?.parse().ok()?)?,
+            PageKind::Block => block(state, asked, network(cidr?)?)?,
             PageKind::Leaks => leaks(state, asked),
             PageKind::Findings => findings(state, asked),
             PageKind::Releases => releases(state, asked),

@@ -45,10 +45,7 @@ impl Observer {
             "leakGracePeriod in KubeControllersConfiguration is not a valid duration, \
                  and counts as 0s unless gc.leakGracePeriod is set",
         );
-        let rejected = config_file
-            .rejected
-            .clone()
-            .or_else(|| unclear.map(Into::into));
+        let rejected = config_problem(config_file).or_else(|| unclear.map(Into::into));
         set(
             ConditionType::ConfigAccepted,
             rejected.is_none(),
@@ -67,7 +64,7 @@ impl Observer {
         set(
             ConditionType::Paused,
             state.policy.paused,
-            "releases and repairs are suspended".into(),
+            suspended(config_file),
         );
         for why in self.counters.forbidden.values() {
             self.events.say(
@@ -227,6 +224,23 @@ impl Observer {
             (Some(_), Some(_)) => {}
         }
     }
+}
+
+/// Returns the message of the condition `Paused`.
+fn suspended(config_file: &FollowedConfig) -> String {
+    let until = match config_file.suspension() {
+        Some(_) => " until the configuration file is corrected",
+        None => "",
+    };
+    format!("releases and repairs are suspended{until}")
+}
+
+/// Returns what is wrong with the configuration file.
+fn config_problem(config_file: &FollowedConfig) -> Option<String> {
+    let suspension = config_file.suspension();
+    let suspension = suspension.map(|why| format!("nothing is released: {why}"));
+    let all = config_file.rejected.iter().cloned().chain(suspension);
+    all.reduce(|first, second| format!("{first}; {second}"))
 }
 
 /// Returns whether the list of a kind is empty although allocations refer to objects of that kind,

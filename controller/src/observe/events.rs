@@ -99,20 +99,25 @@ reasons! {
         "The IPAM configuration is invalid";
     ConfigRejected "the operator's pod"
         "The configuration file is invalid, and the previous values stay in force";
+    ConfigUnsafe "the operator's pod"
+        "The configuration file has a mistake that may cost an opt-out its effect, and nothing is \
+         released; the message names the entry";
     ConfigNeedsRestart "the operator's pod"
         "Keys were changed that take effect after a restart";
     ConfigReloaded "the operator's pod"
         "The configuration file was reloaded";
     ReleasesPaused "the operator's pod"
-        "`paused` was set: releases and repairs are suspended";
+        "Releases and repairs are suspended, by `paused` or by a mistake in the opt-outs";
     ReleasesUnpaused "the operator's pod"
-        "`paused` was removed: releases and repairs continue";
+        "Releases and repairs are no longer suspended";
     ModeChanged "the operator's pod"
         "The mode changed to enforce or audit";
     WritesForbidden "the operator's pod"
         "The operator lacks a permission to write; the message names it";
     OptOutInvalid "the annotated object"
         "The opt-out annotation is neither true nor false, and is treated as true";
+    OptOutIneffective "the labelled or annotated object, else the operator's pod"
+        "A configured opt-out matches no object, or a label or annotation only looks like an opt-out";
     OtherCollectorActive "KubeControllersConfiguration"
         "Calico's kube-controllers is configured to release leaked addresses as well";
     BecameLeader "Lease"
@@ -131,6 +136,7 @@ impl EventReason {
                 | Self::GateClosed
                 | Self::GateOpened
                 | Self::ConfigRejected
+                | Self::ConfigUnsafe
                 | Self::ConfigNeedsRestart
                 | Self::ConfigReloaded
         )

@@ -81,17 +81,19 @@ impl RunContext {
     /// Reloads the configuration file if it has changed. Returns whether a new configuration is in
     /// force.
     pub fn reload(&mut self, now: Time) -> bool {
+        let was_paused = self.config_file.is_paused();
         match self.config_file.look(now) {
-            Reload::Same => false,
-            Reload::Rejected(why) => {
-                self.observer.config_rejected(&why);
-                false
-            }
+            Reload::Same => {}
+            Reload::Rejected(why) => self.observer.config_rejected(&why),
             Reload::Taken(config, changed, restart) => {
                 tracing::info!(?changed, "reloaded configuration");
                 for (key, note) in &self.config_file.values.notes {
-                    if matches!(note, Remark::Overridden(_)) {
-                        tracing::warn!(key, %note, "configuration key has no effect");
+                    match note {
+                        Remark::Overridden(_) => {
+                            tracing::warn!(key, %note, "configuration key has no effect")
+                        }
+                        Remark::Unwise(_) => tracing::warn!(key, %note, "configuration warning"),
+                        Remark::NeedsRestart => {}
                     }
                 }
                 self.observer
@@ -100,9 +102,15 @@ impl RunContext {
                 self.observer.status.set_compatibility(compatibility);
                 (self.set_log)(&config.log_level);
                 self.config = *config;
-                true
+                return true;
             }
         }
+        // A rejected file suspends all writes if its opt-outs are not in force.
+        let has_changed = self.config_file.is_paused() != was_paused;
+        if has_changed {
+            self.config.paused = !was_paused;
+        }
+        has_changed
     }
 }
 

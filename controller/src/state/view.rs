@@ -12,7 +12,7 @@ use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_datastore::{ApiGroup, Update};
 
 use crate::fault_injection::{InjectedFault, injected};
-use crate::state::opt_outs::{OptOutAnnotations, OptOutKind};
+use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
 
 /// Why the operator must not act at the moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -136,6 +136,8 @@ pub struct View {
     other_group: Option<ApiGroup>,
     /// Opt-outs from the annotations of cluster objects.
     pub annotated: OptOutAnnotations,
+    /// What is needed to find opt-outs without effect.
+    pub review: OptOutReview,
     /// Nodes that were opted out when they were last seen.
     left_opted_out: BTreeSet<String>,
     /// GUID of the only cluster in which the operator may act; empty allows any cluster.
@@ -167,6 +169,7 @@ impl View {
 
     /// Applies one update.
     pub fn apply(&mut self, update: &Update) {
+        self.review.apply(update);
         match update {
             Update::Quarantine(_) if injected(InjectedFault::IgnoreQuarantine) => {}
             Update::Block(RowEvent::Synced) => self.full(ResourceKind::Block),

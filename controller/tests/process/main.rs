@@ -11,6 +11,7 @@ mod image;
 mod live;
 mod monitoring;
 mod objects;
+mod opt_outs;
 mod page;
 mod ports;
 mod release;

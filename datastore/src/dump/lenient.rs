@@ -8,7 +8,7 @@ use serde_json::map::Entry;
 use serde_json::{Map, Number, Value};
 
 /// A leniently decoded value.
-pub(super) struct Lenient(pub Value);
+pub(crate) struct Lenient(pub Value);
 
 impl<'de> Deserialize<'de> for Lenient {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
@@ -91,6 +91,27 @@ impl<'de> Visitor<'de> for Any {
                 }
             }
         }
+        merge(&mut object);
         Ok(object.into())
     }
+}
+
+/// Applies the merge key of YAML: keys of the mapping take precedence over merged ones, and earlier
+/// merged mappings over later ones. With a value of another type, `<<` is an ordinary key.
+fn merge(object: &mut Map<String, Value>) {
+    let merged = match object.get("<<") {
+        Some(one @ Value::Object(_)) => vec![one.clone()],
+        Some(Value::Array(all)) if all.iter().all(Value::is_object) => all.clone(),
+        _ => return,
+    };
+    object.remove("<<");
+    for (key, value) in merged.iter().filter_map(Value::as_object).flatten() {
+        object.entry(key).or_insert_with(|| value.clone());
+    }
+}
+
+/// Returns whether a YAML text may contain a merge key, which only [`Lenient`] applies.
+pub(super) fn may_merge(text: &str) -> bool {
+    let mut after = text.split("<<").skip(1);
+    after.any(|rest| rest.trim_start().starts_with(':'))
 }

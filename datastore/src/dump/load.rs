@@ -294,6 +294,7 @@ impl Loader<'_> {
     fn labelled(&mut self, kind: &str, name: &str, labels: Labels, opt_out: Option<OptOut>) {
         if kind == "Namespace" {
             self.labels.insert(name.into(), labels);
+            (self.sink)(Update::Namespace(name.into(), true));
             return self.opt_out(ResourceKind::Namespace, name.into(), opt_out);
         }
         // The release of affinities that a pool no longer selects reads the labels of the node.

@@ -23,6 +23,7 @@ mod workers;
 pub use self::complete::CompleteKind;
 pub use self::error::DumpError;
 pub use self::input::Input;
+pub(crate) use self::lenient::Lenient;
 pub(crate) use self::load::Loader;
 pub use self::load::{load, load_facts};
 pub use self::loaded::Dump;

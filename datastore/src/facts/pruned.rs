@@ -6,7 +6,7 @@ use super::{
     AWS_IPS, FLOATING, MIGRATION, NETWORK_STATUS, NETWORKS_STATUS, NODE_LABELS, POD_IP, POD_IPS,
     SOURCES, TUNNELS,
 };
-use crate::opt_out::DO_NOT_RELEASE;
+use crate::opt_out::{DO_NOT_RELEASE, resembling};
 
 /// Annotations that are read, in addition to [`TUNNELS`].
 const ANNOTATIONS: [&str; 9] = [
@@ -45,7 +45,8 @@ fn some(of: &Value, fields: &[&str]) -> Map<String, Value> {
 pub fn pruned(object: &Value) -> Value {
     let mut metadata = some(&object["metadata"], &METADATA);
     let read: Vec<&str> = ANNOTATIONS.iter().chain(&TUNNELS).copied().collect();
-    let annotations = some(&object["metadata"]["annotations"], &read);
+    let mut annotations = resembling(&object["metadata"]["annotations"]);
+    annotations.extend(some(&object["metadata"]["annotations"], &read));
     if !annotations.is_empty() {
         metadata.insert("annotations".into(), annotations.into());
     }
@@ -57,7 +58,8 @@ pub fn pruned(object: &Value) -> Value {
     {
         labels.as_object().cloned().unwrap_or_default()
     } else {
-        some(labels, &[MIGRATION])
+        let kept = some(labels, &[MIGRATION]).into_iter();
+        kept.chain(resembling(labels)).collect()
     };
     if !labels.is_empty() {
         metadata.insert("labels".into(), labels.into());

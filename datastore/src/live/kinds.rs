@@ -13,7 +13,7 @@ use super::object::{Content, Name, Shape, fields};
 use crate::bad::QuarantinedObject;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
-use crate::opt_out::OptOut;
+use crate::opt_out::{OptOut, StrayKey};
 use crate::update::{ControllerSettings, ResourceKind, SyncState, Update};
 use crate::wire::{FieldError, Wire, decode_item};
 
@@ -99,6 +99,8 @@ pub(super) struct Decoder {
     incomplete: BTreeSet<Name>,
     /// Current opt-out annotations by object.
     opted: BTreeMap<Name, OptOut>,
+    /// Objects with keys that only look like an opt-out.
+    stray: BTreeSet<Name>,
 }
 
 /// Maximum number of objects per kind that are logged individually when they cannot be decoded. An
@@ -155,6 +157,7 @@ impl Decoder {
             bad: BTreeSet::new(),
             incomplete: BTreeSet::new(),
             opted: BTreeMap::new(),
+            stray: BTreeSet::new(),
         }
     }
 
@@ -171,6 +174,7 @@ impl Decoder {
                 let mut updates = Vec::new();
                 self.objects.gone(&name, None, &mut updates);
                 updates.extend(self.opt_out(&name, None));
+                updates.extend(self.stray_keys(&name, Vec::new()));
                 updates
                     .into_iter()
                     .map(DecodedEvent::Update)
@@ -207,6 +211,9 @@ impl Decoder {
             Content::Core(core) => {
                 updates.extend(self.opt_out(&name, core.opt_out()));
                 self.objects.put_core(&name, &core, &mut updates);
+                let can_opt_out =
+                    matches!(self.watched, ResourceKind::Node | ResourceKind::Namespace);
+                updates.extend(self.stray_keys(&name, core.stray_keys(can_opt_out)));
                 return updates
                     .into_iter()
                     .map(DecodedEvent::Update)
@@ -216,6 +223,9 @@ impl Decoder {
             Content::Row(map, text) => {
                 self.note_completeness(&name, &map);
                 let opt_out = OptOut::read(&map);
+                if self.watched == ResourceKind::Pool {
+                    updates.extend(self.stray_keys(&name, StrayKey::of_pool(&map)));
+                }
                 match self.objects.put(&name, map, &mut updates) {
                     Ok(()) => {
                         updates.extend(self.opt_out(&name, opt_out));
@@ -287,6 +297,16 @@ impl Decoder {
             None => drop(self.opted.remove(name)),
         }
         Some(Update::OptOut(self.watched, name.1.clone(), opt_out))
+    }
+
+    /// Returns an update if the object has or had stray keys.
+    fn stray_keys(&mut self, name: &Name, keys: Vec<StrayKey>) -> Option<Update> {
+        if !keys.is_empty() {
+            self.stray.insert(name.clone());
+        } else if !self.stray.remove(name) {
+            return None;
+        }
+        Some(Update::stray_keys(self.watched, &name.0, &name.1, keys))
     }
 
     fn good(&mut self, name: Name) -> Option<DecodedEvent> {
@@ -424,7 +444,13 @@ impl Objects for Named {
         Ok(())
     }
 
-    fn gone(&mut self, _: &Name, _: Option<&FieldError>, _: &mut Vec<Update>) {}
+    fn put_core(&mut self, name: &Name, _: &CoreObject, out: &mut Vec<Update>) {
+        out.push(Update::Namespace(name.1.clone(), true));
+    }
+
+    fn gone(&mut self, name: &Name, why: Option<&FieldError>, out: &mut Vec<Update>) {
+        out.push(Update::Namespace(name.1.clone(), why.is_some()));
+    }
 }
 
 /// Converts pods, nodes, VMs and VM instances.

@@ -16,6 +16,7 @@
 //! | [`lookup`](mod@lookup) | reads of single objects, such as the recheck before a release |
 //! | [`traffic`] | request counters and clock skew |
 //! | [`admin`], [`sandboxes`], [`times`] | the operator's admin port, pods without a network, and times of objects, for `ipamctl` |
+//! | [`installed`] | the configuration files of installed operators, for `ipamctl` |
 //! | [`address_requests`] | pools and addresses that pods request in annotations, for `ipamctl` |
 //! | [`collect`](mod@collect) | a cluster read once, as the objects of a dump |
 //! | [`snapshot`](mod@snapshot) | a cluster read once, as a dump |
@@ -29,6 +30,7 @@ pub mod discovery;
 mod fake;
 pub mod feed;
 pub mod follow;
+pub mod installed;
 mod kinds;
 pub mod liveness;
 pub mod lookup;

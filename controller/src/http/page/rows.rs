@@ -10,6 +10,7 @@ use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
 use ipam_accounting::{Verdict, judge};
+use ipam_datastore::text::network;
 use ipnet::IpNet;
 
 use crate::clocks::Now;
@@ -363,14 +364,15 @@ impl StateSnapshot<'_> {
 
 /// Returns the prefix that a search text names: a CIDR, or the first octets of an IPv4 address.
 pub fn prefix(q: &str) -> Option<IpNet> {
-    let octets: Vec<&str> = q.trim_end_matches('.').split('.').collect();
+    let first_octets = q.strip_prefix("::ffff:").unwrap_or(q);
+    let octets: Vec<&str> = first_octets.trim_end_matches('.').split('.').collect();
     if q.contains('.') && octets.len() < 4 && !q.contains('/') {
         let missing = ".0".repeat(4 - octets.len());
         return format!("{}{missing}/{}", octets.join("."), 8 * octets.len())
             .parse()
             .ok();
     }
-    q.parse().ok()
+    network(q).filter(|_| q.contains('/'))
 }
 
 /// Describes an action: what is done, the object concerned, and the reason.

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 
 use super::super::groups::is_used;
 use super::super::input::Input;
+use super::super::lenient::may_merge;
 use super::super::objects::{Contents, contents, hash, parse};
 use super::super::piece::{Head, ObjectText, TextFormat};
 use super::super::places::Place;
@@ -21,7 +22,8 @@ use super::super::workers::BATCH;
 use super::{Before, CORE, Loader, TWICE};
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
-use crate::opt_out::OptOut;
+use crate::live::of_kind;
+use crate::opt_out::{OptOut, StrayKey};
 use crate::update::{ControllerSettings, ResourceKind, Update};
 use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from};
 
@@ -139,6 +141,9 @@ fn core_object(
     if text.contains("projectcalico.org/v1") || text.contains("projectcalico.org/v3") {
         return None;
     }
+    if form != TextFormat::Json && may_merge(text) {
+        return None;
+    }
     let mut core = parse::<CoreObject>(text, form).ok()?;
     if core.kind.is_none()
         && let Ok(head) = head()
@@ -195,8 +200,13 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
         .unwrap_or_default();
     let facts = facts(core, &kind, &namespace, &name);
     let key = hash(&(&kind, &namespace, &name));
+    let stray = core.stray_keys(about_node.is_some());
+    let stray = Some(stray).filter(|keys| !keys.is_empty());
+    let stray =
+        stray.and_then(|keys| Some(Update::stray_keys(of_kind(&kind)?, &namespace, &name, keys)));
     DecodedObject::other(move |loader| {
         loader.count(&kind);
+        loader.pass(stray);
         if let Some((labels, opt_out)) = about_node {
             loader.labelled(&kind, &name, labels, opt_out);
         }
@@ -248,9 +258,13 @@ pub(super) fn decode_row(
         "IPPool" => {
             let name = row.1.get("metadata").and_then(|m| m["name"].as_str());
             let opt_out = name.map(|name| (name.to_owned(), OptOut::read(&row.1)));
+            let stray = StrayKey::of_pool(&row.1);
             let put = put::<PoolKind>(row, |e| Some(Update::Pool(e)));
             Box::new(|loader| {
                 if let Some((name, opt_out)) = opt_out {
+                    if !stray.is_empty() {
+                        (loader.sink)(Update::StrayKeys(ResourceKind::Pool, name.clone(), stray));
+                    }
                     loader.opt_out(ResourceKind::Pool, name, opt_out);
                 }
                 put(loader)
