@@ -7,7 +7,6 @@
 
 use std::net::IpAddr;
 
-use crate::audit::ObjectName;
 use crate::block::{Block, BlockDefect, Stale};
 use crate::mem::Verb;
 use crate::release::ReleaseReport;
@@ -314,15 +313,8 @@ impl AsRef<str> for Use {
     }
 }
 
-/// `Finding::object` was a text.
-#[doc(hidden)]
-impl PartialEq<&str> for ObjectName {
-    fn eq(&self, text: &&str) -> bool {
-        text.split_once('/') == Some((&self.kind, &self.name))
-    }
-}
-
-/// `Ipam::release_by_handle` returned only the addresses.
+/// `Ipam::release_by_handle` returned only the addresses. There is no `PartialEq` with them: with
+/// a second implementation, comparisons such as `== Default::default()` would no longer compile.
 #[doc(hidden)]
 impl std::ops::Deref for HandleRelease {
     type Target = Vec<IpAddr>;
@@ -349,19 +341,5 @@ impl<'a> IntoIterator for &'a HandleRelease {
 
     fn into_iter(self) -> Self::IntoIter {
         self.ips.iter()
-    }
-}
-
-#[doc(hidden)]
-impl PartialEq<Vec<IpAddr>> for HandleRelease {
-    fn eq(&self, ips: &Vec<IpAddr>) -> bool {
-        self.ips == *ips
-    }
-}
-
-#[doc(hidden)]
-impl<const N: usize> PartialEq<[IpAddr; N]> for HandleRelease {
-    fn eq(&self, ips: &[IpAddr; N]) -> bool {
-        self.ips == ips
     }
 }

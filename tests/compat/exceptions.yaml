@@ -79,3 +79,8 @@
   reason: rust-signature
   probe: table
   page: "and implement `scan`"
+
+- release: 251a9ad
+  reason: rust-signature
+  probe: finding-object
+  page: "`Finding::object` as a `String`"

@@ -137,6 +137,7 @@ macro_rules! released { () => {
         let handle = HandleId::new("h1");
         let released: HandleRelease = ipam.release_by_handle(&handle).await?;
         assert_eq!(released.ips, [ip]);
+        assert!(released != Default::default());
         let error = ipam
             .release_by_handle(&handle)
             .await

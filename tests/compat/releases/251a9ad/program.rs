@@ -275,7 +275,8 @@ macro_rules! released { () => {
         let findings = audit(&snapshot, None, SystemClock.now());
         assert_eq!(count(&findings), BTreeMap::from([("handle-orphan", 1)]));
         assert_eq!(findings[0].kind, FindingKind::HandleOrphan);
-        assert_eq!(findings[0].object, "IPAMHandle/orphan");
+        // exception finding-object: assert_eq!(findings[0].object, "IPAMHandle/orphan");
+        assert_eq!(findings[0].object.to_string(), "IPAMHandle/orphan");
         assert_eq!(ipam.repair(&findings[0]).await?, Repaired::Done);
 
         let snapshot = Snapshot::read(ipam.store(), Vec::new(), false).await?;
@@ -387,7 +388,7 @@ macro_rules! released { () => {
         assert!(GiveBackError::Store(StoreError::Unavailable("timeout".into())).unknown());
 
         let released = ipam.release_by_handle(&HandleId::new("h1")).await?;
-        assert!(released == [ip] && released == vec![ip] && released.len() == 1);
+        assert!(released[..] == [ip] && released.len() == 1);
         assert_eq!((&released).into_iter().next(), Some(&ip));
         assert_eq!(released.into_iter().next(), Some(ip));
 
@@ -420,7 +421,7 @@ macro_rules! released { () => {
         let snapshot = Snapshot::read(ipam.store(), vec![bad.clone()], true).await?;
         assert_eq!(snapshot.bad, [bad]);
         let findings = audit(&snapshot, None, SystemClock.now());
-        assert!(findings.iter().any(|finding| finding.object == "IPReservation/r"));
+        assert!(findings.iter().any(|finding| finding.object.to_string() == "IPReservation/r"));
         Ok(())
     }
 
