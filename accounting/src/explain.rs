@@ -246,6 +246,10 @@ pub fn pod_line(cache: &Inventory, pod: PodId) -> String {
     } else {
         format!(", reports {}", ips.join(", "))
     };
+    let attempts = cache.start_attempts(pod);
+    if attempts > 1 {
+        line += &format!(", has not started and holds the addresses of {attempts} sandboxes");
+    }
     line
 }
 
@@ -283,6 +287,7 @@ impl Verdict {
                 Unknown::VmUnsure => "vm-unknown",
                 Unknown::PodUnsure => "pod-unknown",
                 Unknown::PodUnclear => "pod-undecodable",
+                Unknown::NetworksUnreported => "pod-networks-unreported",
             },
         }
     }
@@ -311,7 +316,8 @@ impl Verdict {
                 Leak::PodOtherNode
                 | Leak::PodOtherAddress
                 | Leak::PodUnscheduled
-                | Leak::PodRecreated => "its pod, another pod or a node reports the address",
+                | Leak::PodRecreated
+                | Leak::SandboxReplaced => "its pod, another pod or a node reports the address",
             },
             Verdict::Unknown(why) => match why {
                 Unknown::NoOwner => {
@@ -322,6 +328,9 @@ impl Verdict {
                 Unknown::VmUnsure => "the API server serves VMs, and all of them are listed",
                 Unknown::PodUnsure => "all pods are listed",
                 Unknown::PodUnclear => "the status and annotations of its pod can be decoded",
+                Unknown::NetworksUnreported => {
+                    "its pod has the annotation k8s.v1.cni.cncf.io/network-status again, or ends"
+                }
             },
         }
     }

@@ -141,6 +141,23 @@ pub struct PodFacts<N = NodeId> {
     pub unclear: bool,
     /// `metadata.creationTimestamp`; `None` if missing or invalid.
     pub created: Option<UnixSeconds>,
+    /// Whether the object mirrors a static pod. The kubelet creates such an object again without
+    /// touching the pod's sandbox.
+    pub mirror: bool,
+    /// What is known about the sandbox of a pod whose reports may be incomplete; `None` for the
+    /// many pods that have reported all of their addresses.
+    pub sandbox: Option<Box<SandboxFacts>>,
+}
+
+/// Facts about the sandbox of a pod that may have more addresses than it reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct SandboxFacts {
+    /// Container id of the last sandbox that Calico's plugin has recorded on the pod.
+    pub container: Option<Box<str>>,
+    /// Whether the pod is `Pending`, and none of its containers runs.
+    pub starting: bool,
+    /// Whether the pod asks for further networks, and has no current status of them.
+    pub networks_unreported: bool,
 }
 
 impl<N> PodFacts<N> {
@@ -156,6 +173,8 @@ impl<N> PodFacts<N> {
             primary,
             unclear,
             created,
+            mirror,
+            sandbox,
         } = self;
         PodFacts {
             node: node.map(f),
@@ -167,6 +186,8 @@ impl<N> PodFacts<N> {
             primary,
             unclear,
             created,
+            mirror,
+            sandbox,
         }
     }
 
@@ -199,6 +220,8 @@ impl<N> Default for PodFacts<N> {
             primary: 0,
             unclear: false,
             created: None,
+            mirror: false,
+            sandbox: None,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! affect, so that a pass need not examine the whole cluster. The operator and `ipamctl` each own
 //! and update their own instance.
 
+mod attempts;
 mod blocks;
 mod completeness;
 mod evidence;
@@ -36,7 +37,7 @@ use crate::facts::{
     EntryFingerprint, HandleKey, Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds, VmId,
     VmiFacts,
 };
-use crate::judge::{Allocation, Evidence, judge};
+use crate::judge::{Allocation, Evidence, judge, node_has_departed};
 use crate::names::Names;
 use crate::schedule::{Member, Wait, wait};
 use crate::set::{addr_at, ordinal_of};
@@ -559,8 +560,9 @@ impl Inventory {
     /// Judges an allocation now, and returns the verdict as input for the release schedule. `since`
     /// is the time at which the leak was first seen.
     pub fn member(&self, block: &CachedBlock, slot: &Slot, since: Time) -> Member {
-        let verdict = judge(&self.allocation(block, slot), self);
-        let departed = || slot.node().is_some_and(|n| self.node(n).is_absent());
+        let allocation = self.allocation(block, slot);
+        let verdict = judge(&allocation, self);
+        let departed = || node_has_departed(&allocation, self);
         let wait = verdict.leak().map_or(Wait::Grace, |leak| {
             wait(leak, slot.class(), slot.handle().is_some(), departed())
         });

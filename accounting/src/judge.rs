@@ -44,6 +44,21 @@ pub trait Evidence {
     fn reporter(&self, ip: IpAddr, owner: Option<PodId>) -> Option<PodId>;
     /// Returns an existing node that reports `ip` as a tunnel address, preferably `of`.
     fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId>;
+    /// Returns how the allocation of `ip` to `pod` relates to the current sandbox of that pod.
+    fn sandbox_relation(&self, _ip: IpAddr, _pod: PodId, _facts: &PodFacts) -> SandboxRelation {
+        SandboxRelation::Undetermined
+    }
+}
+
+/// How an allocation relates to the current sandbox of its pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SandboxRelation {
+    /// The allocation belongs to another sandbox, which was set up before the current one.
+    Earlier,
+    /// The pod reports another address of the same network.
+    ReportedNetwork,
+    /// The allocation may belong to the current sandbox, or to a later one.
+    Undetermined,
 }
 
 /// Why an address is in use.
@@ -102,6 +117,9 @@ pub enum Leak {
     /// The address was allocated long before the pod of this name was created, and that pod reports
     /// no address: the allocation belongs to an earlier pod of the same name.
     PodRecreated,
+    /// The pod has not started, and the address belongs to a sandbox that a later attempt to start
+    /// the pod has replaced.
+    SandboxReplaced,
 }
 
 /// Why it is uncertain whether an address is in use.
@@ -119,17 +137,20 @@ pub enum Unknown {
     PodUnsure,
     /// The pod could not be decoded completely.
     PodUnclear,
+    /// The pod asks for further networks, and has not reported their addresses.
+    NetworksUnreported,
 }
 
 impl Unknown {
     /// All reasons.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::NoOwner,
         Self::NodeUnsure,
         Self::VmNameless,
         Self::VmUnsure,
         Self::PodUnsure,
         Self::PodUnclear,
+        Self::NetworksUnreported,
     ];
 }
 
@@ -230,6 +251,9 @@ impl Verdict {
                 Unknown::VmUnsure => "it is uncertain whether its VM exists",
                 Unknown::PodUnsure => "it is uncertain whether its pod exists",
                 Unknown::PodUnclear => "its pod cannot be decoded completely",
+                Unknown::NetworksUnreported => {
+                    "its pod asks for further networks, and has not reported their addresses"
+                }
             },
         }
     }
@@ -237,7 +261,7 @@ impl Verdict {
 
 impl Leak {
     /// All reasons.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::PodGone,
         Self::PodFinished(Finished::Succeeded),
         Self::PodFinished(Finished::Failed),
@@ -248,6 +272,7 @@ impl Leak {
         Self::PodUnscheduled,
         Self::VmGone,
         Self::NodeGone,
+        Self::SandboxReplaced,
     ];
 
     /// Returns the name of the rule that found the leak; `docs/rules.md` explains each rule.
@@ -262,6 +287,7 @@ impl Leak {
             Leak::PodOtherAddress => "pod-has-other-address",
             Leak::PodUnscheduled => "pod-unscheduled",
             Leak::PodRecreated => "pod-recreated",
+            Leak::SandboxReplaced => "pod-sandbox-replaced",
         }
     }
 
@@ -285,6 +311,7 @@ impl Leak {
                 "allocated more than 10 minutes before the pod of that name was created, \
                  and that pod reports no address"
             }
+            Leak::SandboxReplaced => "left by a failed attempt to start its pod",
         }
     }
 }
@@ -305,10 +332,7 @@ impl Leak {
 /// `evidence` answers [`Lookup::Absent`] only for objects that are known not to exist.
 pub fn judge(allocation: &Allocation, evidence: &impl Evidence) -> Verdict {
     let Allocation {
-        ip,
-        class,
-        node,
-        allocated,
+        ip, class, node, ..
     } = *allocation;
     if class == OwnerClass::Windows {
         return Verdict::InUse(InUse::HostReserved);
@@ -344,12 +368,7 @@ pub fn judge(allocation: &Allocation, evidence: &impl Evidence) -> Verdict {
         }
         OwnerClass::Tunnel => judge_tunnel(node, evidence),
         OwnerClass::Vm(vm) => judge_vm(vm, evidence),
-        OwnerClass::Pod(pod) => match judge_pod(ip, pod, node, evidence) {
-            Verdict::InUse(InUse::NotReportedYet) if older_than(allocated, pod, evidence) => {
-                Verdict::Leaked(Leak::PodRecreated)
-            }
-            verdict => verdict,
-        },
+        OwnerClass::Pod(pod) => judge_pod(allocation, pod, evidence),
     }
 }
 
@@ -373,7 +392,7 @@ fn judge_vm(vm: Option<VmId>, evidence: &impl Evidence) -> Verdict {
     }
 }
 
-fn judge_pod(ip: IpAddr, pod: PodId, node: Option<NodeId>, evidence: &impl Evidence) -> Verdict {
+fn judge_pod(allocation: &Allocation, pod: PodId, evidence: &impl Evidence) -> Verdict {
     let facts = match evidence.pod(pod) {
         Lookup::Seen(facts) => facts,
         Lookup::Absent => return Verdict::Leaked(Leak::PodGone),
@@ -385,38 +404,66 @@ fn judge_pod(ip: IpAddr, pod: PodId, node: Option<NodeId>, evidence: &impl Evide
     if facts.unclear {
         return Verdict::Unknown(Unknown::PodUnclear);
     }
-    if facts.ips.contains(&ip) {
+    if facts.ips.contains(&allocation.ip) {
         return Verdict::InUse(InUse::ReportedByPod);
     }
-    if let (Some(runs_on), Some(allocated_on)) = (facts.node, node)
-        && runs_on != allocated_on
-    {
+    // A recorded node that does not exist may be the pod's own, by the name that the plugin uses.
+    let recorded = allocation.node.map(|node| evidence.node(node));
+    if recorded == Some(Lookup::Seen(())) && facts.node.is_some() && facts.node != allocation.node {
         return Verdict::Leaked(Leak::PodOtherNode);
     }
+    let sandbox = facts.sandbox.as_deref();
+    let relation = || evidence.sandbox_relation(allocation.ip, pod, facts);
     if facts.reported {
-        return Verdict::Leaked(Leak::PodOtherAddress);
+        let may_be_used = sandbox.is_some_and(|s| s.networks_unreported)
+            && !predates(allocation, facts)
+            && relation() == SandboxRelation::Undetermined;
+        return if may_be_used {
+            Verdict::Unknown(Unknown::NetworksUnreported)
+        } else {
+            Verdict::Leaked(Leak::PodOtherAddress)
+        };
     }
-    let departed = node.is_some_and(|n| evidence.node(n).is_absent());
-    if facts.node.is_none() && departed {
+    if facts.node.is_none() && recorded == Some(Lookup::Absent) {
         return Verdict::Leaked(Leak::PodUnscheduled);
+    }
+    // A pod that names any address, even only in an annotation, may be about to report this one.
+    if facts.ips.is_empty() && predates(allocation, facts) {
+        return Verdict::Leaked(Leak::PodRecreated);
+    }
+    let starts_there = sandbox.is_some_and(|s| s.starting) && facts.node == allocation.node;
+    if starts_there && !facts.mirror && relation() == SandboxRelation::Earlier {
+        return Verdict::Leaked(Leak::SandboxReplaced);
     }
     Verdict::InUse(InUse::NotReportedYet)
 }
 
 /// Returns whether an address was allocated so long before its pod was created that an earlier pod
-/// of the same name must have owned it. Returns `false` if the pod names any address, even only in
-/// an annotation, because the pod may be about to report this address.
-fn older_than(allocated: Option<UnixSeconds>, pod: PodId, evidence: &impl Evidence) -> bool {
-    let Lookup::Seen(PodFacts {
-        created: Some(created),
-        ips,
-        ..
-    }) = evidence.pod(pod)
-    else {
-        return false;
+/// of the same name must have owned it.
+fn predates(allocation: &Allocation, facts: &PodFacts) -> bool {
+    let times = facts.created.zip(allocation.allocated);
+    !facts.mirror && times.is_some_and(|(created, at)| created.since(at) > OLDER_THAN_ITS_POD)
+}
+
+/// Returns whether the departure of its node proves that nothing runs with an allocation. A node
+/// that does not exist proves nothing while the pod runs on a node of another name, because the
+/// plugin may call that node by the recorded name.
+pub fn node_has_departed(allocation: &Allocation, evidence: &impl Evidence) -> bool {
+    let absent = |node| evidence.node(node).is_absent();
+    allocation.node.is_some_and(absent) && node_of_pod(allocation, evidence).is_none()
+}
+
+/// Returns the node of the unfinished pod that owns an allocation, if it is not the recorded node.
+pub fn node_of_pod(allocation: &Allocation, evidence: &impl Evidence) -> Option<NodeId> {
+    let OwnerClass::Pod(pod) = allocation.class else {
+        return None;
     };
-    ips.is_empty()
-        && allocated.is_some_and(|allocated| created.since(allocated) > OLDER_THAN_ITS_POD)
+    match evidence.pod(pod) {
+        Lookup::Seen(facts) if facts.finished.is_none() && facts.node != allocation.node => {
+            facts.node
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

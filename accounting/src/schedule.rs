@@ -52,7 +52,7 @@ pub fn wait(leak: Leak, class: OwnerClass, has_handle: bool, node_departed: bool
     match (leak, class) {
         (Leak::NodeGone, _) => Wait::WithNode,
         (Leak::VmGone, _) | (_, OwnerClass::Vm(_)) => Wait::VmGrace,
-        (Leak::PodUnscheduled | Leak::PodRecreated, _) => Wait::Grace,
+        (Leak::PodUnscheduled | Leak::PodRecreated | Leak::SandboxReplaced, _) => Wait::Grace,
         _ if !has_handle || !node_departed => Wait::Grace,
         _ => Wait::Now,
     }

@@ -66,6 +66,9 @@ pub struct StuckPod {
     pub event: Option<String>,
     #[serde(skip)]
     created: Option<UnixSeconds>,
+    /// Whether failed attempts to start the pod have left addresses behind.
+    #[serde(skip)]
+    pub(crate) leaks: bool,
 }
 
 impl Item for StuckPod {
@@ -92,12 +95,33 @@ impl StuckPod {
     }
 }
 
-fn waits(facts: &PodFacts) -> bool {
+/// Returns whether a pod waits for an address. An annotation may name the address of one of
+/// several failed `attempts`.
+fn waits(facts: &PodFacts, attempts: usize) -> bool {
     facts.node.is_some()
-        && !facts.host_network
+        && facts.vouches()
         && !facts.unclear
-        && facts.finished.is_none()
-        && facts.ips.is_empty()
+        && (facts.ips.is_empty() || attempts > 1)
+}
+
+/// Returns the reason and the remedy for a pod whose sandbox fails again and again.
+fn failing_sandbox(
+    namespace: &str,
+    pod: &str,
+    attempts: usize,
+    found: Option<Shortage>,
+) -> Shortage {
+    let next = found.map(|found| format!("; the next attempt gets no address: {}", found.reason));
+    Shortage {
+        reason: format!(
+            "its sandbox fails repeatedly, and {attempts} attempts still hold their addresses{}",
+            next.unwrap_or_default()
+        ),
+        remedy: format!(
+            "find the cause in the events of the pod with `kubectl describe pod -n {namespace} \
+             {pod}`; `ipamctl explain pod/{namespace}/{pod}` shows which addresses can be released"
+        ),
+    }
 }
 
 /// Finds the pods that wait for an address, sorted by name, each with the reason. `select` is
@@ -111,29 +135,37 @@ pub fn waiting<'a>(
     select: impl Fn(&str, &str, &AddressRequest) -> bool,
 ) -> Result<impl Iterator<Item = StuckPod> + 'a, Error> {
     let cache = &loaded.cache;
-    let mut pods: Vec<(&str, &str, &PodFacts)> = cache
+    let mut pods: Vec<(&str, &str, &PodFacts, usize)> = cache
         .live_pods()
-        .filter(|(_, facts)| waits(facts))
-        .filter_map(|(pod, facts)| Some((cache.pod_text(pod), cache.node_text(facts.node?), facts)))
+        .filter_map(|(pod, facts)| {
+            let (node, attempts) = (cache.node_text(facts.node?), cache.start_attempts(pod));
+            waits(facts, attempts).then(|| (cache.pod_text(pod), node, facts, attempts))
+        })
         .collect();
     let requests = match &loaded.cluster {
         Some(cluster) if !pods.is_empty() => cluster.wait(address_requests(&cluster.store))?,
         _ => BTreeMap::new(),
     };
     let any = AddressRequest::default();
-    pods.retain(|(pod, node, _)| select(pod, node, requests.get(*pod).unwrap_or(&any)));
+    pods.retain(|(pod, node, ..)| select(pod, node, requests.get(*pod).unwrap_or(&any)));
     pods.sort_by_key(|(name, ..)| *name);
     let trial = if pods.is_empty() {
         None
     } else {
         Some(Trial::new(loaded)?)
     };
-    Ok(pods.into_iter().filter_map(move |(name, node, facts)| {
-        let (namespace, pod) = name.split_once('/')?;
-        let request = requests.get(name).unwrap_or(&any);
-        let found = trial.as_ref()?.shortage(namespace, node, request);
-        let shortage = found.is_some();
-        let Shortage { reason, remedy } = found.unwrap_or_else(|| Shortage {
+    Ok(pods
+        .into_iter()
+        .filter_map(move |(name, node, facts, attempts)| {
+            let (namespace, pod) = name.split_once('/')?;
+            let request = requests.get(name).unwrap_or(&any);
+            let mut found = trial.as_ref()?.shortage(namespace, node, request);
+            let (shortage, leaks) = (found.is_some(), attempts > 1);
+            if leaks {
+                found = Some(failing_sandbox(namespace, pod, attempts, found));
+            }
+            let Shortage { reason, remedy } = found.unwrap_or_else(|| {
+                Shortage {
             reason: match loaded.cluster {
                 Some(_) => "IPAM has free addresses for the pod, so it waits for something else",
                 None => {
@@ -145,18 +177,20 @@ pub fn waiting<'a>(
             remedy: format!(
                 "read the events of the pod with `kubectl describe pod -n {namespace} {pod}`"
             ),
-        });
-        Some(StuckPod {
-            namespace: namespace.into(),
-            pod: pod.into(),
-            node: node.into(),
-            shortage,
-            reason,
-            remedy,
-            event: None,
-            created: facts.created,
-        })
-    }))
+        }
+            });
+            Some(StuckPod {
+                namespace: namespace.into(),
+                pod: pod.into(),
+                node: node.into(),
+                shortage,
+                reason,
+                remedy,
+                event: None,
+                created: facts.created,
+                leaks,
+            })
+        }))
 }
 
 /// Maximum number of pods that are named for an address.
@@ -265,6 +299,6 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
         .collect();
     Ok(CommandResult {
         text: args.output.render(&pods, |screen| text(&pods, screen))?,
-        problems: pods.iter().any(|pod| pod.shortage),
+        problems: pods.iter().any(|pod| pod.shortage || pod.leaks),
     })
 }

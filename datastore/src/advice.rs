@@ -45,6 +45,14 @@ pub fn advice(kind: FindingKind) -> &'static str {
         FindingKind::OutsidePools => {
             "restart the pod if it should use one of the enabled pools, for example after a migration"
         }
+        FindingKind::SandboxesLeft => {
+            "read the events of the pod with `kubectl describe pod`, and correct what makes its \
+             sandbox fail; deleting the pod makes all of its addresses leaks, which can be released"
+        }
+        FindingKind::NodeNameUnknown => {
+            "if the pod was moved from a deleted node, nothing; otherwise drain its node, and set \
+             `nodename` in the CNI configuration there to the name of the Node"
+        }
     }
 }
 

@@ -8,7 +8,9 @@ use std::marker::PhantomData;
 use std::net::IpAddr;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use ipam_accounting::facts::{Finished, NodeFacts, PodFacts, TunnelAddr, UnixSeconds, VmiFacts};
+use ipam_accounting::facts::{
+    Finished, NodeFacts, PodFacts, SandboxFacts, TunnelAddr, UnixSeconds, VmiFacts,
+};
 use ipnet::IpNet;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
@@ -155,6 +157,9 @@ const POD_IPS: &str = "cni.projectcalico.org/podIPs";
 const AWS_IPS: &str = "vpc.amazonaws.com/pod-ips";
 pub(crate) const NETWORK_STATUS: &str = "k8s.v1.cni.cncf.io/network-status";
 pub(crate) const NETWORKS_STATUS: &str = "k8s.v1.cni.cncf.io/networks-status";
+pub(crate) const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
+const CONTAINER_ID: &str = "cni.projectcalico.org/containerID";
+const MIRROR: &str = "kubernetes.io/config.mirror";
 const FLOATING: &str = "cni.projectcalico.org/floatingIPs";
 const SOURCES: &str = "cni.projectcalico.org/allowedSourcePrefixes";
 const MIGRATION: &str = "projectcalico.org/node-network-during-migration";
@@ -176,6 +181,14 @@ const AFTER_DELETION: TimeDelta = TimeDelta::minutes(1);
 /// Maximum number of addresses that are read of a pod. Further ones count as a part that cannot be
 /// decoded. Users can write annotations, and addresses are compared with each other.
 const MAX_ADDRESSES: usize = 256;
+
+/// Length of the longest container id that a handle can contain.
+const MAX_CONTAINER_ID: usize = 64;
+
+/// Returns whether the value of the annotation [`NETWORKS`] names any network.
+pub(crate) fn asks_for_networks(value: &str) -> bool {
+    !["", "[]", "null"].contains(&value.trim())
+}
 
 fn text(of: &Option<String>) -> Option<&str> {
     of.as_deref().filter(|s| !s.is_empty())
@@ -203,6 +216,7 @@ impl CoreObject {
                 .metadata
                 .as_ref()
                 .and_then(|m| UnixSeconds::parse(text(&m.creation_timestamp)?)),
+            mirror: self.annotation(MIRROR).is_some(),
             ..PodFacts::default()
         };
         facts.finished_from = if facts.finished.is_none() {
@@ -217,6 +231,11 @@ impl CoreObject {
             .filter_map(|i| text(&i.ip));
         let reported: Vec<&str> = listed.chain(status.and_then(|s| text(&s.pod_ip))).collect();
         facts.reported = !reported.is_empty();
+        // A pod without a node has no network. A restored pod has the annotations of its original.
+        if facts.node.is_none() && !facts.reported {
+            return facts;
+        }
+        facts.sandbox = self.sandbox(&reported).filter(|_| facts.vouches());
         let annotated = [POD_IPS, POD_IP, AWS_IPS]
             .into_iter()
             .filter_map(|key| self.annotation(key))
@@ -238,6 +257,36 @@ impl CoreObject {
             .for_each(|key| self.secondary(key, &mut facts));
         facts.unclear |= self.unreadable_annotations(!facts.ips.is_empty());
         facts
+    }
+
+    /// Extracts the facts about the sandbox of a pod whose status shows the addresses `reported`.
+    fn sandbox(&self, reported: &[&str]) -> Option<Box<SandboxFacts>> {
+        let phase = self.status.as_ref().and_then(|s| s.phase.as_deref());
+        let starting = phase == Some("Pending") && !self.runs();
+        // A status that lacks the pod's own address describes another sandbox.
+        let is_current = |key| {
+            let networks = self.annotation(key).map(serde_json::from_str);
+            let networks: Vec<NetworkStatus> = networks.and_then(Result::ok).unwrap_or_default();
+            let mut listed = networks
+                .iter()
+                .flat_map(|n| &n.ips)
+                .filter_map(|ip| address(ip));
+            listed.any(|ip| reported.iter().any(|own| address(own.trim()) == Some(ip)))
+        };
+        let networks_unreported = self.annotation(NETWORKS).is_some_and(asks_for_networks)
+            && ![NETWORK_STATUS, NETWORKS_STATUS]
+                .into_iter()
+                .any(is_current);
+        let container = self
+            .annotation(CONTAINER_ID)
+            .filter(|id| id.len() <= MAX_CONTAINER_ID);
+        (starting || networks_unreported).then(|| {
+            Box::new(SandboxFacts {
+                container: container.map(Into::into),
+                starting,
+                networks_unreported,
+            })
+        })
     }
 
     fn finished(&self) -> Option<Finished> {
@@ -390,12 +439,12 @@ impl CoreObject {
     }
 }
 
-/// Parses an address or a CIDR. Of a CIDR the address is taken: `10.0.0.9/24` yields 10.0.0.9.
-fn address(entry: &str) -> Option<IpAddr> {
-    entry
-        .parse()
-        .ok()
-        .or_else(|| entry.parse::<IpNet>().ok().map(|n| n.addr()))
+/// Parses an address or a CIDR. Of a CIDR the address is taken: `10.0.0.9/24` yields 10.0.0.9. An
+/// IPv4-mapped IPv6 address yields its IPv4 form, as in Calico.
+pub(crate) fn address(entry: &str) -> Option<IpAddr> {
+    let of_cidr = || entry.parse::<IpNet>().ok().map(|n| n.addr());
+    let ip: IpAddr = entry.parse().ok().or_else(of_cidr)?;
+    Some(ip.to_canonical())
 }
 
 /// Returns the status of secondary networks without the names of the networks. A text that cannot

@@ -10,7 +10,9 @@ use ipam::{Attrs, HandleId, Owner, Row, Selector};
 use ipam_accounting::facts::{container_of_handle, is_windows_handle, sanitise, vm_of_handle};
 use serde_json::{Map, Value, json};
 
-use crate::facts::{NETWORK_STATUS, NETWORKS_STATUS, NODE_LABELS, without_names};
+use crate::facts::{
+    NETWORK_STATUS, NETWORKS, NETWORKS_STATUS, NODE_LABELS, asks_for_networks, without_names,
+};
 use crate::group::ApiGroup;
 use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey};
 use crate::wire::{V3_METADATA, Wire, decode, encode};
@@ -80,6 +82,7 @@ impl Pseudonyms {
                 let Value::String(text) = value else { continue };
                 match key.as_str() {
                     NETWORK_STATUS | NETWORKS_STATUS => *text = without_names(text),
+                    NETWORKS if asks_for_networks(text) => *text = self.name("network", text),
                     NODE_LABELS => {
                         *text = match serde_json::from_str(text) {
                             Ok(mut labels) => {

@@ -313,5 +313,7 @@ fn borrow(f: &PodFacts<String>) -> PodFacts<&str> {
         primary: f.primary,
         unclear: f.unclear,
         created: f.created,
+        mirror: f.mirror,
+        sandbox: f.sandbox.clone(),
     }
 }

@@ -7,6 +7,7 @@
 pub(crate) mod confirm;
 mod finding;
 mod handles;
+mod pods;
 mod read;
 mod rows;
 mod unclear;
@@ -38,6 +39,7 @@ pub fn audit(snapshot: &AuditSnapshot, cluster: Option<&Inventory>, now: Time) -
     }
     if let Some(cluster) = cluster {
         used::used(snapshot, cluster, &mut findings);
+        pods::pods(cluster, &mut findings);
     }
     findings.into_iter().collect()
 }

@@ -382,6 +382,7 @@ impl Inventory {
         if slot.handle != NONE {
             self.join_handle(slot.handle, at);
         }
+        self.mark_other_sandboxes(slot);
         match slot.tag {
             Tag::Pod => self.pod_slots[slot.subject as usize].allocs.push(at),
             Tag::Vm if slot.subject != NONE => self.vm_slots[slot.subject as usize].allocs.push(at),
@@ -403,6 +404,7 @@ impl Inventory {
         if slot.handle != NONE {
             self.leave_handle(slot.handle, at);
         }
+        self.mark_other_sandboxes(slot);
         match slot.tag {
             Tag::Pod => self.pod_slots[slot.subject as usize]
                 .allocs

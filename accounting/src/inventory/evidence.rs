@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{Inventory, Known, PodSlot};
 use crate::facts::{Lookup, NodeId, PodFacts, PodId, VmId, VmiFacts};
-use crate::judge::Evidence;
+use crate::judge::{Evidence, SandboxRelation};
 
 impl Evidence for Inventory {
     fn node(&self, node: NodeId) -> Lookup<()> {
@@ -62,5 +62,10 @@ impl Evidence for Inventory {
         let nodes = self.node_reporters(ip);
         of.filter(|node| nodes.contains(node))
             .or_else(|| nodes.first().copied())
+    }
+
+    fn sandbox_relation(&self, ip: IpAddr, pod: PodId, facts: &PodFacts) -> SandboxRelation {
+        self.relation(ip, pod, facts)
+            .unwrap_or(SandboxRelation::Undetermined)
     }
 }

@@ -146,6 +146,20 @@ fn blocks(loaded: &Loaded, finding: &Finding) -> Vec<IpNet> {
         None => {}
     }
     let name = &finding.object.name;
+    let cache = &loaded.cache;
+    if matches!(
+        finding.kind,
+        FindingKind::SandboxesLeft | FindingKind::NodeNameUnknown
+    ) {
+        let pods = finding
+            .pods
+            .iter()
+            .filter_map(|(ns, pod)| cache.pod_id(ns, pod));
+        let allocations = pods.flat_map(|pod| cache.pod_allocations(pod));
+        return allocations
+            .filter_map(|at| Some(cache.block(at.block)?.cidr))
+            .collect();
+    }
     if let Ok(ip) = name.parse() {
         let blocks = loaded.cache.blocks_with(ip);
         return blocks.map(|(_, block)| block.cidr).collect();

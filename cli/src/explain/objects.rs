@@ -52,10 +52,11 @@ fn of_pod(
             _ => "no address is allocated to a pod of this name",
         };
         out += &field(screen, "Addresses:", &format!("none: {why}"));
-        for StuckPod { reason, remedy, .. } in waiting {
-            out += &field(screen, "Reason:", reason);
-            out += &field(screen, "Remedy:", remedy);
-        }
+    }
+    let explained = |pod: &&StuckPod| addresses.is_empty() || pod.leaks;
+    for StuckPod { reason, remedy, .. } in waiting.iter().filter(explained) {
+        out += &field(screen, "Reason:", reason);
+        out += &field(screen, "Remedy:", remedy);
     }
     out
 }

@@ -3,13 +3,16 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    AWS_IPS, FLOATING, MIGRATION, NETWORK_STATUS, NETWORKS_STATUS, NODE_LABELS, POD_IP, POD_IPS,
-    SOURCES, TUNNELS,
+    AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
+    NODE_LABELS, POD_IP, POD_IPS, SOURCES, TUNNELS,
 };
 use crate::opt_out::{DO_NOT_RELEASE, resembling};
 
 /// Annotations that are read, in addition to [`TUNNELS`].
-const ANNOTATIONS: [&str; 9] = [
+const ANNOTATIONS: [&str; 12] = [
+    CONTAINER_ID,
+    MIRROR,
+    NETWORKS,
     POD_IP,
     POD_IPS,
     AWS_IPS,
@@ -113,7 +116,8 @@ mod tests {
             "deletionTimestamp": "2026-11-02T00:00:00Z",
             "labels": {"zone": "a", MIGRATION: "other"},
             "annotations": {POD_IP: "10.0.0.1/32", NODE_LABELS: "{\"b\":\"c\"}", TUNNELS[1]: "10.0.0.2",
-                NETWORK_STATUS: "[{\"ips\": [\"10.1.0.1\"]}]", DO_NOT_RELEASE: "true", "private": "secret"},
+                NETWORK_STATUS: "[{\"ips\": [\"10.1.0.1\"]}]", DO_NOT_RELEASE: "true",
+                CONTAINER_ID: "c", MIRROR: "m", NETWORKS: "side", "private": "secret"},
             "ownerReferences": [{"kind": "VirtualMachine", "name": "private"}]});
         let spec = json!({"nodeName": "n", "hostNetwork": false,
             "containers": [{"env": [{"name": "PASSWORD", "value": "secret"}]}]});

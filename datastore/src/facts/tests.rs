@@ -48,7 +48,7 @@ fn creation_time_is_read_if_present() {
 #[test]
 fn an_annotation_alone_is_not_a_report() {
     let facts = pod(json!({"metadata": {"annotations": {POD_IP: "10.0.0.9/32"}},
-            "status": {"phase": "Pending"}}));
+            "spec": {"nodeName": "n"}, "status": {"phase": "Pending"}}));
     assert!(!facts.reported && facts.ips.len() == 1);
     assert!(!pod(json!({"spec": null, "status": {"podIP": "", "podIPs": []}})).reported);
 }
@@ -351,4 +351,69 @@ fn a_pod_with_too_many_addresses_is_unclear() {
     assert_eq!((most.ips.len(), most.unclear), (MAX_ADDRESSES, false));
     assert_eq!((more.ips.len(), more.unclear), (MAX_ADDRESSES, true));
     assert!(more.ips.contains(&"10.0.0.0".parse().expect("an address")));
+}
+
+#[test]
+fn a_pod_without_a_node_has_no_address_whatever_its_annotations_say() {
+    let annotations = json!({POD_IP: "10.0.0.9/32", POD_IPS: "rubbish", CONTAINER_ID: "c",
+        NETWORK_STATUS: "[{\"ips\":[\"10.0.0.3\"]}]"});
+    let restored = pod(json!({"metadata": {"annotations": annotations}, "spec": {},
+        "status": {"phase": "Pending"}}));
+    assert_eq!(restored, PodFacts::default());
+    let running = pod(json!({"status": {"podIP": "10.0.0.1"}}));
+    assert_eq!(running.ips.to_vec(), [IpAddr::from([10, 0, 0, 1])]);
+}
+
+#[test]
+fn mapped_addresses_are_their_ipv4_form() {
+    let annotations = json!({POD_IP: "::ffff:10.0.0.2/128", TUNNELS[0]: "::ffff:a00:4",
+        NETWORK_STATUS: "[{\"ips\":[\"::FFFF:10.0.0.3\"]}]"});
+    let object = json!({"metadata": {"annotations": annotations}, "spec": {"nodeName": "n"},
+        "status": {"podIP": "::ffff:10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}]}});
+    let object: CoreObject = serde_json::from_value(object).expect("decodes");
+    let ip = |last| IpAddr::from([10, 0, 0, last]);
+    assert_eq!(object.pod().ips.to_vec(), [ip(1), ip(2), ip(3)]);
+    assert_eq!(object.node().tunnels[0].ip, ip(4));
+}
+
+#[test]
+fn networks_are_unreported_without_a_status_of_the_current_sandbox() {
+    let unreported = |annotations: serde_json::Value| {
+        let facts = pod(
+            json!({"metadata": {"annotations": annotations}, "spec": {"nodeName": "n"},
+            "status": {"phase": "Running", "podIP": "10.0.0.1"}}),
+        );
+        facts.sandbox.is_some_and(|s| s.networks_unreported)
+    };
+    let status = |ip: &str| json!([{"ips": [ip]}, {"ips": ["10.1.0.1"]}]).to_string();
+    assert!(unreported(json!({NETWORKS: "side"})));
+    for lost in [String::new(), "[]".into(), status("10.0.0.2")] {
+        assert!(unreported(json!({NETWORKS: "side", NETWORK_STATUS: lost})));
+    }
+    for key in [NETWORK_STATUS, NETWORKS_STATUS] {
+        assert!(!unreported(
+            json!({NETWORKS: "side", key: status("10.0.0.1")})
+        ));
+    }
+    assert!(!unreported(json!({NETWORKS: "[]"})) && !unreported(json!({})));
+}
+
+#[test]
+fn a_pod_is_starting_while_it_is_pending_and_no_container_runs() {
+    let of = |phase: &str, state: &str| {
+        pod(
+            json!({"metadata": {"annotations": {CONTAINER_ID: "c", MIRROR: "m"}},
+            "spec": {"nodeName": "n"},
+            "status": {"phase": phase, "initContainerStatuses": [{"state": {state: {}}}]}}),
+        )
+    };
+    let starting = SandboxFacts {
+        container: Some("c".into()),
+        starting: true,
+        networks_unreported: false,
+    };
+    assert_eq!(of("Pending", "waiting").sandbox, Some(Box::new(starting)));
+    assert_eq!(of("Pending", "running").sandbox, None);
+    assert_eq!(of("Running", "waiting").sandbox, None);
+    assert!(of("Running", "running").mirror);
 }

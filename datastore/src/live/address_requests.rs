@@ -57,7 +57,8 @@ pub async fn address_requests(
             }
         }
         let addresses = list(&pod, ADDRESSES);
-        let addresses = addresses.iter().filter_map(|ip| ip.parse().ok()).collect();
+        let addresses = addresses.iter().filter_map(|ip| ip.parse::<IpAddr>().ok());
+        let addresses = addresses.map(|ip| ip.to_canonical()).collect();
         let request = AddressRequest { pools, addresses };
         requests.insert(format!("{namespace}/{name}"), request);
     };

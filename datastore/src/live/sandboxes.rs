@@ -62,7 +62,7 @@ pub async fn service_addresses(store: &KubeStore) -> Result<BTreeMap<IpAddr, Str
         let addresses = ingress
             .chain(external.into_iter().flatten())
             .chain([&service["spec"]["loadBalancerIP"]]);
-        let addresses = addresses.filter_map(|ip| ip.as_str()?.parse().ok());
+        let addresses = addresses.filter_map(|ip| crate::facts::address(ip.as_str()?));
         found.extend(addresses.map(|ip: IpAddr| (ip, name.clone())));
     };
     let path = "/api/v1/services";

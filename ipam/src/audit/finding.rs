@@ -98,13 +98,17 @@ kinds! {
     OutsidePools = "outside-pools", Warning;
     /// A block has affinities of two or more owners.
     DuplicateAffinity = "duplicate-affinity", Warning;
+    /// A pod that has not started holds the addresses of three or more sandboxes.
+    SandboxesLeft = "sandboxes-left", Warning;
+    /// Allocations name a node that does not exist, although their pods run on one that does.
+    NodeNameUnknown = "node-name-unknown", Warning;
 }
 
 /// Name of the object or address that a finding is about. Displayed as `Kind/name`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectName {
-    /// Kind of the object, such as [`BlockKind::NAME`](crate::model::BlockKind), or `IP` for an
-    /// address.
+    /// Kind of the object, such as [`BlockKind::NAME`](crate::model::BlockKind), `Pod`, `Node`, or
+    /// `IP` for an address.
     pub kind: String,
     /// Name of the object: the address, the CIDR of a block, the id of a handle, or the node and the
     /// CIDR of an affinity.
@@ -112,7 +116,7 @@ pub struct ObjectName {
 }
 
 impl ObjectName {
-    fn new(kind: &str, name: impl fmt::Display) -> Self {
+    pub(super) fn new(kind: &str, name: impl fmt::Display) -> Self {
         Self {
             kind: kind.into(),
             name: name.to_string(),
