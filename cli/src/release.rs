@@ -19,6 +19,7 @@ use std::time::Duration;
 use clap::Args;
 use ipam::error::chain;
 use ipam::{Clock as _, Ipam, MonotonicClock, Outcome as Released, Release, SystemClock};
+use ipam_datastore::live::recheck::LiveEvidence;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -249,7 +250,12 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
         reports::merged(&loaded, &args.from_report, args.force)?
     };
     let services = evidence::services(&loaded, args.unowned)?;
-    let decisions = decide(&loaded, &wanted, services.as_ref());
+    let decisions = decide(
+        &loaded,
+        &LiveEvidence::cached(&loaded.cache),
+        &wanted,
+        services.as_ref(),
+    );
     let (candidates, mut results) = split(decisions);
     let handles = reports::not_opted_out(&loaded, handles, &mut results);
     if args.write.dry_run {
@@ -321,7 +327,7 @@ fn release_all(
             problems.require_complete(args.force)?;
             services = evidence::services(&loaded, args.unowned)?;
         }
-        results.extend(release(&mut loaded, batch, services.as_ref())?);
+        results.extend(release(&loaded, batch, services.as_ref())?);
     }
     results.extend(reports::release_handles(&loaded, handles)?);
     Ok(())
@@ -354,16 +360,16 @@ fn finish(args: &ReleaseArgs, mut results: Vec<ReleaseResult>) -> Result<Command
 /// Reads the owners of these allocations again, judges them again, and releases exactly those that
 /// are still leaked.
 fn release(
-    loaded: &mut Loaded,
+    loaded: &Loaded,
     batch: &[Candidate],
     services: Option<&evidence::Services>,
 ) -> Result<Vec<ReleaseResult>, Error> {
-    evidence::refresh(loaded, batch.iter().map(|candidate| candidate.ip));
-    let wanted: Vec<Expected> = batch.iter().map(Candidate::expected).collect();
-    let (candidates, mut results) = split(decide(loaded, &wanted, services));
     let Some(cluster) = &loaded.cluster else {
         return Err(Error::NoKubeconfig);
     };
+    let fresh = evidence::recheck(loaded, cluster, batch.iter().map(|candidate| candidate.ip));
+    let wanted: Vec<Expected> = batch.iter().map(Candidate::expected).collect();
+    let (candidates, mut results) = split(decide(loaded, &fresh, &wanted, services));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
     let ipam = Ipam::new(cluster.store.clone(), SystemClock);
     let report = cluster.wait(ipam.only_releasing().release_ips(&exact))?;

@@ -18,10 +18,11 @@ use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::ids::{BlockCidr, Owner};
 use ipam::model::Config;
 use ipam::{Clock, Datastore, Error, Ipam, KnownHandles, Outcome, Release, Revision, StoreError};
+use ipam_datastore::live::recheck::{LiveEvidence, node_is_absent};
 
 use crate::execute::cancellation::{CancellableStore, Cancellation};
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};
-use crate::execute::recheck::{LiveEvidence, Recheck, node_is_absent};
+use crate::execute::recheck::{Recheck, refusal};
 use crate::fault_injection::{InjectedFault, injected};
 use crate::plan::{Action, Leaked, Observed};
 use crate::state::view::View;
@@ -214,7 +215,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         let fresh = LiveEvidence::gather(
             &self.view.cache,
             self.recheck,
-            handles.iter().flat_map(|h| h.iter()),
+            handles.iter().flat_map(|h| h.iter()).map(|m| m.at),
         )
         .await;
         let mut results = Vec::new();
@@ -224,16 +225,17 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 results.extend(
                     members
                         .iter()
-                        .map(|m| one(m, ActionOutcome::Deferred, fresh.evidence(m))),
+                        .map(|m| one(m, ActionOutcome::Deferred, fresh.describe(m.at))),
                 );
                 continue;
             }
-            match members.iter().find_map(|m| fresh.refuses(m)) {
+            let refuses = |m| refusal(&self.view.cache, &fresh, m, self.config.cooldown());
+            match members.iter().find_map(refuses) {
                 None => confirmed.extend(members.iter()),
                 Some(why) => results.extend(
                     members
                         .iter()
-                        .map(|m| one(m, ActionOutcome::Refused(why), fresh.evidence(m))),
+                        .map(|m| one(m, ActionOutcome::Refused(why), fresh.describe(m.at))),
                 ),
             }
         }
@@ -266,7 +268,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 one(
                     m,
                     unless_stopped(done(&outcomes, m.ip), &stop),
-                    fresh.evidence(m),
+                    fresh.describe(m.at),
                 )
             }));
             confirmed = later;

@@ -6,10 +6,10 @@ use ipam::Clock as _;
 use ipam::{BlockCidr, EntryFingerprint, Release, SystemClock};
 use ipam_accounting::Verdict;
 use ipam_accounting::explain::Explanation;
-use ipam_accounting::facts::UnixSeconds;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, Unknown};
-use ipam_accounting::schedule::{GracePeriods, Member, ReleaseState};
+use ipam_accounting::schedule::{GracePeriods, HeldBy, Member, ReleaseState};
+use ipam_datastore::live::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
 
 use super::evidence::Services;
 use super::{ReleaseResult, ReleaseStatus};
@@ -89,6 +89,7 @@ pub(super) enum Decision {
 /// if allocations without a known owner may be released, too.
 pub(super) fn decide(
     loaded: &Loaded,
+    fresh: &LiveEvidence<'_>,
     wanted: &[Expected],
     services: Option<&Services>,
 ) -> Vec<Decision> {
@@ -108,7 +109,9 @@ pub(super) fn decide(
         }
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
             let candidate = Candidate::new(loaded, at, block, slot);
-            match candidate.and_then(|c| c.judged(loaded, expected, (at, block, slot), services)) {
+            match candidate
+                .and_then(|c| c.judged(loaded, fresh, expected, (at, block, slot), services))
+            {
                 Ok(candidate) => Decision::Release(candidate),
                 Err(reason) => Decision::Keep(ReleaseResult {
                     owner: loaded.cache.owner_text(slot),
@@ -149,6 +152,7 @@ impl Candidate {
     fn judged(
         mut self,
         loaded: &Loaded,
+        fresh: &LiveEvidence<'_>,
         expected: &Expected,
         (at, block, slot): (AllocRef, &CachedBlock, &Slot),
         services: Option<&Services>,
@@ -168,18 +172,22 @@ impl Candidate {
                 return Err(format!("{}: {}", verdict.kind(), verdict.reason()));
             }
         }
-        let allocated = cache.allocation(block, slot).allocated;
-        if is_young(verdict, allocated, UnixSeconds::of(SystemClock.now())) {
-            return Err(format!(
-                "allocated less than {} min ago, and its pod may not have reported it yet",
-                REPORTED_AFTER / 60
-            ));
-        }
-        if cache.frees_what_is_used(block.cidr, loaded.config().cooldown()) {
-            return Err(format!(
-                "the release would also free another address of block {} that is in use",
-                block.cidr
-            ));
+        let terms = Terms {
+            scheduled: false,
+            unowned: services.is_some(),
+            cooldown: loaded.config().cooldown(),
+        };
+        let objections = cache.release_unit(at).into_iter().filter_map(|member| {
+            let (block, slot) = cache.slot(member)?;
+            let wait = cache.member(block, slot, SystemClock.now()).wait;
+            Some((member != at, fresh.objection(member, wait, terms)?))
+        });
+        let frees_used = cache.frees_what_is_used(block.cidr, terms.cooldown);
+        let objection = objections.min_by_key(|(of_other, _)| *of_other);
+        if let Some((of_other, objection)) =
+            objection.or(frees_used.then_some((false, Objection::FreesUsed)))
+        {
+            return Err(reason(objection, of_other, block));
         }
         self.why = match verdict {
             Verdict::Unknown(_) => "no pod, node or Service reports the address".into(),
@@ -189,20 +197,26 @@ impl Candidate {
     }
 }
 
-/// Seconds after which a pod has certainly reported a new address.
-const REPORTED_AFTER: u32 = 600;
-
-/// Returns whether an allocation may belong to a new sandbox of a pod that still reports the
-/// address of its old one.
-fn is_young(verdict: Verdict, allocated: Option<UnixSeconds>, now: Option<UnixSeconds>) -> bool {
-    let pod_exists = matches!(
-        verdict,
-        Verdict::Leaked(Leak::PodOtherAddress | Leak::PodOtherNode | Leak::PodRecreated)
-    );
-    pod_exists
-        && allocated
-            .zip(now)
-            .is_some_and(|(at, now)| now.since(at) < REPORTED_AFTER)
+/// Describes an objection to the release of an address in `block`, or to that of another address
+/// of its sandbox.
+fn reason(objection: Objection, of_other: bool, block: &CachedBlock) -> String {
+    match objection {
+        Objection::NotLeaked(Verdict::Unknown(_)) if of_other => HeldBy::Unknown.reason().into(),
+        Objection::NotLeaked(_) if of_other => HeldBy::InUse.reason().into(),
+        Objection::NotLeaked(verdict) => format!("{}: {}", verdict.kind(), verdict.reason()),
+        Objection::Young => format!(
+            "allocated less than {} min ago, and its pod may not have reported it yet",
+            REPORTED_AFTER / 60
+        ),
+        Objection::OptedOut => HeldBy::OptedOut.reason().into(),
+        Objection::NodePresent => {
+            "its node was missing a moment ago, and is no longer certain to have departed".into()
+        }
+        Objection::FreesUsed => format!(
+            "the release would also free another address of block {} that is in use",
+            block.cidr
+        ),
+    }
 }
 
 /// Returns the release state of an allocation, by the same rules as in the operator. Grace periods
@@ -226,26 +240,4 @@ fn state(loaded: &Loaded, at: AllocRef, unowned: bool) -> ReleaseState {
         |block, slot| opt_outs.allocation(block, slot).is_some(),
         &GracePeriods::default(),
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A pod whose sandbox was recreated reports its old address until the new sandbox is ready.
-    #[test]
-    fn a_new_address_of_an_existing_pod_is_young_for_ten_minutes() {
-        let at = |seconds: u32| {
-            UnixSeconds::parse(&format!(
-                "2026-01-01T00:{:02}:{:02}Z",
-                seconds / 60,
-                seconds % 60
-            ))
-        };
-        let other = Verdict::Leaked(Leak::PodOtherAddress);
-        assert!(is_young(other, at(0), at(599)));
-        assert!(!is_young(other, at(0), at(600)));
-        assert!(!is_young(other, None, at(0)));
-        assert!(!is_young(Verdict::Leaked(Leak::PodGone), at(0), at(1)));
-    }
 }

@@ -18,6 +18,7 @@
 //! | [`admin`], [`sandboxes`], [`times`] | the operator's admin port, pods without a network, and times of objects, for `ipamctl` |
 //! | [`installed`] | the configuration files of installed operators, for `ipamctl` |
 //! | [`address_requests`] | pools and addresses that pods request in annotations, for `ipamctl` |
+//! | [`recheck`] | the last reading of owners and nodes before a release |
 //! | [`collect`](mod@collect) | a cluster read once, as the objects of a dump |
 //! | [`snapshot`](mod@snapshot) | a cluster read once, as a dump |
 
@@ -37,6 +38,7 @@ pub mod lookup;
 pub mod object;
 mod page;
 mod quarantine;
+pub mod recheck;
 pub mod response;
 pub mod sandboxes;
 pub mod snapshot;

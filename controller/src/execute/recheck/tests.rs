@@ -1,52 +1,22 @@
 //! Tests of the recheck.
 
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::task::Poll;
 
 use axum::Router;
 use axum::http::{StatusCode, Uri};
 use axum::response::IntoResponse as _;
 use futures::executor::block_on;
 use ipam::ids::BlockCidr;
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::{Lookup, PodFacts, VmiFacts};
 use ipam_accounting::judge::Leak;
+use ipam_accounting::schedule::Wait;
 use serde_json::json;
 use tokio::sync::Barrier;
 
 use super::*;
 use crate::testing::{Server, cluster};
-
-#[test]
-fn queries_without_a_timely_answer_are_unsure() {
-    struct ShortTimeout;
-    impl Recheck for ShortTimeout {
-        fn time_limit(&self) -> impl Future<Output = ()> + Send {
-            let mut times = 0;
-            std::future::poll_fn(move |context| {
-                times += 1;
-                context.waker().wake_by_ref();
-                if times < 20 {
-                    Poll::Pending
-                } else {
-                    Poll::Ready(())
-                }
-            })
-        }
-    }
-    let answers = asked([1, 2, 3, 4].into(), &ShortTimeout, |n| async move {
-        match n {
-            1 => Some(Lookup::Seen("here")),
-            2 => Some(Lookup::Absent),
-            3 => None,
-            _ => std::future::pending().await,
-        }
-    });
-    let want = [
-        (1, Lookup::Seen("here")),
-        (2, Lookup::Absent),
-        (4, Lookup::Unsure),
-    ];
-    assert_eq!(futures::executor::block_on(answers), want.into());
-}
 
 /// Returns the same answers for every pod, node, VM and VM instance.
 #[derive(Clone, Default)]
@@ -259,10 +229,13 @@ fn recheck_decides_by_live_answers_and_records_them() {
         let fresh = block_on(LiveEvidence::gather(
             &view.cache,
             &answers,
-            [&leak].into_iter(),
+            [leak.at].into_iter(),
         ));
         assert_eq!(
-            (fresh.refuses(&leak), fresh.evidence(&leak).as_str()),
+            (
+                refusal(&view.cache, &fresh, &leak, TimeDelta::zero()),
+                fresh.describe(leak.at).as_str()
+            ),
             (refused, evidence),
             "10.0.0.{last}"
         );
@@ -276,14 +249,8 @@ fn changed_allocation_is_refused_as_stale() {
         leaked(&view.cache, 0, Wait::Grace),
         leaked(&view.cache, 1, Wait::Grace),
     );
-    let refuses = |leak: Leaked| {
-        block_on(LiveEvidence::gather(
-            &view.cache,
-            &NoRecheck,
-            [&leak].into_iter(),
-        ))
-        .refuses(&leak)
-    };
+    let fresh = LiveEvidence::cached(&view.cache);
+    let refuses = |leak: Leaked| refusal(&view.cache, &fresh, &leak, TimeDelta::zero());
     assert_eq!(refuses(leak.clone()), None);
     assert_eq!(
         refuses(Leaked {
@@ -350,15 +317,19 @@ async fn objects_are_rechecked_concurrently() {
         connection: server.connection().await,
         at_once: 2,
     };
-    let nodes = asked(["a", "b"].into(), &live, |name| live.node(name)).await;
+    let (_, _, view) = cluster("block 10.0.0.0/30 a .0=t:ipip@a .1=u:ipip@b");
+    let tunnels = [0, 1].map(|last| leaked(&view.cache, last, Wait::WithNode).at);
+    let fresh = LiveEvidence::gather(&view.cache, &live, tunnels.into_iter()).await;
+    assert_eq!(
+        tunnels.map(|at| fresh.describe(at)),
+        ["node a: exists", "node b: does not exist"]
+    );
+    let nodes = futures::join!(live.node("a"), live.node("b"));
     let seen = LiveNode {
         opted_out: true,
         tunnels: vec![IpAddr::from([10, 0, 0, 1])],
     };
-    assert_eq!(
-        nodes,
-        [("a", Lookup::Seen(seen)), ("b", Lookup::Absent)].into()
-    );
+    assert_eq!(nodes, (Some(Lookup::Seen(seen)), Some(Lookup::Absent)));
     let ips = |facts: PodFacts<String>| facts.ips.to_vec();
     assert_eq!(
         live.pod("ns", "p").await.map(|pod| pod.map(ips)),
