@@ -25,8 +25,10 @@ use self::elector::{Elector, LeaseChange, Lost, Record, Step, Timing};
 use crate::clocks::{RealClocks, pause};
 use crate::compat::LeaseWriter;
 use crate::config::LeaseSettings;
+use crate::state::history::Journal;
 
 pub mod elector;
+mod history;
 
 /// Timeout for releasing the Lease when the process ends.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,6 +50,7 @@ struct State {
     /// Message with which the API server has forbidden a request for the Lease, until a write is
     /// permitted.
     denied: Mutex<Option<String>>,
+    journal: Journal,
 }
 
 /// Whether this replica may act. Clones share the state.
@@ -73,6 +76,7 @@ impl Leadership {
             work_ended: AtomicBool::new(false),
             holder: Mutex::default(),
             denied: Mutex::default(),
+            journal: Journal::default(),
         }))
     }
 
@@ -96,6 +100,11 @@ impl Leadership {
     /// Returns whether the work of this process has ended regularly.
     pub fn has_work_ended(&self) -> bool {
         self.0.work_ended.load(Ordering::Acquire)
+    }
+
+    /// Returns the history that leaders hand to each other through the Lease.
+    pub(crate) fn journal(&self) -> &Journal {
+        &self.0.journal
     }
 
     /// Returns the name of the leader's pod; empty if it is unknown.
@@ -253,7 +262,10 @@ impl Candidate {
                 } else {
                     until
                 };
-                pause(until.min(end).saturating_sub(now)).await;
+                tokio::select! {
+                    () = pause(until.min(end).saturating_sub(now)) => {}
+                    () = self.leadership.journal().awaited() => self.elector.renew_early(self.now()),
+                }
             }
             Step::Read => {
                 let api = self.api();
@@ -268,6 +280,11 @@ impl Candidate {
                     self.unwritten &= self.elector.seen() == read.as_ref();
                     self.succeeded();
                     self.elector.read(self.now(), read);
+                    if let Some(lease) = &object
+                        && !self.elector.active(self.now())
+                    {
+                        history::inherit(self.leadership.journal(), lease, self.object.as_ref());
+                    }
                     self.object = object;
                     self.check_permission().await;
                 }
@@ -280,7 +297,7 @@ impl Candidate {
 
     async fn write(&mut self, change: LeaseChange, sent: Duration) {
         let draft = self.elector.draft(change, SystemClock.now());
-        let object = written(
+        let mut object = written(
             self.object
                 .clone()
                 .filter(|_| change != LeaseChange::Create)
@@ -288,6 +305,8 @@ impl Candidate {
             &self.name,
             &draft,
         );
+        let history = self.leadership.journal().history();
+        history::annotate(&mut object, &history);
         let (api, name, how) = (self.api(), self.name.clone(), PostParams::default());
         let what = match change {
             LeaseChange::Create => "create",
@@ -312,6 +331,7 @@ impl Candidate {
             self.elector
                 .written(sent, self.now(), change, record(&stored));
             self.object = Some(stored);
+            self.leadership.journal().stored(&history);
         } else {
             self.unwritten = !self.raced;
         }
@@ -419,8 +439,13 @@ impl Candidate {
 
     /// Publishes the time until which this replica may act, and logs changes.
     fn tell(&mut self) {
-        self.leadership.set_until(self.elector.until());
         let active = self.elector.active(self.now());
+        // A pass that may act must wait for its history, and one that stops waiting must not act.
+        if active {
+            self.leadership.journal().set_has_lease(true);
+        }
+        self.leadership.set_until(self.elector.until());
+        self.leadership.journal().set_has_lease(active);
         let (holder, transitions) = self
             .elector
             .seen()

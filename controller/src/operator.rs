@@ -35,6 +35,7 @@ use crate::threads::OwnThread;
 mod audits;
 pub mod cluster;
 pub mod context;
+mod history;
 mod interrupts;
 pub mod pass;
 pub mod session;
@@ -115,6 +116,7 @@ impl Operator {
             self.active = active;
             if active {
                 self.index_repair.expire();
+                self.ledger.recalled = None;
             }
             self.ledger.brake.clear();
             if !injected(InjectedFault::SkipTakeOverScan) {
@@ -200,6 +202,12 @@ impl Operator {
         guard: &impl ExecutionGuard,
     ) -> Result<PassReport, Invalidated> {
         self.drain(source)?;
+        self.ledger.interrupted |= self.view.take_relisted();
+        if let Some(gap) = self.ledger.unobserved(now.steady)
+            && self.view.gate().is_ok()
+        {
+            self.index_repair.skip_unobserved(gap);
+        }
         let policy = self.policy();
         let interrupts = Interrupts::new(guard, &self.view, source);
         let pass = Pass {

@@ -93,8 +93,10 @@ impl<'a> Planner<'a> {
             .removed
             .iter()
             .for_each(|cidr| self.ledger.forget(*cidr));
+        self.ledger.skip_unobserved(self.now);
         let (blocks, mut nodes) = self.wake(dirty.blocks, dirty.nodes);
         self.departures(&nodes);
+        (self.ledger.observed, self.ledger.interrupted) = (Some(self.now), false);
         let leaked = self.scan(&blocks, &mut nodes);
         self.groups(leaked);
         self.cold(&blocks);

@@ -3,11 +3,13 @@
 //! [`view`] is the cache of cluster objects, which only the updates of a [`feed`] change.
 //! [`ledger`] is the operator's own memory between passes: observed leaks, timers and counters,
 //! with the state of the [circuit breaker](brake), of [node departures](departures) and of the
-//! [rate limit](rate). [`policy`] and [`opt_outs`] are the rules that a plan must respect.
+//! [rate limit](rate). [`history`] is the part of it that the next leader inherits. [`policy`] and
+//! [`opt_outs`] are the rules that a plan must respect.
 
 pub mod brake;
 pub mod departures;
 pub mod feed;
+pub mod history;
 pub mod ledger;
 pub mod policy;
 pub mod rate;

@@ -138,6 +138,11 @@ impl OptOutAnnotations {
             .is_some_and(|before| before != cidr)
     }
 
+    /// Records the CIDR that a pool had before this process started, unless the pool was seen since.
+    pub fn recall_pool(&mut self, name: String, cidr: IpNet) {
+        self.pools.entry(name).or_insert(Some(cidr));
+    }
+
     /// Forgets the CIDRs of pools, except those that are `wanted` or opted out.
     pub fn keep_pools(&mut self, wanted: impl Fn(&str, IpNet) -> bool) {
         let says = &self.says;
@@ -204,6 +209,12 @@ impl<'a> ActiveOptOuts<'a> {
             .all()
             .filter(|(b, name, says)| *b == because && says.holds() && !names.contains(*name));
         (names.len() + said.count()) as u64
+    }
+
+    /// Returns the last known CIDRs of the pools that the configuration excludes.
+    pub fn configured_pools(&self) -> impl Iterator<Item = (String, IpNet)> {
+        let names = self.configured.pools.iter();
+        names.filter_map(|name| Some((name.clone(), (*self.annotated.pools.get(name)?)?)))
     }
 
     fn pool(&self, block: IpNet) -> bool {

@@ -6,6 +6,7 @@ mod events;
 mod given;
 mod live;
 pub mod on_server;
+mod restart;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -20,7 +21,6 @@ use ipam_accounting::Time;
 use ipam_accounting::inventory::Completeness;
 use ipam_datastore::Update;
 use ipam_datastore::text::go_duration;
-use ipam_datastore::update::{ResourceKind, SyncState};
 use ipam_operator::clocks::{Now, SimClock};
 use ipam_operator::config::{IndexRepairMode, OperatorConfig};
 use ipam_operator::execute::event::ActionEvent;
@@ -31,9 +31,9 @@ use ipam_operator::http::explain::explain;
 use ipam_operator::observe::Observer;
 use ipam_operator::operator::Operator;
 use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
-use ipam_operator::state::view::View;
 
 use self::live::Live;
+use self::restart::synced_view;
 use crate::faulty::Faulty;
 use crate::{files, repo};
 
@@ -75,6 +75,8 @@ pub struct World {
     /// Offset of the wall clock from the steady clock.
     wall_ahead: TimeDelta,
     next_row: u64,
+    /// Updates of objects that are not in the store, which a new process lists again.
+    told: Vec<Update>,
     /// Updates to write to a server; `None` if they are applied to the view directly.
     outbox: Option<Vec<Update>>,
 }
@@ -92,17 +94,15 @@ impl Default for World {
             affinities: true,
             not_if_empty: false,
         };
-        let mut view = View::live();
-        view.apply(&Update::Completeness(completeness.clone()));
-        ResourceKind::ALL
-            .into_iter()
-            .for_each(|watched| view.apply(&Update::Sync(watched, SyncState::Full)));
+        let view = synced_view(&completeness);
         let config = OperatorConfig {
             index_repair: IndexRepairMode::Report,
             ..OperatorConfig::default()
         };
         let mut operator = Operator::new(view, &config);
         operator.set_skew(Some(TimeDelta::zero()));
+        // A case begins with an operator that was already running; `restart` starts a new one.
+        operator.ledger.observed = Some(start());
         let mut new = Self {
             store,
             faulty,
@@ -121,6 +121,7 @@ impl Default for World {
             due: None,
             observed: events::ObservedEvents::default(),
             next_row: 0,
+            told: Vec::new(),
             outbox: None,
         };
         new.put::<ClusterKind>(
@@ -186,6 +187,7 @@ impl World {
                 self.step();
             }
             ["audit"] => self.audit(),
+            ["restart"] => self.restart(),
             ["full-scan"] => self.operator.view.cache.mark_all(),
             ["expect", rest @ ..] => return self.expect(rest),
             ["config-file", ..] => {

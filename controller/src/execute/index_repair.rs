@@ -74,6 +74,11 @@ impl IndexRepair {
         (self.next, self.is_retry) = (Some(until), true);
     }
 
+    /// Extends the wait of every finding by a time in which nothing could be observed.
+    pub(crate) fn skip_unobserved(&mut self, gap: TimeDelta) {
+        self.findings.values_mut().for_each(|since| *since += gap);
+    }
+
     /// Reads the objects that an audit needs from a store, and the undecodable objects from the
     /// source that watches the store.
     pub fn read<S: Datastore>(

@@ -229,6 +229,13 @@ impl Elector {
         self.next = Duration::ZERO;
     }
 
+    /// Makes the next renewal due at once, unless the last step has failed.
+    pub(crate) fn renew_early(&mut self, now: Duration) {
+        if self.current && self.active(now) {
+            self.next = now;
+        }
+    }
+
     /// Returns the next step. Report the outcome of a request with [`read`](Self::read),
     /// [`written`](Self::written) or [`failed`](Self::failed); an abandoned request needs no
     /// report.

@@ -323,8 +323,9 @@ impl<'a> Gauges<'a> {
         if self.opt_outs().touches(node) {
             return DepartedState::OptedOut;
         }
-        let waits = self.ledger.departures.waits(cache.node_text(node));
-        if waits.is_some_and(|since| self.now.steady < since + self.policy.limits.grace) {
+        let departures = &self.ledger.departures;
+        let ends = departures.wait_ends(cache.node_text(node), self.policy.limits.grace);
+        if ends.is_some_and(|end| self.now.steady < end) {
             return DepartedState::Grace;
         }
         let members = cache

@@ -68,7 +68,7 @@ pub struct Cluster {
 impl Cluster {
     /// Operates on the cluster until a stop is requested. Each session starts with an empty cache
     /// and ends when the cached state is no longer valid, for example because the API group has
-    /// changed. Counters are kept across sessions.
+    /// changed. Counters and the history of the safeguards are kept across sessions.
     pub async fn operate(&self, context: &mut RunContext) {
         let (mut reclaimed, mut totals) = Default::default();
         while !context.observer.status.stopping() {
@@ -86,6 +86,7 @@ impl Cluster {
                         .with_in_flight(context.config.max_in_flight);
                     let mut operator = Operator::new(View::live(), &context.config);
                     operator.view.me.clone_from(&self.me);
+                    operator.ledger.journal = context.leadership.journal().clone();
                     (operator.ledger.reclaimed, operator.ledger.done) = (reclaimed, totals);
                     tracing::info!(%group, "watching the cluster");
                     let recheck = ClusterRecheck {

@@ -16,6 +16,7 @@ use crate::execute::guard::{ExecutionGuard, Refusal};
 use crate::execute::recheck::Recheck;
 use crate::execute::report::{Failure, PassReport};
 use crate::execute::{ActionOutcome, ActionResult, Executor};
+use crate::operator::history;
 use crate::plan::brake::counts;
 use crate::plan::{Action, Leaked, Observed, next_due, plan};
 use crate::state::ledger::{Ledger, PreviewedAction, Target, TimerKey};
@@ -69,6 +70,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         let config = match view.gate() {
             Ok(config) => config,
             Err(why) => {
+                ledger.interrupted = true;
                 return PassReport {
                     not_ready: Some(why),
                     ..PassReport::default()
@@ -81,6 +83,10 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             .cleaned
             .retain(|node| view.cache.concerns(*node) && view.cache.node_facts(*node).is_none());
         view.cache.set_time(policy.server_time(now));
+        history::recall(view, ledger, policy, now);
+        if ledger.interrupted {
+            view.cache.mark_all();
+        }
         let dirty = view.take_dirty();
         let (mut plan, remembered) = plan(view, ledger, dirty, now, policy, &config);
         *ledger = remembered;
@@ -91,7 +97,10 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             ..PassReport::default()
         };
         if policy.writes() {
+            history::record(view, ledger, &plan.actions, policy, now);
             if !plan.actions.is_empty() {
+                // A successor must know of these releases, whenever this process ends.
+                ledger.journal.flush().await;
                 Arc::make_mut(&mut ledger.handles)
                     .expect(plan.soon.iter().map(Leaked::release).collect());
                 let ipam = &ipam.collecting(policy.in_step);
@@ -107,6 +116,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
                     .run(&plan.actions, Arc::make_mut(&mut ledger.handles))
                     .await;
                 absorb(results, view, ledger, now, &mut report);
+                history::record(view, ledger, &[], policy, now);
                 plan.next_due = next_due(view, ledger, now, policy);
                 report.took.1 = Some(guard.seconds() - planned);
             }

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use chrono::TimeDelta;
 use ipam_accounting::facts::{Lookup, NodeId};
 use ipam_accounting::inventory::Slot;
 use ipam_accounting::{Evidence as _, Time};
+use ipnet::IpNet;
 use rustc_hash::FxHashSet;
 
 use super::Planner;
@@ -15,6 +17,8 @@ impl Planner<'_> {
     /// Records which of these nodes exist and which have departed.
     pub(super) fn departures(&mut self, nodes: &FxHashSet<NodeId>) {
         let cache = &self.view.cache;
+        let is_first = self.ledger.observed.is_none();
+        let was_blind = self.view.is_live() && (is_first || self.ledger.interrupted);
         let departures = &mut self.ledger.departures;
         // Sorted by name, so that the result does not depend on internal ids.
         let mut by_name = BTreeMap::new();
@@ -27,9 +31,16 @@ impl Planner<'_> {
                     departures.here(name, cache.owned_blocks(node).next().is_some())
                 }
                 Lookup::Absent => {
+                    // A node that is absent from the start counts as having departed now.
+                    if is_first && cache.owned_blocks(node).next().is_some() {
+                        departures.alive.insert(name.into());
+                    }
                     departures.gone(name, self.now);
-                    if self.view.left_opted_out(name) {
+                    let is_alias = || cache.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip));
+                    if self.view.left_opted_out(name) || is_alias().is_some() {
                         departures.hold(name, self.now);
+                    } else if was_blind {
+                        departures.hold_unobserved(name, self.now);
                     }
                 }
                 Lookup::Unsure => {}
@@ -40,13 +51,21 @@ impl Planner<'_> {
     }
 
     /// Returns whether the node of an allocation departed in a way that may be a mistake.
-    pub(super) fn is_suspect_departure(&self, slot: &Slot) -> bool {
-        slot.node().is_some_and(|node| {
-            self.ledger
-                .departures
-                .waits(self.view.cache.node_text(node))
-                .is_some()
-        })
+    pub(super) fn is_suspect_departure(&mut self, block: IpNet, slot: &Slot) -> bool {
+        let Some(name) = slot.node().map(|node| self.view.cache.node_text(node)) else {
+            return false;
+        };
+        let (departures, grace) = (&self.ledger.departures, self.policy.limits.grace);
+        // Without a grace period, a leak has no wait of its own that could end.
+        match departures.wait_ends(name, grace) {
+            Some(end) if grace <= TimeDelta::zero() => {
+                if self.now < end {
+                    self.wake_block(block, end);
+                }
+                self.now < end
+            }
+            _ => departures.waits(name).is_some(),
+        }
     }
 }
 
@@ -55,7 +74,9 @@ impl Departures {
     /// the grace period.
     pub(crate) fn look(&mut self, mass: &DepartureLimit, now: Time) {
         self.gone.retain(|(at, _)| *at > now - mass.window);
-        let (gone, seen) = (self.gone.len(), self.gone.len() + self.alive.len());
+        self.inherited.retain(|_, at| *at > now - mass.window);
+        let gone = self.recent().len();
+        let seen = gone + self.alive.len();
         let enough = mass.nodes.min(seen.div_ceil(2).max(2));
         self.mass = gone >= enough && gone as f64 > mass.share * seen as f64;
         if self.mass {

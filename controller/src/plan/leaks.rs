@@ -145,7 +145,7 @@ impl Planner<'_> {
     pub(super) fn member(&mut self, block: &CachedBlock, slot: &Slot) -> Member {
         let mut member = self.view.cache.member(block, slot, self.now);
         if member.wait == Wait::Now
-            && self.is_suspect_departure(slot)
+            && self.is_suspect_departure(block.cidr, slot)
             && !injected(InjectedFault::IgnoreMassDeparture)
         {
             member.wait = Wait::Grace;

@@ -34,17 +34,14 @@ impl Planner<'_> {
         if self.opt_outs().touches(node) {
             return;
         }
-        if let Some(since) = self.ledger.departures.waits(name) {
-            let grace = self.policy.limits.grace;
-            // Without a grace period, anything that would have to wait for one is kept.
-            if grace <= TimeDelta::zero() {
-                return;
-            }
-            if self.now < since + grace {
-                return self
-                    .ledger
-                    .timers
-                    .lower(TimerKey::Node(node), since + grace);
+        let departures = &self.ledger.departures;
+        if departures.waits(name).is_some() {
+            match departures.wait_ends(name, self.policy.limits.grace) {
+                None => return,
+                Some(end) if self.now < end => {
+                    return self.ledger.timers.lower(TimerKey::Node(node), end);
+                }
+                Some(_) => {}
             }
         }
         match self.node_state(node) {

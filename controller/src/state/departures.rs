@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use chrono::TimeDelta;
 use imbl::HashSet;
 use ipam_accounting::Time;
+use ipam_accounting::schedule::GracePeriods;
 
 /// Threshold above which departures count as a mass departure.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,16 +36,30 @@ impl Default for DepartureLimit {
 pub struct Departures {
     pub(crate) alive: HashSet<Box<str>>,
     pub(crate) gone: Vec<(Time, Box<str>)>,
-    /// Nodes that departed together with many others or were opted out, with the time of departure.
-    /// Their addresses wait for the grace period.
+    /// Nodes whose departure is suspect, with the time of departure: they departed together with
+    /// many others or unobserved, were opted out, or may be another name of an existing node. Their
+    /// addresses wait for the grace period.
     pub(crate) patient: BTreeMap<Box<str>, Time>,
+    /// Those of `patient` whose departure this process could not observe.
+    pub(crate) unobserved: HashSet<Box<str>>,
+    /// Recent departures that earlier leaders have seen, by [`digest`] of the name.
+    pub(crate) inherited: BTreeMap<u32, Time>,
     pub(crate) mass: bool,
+}
+
+/// Returns a short stand-in for the name of a node, so that thousands of them fit into a Lease.
+pub(crate) fn digest(name: &str) -> u32 {
+    // FNV-1a, because the value must be the same in every process and version.
+    let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    name.bytes().fold(0x811c_9dc5, step)
 }
 
 impl Departures {
     /// Records that a node exists.
     pub(crate) fn here(&mut self, name: &str, owns_blocks: bool) {
         self.patient.remove(name);
+        self.unobserved.remove(name);
+        self.inherited.remove(&digest(name));
         self.gone.retain(|(_, gone)| **gone != *name);
         if owns_blocks {
             self.alive.insert(name.into());
@@ -64,6 +79,35 @@ impl Departures {
     pub(crate) fn forget(&mut self, known: impl Fn(&str) -> bool) {
         self.alive.retain(|name| known(name));
         self.patient.retain(|name, _| known(name));
+        self.unobserved.retain(|name| known(name));
+    }
+
+    /// Makes the addresses of a node wait that departed at an unknown time, and possibly together
+    /// with many others.
+    pub(crate) fn hold_unobserved(&mut self, name: &str, now: Time) {
+        if !self.patient.contains_key(name) {
+            self.hold(name, now);
+            self.unobserved.insert(name.into());
+        }
+    }
+
+    /// Returns the departures within the window, by [`digest`] of the name.
+    pub(crate) fn recent(&self) -> BTreeMap<u32, Time> {
+        let mut all = self.inherited.clone();
+        all.extend(self.gone.iter().map(|(at, name)| (digest(name), *at)));
+        all
+    }
+
+    /// Returns when the wait of a suspect departure ends; `None` if nothing ends it, because the
+    /// grace period is 0. An unobserved departure waits for the default period then.
+    pub(crate) fn wait_ends(&self, name: &str, grace: TimeDelta) -> Option<Time> {
+        let grace = if grace > TimeDelta::zero() {
+            Some(grace)
+        } else {
+            let default = GracePeriods::default().grace;
+            self.unobserved.contains(name).then_some(default)
+        };
+        self.waits(name)?.checked_add_signed(grace?)
     }
 
     /// Makes the addresses of a departed node wait for the grace period.
@@ -76,8 +120,8 @@ impl Departures {
         self.mass
     }
 
-    /// Returns the time of departure of a node that departed together with many others or was opted
-    /// out; `None` for any other node.
+    /// Returns the time since which a node waits whose departure is suspect; `None` for any other
+    /// node.
     pub fn waits(&self, name: &str) -> Option<Time> {
         self.patient.get(name).copied()
     }

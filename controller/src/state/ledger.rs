@@ -23,6 +23,7 @@ use rustc_hash::FxBuildHasher;
 use crate::fault_injection::{InjectedFault, injected};
 use crate::state::brake::Brake;
 use crate::state::departures::Departures;
+use crate::state::history::Journal;
 use crate::state::rate::Bucket;
 use crate::state::view::View;
 
@@ -187,6 +188,14 @@ pub struct Ledger {
     pub brake: Brake,
     /// Recent departures of nodes.
     pub departures: Departures,
+    /// Monotonic time of the last pass that was planned; `None` before the first one.
+    pub observed: Option<Time>,
+    /// Whether a gate has been closed since then.
+    pub(crate) interrupted: bool,
+    /// The history that this process shares with other leaders.
+    pub journal: Journal,
+    /// Generation of the history that was last taken over from the journal.
+    pub(crate) recalled: Option<u64>,
     /// Number of released addresses, by pool and node.
     pub reclaimed: Arc<BTreeMap<(String, String), u64>>,
     /// Departed nodes that were cleaned up but are still in the cache.
@@ -259,6 +268,29 @@ impl Ledger {
             },
         );
         since
+    }
+
+    /// Returns the time since the last pass that was planned, if a gate has been closed in between.
+    pub(crate) fn unobserved(&self, now: Time) -> Option<TimeDelta> {
+        Some(now - self.observed.filter(|_| self.interrupted)?)
+    }
+
+    /// Extends every wait by the time behind a closed gate, which is not observation. The waits do
+    /// not start again, because a watch that relists often would then prevent every release.
+    pub(crate) fn skip_unobserved(&mut self, now: Time) {
+        let Some(gap) = self.unobserved(now) else {
+            return;
+        };
+        for (_, entries) in self.leaks.iter_mut() {
+            entries.values_mut().for_each(|entry| entry.since += gap);
+        }
+        let later = |(cidr, empty): (&IpNet, &EmptyBlock)| {
+            let since = empty.since + gap;
+            (*cidr, EmptyBlock { since, ..*empty })
+        };
+        self.empties = self.empties.iter().map(later).collect();
+        let patient = self.departures.patient.values_mut();
+        patient.for_each(|since| *since += gap);
     }
 
     /// Returns the recorded leak of an address, if any.

@@ -133,6 +133,10 @@ pub struct View {
     settings: Option<ControllerSettings>,
     pools: BTreeMap<String, Row<PoolKind>>,
     sync: BTreeMap<ResourceKind, SyncState>,
+    /// Kinds that were synced, and are being listed again.
+    relisting: BTreeSet<ResourceKind>,
+    /// Whether a kind has been listed again since the last [`take_relisted`](Self::take_relisted).
+    relisted: bool,
     other_group: Option<ApiGroup>,
     /// Opt-outs from the annotations of cluster objects.
     pub annotated: OptOutAnnotations,
@@ -178,7 +182,7 @@ impl View {
             Update::Reservation(RowEvent::Synced) => self.full(ResourceKind::Reservation),
             Update::Config(Ok(RowEvent::Synced)) => self.full(ResourceKind::Config),
             Update::Cluster(Ok(RowEvent::Synced)) => self.full(ResourceKind::Cluster),
-            Update::Sync(watched, sync) => drop(self.sync.insert(*watched, sync.clone())),
+            Update::Sync(watched, sync) => self.set_sync(*watched, sync.clone()),
             Update::OtherGroup(group) => self.other_group = *group,
             Update::Config(config) => {
                 self.config = content(config);
@@ -298,7 +302,23 @@ impl View {
     }
 
     fn full(&mut self, watched: ResourceKind) {
-        self.sync.insert(watched, SyncState::Full);
+        self.set_sync(watched, SyncState::Full);
+    }
+
+    fn set_sync(&mut self, watched: ResourceKind, sync: SyncState) {
+        let is_full = sync == SyncState::Full;
+        let was_full = self.sync.insert(watched, sync) == Some(SyncState::Full);
+        if is_full {
+            self.relisted |= self.relisting.remove(&watched);
+        } else if was_full {
+            self.relisting.insert(watched);
+        }
+    }
+
+    /// Returns whether a kind has been listed again since the last call, which may have begun and
+    /// ended between two passes.
+    pub(crate) fn take_relisted(&mut self) -> bool {
+        std::mem::take(&mut self.relisted)
     }
 
     /// Returns why a kind is not synced, or `None` if it is.

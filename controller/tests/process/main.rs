@@ -15,6 +15,7 @@ mod opt_outs;
 mod page;
 mod ports;
 mod release;
+mod restarts;
 mod settling;
 mod stopping;
 mod tasks;

@@ -6,8 +6,9 @@
 //!
 //! After each step, the simulation checks by its own knowledge that every address of a running pod
 //! is allocated to this pod, that no excluded address was released, and that a replica writes only
-//! with the lease and with complete lists. At the end of each schedule, the disturbances end, and
-//! every leak must be reclaimed.
+//! with the lease and with complete lists. A restarted replica must spare the nodes that were absent
+//! at its start for a grace period. At the end of each schedule, the disturbances end, and every
+//! leak must be reclaimed.
 //!
 //! # Assumptions
 //!
@@ -38,6 +39,16 @@ fn text(decisions: &[Step]) -> String {
 /// Explores every schedule of a scenario.
 pub fn explore(scenario: Scenario) -> Explored {
     let start = Start::new(Setup::of(scenario));
+    search(|| World::new(&start), text)
+}
+
+/// Explores a scenario with replicas that inherit no history, and trust the absence of nodes at
+/// once after a restart.
+pub fn explore_forgetful(scenario: Scenario) -> Explored {
+    let start = Start::new(Setup {
+        forgetful: true,
+        ..Setup::of(scenario)
+    });
     search(|| World::new(&start), text)
 }
 

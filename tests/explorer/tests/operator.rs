@@ -1,7 +1,7 @@
 //! Explores the schedules of the operator on small clusters, runs random ones on larger clusters, and
 //! checks that each fault that can be injected into the operator is detected.
 
-use ipam_explorer::operator::{Scenario, explore, replay, wander};
+use ipam_explorer::operator::{Scenario, explore, explore_forgetful, replay, wander};
 use ipam_explorer::random_schedules;
 use ipam_operator::fault_injection::{InjectedFault, inject};
 use ipam_tests::say;
@@ -38,6 +38,21 @@ scenario_tests! {
     returning_node_keeps_its_block: ReturningNode;
     pods_that_vanish_by_mistake_keep_their_addresses: VanishedPods;
     nodes_that_vanish_by_mistake_keep_their_addresses: VanishedNodes;
+    restart_and_failover_keep_the_addresses_of_vanished_nodes: VanishedNodesAndRestarts;
+    restart_and_failover_do_not_reset_the_circuit_breaker: BrakeAndRestarts;
+}
+
+#[test]
+fn replicas_that_forget_their_safeguards_are_detected() {
+    for (scenario, rule) in [
+        (Scenario::Restart, "grace period of a restart"),
+        (Scenario::VanishedNodesAndRestarts, "running pod"),
+        (Scenario::BrakeAndRestarts, "running pod"),
+    ] {
+        let violation = explore_forgetful(scenario).violation;
+        let (_, why) = violation.unwrap_or_else(|| panic!("not detected with {scenario:?}"));
+        assert!(why.contains(rule), "{scenario:?}: {why}");
+    }
 }
 
 /// Runs random schedules. `EXPLORER_WALKS` sets their number, and `EXPLORER_FROM` the random seed of

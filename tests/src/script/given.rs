@@ -20,7 +20,7 @@ use ipam_accounting::facts::{
 use ipam_accounting::inventory::Trust;
 use ipam_datastore::Update;
 use ipam_datastore::opt_out::OptOut;
-use ipam_datastore::update::{ControllerSettings, ResourceKind};
+use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_operator::config::IndexRepairMode;
 use ipam_operator::execute::recheck::LiveNode;
 use ipam_operator::state::brake::Allowance;
@@ -310,6 +310,15 @@ impl World {
     fn operator_state(&mut self, words: &[&str]) -> Done {
         match words {
             ["active", yes] => self.operator.set_active(*yes == "yes"),
+            ["watch", state @ ("lost" | "listed")] => {
+                let sync = match *state {
+                    "lost" => SyncState::NotSynced("the watch was lost".into()),
+                    _ => SyncState::Full,
+                };
+                self.operator
+                    .view
+                    .apply(&Update::Sync(ResourceKind::Pod, sync));
+            }
             ["wall", jump] => {
                 let by = duration(jump.trim_start_matches(['+', '-']))?;
                 self.wall_ahead += if jump.starts_with('-') { -by } else { by };
@@ -376,7 +385,10 @@ impl World {
     fn tell(&mut self, update: Update) {
         match &mut self.outbox {
             Some(outbox) => outbox.push(update),
-            None => self.operator.view.apply(&update),
+            None => {
+                self.operator.view.apply(&update);
+                self.told.push(update);
+            }
         }
     }
 
@@ -542,7 +554,10 @@ impl World {
                 handle
             };
             let mut entry = Attribute {
-                handle: (handle != "-").then(|| handle.into()),
+                handle: (handle != "-").then(|| match handle.split_once('+') {
+                    Some((network, id)) => format!("{network}.{}", container(id)),
+                    None => handle.into(),
+                }),
                 active: attrs(owner, node)?,
                 ..Attribute::default()
             };
@@ -572,6 +587,11 @@ impl World {
         block.unallocated.retain(|o| *o != ordinal);
         Ok(())
     }
+}
+
+/// Returns the container id that ends with these digits.
+fn container(digits: &str) -> String {
+    format!("{digits:0>64}")
 }
 
 fn attrs(owner: &str, node: Option<&str>) -> Result<Attrs, String> {
@@ -684,6 +704,13 @@ fn pod(words: &[&str], now: Time) -> Result<Lookup<PodFacts<String>>, String> {
                     "NetworkGone" => Some(Finished::NetworkGone),
                     _ => None,
                 }
+            }
+            "annotated" => facts.ips.extend(addresses(next()?)?),
+            "mirror" => facts.mirror = true,
+            "starting" => facts.sandbox.get_or_insert_default().starting = true,
+            "networks" => facts.sandbox.get_or_insert_default().networks_unreported = true,
+            "sandbox" => {
+                facts.sandbox.get_or_insert_default().container = Some(container(next()?).into())
             }
             "host" => facts.host_network = true,
             "unclear" => facts.unclear = true,

@@ -286,6 +286,16 @@ impl Cluster {
         held
     }
 
+    /// Returns the allocated addresses of nodes that do not exist, each with its node.
+    pub(super) fn of_absent_nodes(&self) -> Vec<(IpAddr, Node)> {
+        let (state, held) = (self.state(), self.held());
+        let of_absent = |(ip, handle): (IpAddr, String)| {
+            let node = state.sandboxes.iter().rfind(|s| s.handle == handle)?.node;
+            (!state.objects.nodes.contains_key(&node)).then_some((ip, node))
+        };
+        held.into_iter().filter_map(of_absent).collect()
+    }
+
     /// Returns whether an event can happen while the addresses `held` are allocated. `busy` is
     /// whether a replica runs a pass, and `writing` whether a write is in flight, which nothing can
     /// stop any more.

@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -19,6 +20,7 @@ use ipam_operator::execute::guard::{ExecutionGuard, Refusal};
 use ipam_operator::execute::report::PassReport;
 use ipam_operator::operator::Operator;
 use ipam_operator::state::feed::UpdateSource;
+use ipam_operator::state::history::Journal;
 use ipam_operator::state::ledger::Ledger;
 use ipam_operator::state::view::View;
 
@@ -184,23 +186,31 @@ pub(super) struct Replica {
     checked: u64,
     /// Nodes that have existed since the beginning of the pass, and must keep a block.
     pub(super) present: BTreeSet<Node>,
+    pub(super) journal: Journal,
+    /// Whether the process has restarted, and has yet to run a pass with complete lists.
+    pub(super) blind: bool,
+    /// Addresses of the nodes that were absent at that pass, and the end of their grace period.
+    pub(super) spared: Vec<(IpAddr, Node, Time)>,
 }
 
 impl Replica {
     /// Starts a process whose watches have yet to deliver the lists `all`. `settings` are the
-    /// updates of kinds that do not change.
+    /// updates of kinds that do not change. A process that has `observed` the cluster until some
+    /// time has seen every earlier departure.
     pub(super) fn start(
         actor: usize,
         (store, gate): (&MemStore, &Gate),
         (cluster, clock): (&Cluster, &Arc<SimClock>),
         (config, settings): (&OperatorConfig, &[Update]),
-        all: Vec<Noted>,
+        (all, observed): (Vec<Noted>, Option<Time>),
     ) -> Self {
         gate.reset(actor);
         let requests = Gated::new(gate.clone(), store.clone(), actor, RowSet::MAX);
         let (link, server) = (Link::default(), cluster.server(requests.clone()));
         link.lock().inbox = settings.to_vec();
-        let operator = Operator::new(View::live(), config);
+        let mut operator = Operator::new(View::live(), config);
+        operator.ledger.observed = observed;
+        let journal = operator.ledger.journal.clone();
         let ipam = Ipam::new(requests, clock.clone());
         let mut new = Self {
             run: Box::pin(passes(operator, ipam, server, link.clone())),
@@ -226,6 +236,9 @@ impl Replica {
             due: None,
             checked: 0,
             present: BTreeSet::new(),
+            journal,
+            blind: false,
+            spared: Vec::new(),
         };
         all.into_iter().for_each(|noted| new.expect(noted));
         for (watch, pending) in new.pending.iter_mut().enumerate() {
@@ -385,6 +398,7 @@ impl Replica {
             memory,
             pending.collect::<Vec<_>>(),
             (self.view, self.news, self.again, self.due, self.synced),
+            (self.journal.history(), self.blind, &self.spared),
             pass,
         ))
     }

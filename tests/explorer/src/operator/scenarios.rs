@@ -44,6 +44,8 @@ pub(super) struct Setup {
     pub(super) patience: u32,
     /// Whether the operator has run a pass before anything happens.
     pub(super) warm: bool,
+    /// Whether a new leader inherits no history, and trusts the absence of nodes at once.
+    pub(super) forgetful: bool,
 }
 
 macro_rules! scenarios {
@@ -92,6 +94,10 @@ scenarios! {
     VanishedPods,
     /// Most nodes disappear from the API server by mistake.
     VanishedNodes,
+    /// As `VanishedNodes`, with two replicas that restart and fail over.
+    VanishedNodesAndRestarts,
+    /// After some releases, a pod disappears by mistake, and the leader restarts or fails over.
+    BrakeAndRestarts,
 }
 
 impl Default for Setup {
@@ -111,6 +117,7 @@ impl Default for Setup {
             brake: 100,
             patience: 1,
             warm: false,
+            forgetful: false,
         }
     }
 }
@@ -224,7 +231,24 @@ impl Setup {
                 nodes: vec!['a', 'b', 'c'],
                 pods: vec![(7, 'a', 1), (0, 'b', 1), (1, 'c', 1)],
                 warm: true,
+                disturbances: vec![D::Watch],
                 ..Self::new(&[VanishNodes, Restore], 1)
+            },
+            Scenario::VanishedNodesAndRestarts => Self {
+                replicas: 2,
+                disturbances: vec![D::Restart, D::Lease],
+                most_disturbances: 2,
+                ..Self::of(Scenario::VanishedNodes)
+            },
+            Scenario::BrakeAndRestarts => Self {
+                pool: "10.0.0.0/29@29",
+                pods: [0, 1, 2, 7, 8].map(|pod| (pod, 'a', 1)).into(),
+                before: vec![Lose(0), Lose(1)],
+                replicas: 2,
+                disturbances: vec![D::Restart, D::Lease],
+                brake: 2,
+                patience: u32::MAX,
+                ..Self::new(&[VanishPods], 5)
             },
         }
     }

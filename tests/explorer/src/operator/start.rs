@@ -67,6 +67,7 @@ impl Start {
             setup,
         };
         start.config.brake.addresses = start.setup.brake;
+        start.config.brake.window = HALF_GRACE * 6;
         start.config.rate.per_second = 0;
         let store = start.store();
         let gate = Gate::new(&store, 1, false);

@@ -9,6 +9,7 @@ use ipam::{MemStore, Owner, Time};
 use ipam_datastore::Update;
 use ipam_operator::clocks::SimClock;
 use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
+use ipam_operator::state::history::History;
 
 use super::cluster::Cluster;
 use super::events::Event;
@@ -77,6 +78,8 @@ pub(super) struct World<'a> {
     replicas: Vec<Replica>,
     /// The replica that has the lease.
     lease: Option<usize>,
+    /// The replica that has the lease, or had it last.
+    leader: usize,
     time: Time,
     /// Number of halves of a grace period that have passed.
     tick: u32,
@@ -110,6 +113,7 @@ impl<'a> World<'a> {
             actions: 0,
             replicas: Vec::new(),
             lease: Some(0),
+            leader: 0,
             time: now(),
             tick: 0,
             disturbances: setup.most_disturbances,
@@ -118,22 +122,22 @@ impl<'a> World<'a> {
             wrong: None,
         };
         for number in 0..setup.replicas {
-            let mut replica = world.replica(number);
+            let mut replica = world.replica(number, Some(now()));
             // First the objects, then the end of the list.
             replica.deliver_all();
             replica.deliver_all();
             replica.set_leader(number == 0);
             world.replicas.push(replica);
         }
-        if setup.warm {
-            world.step(Step::Pass(0, 0));
-            assert!(!world.replicas[0].busy, "there is nothing to release");
+        for number in (0..setup.replicas).filter(|_| setup.warm) {
+            world.step(Step::Pass(number, 0));
+            assert!(!world.replicas[number].busy, "there is nothing to release");
         }
         world
     }
 
     /// Starts a process of the operator.
-    fn replica(&self, number: usize) -> Replica {
+    fn replica(&self, number: usize, observed: Option<Time>) -> Replica {
         let objects = self.cluster.state().objects.clone();
         let blocks = self.store.rows::<BlockKind>().into_iter();
         let affinities = self.store.rows::<AffinityKind>().into_iter();
@@ -147,7 +151,10 @@ impl<'a> World<'a> {
             (&self.store, &self.gate),
             (&self.cluster, &self.clock),
             (&self.start.config, &self.start.settings),
-            all.map(|update| Noted::new(update, &self.gate)).collect(),
+            (
+                all.map(|update| Noted::new(update, &self.gate)).collect(),
+                observed,
+            ),
         )
     }
 
@@ -270,6 +277,11 @@ impl<'a> World<'a> {
             if let Event::Depart(node) = event {
                 replica.present.remove(&node);
             }
+            match event {
+                Event::Join(back) => replica.spared.retain(|(_, node, _)| *node != back),
+                Event::Restore => replica.spared.clear(),
+                _ => {}
+            }
             if event.is_seen_at_once() {
                 replica.deliver_all();
             }
@@ -298,10 +310,37 @@ impl<'a> World<'a> {
         let chosen = (0..WATCHES.len()).filter(|watch| watches & 1 << watch != 0);
         chosen.for_each(|watch| replica.deliver(watch));
         replica.present = self.cluster.settled_nodes();
+        if replica.synced.iter().all(|synced| *synced)
+            && std::mem::take(&mut replica.blind)
+            && replica.lagging() == 0
+        {
+            let (absent, end) = (self.cluster.of_absent_nodes(), self.time + HALF_GRACE * 2);
+            replica.spared = absent.iter().map(|(ip, node)| (*ip, *node, end)).collect();
+        }
         self.actions += replica.begin(self.time, &self.gate);
     }
 
+    /// Hands the history of the last leader to a replica, as the Lease does.
+    fn inherit(&self, number: usize, history: History) {
+        if !self.start.setup.forgetful {
+            self.replicas[number].journal.inherit(history);
+        }
+    }
+
+    fn restart(&mut self, number: usize) {
+        let history = self.replicas[self.leader].journal.history();
+        let observed = self.start.setup.forgetful.then_some(self.time);
+        self.replicas[number] = self.replica(number, observed);
+        self.replicas[number].blind = true;
+        self.inherit(number, history);
+        self.replicas[number].set_leader(self.lease == Some(number));
+    }
+
     fn set_lease(&mut self, holder: Option<usize>) {
+        if let Some(number) = holder {
+            self.inherit(number, self.replicas[self.leader].journal.history());
+            self.leader = number;
+        }
         self.lease = holder;
         for (number, replica) in self.replicas.iter_mut().enumerate() {
             replica.set_leader(holder == Some(number));
@@ -322,6 +361,7 @@ impl<'a> World<'a> {
         if !updates.is_empty() {
             self.publish(updates);
             self.cluster.check()?;
+            self.check_restarted(by)?;
         }
         for (number, replica) in self.replicas.iter_mut().enumerate() {
             if !replica.sent_write(&self.gate) {
@@ -332,6 +372,27 @@ impl<'a> World<'a> {
             }
             if !replica.complete {
                 return Err("a replica writes although a watch is not synced".into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a restart makes a replica more careful, never less: it cannot know why a node is
+    /// absent at its first pass, so it releases no address of that node for a grace period.
+    fn check_restarted(&mut self, by: Option<usize>) -> Result<(), String> {
+        for (number, replica) in self.replicas.iter_mut().enumerate() {
+            if replica.spared.is_empty() {
+                continue;
+            }
+            let left = self.cluster.of_absent_nodes();
+            let spared = &mut replica.spared;
+            for (ip, _, end) in spared.extract_if(.., |(ip, node, _)| !left.contains(&(*ip, *node)))
+            {
+                if by == Some(number) && self.time < end {
+                    return Err(format!(
+                        "{ip} was released within a grace period of a restart"
+                    ));
+                }
             }
         }
         Ok(())
@@ -402,7 +463,7 @@ impl Schedule for World<'_> {
             self.gate.state(),
             &*self.cluster.state(),
             &self.events,
-            (self.lease, self.tick, self.disturbances),
+            (self.lease, self.leader, self.tick, self.disturbances),
             replicas,
         ))
     }
@@ -447,10 +508,7 @@ impl Schedule for World<'_> {
             Step::Deliver(number) => self.replicas[number].deliver_all(),
             Step::Land(at) => self.gate.land(at, &self.store),
             Step::Lease(holder) => self.set_lease(holder),
-            Step::Restart(number) => {
-                self.replicas[number] = self.replica(number);
-                self.replicas[number].set_leader(self.lease == Some(number));
-            }
+            Step::Restart(number) => self.restart(number),
             Step::LoseWatch(number, watch) => self.replicas[number].lose_watch(watch),
             Step::Wait => {
                 (self.tick, self.time) = (self.tick + 1, self.time + HALF_GRACE);
