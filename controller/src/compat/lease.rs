@@ -90,14 +90,15 @@ fn is_forbidden(result: &kube::Result<Lease>) -> bool {
     matches!(result, Err(kube::Error::Api(status)) if status.code == StatusCode::FORBIDDEN.as_u16())
 }
 
-/// Returns a patch that sets the fields of the election. The resource version makes the patch a
-/// compare-and-swap, so there is no patch without one.
+/// Returns a patch that sets the fields of the election, and the history. The resource version
+/// makes the patch a compare-and-swap, so there is no patch without one.
 fn merge_patch(lease: &Lease) -> Option<Value> {
     let (meta, spec) = (&lease.metadata, lease.spec.as_ref()?);
     let version = meta.resource_version.as_ref().filter(|v| !v.is_empty())?;
     // A field without a value becomes `null`, which removes it.
     Some(json!({
-        "metadata": { "resourceVersion": version, "uid": meta.uid },
+        "metadata": { "resourceVersion": version, "uid": meta.uid,
+            "annotations": meta.annotations },
         "spec": {
             "holderIdentity": spec.holder_identity,
             "leaseDurationSeconds": spec.lease_duration_seconds,

@@ -280,7 +280,11 @@ fn repaired(rows: &SeedRows, store: &MemStore) -> Result<(), String> {
         }
         findings = audit::audit(&snapshot, None, now);
         let is_known = |f: &Finding| {
-            f.kind == FindingKind::BadObject && snapshot.bad.iter().any(|b| f.object == b.into())
+            f.kind == FindingKind::BadObject
+                && snapshot
+                    .bad
+                    .iter()
+                    .any(|b| f.object == ipam::audit::ObjectName::from(b))
         };
         findings.retain(|f| !is_known(f));
         if let Some(wrong) = findings.iter().find(|f| {
