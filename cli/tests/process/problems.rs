@@ -230,3 +230,51 @@ fn wide_output_shows_all_attributes() {
         assert!(is_shown, "{attributes}: {text}");
     }
 }
+
+#[test]
+fn a_pod_whose_sandbox_keeps_failing_is_named() {
+    let id = |attempt: u8| format!("{attempt:064}");
+    let entry = |attempt: u8| {
+        let timestamp = format!("2026-11-29 10:0{attempt}:00 +0000 UTC");
+        json!({"handle_id": format!("net.{}", id(attempt)),
+            "secondary": {"namespace": "ns", "pod": "web", "node": "n", "timestamp": timestamp}})
+    };
+    let annotations = json!({"cni.projectcalico.org/containerID": id(3),
+        "cni.projectcalico.org/podIP": "10.0.0.2/32"});
+    let file = dump(&[
+        object(
+            "IPPool",
+            "p",
+            json!({"cidr": "10.0.0.0/24", "blockSize": 30}),
+        ),
+        block(
+            json!([0, 1, 2, null]),
+            json!([3]),
+            json!([entry(1), entry(2), entry(3)]),
+        ),
+        node("n", json!({})),
+        json!({"apiVersion": "v1", "kind": "Pod",
+            "metadata": {"namespace": "ns", "name": "web", "annotations": annotations},
+            "spec": {"nodeName": "n"}, "status": {"phase": "Pending"}}),
+    ]);
+    let says = |command: &[&str]| {
+        let (text, _, code) = run(&[command, &["--from", name(&file), "--now", NOW]].concat());
+        (text.split_whitespace().collect::<Vec<_>>().join(" "), code)
+    };
+    assert_eq!(
+        says(&["check", "--node", "n", "-o", "name"]),
+        ("ip/10.0.0.0 ip/10.0.0.1 pod/ns/web".into(), Some(2))
+    );
+    let reason = "its sandbox fails repeatedly, and 3 attempts still hold their addresses";
+    let (stuck, code) = says(&["stuck"]);
+    assert!(
+        stuck.starts_with(&format!("ns/web on node n Reason: {reason}")),
+        "{stuck}"
+    );
+    assert_eq!(code, Some(2));
+    let (explained, _) = says(&["explain", "pod/ns/web"]);
+    assert!(
+        explained.contains(reason) && explained.contains("pod-sandbox-replaced"),
+        "{explained}"
+    );
+}
