@@ -394,7 +394,11 @@ pub(crate) struct Checked {
 pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Error> {
     let mut loaded = loaded(&args.source, &args.judging.complete)?;
     args.filter.require_known(&loaded)?;
-    args.opt_outs.apply(&mut loaded)?.warn();
+    let opt_outs = args.opt_outs.apply(&mut loaded)?;
+    if args.report.is_some() {
+        opt_outs.note_for_report();
+    }
+    opt_outs.warn();
     let (limits, now) = (args.judging.limits(), args.judging.now());
     loaded.cache.set_time(Some(now));
     let findings = loaded.findings(now)?;

@@ -28,6 +28,8 @@ pub(crate) struct OptOutProblems {
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
     may_be_stopped: bool,
+    /// Whether an operator may exist whose configuration could not be looked for.
+    is_unseen: bool,
 }
 
 impl OptOutArgs {
@@ -65,6 +67,9 @@ impl OptOutArgs {
             }
         }
         loaded.configured = OptOutSettings::opt_outs(&files);
+        let is_unseen =
+            self.config.is_none() && (loaded.cluster.is_none() || installed.may_be_stopped);
+        loaded.configured_partly = !gaps.is_empty();
         let corrections = files.iter().flat_map(|file| &file.corrections);
         let corrections = corrections.map(|(kind, text)| format!("{}: {text}", kind.key()));
         let ineffective = loaded.review.warnings(&loaded.configured).into_iter();
@@ -73,6 +78,7 @@ impl OptOutArgs {
             warnings: corrections.chain(ineffective.map(|w| w.text)).collect(),
             gaps: gaps.into_iter().map(gap).collect(),
             may_be_stopped: installed.may_be_stopped,
+            is_unseen,
         })
     }
 }
@@ -82,6 +88,16 @@ impl OptOutProblems {
     pub(crate) fn warn(self) {
         for text in self.warnings.iter().chain(&self.gaps) {
             note(format_args!("warning: {text}"));
+        }
+    }
+
+    /// Says if a report may list addresses as unused that an operator excludes.
+    pub(crate) fn note_for_report(&self) {
+        if self.is_unseen {
+            note(
+                "note: if an operator has configured opt-outs, name its configuration with --config, \
+                 or the report lists their leaks as unused",
+            );
         }
     }
 

@@ -106,6 +106,8 @@ pub struct Loaded {
     pub cluster: Option<ClusterClient>,
     /// Opt-outs of the operator's configuration; empty until `OptOutArgs::apply` has read them.
     pub configured: OptOuts,
+    /// Whether opt-outs of an installed operator may be missing in `configured`.
+    pub(crate) configured_partly: bool,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
 }
@@ -119,6 +121,7 @@ impl Loaded {
             opt_outs: OptOutAnnotations::default(),
             cluster: None,
             configured: OptOuts::default(),
+            configured_partly: false,
             review: OptOutReview::default(),
         }
     }
@@ -253,6 +256,7 @@ impl Reading {
             opt_outs: self.opt_outs,
             cluster,
             configured: OptOuts::default(),
+            configured_partly: false,
             review: self.review,
         }
     }

@@ -216,7 +216,8 @@ impl CoreObject {
                 .metadata
                 .as_ref()
                 .and_then(|m| UnixSeconds::parse(text(&m.creation_timestamp)?)),
-            mirror: self.annotation(MIRROR).is_some(),
+            // Dumps of earlier releases have the owner, but not the annotation.
+            mirror: self.annotation(MIRROR).is_some() || self.is_owned_by("Node"),
             ..PodFacts::default()
         };
         facts.finished_from = if facts.finished.is_none() {
@@ -426,16 +427,14 @@ impl CoreObject {
 
     /// Extracts the facts of a VM instance.
     pub fn vmi(&self) -> VmiFacts {
-        let owners = self
-            .metadata
-            .as_ref()
-            .and_then(|m| m.owner_references.as_ref());
         VmiFacts {
-            owned_by_vm: owners
-                .into_iter()
-                .flatten()
-                .any(|o| o.kind.as_deref() == Some("VirtualMachine")),
+            owned_by_vm: self.is_owned_by("VirtualMachine"),
         }
+    }
+
+    fn is_owned_by(&self, kind: &str) -> bool {
+        let owners = self.metadata.iter().flat_map(|m| m.owner_references.iter());
+        owners.flatten().any(|o| o.kind.as_deref() == Some(kind))
     }
 }
 

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::Owner;
 use ipam::audit::{Finding, SubjectRow};
-use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::{AddrSet, Ranges};
+use ipam_accounting::{Evidence as _, Inventory};
 use ipnet::IpNet;
 
 pub use self::review::{OptOutReview, OptOutWarning};
@@ -259,8 +259,14 @@ impl<'a> ActiveOptOuts<'a> {
             })
     }
 
+    /// Returns whether a node is opted out, also if the plugin calls it by another name.
     fn node(&self, node: NodeId) -> bool {
-        self.object(OptOutKind::Node, self.cache.node_text(node))
+        let named = |node| self.object(OptOutKind::Node, self.cache.node_text(node));
+        let any = || self.count(OptOutKind::Node) > 0;
+        named(node)
+            || (self.cache.node(node).is_absent()
+                && any()
+                && self.cache.aliased_node(node).is_some_and(named))
     }
 
     /// Returns the opt-out that keeps an allocation, if any.

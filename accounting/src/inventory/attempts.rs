@@ -43,6 +43,13 @@ impl Inventory {
         found.min_by_key(|(pod, _)| self.pod_text(*pod))
     }
 
+    /// Returns the existing node that the plugin calls by the name of the absent `node`, as a pod
+    /// proves that runs there and reports an address of `node`.
+    pub fn aliased_node(&self, node: NodeId) -> Option<NodeId> {
+        let (_, other) = self.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip))?;
+        Some(other)
+    }
+
     /// Compares the allocation of `ip` with the current sandbox of its pod: the one whose address
     /// the status shows, or else the one that the plugin has recorded on the pod.
     pub(super) fn relation(

@@ -155,6 +155,9 @@ pub fn version(details: &ClusterDetails) -> String {
 /// Returns why a missing object may keep any address that seems leaked. Calico's tool releases what
 /// a report lists without another check, so such a report must list nothing.
 fn doubt(loaded: &Loaded) -> Option<String> {
+    if loaded.configured_partly {
+        return Some("the opt-outs of the installed operator are not all known".into());
+    }
     let gaps = loaded.dump.gaps();
     (loaded.cluster.is_none() && !gaps.is_empty())
         .then(|| format!("the dump may lack objects of kind {}", gaps.join(", ")))
@@ -265,9 +268,12 @@ pub(super) fn write(
         out.write_all(b"\n").map_err(failed)
     })?;
     if let Some(why) = doubt(loaded) {
+        let remedy = match loaded.cluster {
+            Some(_) => "correct the cause in the warning above",
+            None => "write the dump with `ipamctl collect`, or follow the notes above",
+        };
         note(format_args!(
-            "warning: the report lists every address as in use, because {why}: write the dump with \
-             `ipamctl collect`, or follow the notes above"
+            "warning: the report lists every address as in use, because {why}: {remedy}"
         ));
     }
     Ok(())

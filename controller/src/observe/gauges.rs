@@ -134,7 +134,8 @@ impl<'a> Gauges<'a> {
             LeakState::Due if self.policy.mode == Mode::Audit => LeakState::Audit,
             LeakState::Due if self.policy.paused => LeakState::Paused,
             LeakState::Due
-                if self.ledger.brake.state() == BrakeState::Engaged && counts(self.view, slot) =>
+                if self.ledger.brake.state() == BrakeState::Engaged
+                    && counts(self.view, self.ledger, slot) =>
             {
                 LeakState::Brake
             }
@@ -172,7 +173,9 @@ impl<'a> Gauges<'a> {
             return 0.0;
         }
         let slots = self.view.cache.blocks().flat_map(|(_, b)| &b.slots);
-        counted.total = slots.filter(|slot| counts(self.view, slot)).count() as u64;
+        counted.total = slots
+            .filter(|slot| counts(self.view, self.ledger, slot))
+            .count() as u64;
         counted.share()
     }
 

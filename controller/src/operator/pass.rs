@@ -379,7 +379,7 @@ fn count(action: &Action, ips: usize, view: &View, ledger: &mut Ledger, now: Now
             if view
                 .cache
                 .slot(m.at)
-                .is_some_and(|(_, slot)| counts(view, slot))
+                .is_some_and(|(_, slot)| counts(view, ledger, slot))
             {
                 ledger.brake.released(now.steady);
             }

@@ -11,14 +11,22 @@ use ipam_accounting::inventory::Slot;
 
 use super::{Action, Planner};
 use crate::state::brake::{Allowance, Brake, BrakeState, Counted, ENGAGED_RECHECK, Limit};
-use crate::state::ledger::Target;
+use crate::state::ledger::{Ledger, Target};
 use crate::state::view::View;
 
 /// Returns whether the circuit breaker counts an allocation: the owner must be a pod or VM whose
 /// node is not known to have departed.
-pub(crate) fn counts(view: &View, slot: &Slot) -> bool {
+pub(crate) fn counts(view: &View, ledger: &Ledger, slot: &Slot) -> bool {
+    let is_alias = |node| {
+        ledger
+            .departures
+            .aliases
+            .contains(view.cache.node_text(node))
+    };
     matches!(slot.class(), OwnerClass::Pod(_) | OwnerClass::Vm(_))
-        && !slot.node().is_some_and(|n| view.cache.node(n).is_absent())
+        && !slot
+            .node()
+            .is_some_and(|n| view.cache.node(n).is_absent() && !is_alias(n))
 }
 
 impl Planner<'_> {
@@ -37,7 +45,7 @@ impl Planner<'_> {
         let engaged = self.ledger.brake.state() != BrakeState::Clear;
         if engaged || counted.due + counted.released >= limit.addresses {
             let slots = self.view.cache.blocks().flat_map(|(_, b)| &b.slots);
-            counted.total = slots.filter(|s| counts(self.view, s)).count() as u64;
+            counted.total = slots.filter(|s| counts(self.view, &self.ledger, s)).count() as u64;
         }
         if !self.policy.writes() {
             self.ledger.brake.counted = counted;
@@ -58,7 +66,7 @@ impl Planner<'_> {
                 self.view
                     .cache
                     .slot(m.at)
-                    .is_some_and(|(_, s)| counts(self.view, s))
+                    .is_some_and(|(_, s)| counts(self.view, &self.ledger, s))
             }) {
                 braked.push((self.since(members), i, members.len() as u64));
             }
@@ -97,7 +105,7 @@ impl Planner<'_> {
                         .is_none()
                         && block
                             .slot(*ordinal)
-                            .is_some_and(|slot| counts(self.view, slot))
+                            .is_some_and(|slot| counts(self.view, &self.ledger, slot))
                 })
         });
         over.count() as u64

@@ -31,13 +31,14 @@ impl Planner<'_> {
                     departures.here(name, cache.owned_blocks(node).next().is_some())
                 }
                 Lookup::Absent => {
-                    // A node that is absent from the start counts as having departed now.
-                    if is_first && cache.owned_blocks(node).next().is_some() {
+                    if cache.aliased_node(node).is_some() {
+                        departures.aliases.insert(name.into());
+                    } else if is_first && cache.owned_blocks(node).next().is_some() {
+                        // A node that is absent from the start counts as having departed now.
                         departures.alive.insert(name.into());
                     }
                     departures.gone(name, self.now);
-                    let is_alias = || cache.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip));
-                    if self.view.left_opted_out(name) || is_alias().is_some() {
+                    if self.view.left_opted_out(name) || departures.aliases.contains(name) {
                         departures.hold(name, self.now);
                     } else if was_blind {
                         departures.hold_unobserved(name, self.now);

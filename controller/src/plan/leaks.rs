@@ -167,6 +167,13 @@ impl Planner<'_> {
             },
             self.now,
         );
+        // A leak that was held before a suspect departure must not be due at that moment.
+        let node = slot.node().map(|node| self.view.cache.node_text(node));
+        let departed = node.and_then(|name| self.ledger.departures.waits(name));
+        if let Some(since) = departed.filter(|at| *at > since) {
+            self.ledger.restart_leak(block.cidr, slot.ordinal, since);
+            return Member { since, ..member };
+        }
         Member { since, ..member }
     }
 

@@ -42,6 +42,8 @@ pub struct Departures {
     pub(crate) patient: BTreeMap<Box<str>, Time>,
     /// Those of `patient` whose departure this process could not observe.
     pub(crate) unobserved: HashSet<Box<str>>,
+    /// Those of `patient` that are the plugin's name for an existing node.
+    pub(crate) aliases: HashSet<Box<str>>,
     /// Recent departures that earlier leaders have seen, by [`digest`] of the name.
     pub(crate) inherited: BTreeMap<u32, Time>,
     pub(crate) mass: bool,
@@ -59,6 +61,7 @@ impl Departures {
     pub(crate) fn here(&mut self, name: &str, owns_blocks: bool) {
         self.patient.remove(name);
         self.unobserved.remove(name);
+        self.aliases.remove(name);
         self.inherited.remove(&digest(name));
         self.gone.retain(|(_, gone)| **gone != *name);
         if owns_blocks {
@@ -80,6 +83,7 @@ impl Departures {
         self.alive.retain(|name| known(name));
         self.patient.retain(|name, _| known(name));
         self.unobserved.retain(|name| known(name));
+        self.aliases.retain(|name| known(name));
     }
 
     /// Makes the addresses of a node wait that departed at an unknown time, and possibly together

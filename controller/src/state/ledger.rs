@@ -303,6 +303,13 @@ impl Ledger {
         self.shown.clear();
     }
 
+    /// Begins the wait of a leak again at `since`.
+    pub(crate) fn restart_leak(&mut self, block: IpNet, ordinal: u16, since: Time) {
+        if let Some(entry) = self.leaks.get_mut(&block).and_then(|e| e.get_mut(&ordinal)) {
+            entry.since = since;
+        }
+    }
+
     /// Records why a leak is kept.
     pub fn set_held(&mut self, block: IpNet, ordinal: u16, held: Option<HeldBy>) {
         if let Some(entry) = self.leaks.get_mut(&block).and_then(|e| e.get_mut(&ordinal)) {

@@ -416,4 +416,6 @@ fn a_pod_is_starting_while_it_is_pending_and_no_container_runs() {
     assert_eq!(of("Pending", "running").sandbox, None);
     assert_eq!(of("Running", "waiting").sandbox, None);
     assert!(of("Running", "running").mirror);
+    let owned = |kind| pod(json!({"metadata": {"ownerReferences": [{"kind": kind}]}})).mirror;
+    assert!(owned("Node") && !owned("ReplicaSet"));
 }

@@ -279,7 +279,9 @@ impl<'a> LiveEvidence<'a> {
     /// Returns why the allocation at `at` must be kept, or `None` if its release is confirmed.
     /// `wait` is what the leak had to wait for when its release was decided.
     pub fn objection(&self, at: AllocRef, wait: Wait, terms: Terms) -> Option<Objection> {
-        let (block, slot) = self.cache.slot(at)?;
+        let Some((block, slot)) = self.cache.slot(at) else {
+            return Some(Objection::NotLeaked(Verdict::Unknown(Unknown::NoOwner)));
+        };
         // The address may be in use through its allocation in another block.
         let rivals = self.cache.rivals(&[at]);
         let mut rivals = rivals.into_iter().filter_map(|at| self.cache.slot(at));
