@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::state::feed::{MemFeed, UpdateSource as _};
+use crate::state::ledger::Ledger;
 use crate::state::view::View;
 
 /// Creates a cluster from a script (`ipam_tests::script`). Returns its store, the feed that follows
@@ -34,6 +35,13 @@ pub(crate) fn cluster(script: &str) -> (MemStore, MemFeed, View) {
     feed.drain(&mut |update| view.apply(&update))
         .expect("an in-memory feed stays valid");
     (world.store, feed, view)
+}
+
+/// Returns the ledger of a process that has been running, and has seen every node depart.
+pub(crate) fn running_ledger() -> Ledger {
+    let mut ledger = Ledger::default();
+    ledger.observed = Some(ipam_accounting::Time::UNIX_EPOCH);
+    ledger
 }
 
 /// An HTTP server with the given router. The server ends when it is dropped.

@@ -289,7 +289,7 @@ mod tests {
 
         let status = json!([{"name": "secret/net", "ips": ["10.0.0.9"]}]).to_string();
         let pod = names.core(json!({"kind": "Pod", "metadata": {"name": "secret-0",
-            "annotations": {"k8s.v1.cni.cncf.io/network-status": status}}}));
+            "annotations": {"k8s.v1.cni.cncf.io/network-status": status}}, "spec": {"nodeName": "n"}}));
         let facts = CoreObject::deserialize(&pod).expect("a pod").pod();
         assert_eq!(facts.ips[0].to_string(), "10.0.0.9");
 

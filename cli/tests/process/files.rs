@@ -50,7 +50,9 @@ fn unused(items: &[Value], more: &[&str]) -> (BTreeSet<String>, String) {
 fn a_report_of_a_partial_dump_lists_no_address_as_unused() {
     let (whole, notes) = unused(&example(), &[]);
     assert!(whole.contains("10.48.7.10") && !whole.contains("10.48.7.0"));
-    assert_eq!(notes, "");
+    let only = "note: if an operator has configured opt-outs, name its configuration with --config, \
+                or the report lists their leaks as unused\n";
+    assert_eq!(notes, only);
     let is_handle = |name: &String| name.contains("k8s");
     let handles: BTreeSet<String> = whole.iter().filter(|n| is_handle(n)).cloned().collect();
     let without = |kind: &str, namespace: Option<&str>| {

@@ -14,7 +14,6 @@ use crate::clocks::{Now, SimClock};
 use crate::execute::guard::NoopGuard;
 use crate::execute::recheck::NoRecheck;
 use crate::plan::plan;
-use crate::state::ledger::Ledger;
 use crate::state::policy::Policy;
 use crate::state::rate::Rate;
 use crate::testing::cluster;
@@ -68,7 +67,14 @@ fn releases(view: &mut View, config: &Config) -> Vec<Action> {
         },
         ..Policy::default()
     };
-    let (mut plan, _) = plan(view, &Ledger::default(), dirty, now, &policy, config);
+    let (mut plan, _) = plan(
+        view,
+        &crate::testing::running_ledger(),
+        dirty,
+        now,
+        &policy,
+        config,
+    );
     plan.actions
         .retain(|action| matches!(action, Action::Release(_)));
     plan.actions

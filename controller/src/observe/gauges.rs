@@ -328,7 +328,8 @@ impl<'a> Gauges<'a> {
         }
         let departures = &self.ledger.departures;
         let ends = departures.wait_ends(cache.node_text(node), self.policy.limits.grace);
-        if ends.is_some_and(|end| self.now.steady < end) {
+        // A node that is only another name of an existing one is kept by the addresses in use.
+        if ends.is_some_and(|end| self.now.steady < end) && cache.aliased_node(node).is_none() {
             return DepartedState::Grace;
         }
         let members = cache

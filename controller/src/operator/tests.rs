@@ -27,7 +27,7 @@ use crate::operator::context::LoopGuard;
 use crate::state::feed::MemFeed;
 use crate::state::ledger::PreviewedAction;
 use crate::state::policy::Mode;
-use crate::testing::{Log, cluster};
+use crate::testing::{Log, cluster, running_ledger};
 
 /// A cluster without leaks: the pods report their addresses.
 pub(crate) const QUIET: &str = "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/30 a \
@@ -98,7 +98,8 @@ impl Loop {
         let clocks = RealClocks::starting_at(None);
         let (configured, _) = FollowedConfig::first(Default::default(), None, clocks.both().wall)
             .expect("the defaults are valid");
-        let operator = Operator::new(view, &wanted);
+        let mut operator = Operator::new(view, &wanted);
+        operator.ledger = running_ledger();
         let context = RunContext::new(
             clocks,
             (configured, wanted),
@@ -549,13 +550,17 @@ fn full_scan_follows_when_clocks_begin_or_cease_to_agree() {
 // covers: GCX-03
 #[tokio::test]
 async fn nothing_is_released_until_all_pods_are_known() {
-    let mut it = Loop::new(LEAK, |_| {});
-    let unsynced = SyncState::NotSynced("listing".into());
-    let sync = |state| Update::Sync(ResourceKind::Pod, state);
-    it.operator.view.apply(&sync(unsynced));
-    it.pass().await;
-    assert_eq!(it.addresses_in_use().await, 1);
-    it.operator.view.apply(&sync(SyncState::Full));
-    it.pass().await;
-    assert_eq!(it.addresses_in_use().await, 0);
+    let mut it = Loop::new(LEAK, |c| c.leak_grace = Some(TimeDelta::nanoseconds(1)));
+    for (state, left) in [
+        (SyncState::NotSynced("listing".into()), 1),
+        (SyncState::Full, 0),
+    ] {
+        it.operator
+            .view
+            .apply(&Update::Sync(ResourceKind::Pod, state));
+        // After a relist, the first pass only begins the grace period.
+        it.pass().await;
+        it.pass().await;
+        assert_eq!(it.addresses_in_use().await, left);
+    }
 }

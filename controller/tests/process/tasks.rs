@@ -74,7 +74,8 @@ pub(super) fn on_first_query<F: FnOnce() + Send>(first: F) -> OnFirstQuery<F> {
 pub(super) fn cluster(script: &str, config: &OperatorConfig) -> (MemStore, MemFeed, Operator) {
     let mut world = World::default();
     world.say(script).expect("valid");
-    let operator = Operator::new(std::mem::take(&mut world.operator.view), config);
+    let mut operator = Operator::new(std::mem::take(&mut world.operator.view), config);
+    operator.ledger.observed = world.operator.ledger.observed;
     (world.store.clone(), MemFeed::new(&world.store), operator)
 }
 

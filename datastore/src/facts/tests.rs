@@ -204,7 +204,13 @@ fn addresses_are_read_from_both_secondary_network_annotations() {
         (ips.join(" ").as_str(), facts.primary, facts.unclear),
         ("10.0.0.1 10.0.0.2 10.0.0.3", 1, false)
     );
-    assert!(pod(json!({"metadata": {"annotations": {NETWORKS_STATUS: "not json"}}})).unclear);
+    assert!(
+        pod(
+            json!({"metadata": {"annotations": {NETWORKS_STATUS: "not json"}},
+        "spec": {"nodeName": "n"}})
+        )
+        .unclear
+    );
 }
 
 #[test]
@@ -214,7 +220,8 @@ fn prefix_length_of_an_address_is_ignored() {
         ("10.0.0.9/32", "10.0.0.9"),
         ("fd00::9/64", "fd00::9"),
     ] {
-        let facts = pod(json!({"metadata": {"annotations": {POD_IP: entry}}}));
+        let facts = pod(json!({"metadata": {"annotations": {POD_IP: entry}},
+            "spec": {"nodeName": "n"}}));
         assert_eq!(
             facts
                 .ips

@@ -92,7 +92,7 @@ fn first_pass_on(script: &str, policy: &Policy) -> (PassReport, MemStore) {
     );
     let pass = Pass {
         view: &mut view,
-        ledger: &mut Ledger::default(),
+        ledger: &mut crate::testing::running_ledger(),
         ipam: &ipam,
         recheck: &NoRecheck,
         guard: &guard,
@@ -203,7 +203,7 @@ fn deferred_actions_are_resumed_at_once() {
     let (dirty, now) = (leaks.take_dirty(), Now::both(start()));
     let released = plan(
         &leaks,
-        &Ledger::default(),
+        &crate::testing::running_ledger(),
         dirty,
         now,
         &Policy::default(),
