@@ -280,11 +280,7 @@ fn repaired(rows: &SeedRows, store: &MemStore) -> Result<(), String> {
         }
         findings = audit::audit(&snapshot, None, now);
         let is_known = |f: &Finding| {
-            f.kind == FindingKind::BadObject
-                && snapshot
-                    .bad
-                    .iter()
-                    .any(|b| f.object == ipam::audit::ObjectName::from(b))
+            f.kind == FindingKind::BadObject && snapshot.bad.iter().any(|b| f.object == b.into())
         };
         findings.retain(|f| !is_known(f));
         if let Some(wrong) = findings.iter().find(|f| {

@@ -46,5 +46,6 @@ mod simulation {
 /// The documentation and the source code themselves.
 mod repository {
     mod docs;
+    mod releases;
     mod tidy;
 }

@@ -1,0 +1,62 @@
+//! The records of the releases are unchanged, and cover the names that no example produces.
+
+use std::collections::BTreeSet;
+use std::fs::{read, read_dir, read_to_string};
+use std::path::PathBuf;
+
+use ipam::ErrorClass;
+use ipam::audit::FindingKind;
+use ipam_accounting::Verdict;
+use ipam_datastore::live::traffic::Relist;
+use ipam_tests::repo;
+use sha2::{Digest as _, Sha256};
+
+/// Returns every file of every release.
+fn recorded() -> Vec<PathBuf> {
+    let list = |folder| {
+        read_dir(folder)
+            .expect("a folder")
+            .map(|e| e.expect("readable").path())
+    };
+    list(repo("tests/compat/releases")).flat_map(list).collect()
+}
+
+/// A rename in the whole repository would otherwise rename what the gate expects, too.
+#[test]
+fn recorded_releases_are_unchanged() {
+    let line = |path: PathBuf| {
+        let digest = Sha256::digest(read(&path).expect("readable"));
+        let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = path.strip_prefix(repo("tests/compat")).expect("below");
+        format!("{digest}  {}", name.display())
+    };
+    let found: BTreeSet<String> = recorded().into_iter().map(line).collect();
+    let sums = read_to_string(repo("tests/compat/releases.sha256")).expect("readable");
+    let sums: BTreeSet<String> = sums.lines().map(Into::into).collect();
+    let changed: Vec<_> = found.symmetric_difference(&sums).collect();
+    assert!(
+        changed.is_empty(),
+        "a recorded release never changes: restore these files, or for a new release see \
+         docs/release.md\n{changed:#?}"
+    );
+}
+
+#[test]
+fn released_names_of_rules_findings_and_faults_still_exist() {
+    let mut names: BTreeSet<&str> = Verdict::all().map(Verdict::rule).collect();
+    names.extend(FindingKind::ALL.iter().map(|kind| kind.name()));
+    names.extend(Relist::ALL.map(Relist::as_str));
+    names.extend(ErrorClass::ALL.map(ErrorClass::as_str));
+    let files = recorded()
+        .into_iter()
+        .filter(|path| path.ends_with("names.txt"));
+    let released: String = files
+        .map(|path| read_to_string(path).expect("readable"))
+        .collect();
+    assert!(released.contains("pod-gone\n"));
+    let lost: Vec<&str> = released
+        .lines()
+        .filter(|name| !names.contains(name))
+        .collect();
+    assert!(lost.is_empty(), "restore these released names: {lost:?}");
+}
