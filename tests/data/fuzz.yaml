@@ -163,7 +163,7 @@ config:
 - apiVersion: ipam-operator/v1
   kind: OperatorConfig
   mode: audit
-  paused: true
+  paused: false
   datastore: {apiGroup: v1, clusterGUID: d91bca49, maxInFlight: 8}
   gc: {leakGracePeriod: 10m, vmGracePeriod: 5m, fullScanInterval: 5m, kubevirt: "off", indexRepair: repair}
   release: {perSecond: 10, burst: 100}

@@ -75,7 +75,7 @@ fn a_report_of_a_partial_dump_lists_no_address_as_unused() {
     }
     let (listed, notes) = unused(&without("Pod", Some("batch")), &["--complete", "Pod"]);
     assert!(listed.is_superset(&whole) && !listed.contains("10.48.7.0"));
-    assert_eq!(notes, "");
+    assert_eq!(notes, only);
 }
 
 #[test]

@@ -19,6 +19,9 @@ use serde_json::json;
 use super::live::start_cluster;
 use super::repo;
 
+const INSTALL: &str =
+    "helm upgrade --install ipam-operator charts/ipam-operator -n ipam-operator --create-namespace";
+
 fn pages() -> Vec<PathBuf> {
     let mut pages: Vec<PathBuf> = std::fs::read_dir(repo("docs"))
         .expect("found")
@@ -217,16 +220,16 @@ async fn documented_commands_succeed() {
         for page in pages() {
             let text = std::fs::read_to_string(&page).expect("found");
             shell.run_ok(&page, install);
+            // This page is about an operator that is already installed.
+            if page.ends_with("operations.md") {
+                shell.run_ok(&page, INSTALL);
+            }
             for block in blocks(&text) {
                 shell.run_ok(&page, &block);
                 count.0 += 1;
             }
         }
-        shell.run_ok(
-            &repo("README.md"),
-            "helm upgrade --install ipam-operator \
-                                          charts/ipam-operator -n ipam-operator --create-namespace",
-        );
+        shell.run_ok(&repo("README.md"), INSTALL);
         // The command leaves its Lease behind.
         let lease = "timeout -s INT --preserve-status 5 ipam-operator run --mode audit \
                      --lease-namespace ipam-operator --listen 127.0.0.1:0 --admin-listen ''";

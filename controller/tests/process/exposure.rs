@@ -110,6 +110,8 @@ fn names_forge_neither_log_lines_nor_metrics_nor_pages() {
             "1s",
             "--log-format",
             format,
+            "--complete",
+            "Pod",
             "--load",
         ];
         let mut running = Running::start(command.args(grace).arg(dump.path()));

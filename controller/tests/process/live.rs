@@ -226,11 +226,11 @@ async fn operator_stops_in_time_while_a_release_hangs() {
         "--leak-grace-period",
         "2s",
         "--vm-grace-period",
-        "2s",
+        "10s",
     ];
     let mut running = Running::start(&mut operator(&args));
     let address = running.address();
-    // The first releases concern departed nodes; all others wait for two seconds.
+    // The first releases concern pods; the address of a VM is released eight seconds later.
     running.wait_for("released address");
     let frozen = plane.freeze_etcd();
     super::chart::until("a request of a release hangs", async || {

@@ -232,7 +232,11 @@ fn prefix_length_of_an_address_is_ignored() {
             "{entry}"
         );
     }
-    assert!(pod(json!({"metadata": {"annotations": {POD_IP: "10.0.0.9/33"}}})).unclear);
+    assert!(
+        pod(json!({"metadata": {"annotations": {POD_IP: "10.0.0.9/33"}},
+        "spec": {"nodeName": "n"}}))
+        .unclear
+    );
 }
 
 // covers: GCC-25

@@ -83,7 +83,9 @@ pub fn config(input: &Input<'_>) {
     let values = Values::gather(&Overrides::default(), Some(("config.yaml", &text)));
     let config = values.and_then(|values| OperatorConfig::of(&values, Time::UNIX_EPOCH));
     if input.mangled {
-        config.expect_err("a value has the wrong type");
+        // A mistake in the opt-outs pauses the operator instead. The corpus is not paused.
+        let acts = config.is_ok_and(|config| !config.paused);
+        assert!(!acts, "a value has the wrong type");
     } else if input.changed == *input.intact {
         config.expect("the corpus is valid");
     }

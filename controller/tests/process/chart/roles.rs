@@ -14,7 +14,7 @@ fn lease() -> String {
 
 /// Installs the chart in audit mode, with a Lease that another replica holds.
 async fn installed() -> Installed {
-    let values = ["--set", "config.mode=audit"];
+    let values = ["--set", "config.mode=audit,config.gc.leakGracePeriod=2s"];
     let installed = Installed::new(ApiGroup::V3, "examples/leaky-cluster.v3.yaml", &values).await;
     installed.pod("ipam-0").await;
     let object = json!({ "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",

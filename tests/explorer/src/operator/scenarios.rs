@@ -94,7 +94,7 @@ scenarios! {
     VanishedPods,
     /// Most nodes disappear from the API server by mistake.
     VanishedNodes,
-    /// As `VanishedNodes`, with two replicas that restart and fail over.
+    /// As `VanishedNodes`, and the leader restarts or fails over.
     VanishedNodesAndRestarts,
     /// After some releases, a pod disappears by mistake, and the leader restarts or fails over.
     BrakeAndRestarts,
@@ -237,7 +237,6 @@ impl Setup {
             Scenario::VanishedNodesAndRestarts => Self {
                 replicas: 2,
                 disturbances: vec![D::Restart, D::Lease],
-                most_disturbances: 2,
                 ..Self::of(Scenario::VanishedNodes)
             },
             Scenario::BrakeAndRestarts => Self {

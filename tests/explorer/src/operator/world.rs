@@ -332,6 +332,11 @@ impl<'a> World<'a> {
         let observed = self.start.setup.forgetful.then_some(self.time);
         self.replicas[number] = self.replica(number, observed);
         self.replicas[number].blind = true;
+        if observed.is_some() {
+            // A pass before the lists are complete would make the replica wait after all.
+            self.replicas[number].deliver_all();
+            self.replicas[number].deliver_all();
+        }
         self.inherit(number, history);
         self.replicas[number].set_leader(self.lease == Some(number));
     }
