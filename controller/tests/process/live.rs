@@ -226,12 +226,12 @@ async fn operator_stops_in_time_while_a_release_hangs() {
         "--leak-grace-period",
         "2s",
         "--vm-grace-period",
-        "10s",
+        "2s",
     ];
     let mut running = Running::start(&mut operator(&args));
     let address = running.address();
-    // The first releases concern pods; the address of a VM is released eight seconds later.
-    running.wait_for("released address");
+    // The first pass frees cooled addresses; the releases wait for two seconds.
+    running.wait_for("collect-cold");
     let frozen = plane.freeze_etcd();
     super::chart::until("a request of a release hangs", async || {
         let page = get(&address, "/metrics")
