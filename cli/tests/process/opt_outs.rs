@@ -99,6 +99,13 @@ async fn needs_force_for_invalid_opt_outs(lab: &Lab) {
             "{text}"
         );
     }
+    // Whoever reads a report cannot know what the invalid entry was meant to protect.
+    let file = NamedTempFile::new().expect("a file");
+    let text = lab.session(&[&format!("check --report {}", name(&file))]);
+    assert!(text.contains("lists every address as in use"), "{text}");
+    let report: Value =
+        serde_json::from_slice(&std::fs::read(file.path()).expect("written")).expect("JSON");
+    assert_eq!(report["allocations"]["10.48.46.144"][0]["inUse"], true);
     let (text, gone) = lab.released(&[&format!("{release} --force")]).await;
     assert_eq!(gone, ["10.48.46.144"], "{text}");
 }

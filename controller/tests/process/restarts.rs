@@ -136,16 +136,6 @@ async fn restart_and_failover_keep_the_addresses_of_a_mass_departure() {
         remove(&client, &pod).await;
     }
     holds_back(&address).await;
-    until("the Lease has the departures", async || {
-        let leases = request("/apis/coordination.k8s.io/v1/namespaces/default/leases");
-        let leases: Value = client.request(leases).await.expect("listed");
-        let text = leases["items"][0]["metadata"]["annotations"]["ipam-operator/history"].as_str();
-        let history: Value = serde_json::from_str(text.unwrap_or("{}")).expect("JSON");
-        history["departed"]
-            .as_object()
-            .is_some_and(|nodes| nodes.len() == 4)
-    })
-    .await;
 
     first.kill();
     let (mut restarted, address) = start(&plane, "15m");
@@ -158,6 +148,17 @@ async fn restart_and_failover_keep_the_addresses_of_a_mass_departure() {
     holds_back(&address).await;
     standby.stop("-TERM");
     assert_eq!(allocated(&store).await, all, "after a failover");
+
+    until("the Lease has the departures", async || {
+        let leases = request("/apis/coordination.k8s.io/v1/namespaces/default/leases");
+        let leases: Value = client.request(leases).await.expect("listed");
+        let text = leases["items"][0]["metadata"]["annotations"]["ipam-operator/history"].as_str();
+        let history: Value = serde_json::from_str(text.unwrap_or("{}")).expect("JSON");
+        history["departed"]
+            .as_object()
+            .is_some_and(|nodes| nodes.len() == 4)
+    })
+    .await;
 
     // One node returns. The others are cleaned up once a grace period has passed.
     create(&client, "/api/v1/nodes", &node(2)).await;
