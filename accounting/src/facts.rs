@@ -398,7 +398,6 @@ mod tests {
             .collect()
     }
 
-    // covers: GCC-28
     #[test]
     fn owners_are_active_then_alternate_then_handle() {
         let none = Attrs::new();
@@ -439,7 +438,6 @@ mod tests {
         );
     }
 
-    // covers: GCV-05
     #[test]
     fn a_vm_needs_no_pod_attribute() {
         let vm = attrs(&[("namespace", "n"), ("vmi-name", "v")]);
@@ -454,7 +452,6 @@ mod tests {
         );
     }
 
-    // covers: BLK-03
     #[test]
     fn the_reserved_handle_is_known_in_any_case() {
         assert_eq!(

@@ -38,7 +38,6 @@ pub fn reserved_in_cidr<'a>(cidr: IpNet, entries: impl IntoIterator<Item = &'a s
 mod tests {
     use super::*;
 
-    // covers: RSV-07
     #[test]
     fn entries_are_read_leniently() {
         assert_eq!(

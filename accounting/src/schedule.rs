@@ -324,7 +324,6 @@ mod tests {
     const LEAKED: Verdict = Verdict::Leaked(Leak::PodGone);
     const USED: Verdict = Verdict::InUse(InUse::ReportedByPod);
 
-    // covers: GCC-40
     #[test]
     fn what_each_leak_waits_for() {
         let (pod, vm) = (OwnerClass::Pod(PodId(0)), OwnerClass::Vm(Some(VmId(0))));
@@ -352,7 +351,6 @@ mod tests {
         );
     }
 
-    // covers: GCC-41, GCC-42, GCV-08
     #[test]
     fn grace_zero_confirms_nothing_that_waits() {
         let off = GracePeriods {
@@ -385,7 +383,6 @@ mod tests {
         }
     }
 
-    // covers: GCC-43, GCV-04
     #[test]
     fn leaks_are_due_after_their_grace_period() {
         let limits = GracePeriods::default();
@@ -399,7 +396,6 @@ mod tests {
         assert_eq!(short.due(Wait::VmGrace, at(0)), Some(at(5)));
     }
 
-    // covers: GCH-01
     #[test]
     fn all_or_none() {
         let limits = GracePeriods::default();
@@ -465,7 +461,6 @@ mod tests {
         }
     }
 
-    // covers: GCT-02
     #[test]
     fn a_departed_node_waits_for_its_slowest_leak() {
         let limits = GracePeriods::default();

@@ -228,7 +228,6 @@ mod tests {
         s.parse().expect("a CIDR")
     }
 
-    // covers: FLT-01, FLT-02
     #[test]
     fn the_whole_family_matches_everything() {
         let all: Ranges = [net("0.0.0.0/0"), net("::/0")].into_iter().collect();
@@ -254,7 +253,6 @@ mod tests {
         }
     }
 
-    // covers: FLT-03
     #[test]
     fn two_halves_cover_their_parent() {
         let halves: Ranges = [net("192.168.1.64/26"), net("192.168.1.0/26")]
@@ -290,7 +288,6 @@ mod tests {
         }
     }
 
-    // covers: FLT-04
     #[test]
     fn nested_and_repeated_cidrs_count_once() {
         let rows: [(&[&str], &[&str]); 6] = [
@@ -334,7 +331,6 @@ mod tests {
         }
     }
 
-    // covers: FLT-05, FLT-06
     #[test]
     fn empty_and_partial() {
         let none = Ranges::default();
@@ -354,7 +350,6 @@ mod tests {
         assert_eq!(all.ranges().count_in(net("::/1")), 1 << 127);
     }
 
-    // covers: BLK-18
     #[test]
     fn ordinal_and_address() {
         for (cidr, ordinal, ip) in [

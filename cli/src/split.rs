@@ -364,7 +364,6 @@ mod tests {
         }
     }
 
-    // covers: SPL-07, SPL-08
     #[test]
     fn parts_are_not_smaller_than_a_block_and_have_valid_names() {
         let pool = pool("10.0.1.0/24", 27);

@@ -140,7 +140,6 @@ mod tests {
         assert_eq!(calico_uid("none", ApiGroup::V1), "none");
     }
 
-    // covers: NAM-01, NAM-02
     #[test]
     fn blocks_and_affinities() {
         assert_eq!(cidr_name(block("10.0.0.0/26")), "10-0-0-0-26");
@@ -160,7 +159,6 @@ mod tests {
         );
     }
 
-    // covers: NAM-03, NAM-04, NAM-05
     #[test]
     fn long_host_names_are_hashed() {
         let cidr = block("10.0.0.0/26");
@@ -177,13 +175,11 @@ mod tests {
         assert_eq!(affinity_name(&other, cidr)[..228], name[..228]);
     }
 
-    // covers: NAM-06
     #[test]
     fn handles_are_lower_case_as_objects_only() {
         assert_eq!(handle_name("Net1.ABC"), "net1.abc");
     }
 
-    // covers: UPG-06, UPG-08
     #[test]
     fn affinities_have_three_labels() {
         let labels = affinity_labels(&Owner::Host("node-a".into()), block("10.0.0.0/24"));
@@ -203,7 +199,6 @@ mod tests {
         );
     }
 
-    // covers: UPG-09, UPG-10
     #[test]
     fn lists_by_owner_use_label_selectors() {
         assert_eq!(

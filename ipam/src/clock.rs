@@ -71,7 +71,6 @@ pub fn round_up(t: Time) -> Time {
 mod tests {
     use super::*;
 
-    // covers: COL-07
     #[test]
     fn stored_times_are_rounded_up() {
         let whole = Time::UNIX_EPOCH + TimeDelta::seconds(5);

@@ -129,7 +129,6 @@ mod tests {
         );
     }
 
-    // covers: VMO-10, VMO-11
     #[test]
     fn vm_handles_and_names_with_a_limit() {
         assert_eq!(
@@ -147,7 +146,6 @@ mod tests {
         assert!(vm(&"w".repeat(121), "nsnsnsnsns", "vm").is_ok_and(|h| h.len() == 128));
     }
 
-    // covers: VMO-12
     #[test]
     fn the_shortening_rule_with_other_limits() {
         assert_eq!(shorten("felix", "_2345", 10).as_deref(), Some("felix_kMQI"));

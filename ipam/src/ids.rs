@@ -230,7 +230,6 @@ impl fmt::Display for Owner {
 mod tests {
     use super::*;
 
-    // covers: NAM-10
     #[test]
     fn cidrs_are_masked_and_bounded() {
         let block: BlockCidr = "10.0.0.5/26".parse().expect("a block");
@@ -242,7 +241,6 @@ mod tests {
         assert!("fd00::/111".parse::<BlockCidr>().is_err() && "x".parse::<BlockCidr>().is_err());
     }
 
-    // covers: BLK-21
     #[test]
     fn affinities_name_their_owner() {
         assert_eq!(Owner::parse("host:n1"), Some(Owner::Host("n1".into())));

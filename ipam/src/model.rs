@@ -245,7 +245,6 @@ impl AffinitySelection {
 mod tests {
     use super::*;
 
-    // covers: CFG-01, CFG-04, CFG-05, CFG-07
     #[test]
     fn defaults_and_rules() {
         let ok = Config::default();

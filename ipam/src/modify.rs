@@ -197,7 +197,6 @@ mod tests {
         .await
     }
 
-    // covers: DEL-09
     #[test]
     fn a_half_deleted_row_in_the_way_is_purged() {
         let store = MemStore::new();

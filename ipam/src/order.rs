@@ -145,7 +145,6 @@ mod tests {
         s.parse().expect("a CIDR")
     }
 
-    // covers: GEN-01, GEN-02
     #[test]
     fn each_block_once_and_then_the_end() {
         for (pool, size, count) in [
@@ -177,7 +176,6 @@ mod tests {
         }
     }
 
-    // covers: GEN-03, GEN-04
     #[test]
     fn stable_per_host_and_spread() {
         let pool = net("10.0.0.0/8");
@@ -226,7 +224,6 @@ mod tests {
         }
     }
 
-    // covers: GEN-05
     #[test]
     fn ascending_and_nothing_of_what_does_not_fit() {
         let blocks: Vec<String> = BlockOrder::ascending(net("10.0.0.0/24"), 26)

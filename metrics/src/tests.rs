@@ -35,7 +35,6 @@ fn reference(report: UsageReport) -> String {
         .expect("encodes")
 }
 
-// covers: MET-23
 #[test]
 fn zero_seeding_and_families_without_samples() {
     assert_eq!(MetricsPage::default().text(), "");
@@ -57,7 +56,6 @@ fn zero_seeding_and_families_without_samples() {
     );
 }
 
-// covers: MET-01
 #[test]
 fn help_texts_name_no_series_and_the_counter_has_no_suffix() {
     for (name, help, _) in ALL {

@@ -165,7 +165,6 @@ impl Ord for Slot {
     }
 }
 
-// covers: GCB-01, GCB-02, GCB-03, GCB-06
 #[test]
 fn blocks_move_between_owners_and_addresses_between_nodes() {
     let mut inv = Inventory::new();
@@ -206,7 +205,6 @@ fn blocks_move_between_owners_and_addresses_between_nodes() {
     assert_eq!((inv.node_id("b"), inv.handle_id("h")), (None, None));
 }
 
-// covers: GCH-04
 #[test]
 fn a_new_sequence_number_on_the_same_handle_keeps_one_member() {
     let mut inv = Inventory::new();

@@ -83,7 +83,6 @@ fn with_pod(facts: PodFacts) -> World {
     }
 }
 
-// covers: GCC-01
 #[test]
 fn host_reserved_is_left_alone_even_on_a_gone_node() {
     let gone = World {
@@ -96,7 +95,6 @@ fn host_reserved_is_left_alone_even_on_a_gone_node() {
     );
 }
 
-// covers: GCC-02
 #[test]
 fn unknown_owners_stay_whatever_happens() {
     let gone = World {
@@ -109,7 +107,6 @@ fn unknown_owners_stay_whatever_happens() {
     );
 }
 
-// covers: GCC-03, GCC-05
 #[test]
 fn tunnels_live_and_die_with_their_node() {
     let tunnel = alloc(OwnerClass::Tunnel);
@@ -153,7 +150,6 @@ fn tunnels_live_and_die_with_their_node() {
     );
 }
 
-// covers: GCC-06, GCC-07, GCC-08, GCC-09
 #[test]
 fn vms_keep_their_addresses_while_they_exist() {
     let vm = alloc(OwnerClass::Vm(Some(VM)));
@@ -192,7 +188,6 @@ fn vms_keep_their_addresses_while_they_exist() {
     assert_eq!(judge(&vm, &world()), Verdict::Leaked(Leak::VmGone));
 }
 
-// covers: GCC-10, GCC-11, GCC-12
 #[test]
 fn vms_in_doubt_stay() {
     assert_eq!(
@@ -223,7 +218,6 @@ fn vms_in_doubt_stay() {
     );
 }
 
-// covers: GCC-13
 #[test]
 fn a_pod_that_has_not_reported_keeps_its_address() {
     assert_eq!(
@@ -239,7 +233,6 @@ fn a_pod_that_has_not_reported_keeps_its_address() {
     );
 }
 
-// covers: GCC-14, GCC-15, GCC-24
 #[test]
 fn what_the_pod_reports_is_in_use() {
     for ips in [&["192.168.0.4"][..], &["fe80::1", "192.168.0.4"][..]] {
@@ -253,7 +246,6 @@ fn what_the_pod_reports_is_in_use() {
     }
 }
 
-// covers: GCC-16
 #[test]
 fn other_addresses_only() {
     let world = with_pod(pod(Some(HERE), &["192.168.30.5"]));
@@ -263,7 +255,6 @@ fn other_addresses_only() {
     );
 }
 
-// covers: GCC-17, GCC-18
 #[test]
 fn the_node_matters_only_when_the_address_is_not_reported() {
     let a = alloc(OwnerClass::Pod(POD));
@@ -283,7 +274,6 @@ fn the_node_matters_only_when_the_address_is_not_reported() {
     );
 }
 
-// covers: GCC-19, GCC-20
 #[test]
 fn no_pod_and_no_answer() {
     assert_eq!(
@@ -302,7 +292,6 @@ fn no_pod_and_no_answer() {
     );
 }
 
-// covers: GCC-21, GCC-22, GCC-23
 #[test]
 fn finished_pods_hold_nothing_reported_or_not() {
     for how in [Finished::Succeeded, Finished::Failed, Finished::NetworkGone] {
@@ -319,7 +308,6 @@ fn finished_pods_hold_nothing_reported_or_not() {
     }
 }
 
-// covers: GCC-25
 #[test]
 fn a_pod_that_was_not_understood_keeps_everything() {
     let facts = PodFacts {
@@ -388,7 +376,6 @@ fn reported_by_anybody_is_in_use_before_every_other_rule() {
     );
 }
 
-// covers: GCC-03, GCC-05
 #[test]
 fn an_address_that_a_node_reports_is_in_use_whoever_owns_it() {
     let gone = World {

@@ -20,7 +20,6 @@ fn numbers(c: Counts) -> [u128; 4] {
     [c.capacity, c.in_use, c.reserved, c.available]
 }
 
-// covers: UTL-01, UTL-02, UTL-03, UTL-04
 #[test]
 fn reservations_around_one_used_address() {
     for (reserved, pool, block) in [
@@ -47,7 +46,6 @@ fn reservations_around_one_used_address() {
     }
 }
 
-// covers: UTL-05
 #[test]
 fn pools_are_counted_by_arithmetic() {
     type Case = (
@@ -114,7 +112,6 @@ fn pools_are_counted_by_arithmetic() {
     }
 }
 
-// covers: UTL-12, UTL-14
 #[test]
 fn cooling_is_its_own_state_and_nothing_goes_negative() {
     let cidr = net("10.0.0.0/26");
@@ -133,7 +130,6 @@ fn cooling_is_its_own_state_and_nothing_goes_negative() {
     );
 }
 
-// covers: GCP-01, GCP-02, GCP-05, GCP-08
 #[test]
 fn blocks_find_their_pool() {
     let (v4, v6) = (net("192.168.0.0/30"), net("fd00::/122"));
@@ -158,7 +154,6 @@ fn blocks_find_their_pool() {
     assert_eq!(tracker.pool_of(v4), None);
 }
 
-// covers: GCP-09, GCP-10, GCP-11
 #[test]
 fn most_specific_then_name_and_always_resolved_again() {
     let block = net("10.0.0.0/26");

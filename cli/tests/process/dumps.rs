@@ -59,7 +59,6 @@ pub const TOP: [&str; 6] = [
     "top pools --limit 1 -o json",
 ];
 
-// covers: SHW-01, SHW-02, SHW-04, SHW-05, SHW-07, SHW-08, SHW-10, SHW-11, SHW-12, CHK-21, CHK-22
 #[test]
 fn every_command_on_the_example() {
     let mut files = Vec::new();
@@ -100,7 +99,6 @@ fn both_api_groups_give_the_same_output() {
     assert_eq!(v1, v3);
 }
 
-// covers: CHK-20
 #[test]
 fn check_exits_with_0_without_problems() {
     // The state after the operator has released all it can. `without_problem` then removes the
@@ -286,7 +284,6 @@ fn explain_honours_the_leak_grace_period() {
     );
 }
 
-// covers: SHW-03, SHW-05, SHW-06, SHW-08, SHW-10, SHW-13
 #[test]
 fn unusual_pools_and_blocks_are_shown() {
     let object = |kind: &str, name: &str, spec: Value| {

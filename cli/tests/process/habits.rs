@@ -10,7 +10,6 @@ use crate::shell::{
     GROUPS, NOW, dump, example, folder, golden, ipamctl, name, repo, result, run, session,
 };
 
-// covers: SHW-09, CNF-01, CNF-02, CNF-03, CNF-04, CNF-05, SPL-06, SPL-10
 #[test]
 fn invalid_calls_fail_with_one_reason() {
     let empty = dump(&[json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}})]);
@@ -211,7 +210,6 @@ fn completions_and_manual_pages_are_generated() {
     assert!(page.contains("leaked"), "{page}");
 }
 
-// covers: CHK-31, CHK-33
 #[test]
 fn reports_have_the_format_of_calicoctl() {
     let file = tempfile::NamedTempFile::new().expect("a file");

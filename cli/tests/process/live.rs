@@ -96,7 +96,6 @@ fn reads(lab: &Lab) {
     }
 }
 
-// covers: RLS-01
 async fn releases_only_what_is_leaked(lab: &Lab) {
     let (text, gone) = lab
         .released(&[
@@ -141,7 +140,6 @@ fn changed(report: &Value, change: impl FnOnce(&mut Value)) -> tempfile::NamedTe
     file
 }
 
-// covers: CHK-21, CHK-26, RLS-02, RLS-03, RLS-04, RLS-05, RLS-06, RLS-07, RLS-08, RLS-09, RLS-10, RLS-11
 async fn releases_from_reports(lab: &Lab) {
     let first = tempfile::NamedTempFile::new().expect("a file");
     let check =
@@ -247,7 +245,6 @@ async fn releases_from_reports(lab: &Lab) {
     lab.session(&["unlock"]);
 }
 
-// covers: CNF-01, CNF-02, CNF-03, CNF-04, CNF-06
 async fn configures(lab: &Lab) {
     let text = lab.session(&[
         "configure --max-blocks-per-host 7 --strict-affinity false",

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use crate::live::Lab;
 use crate::shell::{golden, session};
 
-// covers: SPL-01, SPL-02, SPL-03, SPL-04, SPL-05, SPL-07, SPL-09, SPL-11
 pub async fn splits_pools(lab: &Lab) {
     let before = (lab.allocated().await, lab.pools().await);
     let affinities = async || {
@@ -102,7 +101,6 @@ pub async fn splits_pools(lab: &Lab) {
     );
 }
 
-// covers: SPL-12
 pub async fn undoes_a_split_that_fails_halfway(lab: &Lab) {
     let rules = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"], "resources": ["ippools"]});
     let policy = json!({

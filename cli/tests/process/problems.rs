@@ -54,7 +54,6 @@ fn checked(items: &[Value]) -> (String, Vec<(String, String)>) {
     (text, kinds.collect())
 }
 
-// covers: CHK-01, CHK-02, CHK-03, CHK-04, CHK-05, CHK-06, CHK-07, CHK-08, CHK-09, CHK-10
 #[test]
 fn invalid_blocks_are_reported() {
     let none = json!([null, null, null, null]);
@@ -127,7 +126,6 @@ fn invalid_blocks_are_reported() {
     }
 }
 
-// covers: CHK-23, CHK-24, CHK-25, CHK-27, CHK-28, CHK-29, CHK-34, CHK-35
 #[test]
 fn users_of_addresses_are_compared_with_the_allocations() {
     let entry = |handle: &str, owner: Value| json!({ "handle_id": handle, "secondary": owner });
@@ -178,7 +176,6 @@ fn users_of_addresses_are_compared_with_the_allocations() {
     }
 }
 
-// covers: CHK-30
 #[test]
 fn only_the_twenty_largest_nodes_are_shown() {
     let items: Vec<Value> = (0..25)
@@ -205,7 +202,6 @@ fn only_the_twenty_largest_nodes_are_shown() {
     );
 }
 
-// covers: CHK-32
 #[test]
 fn wide_output_shows_all_attributes() {
     let entries = json!([

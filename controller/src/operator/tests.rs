@@ -232,7 +232,6 @@ async fn interrupted_passes_do_not_cause_a_busy_loop() {
     assert_eq!(test.blocks().await, 1, "no pass wrote anything");
 }
 
-// covers: GCX-05
 #[tokio::test(start_paused = true)]
 async fn frequent_updates_are_debounced() {
     let mut test = Loop::new(QUIET, |_| {});
@@ -547,7 +546,6 @@ fn full_scan_follows_when_clocks_begin_or_cease_to_agree() {
     assert!(woken(&mut live));
 }
 
-// covers: GCX-03
 #[tokio::test]
 async fn nothing_is_released_until_all_pods_are_known() {
     let mut it = Loop::new(LEAK, |c| c.leak_grace = Some(TimeDelta::nanoseconds(1)));

@@ -483,7 +483,6 @@ mod tests {
     use super::*;
     use crate::testing::cluster;
 
-    // covers: GCX-04
     #[test]
     fn retry_delay_doubles_up_to_five_minutes() {
         let waits = [1, 2, 3, 7, 8, 9, 1000].map(|n| retry_after(n).num_seconds());

@@ -9,7 +9,6 @@ fn pod(value: serde_json::Value) -> PodFacts<String> {
         .pod()
 }
 
-// covers: GCC-15, GCC-24
 #[test]
 fn addresses_are_read_from_every_source() {
     let facts = pod(json!({
@@ -44,7 +43,6 @@ fn creation_time_is_read_if_present() {
     assert_eq!(created(json!({})), None);
 }
 
-// covers: GCC-13
 #[test]
 fn an_annotation_alone_is_not_a_report() {
     let facts = pod(json!({"metadata": {"annotations": {POD_IP: "10.0.0.9/32"}},
@@ -53,7 +51,6 @@ fn an_annotation_alone_is_not_a_report() {
     assert!(!pod(json!({"spec": null, "status": {"podIP": "", "podIPs": []}})).reported);
 }
 
-// covers: GCC-21, GCC-22, GCC-23
 #[test]
 fn finished_pods_use_no_address() {
     for (phase, how) in [
@@ -90,7 +87,6 @@ fn finished_from(
     facts.finished_from.map(|at| at.to_rfc3339())
 }
 
-// covers: GCC-23
 #[test]
 fn a_pod_that_is_being_deleted_is_finished_a_minute_after_its_deletion_time() {
     const AT: Option<&str> = Some("2026-01-01T02:00:00Z");
@@ -239,7 +235,6 @@ fn prefix_length_of_an_address_is_ignored() {
     );
 }
 
-// covers: GCC-25
 #[test]
 fn undecodable_fields_make_the_pod_unclear() {
     let with = |key: &str, value: &str| {
@@ -260,7 +255,6 @@ fn undecodable_fields_make_the_pod_unclear() {
     );
 }
 
-// covers: GCE-09
 #[test]
 fn a_node_under_migration() {
     let node = |v: serde_json::Value| {

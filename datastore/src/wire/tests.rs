@@ -41,7 +41,6 @@ fn block() -> Value {
     })
 }
 
-// covers: DEL-15, BLK-23
 #[test]
 fn blocks_keep_unmodelled_fields_in_a_round_trip() {
     for group in [ApiGroup::V1, ApiGroup::V3] {
@@ -79,7 +78,6 @@ fn blocks_keep_unmodelled_fields_in_a_round_trip() {
     }
 }
 
-// covers: COL-06, COL-07
 #[test]
 fn times_survive_and_are_rounded_up() {
     let mut decoded = read::<BlockKind>(&block(), ApiGroup::V1);
@@ -190,7 +188,6 @@ fn affinity(group: ApiGroup) -> Value {
             "deleted": deleted, "futureField": 1}})
 }
 
-// covers: UPG-05, UPG-07, DEL-11
 #[test]
 fn affinities_keep_foreign_labels_and_get_calico_labels() {
     for group in [ApiGroup::V1, ApiGroup::V3] {
@@ -236,7 +233,6 @@ fn affinities_keep_foreign_labels_and_get_calico_labels() {
     }
 }
 
-// covers: DEL-12, DEL-13, DEL-14
 #[test]
 fn the_deleted_flag_and_the_states() {
     let with = |deleted: Value| {
@@ -275,7 +271,6 @@ fn the_deleted_flag_and_the_states() {
     }
 }
 
-// covers: NAM-08
 #[test]
 fn host_and_virtual_affinities_share_an_object_name_but_not_a_key() {
     let mut value = affinity(ApiGroup::V3);
@@ -292,7 +287,6 @@ fn host_and_virtual_affinities_share_an_object_name_but_not_a_key() {
     assert!(!virt.value.indexed, "its labels say host");
 }
 
-// covers: NAM-07
 #[test]
 fn handles_that_differ_by_case_are_different_keys_of_one_object() {
     let handle = |id: &str| {
@@ -315,7 +309,6 @@ fn handles_that_differ_by_case_are_different_keys_of_one_object() {
     assert!(field::<HandleKind>(&odd, ApiGroup::V3).contains("negative"));
 }
 
-// covers: NAM-09, CFG-09
 #[test]
 fn configurations_of_both_groups() {
     let full = json!({"strictAffinity": true, "autoAllocateBlocks": true, "maxBlocksPerHost": 7,
@@ -353,7 +346,6 @@ fn configurations_of_both_groups() {
     );
 }
 
-// covers: PLST-08
 #[test]
 fn pools_read_with_their_defaults_and_conditions() {
     let pool = |spec: Value| json!({"metadata": {"name": "p"}, "spec": spec});

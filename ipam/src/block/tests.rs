@@ -70,7 +70,6 @@ fn counts(pairs: &[(&str, i64)]) -> BTreeMap<HandleId, i64> {
 
 const NO_COOLDOWN: TimeDelta = TimeDelta::zero();
 
-// covers: BLK-01, BLK-04, BLK-05
 #[test]
 fn a_new_block_and_its_first_addresses() {
     let mut b = b24();
@@ -81,7 +80,6 @@ fn a_new_block_and_its_first_addresses() {
     ok(&b);
 }
 
-// covers: BLK-02, BLK-03
 #[test]
 fn host_reservations_are_no_use() {
     for handle in [
@@ -100,7 +98,6 @@ fn host_reservations_are_no_use() {
     assert!(!b.is_empty(), "so do addresses without handle");
 }
 
-// covers: BLK-06, BLK-07, BLK-08, BLK-09, BLK-10, BLK-11
 #[test]
 fn free_and_reserved() {
     let mut b = b24();
@@ -115,7 +112,6 @@ fn free_and_reserved() {
     assert_eq!((b.free(&all), b.reserved(&all)), (0, 256));
 }
 
-// covers: BLK-12
 #[test]
 fn every_address_of_a_handle_is_released() {
     let mut b = b24();
@@ -137,7 +133,6 @@ fn every_address_of_a_handle_is_released() {
     }
 }
 
-// covers: BLK-13, BLK-14, BLK-15, BLK-16
 #[test]
 fn attributes_of_an_address() {
     let mut b = b24();
@@ -176,7 +171,6 @@ fn attributes_of_an_address() {
     assert_eq!(b, before);
 }
 
-// covers: BLK-17
 #[test]
 fn handles_end_at_a_carriage_return() {
     let mut b = b24();
@@ -189,7 +183,6 @@ fn handles_end_at_a_carriage_return() {
     assert!(b.is_empty());
 }
 
-// covers: BLK-20
 #[test]
 fn addresses_held_by_other_nodes() {
     let of_node = |n: &str| Attribute {
@@ -226,7 +219,6 @@ fn addresses_held_by_other_nodes() {
     assert_eq!(held, want.map(|(n, ip)| (n.to_owned(), ip.to_owned())));
 }
 
-// covers: BLK-22
 #[test]
 fn clone_is_deep() {
     let mut b = b24();
@@ -243,7 +235,6 @@ fn clone_is_deep() {
     assert!(format!("{copy:?}") == before && format!("{b:?}") != before);
 }
 
-// covers: BLK-24, BLK-25, BLK-26, BLK-27
 #[test]
 fn handing_out_from_the_head() {
     let mut b = b24();
@@ -273,7 +264,6 @@ fn handing_out_from_the_head() {
     );
 }
 
-// covers: BLK-28, BLK-29
 #[test]
 fn entries_are_shared_only_when_equal_and_plain() {
     let mut b = b24();
@@ -296,7 +286,6 @@ fn entries_are_shared_only_when_equal_and_plain() {
     assert_eq!(b.attributes.len(), 4);
 }
 
-// covers: BLK-30, BLK-31, BLK-32, BLK-33
 #[test]
 fn strict_asks_for_the_very_owner() {
     let (a, other, virt) = (
@@ -335,7 +324,6 @@ fn strict_asks_for_the_very_owner() {
     }
 }
 
-// covers: BLK-34, BLK-35
 #[test]
 fn a_free_address_can_be_assigned_explicitly() {
     let mut b = b24();
@@ -357,7 +345,6 @@ fn a_free_address_can_be_assigned_explicitly() {
     );
 }
 
-// covers: BLK-36, BLK-37, BLK-38, BLK-39, BLK-44
 #[test]
 fn a_host_releases_what_it_owns() {
     let mut b = b24();
@@ -389,7 +376,6 @@ fn a_host_releases_what_it_owns() {
     ok(&b);
 }
 
-// covers: BLK-40, BLK-41, BLK-42
 #[test]
 fn stale_options_are_left_alone_and_the_rest_goes() {
     let mut b = b24();
@@ -440,7 +426,6 @@ fn stale_options_are_left_alone_and_the_rest_goes() {
     );
 }
 
-// covers: BLK-43
 #[test]
 fn an_address_given_twice_counts_once() {
     let mut b = b24();
@@ -454,7 +439,6 @@ fn an_address_given_twice_counts_once() {
     );
 }
 
-// covers: REL-22, REL-23
 #[test]
 fn free_or_cooling_is_already_free_whatever_is_expected() {
     let mut b = b24();
@@ -518,7 +502,6 @@ fn blk_45_blk_46_blk_47_blk_48_blk_49_by_handle() {
     }
 }
 
-// covers: BLK-50, BLK-51, BLK-52, BLK-53
 #[test]
 fn cooled_addresses_are_freed_in_order() {
     let mut b = b24();
@@ -539,7 +522,6 @@ fn cooled_addresses_are_freed_in_order() {
     assert_eq!(b.seqs.keys().collect::<Vec<_>>(), [&42]);
 }
 
-// covers: BLK-54, BLK-55
 #[test]
 fn cooldown_zero_and_the_exact_boundary() {
     let mut b = b24();
@@ -555,7 +537,6 @@ fn cooldown_zero_and_the_exact_boundary() {
     assert_eq!(b.in_use(), [ip(2)]);
 }
 
-// covers: COL-01, COL-02, COL-03
 #[test]
 fn cooling_in_a_block() {
     let mut b = Block { seq: 7, ..b24() };
@@ -606,7 +587,6 @@ fn releasing_nothing_does_not_collect_and_by_handle_always_does() {
     assert!(b.in_use().is_empty());
 }
 
-// covers: OWN-25
 #[test]
 fn an_owner_change_leaves_the_others_of_the_entry_alone() {
     let mut b = b24();
@@ -628,7 +608,6 @@ fn an_owner_change_leaves_the_others_of_the_entry_alone() {
     assert!(b.update_ownership(ip(9), of("g")).is_err());
 }
 
-// covers: WIN-02, WIN-12
 #[test]
 fn a_host_reservation_takes_both_ends_or_does_not_fit() {
     let reserve = |first, last| HostReserve {
@@ -669,7 +648,6 @@ fn a_host_reservation_takes_both_ends_or_does_not_fit() {
     assert!(Block::new(cidr, Some(&reserve(u32::MAX, 1)), 1).is_err());
 }
 
-// covers: CHK-01
 #[test]
 fn to_chk_10_invariants() {
     let base = || Block::new("10.0.0.0/30".parse().expect("a CIDR"), None, 1).expect("fits");

@@ -91,7 +91,6 @@ fn taken(pools: &[(&str, Pool)], ask: &Request<'_>) -> Vec<String> {
         .unwrap_or_else(|e| panic!("{e}"))
 }
 
-// covers: PLST-01, PLST-02, PLST-03, PLST-04, PLST-05, PLST-06, PLST-09
 #[test]
 fn disabled_and_masked_pools_are_left_out() {
     let pools = rows(&[
@@ -225,7 +224,6 @@ fn masking_decides_as_the_table_says() {
     assert!(is_enabled(Unstated, None));
 }
 
-// covers: POOL-01, POOL-02
 #[test]
 fn selectors_and_requests_in_both_families() {
     type Case = (
@@ -300,7 +298,6 @@ fn selectors_and_requests_in_both_families() {
     }
 }
 
-// covers: POOL-03, POOL-04, POOL-06, POOL-08
 #[test]
 fn namespace_and_node_selectors() {
     let env = "environment=='production'";
@@ -417,7 +414,6 @@ fn namespace_and_node_selectors() {
     );
 }
 
-// covers: POOL-05, POOL-07, POOL-09, POOL-10, POOL-11, POOL-12, POOL-14
 #[test]
 fn what_does_not_qualify() {
     let broken = |node: &str, ns: &str| {
@@ -532,7 +528,6 @@ fn what_does_not_qualify() {
     ));
 }
 
-// covers: POOL-24, POOL-25, POOL-26
 #[test]
 fn which_empty_blocks_are_given_up() {
     let pools = [
@@ -610,7 +605,6 @@ fn which_empty_blocks_are_given_up() {
     );
 }
 
-// covers: POOL-30, POOL-33, POOL-35
 #[test]
 fn pools_allow_only_their_uses() {
     let w = Pool {
@@ -660,7 +654,6 @@ fn pools_allow_only_their_uses() {
     ));
 }
 
-// covers: WIN-07
 #[test]
 fn reservations_limit_the_prefix_length() {
     for (n, v4, v6) in [
@@ -696,7 +689,6 @@ fn reservations_limit_the_prefix_length() {
     );
 }
 
-// covers: ASN-03, ASN-05, ASN-06, ASN-07, ASN-08, ASN-11
 #[test]
 fn pools_of_explicit_addresses() {
     let pools = rows(&[

@@ -280,7 +280,6 @@ async fn an_object_marked_as_deleted_counts_as_absent() {
     followed.until(known).await.expect("in sync");
 }
 
-// covers: GCX-01
 #[tokio::test]
 async fn the_gate_is_closed_while_the_datastore_is_not_ready() {
     let plane = ControlPlane::start(ApiGroup::V1).await;

@@ -222,7 +222,6 @@ async fn retries_reads_a_limited_number_of_times() {
     }
 }
 
-// covers: DEL-10
 #[tokio::test]
 async fn cached_lists_have_no_limit_and_lists_by_host_use_a_label_selector() {
     let Proxied {
@@ -317,7 +316,6 @@ async fn lists_and_scans_restart_when_their_pages_expire() {
     assert!(proxy.done());
 }
 
-// covers: DEL-04
 #[tokio::test]
 async fn deletes_a_known_object_with_one_request() {
     let Proxied {

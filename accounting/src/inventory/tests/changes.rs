@@ -185,7 +185,6 @@ fn an_empty_list_of_pods_or_nodes_proves_nothing_and_an_empty_list_of_vms_does()
 }
 
 proptest! {
-    // covers: GCB-05
     #[test]
     fn indexes_mirror_the_blocks_after_every_step(steps in prop::collection::vec((0u8..4, 0u8..4,
         prop::collection::btree_map(0u16..4, (0u8..3, 0u8..4, 0u8..3, 0i64..3), 0..4)), 1..40)) {
@@ -220,7 +219,6 @@ proptest! {
     }
 }
 
-// covers: GCD-01, GCD-07
 #[test]
 fn a_change_wakes_only_the_blocks_that_depend_on_it() {
     let mut inv = Inventory::new();

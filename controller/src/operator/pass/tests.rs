@@ -109,7 +109,6 @@ fn first_pass(policy: &Policy) -> (PassReport, usize) {
     (done, allocated.count())
 }
 
-// covers: GCK-06
 #[test]
 fn pass_without_actions_sends_no_request() {
     let quiet = "cooldown 600\nnode a\npool p 10.0.0.0/24\npod ns/p on a ips 10.0.0.0\n\

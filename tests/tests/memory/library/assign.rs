@@ -18,7 +18,6 @@ use ipnet::IpNet;
 
 const V6: &str = "fd80:24e2:f998:72d6::/120";
 
-// covers: AA-01, AA-02, AA-03, AA-04, AA-05
 #[test]
 fn uses_the_same_block_until_its_pool_is_deleted() {
     let lab = Lab::new(&["10.0.0.0/24"], &["host-a", "host-b"]);
@@ -42,7 +41,6 @@ fn uses_the_same_block_until_its_pool_is_deleted() {
     lab.assert_clean();
 }
 
-// covers: AA-07, AA-08, AA-13
 #[test]
 fn returns_addresses_with_the_prefix_length_of_their_block() {
     for (v4, v6, m4, m6) in [
@@ -95,7 +93,6 @@ fn returns_addresses_with_the_prefix_length_of_their_block() {
     );
 }
 
-// covers: AA-09, AA-10, AA-11, AA-12
 #[test]
 fn assigns_every_address_of_a_pool() {
     let lab = Lab::new(&["192.168.1.0/24", V6], &["a"]);
@@ -141,7 +138,6 @@ fn assigns_every_address_of_a_pool() {
     }
 }
 
-// covers: AA-14, AA-15, AA-16, AA-17, AA-18
 #[test]
 fn invalid_requests_are_refused_before_a_block_is_claimed() {
     let lab = Lab::new(&["10.0.0.0/24"], &["a"]);
@@ -202,7 +198,6 @@ fn invalid_requests_are_refused_before_a_block_is_claimed() {
     );
 }
 
-// covers: AA-19, AA-20
 #[test]
 fn returns_the_ipv4_addresses_if_ipv6_fails() {
     let lab = Lab::new(&["10.0.0.0/24"], &["a"]);
@@ -224,7 +219,6 @@ fn returns_the_ipv4_addresses_if_ipv6_fails() {
     assert!(lab.blocks().is_empty());
 }
 
-// covers: AA-21, AA-24, AA-25
 #[test]
 fn assigns_a_released_address_again_only_after_the_others() {
     let lab = Lab::new(&["10.0.0.0/24@30"], &["wrap-node"]);
@@ -245,7 +239,6 @@ fn assigns_a_released_address_again_only_after_the_others() {
     lab.assert_clean();
 }
 
-// covers: AA-22
 #[test]
 fn distinguishes_long_host_names_with_the_same_beginning() {
     let hosts = [
@@ -275,7 +268,6 @@ fn distinguishes_long_host_names_with_the_same_beginning() {
     }
 }
 
-// covers: AA-23, AA-29
 #[test]
 fn strict_affinity_and_disabled_block_creation_limit_a_request() {
     let lab = Lab::new(&["192.168.1.0/26", "192.168.1.64/26"], &["a"]);
@@ -310,7 +302,6 @@ fn strict_affinity_and_disabled_block_creation_limit_a_request() {
     assert_eq!(lab.blocks().len(), 1);
 }
 
-// covers: AA-26, AA-27, AA-28
 #[test]
 fn reports_failed_writes_and_retries_conflicts() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a"]);
@@ -375,7 +366,6 @@ fn reports_failed_writes_and_retries_conflicts() {
     assert_eq!(lab.count("g"), Some(1));
 }
 
-// covers: AA-30, AA-31, AA-32, AA-33
 #[test]
 fn assigns_addresses_although_affinities_and_blocks_disagree() {
     let row = |lab: &Lab, state| {
@@ -432,7 +422,6 @@ fn assigns_addresses_although_affinities_and_blocks_disagree() {
     lab.assert_clean();
 }
 
-// covers: AA-34, ASN-14
 #[test]
 fn load_balancer_blocks_have_a_virtual_owner_and_need_no_node() {
     let lab = Lab::new(&["10.0.0.0/26"], &[]);
@@ -455,7 +444,6 @@ fn load_balancer_blocks_have_a_virtual_owner_and_need_no_node() {
     );
 }
 
-// covers: AA-46, RSV-01, RSV-02, RSV-04, RSV-05, RSV-06
 #[test]
 fn does_not_assign_reserved_addresses_automatically() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a"]);
@@ -486,7 +474,6 @@ fn does_not_assign_reserved_addresses_automatically() {
     assert_eq!(lab.blocks().len(), 1);
 }
 
-// covers: RSV-08, PLST-07
 #[test]
 fn utilization_lists_every_pool_and_failed_reads_are_returned() {
     let lab = Lab::new(&["10.0.0.0/26", "10.0.1.0/26", "10.0.2.0/26", V6], &["a"]);
@@ -520,7 +507,6 @@ fn utilization_lists_every_pool_and_failed_reads_are_returned() {
     assert!(lab.blocks().is_empty() && lab.store.only_read());
 }
 
-// covers: WIN-01, WIN-05, WIN-09, WIN-10, WIN-11, WIN-13, WIN-14
 #[test]
 fn host_reservations_apply_to_new_blocks() {
     let lab = Lab::new(&["192.168.1.0/24", V6], &["w"]);
@@ -594,7 +580,6 @@ fn host_reservations_apply_to_new_blocks() {
     );
 }
 
-// covers: ENS-01, ENS-02, ENS-03, ENS-04, ENS-05, ENS-06, ENS-07, ENS-08, ENS-09
 #[test]
 fn ensures_a_block_in_the_requested_pools() {
     let lab = Lab::new(
@@ -656,7 +641,6 @@ fn ensures_a_block_in_the_requested_pools() {
     );
 }
 
-// covers: PF-01, PF-02, PF-03, PF-04, PF-05, PF-06, PF-07, PF-08, BOR-07
 #[test]
 fn describes_a_shortfall_in_one_line() {
     let got = |have: usize, requested, messages: &[&str], reserved_by: Option<&str>| {
@@ -716,7 +700,6 @@ fn describes_a_shortfall_in_one_line() {
     );
 }
 
-// covers: BOR-01, BOR-02, BOR-03, BOR-05
 #[test]
 fn borrows_addresses_from_other_hosts_unless_affinity_is_strict() {
     let lab = Lab::new(&["10.0.0.0/28@28"], &["host1:foo=bar", "host2:foo=bar"]);
@@ -759,7 +742,6 @@ fn borrows_addresses_from_other_hosts_unless_affinity_is_strict() {
     lab.assert_clean();
 }
 
-// covers: BOR-04
 #[test]
 fn a_node_that_no_pool_selects_gets_no_address() {
     let lab = Lab::new(&["10.0.0.0/30@30"], &["host1:foo=bar", "host2"]);

@@ -15,7 +15,6 @@ use ipnet::IpNet;
 
 const V6: &str = "fd80:24e2:f998:72d6::/120";
 
-// covers: LIM-01, LIM-02, BOR-08
 #[test]
 fn does_not_claim_or_borrow_beyond_the_block_limit() {
     for (v6, pool) in [(false, "192.168.1.0/24"), (true, V6)] {
@@ -48,7 +47,6 @@ fn does_not_claim_or_borrow_beyond_the_block_limit() {
     );
 }
 
-// covers: LIM-03, LIM-04, LIM-05, LIM-06, LIM-07, LIM-08, LIM-09, LIM-10, LIM-11, LIM-12
 #[test]
 fn enforces_the_block_limit_per_host_and_family() {
     let lab = Lab::new(&["10.0.0.0/28@30"], &["host1", "host2"]);
@@ -122,7 +120,6 @@ fn enforces_the_block_limit_per_host_and_family() {
     );
 }
 
-// covers: LIM-13
 #[test]
 fn explicit_addresses_ignore_the_default_block_limit() {
     let lab = Lab::new(&["10.0.0.0/24@30"], &["a"]);
@@ -164,7 +161,6 @@ fn explicit_addresses_count_only_blocks_of_pools_that_allow_the_use() {
     assert_eq!(assign("10.0.0.4", Use::Workload), Err(Error::BlockLimit(1)));
 }
 
-// covers: ASN-01, ASN-02, ASN-03, ASN-04, ASN-09, ASN-10, ASN-12
 #[test]
 fn assigns_explicit_addresses() {
     let lab = Lab::new(&["192.168.1.0/24", V6], &[]);
@@ -189,7 +185,6 @@ fn assigns_explicit_addresses() {
     lab.assert_clean();
 }
 
-// covers: ASN-15, ASN-16, ASN-17, ASN-18, ASN-19
 #[test]
 fn explicit_assignment_retries_conflicts_and_reverts_counts_after_errors() {
     for max in [0, 1] {
@@ -242,7 +237,6 @@ fn explicit_assignment_retries_conflicts_and_reverts_counts_after_errors() {
     assert_eq!(lab.count("h"), None, "the count is reverted");
 }
 
-// covers: RCL-01, RCL-06, RCL-07, RCL-08, RCL-09
 #[test]
 fn takes_over_empty_blocks_of_other_hosts_after_a_minute() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
@@ -289,7 +283,6 @@ fn takes_over_empty_blocks_of_other_hosts_after_a_minute() {
     lab.assert_clean();
 }
 
-// covers: RCL-02
 #[test]
 fn a_failed_takeover_does_not_fail_the_request() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
@@ -320,7 +313,6 @@ fn a_failed_takeover_does_not_fail_the_request() {
     );
 }
 
-// covers: POOL-20, POOL-21, POOL-22, POOL-23, POOL-27
 #[test]
 fn releases_blocks_that_their_pool_no_longer_selects() {
     let lab = Lab::new(&["10.0.0.0/24", "20.0.0.0/24"], &["a:foo=bar"]);
@@ -389,9 +381,7 @@ fn releases_two_empty_blocks_of_a_drained_pool_without_listing_blocks() {
     assert_eq!((lab.blocks().len(), lists()), (1, before));
 }
 
-// covers: POOL-31, POOL-32, POOL-34, POOL-40, POOL-41, POOL-42, POOL-43, POOL-44, POOL-45
 
-// covers: POOL-46, POOL-40, POOL-42, POOL-43
 #[test]
 fn uses_only_the_requested_pools() {
     let lab = Lab::new(&["10.0.0.0/24", "20.0.0.0/24", "30.0.0.0/24"], &["a"]);
@@ -476,7 +466,6 @@ fn a_call_at_the_limit_returns_the_address_that_it_has_assigned() {
     assert_eq!(lab.count("h"), Some(3));
 }
 
-// covers: CAP-01, CAP-02, CAP-03, CAP-04, CAP-06, CAP-07, CAP-08, CAP-09, CAP-10, HDL-03, HDL-04
 #[test]
 fn enforces_the_address_limit_of_a_handle() {
     let lab = Lab::new(&["10.0.0.0/24", V6], &["a"]);
@@ -594,7 +583,6 @@ fn enforces_the_address_limit_of_a_handle() {
     lab.assert_clean();
 }
 
-// covers: LIM-01, LIM-02
 #[test]
 fn returns_the_addresses_assigned_before_the_block_limit() {
     for (limit, got) in [(1, 64), (2, 128)] {
@@ -619,7 +607,6 @@ fn returns_the_addresses_assigned_before_the_block_limit() {
     );
 }
 
-// covers: CAP-05, HDL-01, HDL-02
 #[test]
 fn handles_count_per_block_and_are_limited_per_family() {
     let lab = Lab::new(&["10.0.0.0/24", V6], &["a"]);
@@ -653,7 +640,6 @@ fn handles_count_per_block_and_are_limited_per_family() {
     assert_eq!(counts(&lab, "ten"), [2, 4, 4]);
 }
 
-// covers: RCL-04
 #[test]
 fn does_not_take_over_a_block_that_is_in_use_again() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
@@ -680,7 +666,6 @@ fn does_not_take_over_a_block_that_is_in_use_again() {
     );
 }
 
-// covers: RCL-05
 #[test]
 fn takes_over_a_block_that_contains_only_host_reservations() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
@@ -705,7 +690,6 @@ fn takes_over_a_block_that_contains_only_host_reservations() {
     assert_eq!(lab.rows(), ["host:b 10.0.0.0/26 confirmed"]);
 }
 
-// covers: RCL-04
 #[test]
 fn does_not_take_over_a_block_that_was_claimed_again() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);

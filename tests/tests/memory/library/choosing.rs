@@ -51,7 +51,6 @@ fn own(lab: &Lab, host: &str, cidr: BlockCidr, reserve: Option<&HostReserve>, ro
     }
 }
 
-// covers: AA-06
 #[test]
 fn uses_the_first_pool_if_none_is_requested() {
     let lab = Lab::new(&["10.0.0.0/24", "20.0.0.0/24"], &["a"]);
@@ -60,7 +59,6 @@ fn uses_the_first_pool_if_none_is_requested() {
     all_in(&got, "10.0.0.0/24");
 }
 
-// covers: AA-40
 #[test]
 fn skips_a_fully_reserved_block() {
     let lab = two_blocks();
@@ -71,7 +69,6 @@ fn skips_a_fully_reserved_block() {
     assert_eq!(reads, 1, "the reserved block is not read");
 }
 
-// covers: AA-41
 #[test]
 fn uses_existing_blocks_in_order_before_a_new_one() {
     let lab = two_blocks();
@@ -84,7 +81,6 @@ fn uses_existing_blocks_in_order_before_a_new_one() {
     assert_eq!((lab.ips(&request).len(), lab.blocks().len()), (1, 3));
 }
 
-// covers: AA-42
 #[test]
 fn skips_full_blocks_and_respects_the_block_limit() {
     let lab = two_blocks();
@@ -112,7 +108,6 @@ fn skips_full_blocks_and_respects_the_block_limit() {
     );
 }
 
-// covers: AA-43
 #[test]
 fn the_same_snapshot_gives_the_same_address() {
     let (one, two) = (two_blocks(), two_blocks());
@@ -125,7 +120,6 @@ fn the_same_snapshot_gives_the_same_address() {
     assert_eq!(two.ips(&want("host-a", 1)), [ip("10.0.0.6")]);
 }
 
-// covers: AA-44
 #[test]
 fn does_not_claim_a_block_without_assignable_addresses() {
     let lab = Lab::new(&["10.0.0.0/28@30"], &["a"]);
@@ -176,7 +170,6 @@ fn takes_over_a_block_after_its_cooldown_unless_its_addresses_are_reserved() {
     }
 }
 
-// covers: AA-45
 #[test]
 fn prefers_own_and_new_blocks_to_empty_blocks_of_other_hosts() {
     let nets: Vec<BlockCidr> = BlockOrder::new(net("10.0.0.0/28"), 30, "a", 0).collect();
@@ -230,7 +223,6 @@ fn nets(first: u8, count: u8) -> Vec<IpNet> {
         .collect()
 }
 
-// covers: AA-50
 #[test]
 fn the_number_of_requests_does_not_depend_on_the_number_of_pools() {
     let (lab, hosts) = many_pools(1);
@@ -254,7 +246,6 @@ fn the_number_of_requests_does_not_depend_on_the_number_of_pools() {
     lab.assert_clean();
 }
 
-// covers: AA-51
 #[test]
 fn a_thousand_concurrent_nodes_claim_one_block_each() {
     let (lab, hosts) = many_pools(1_000);

@@ -93,7 +93,6 @@ fn exact(text: &str, handle: &str, seq: i64) -> Release {
     Release::exact(ip(text), Some(handle), seq, None)
 }
 
-// covers: REL-18, REL-19, REL-24, REL-17
 #[test]
 fn returns_an_outcome_per_address_and_updates_the_handle_counts() {
     let lab = Lab::new(0);
@@ -153,7 +152,6 @@ fn releases_an_address_only_if_it_has_the_given_handle() {
     assert_eq!((lab.count("h"), lab.count("g")), (None, Some(1)));
 }
 
-// covers: REL-16, REL-26, HDL-06
 #[test]
 fn deletes_a_block_without_an_owner_with_its_last_address() {
     let lab = Lab::new(0);
@@ -168,7 +166,6 @@ fn deletes_a_block_without_an_owner_with_its_last_address() {
     );
 }
 
-// covers: REL-23, COL-01
 #[test]
 fn the_release_of_a_cooling_address_writes_nothing() {
     let lab = Lab::new(60);
@@ -231,7 +228,6 @@ fn an_unanswered_write_is_unknown_and_keeps_the_handle_count() {
     assert_eq!(lab.stored("10.0.0.0/30").map(|b| b.in_use().len()), Some(1));
 }
 
-// covers: HDL-05
 #[test]
 fn reports_a_handle_count_that_is_too_low() {
     let lab = Lab::new(0);
@@ -252,7 +248,6 @@ fn reports_a_handle_count_that_is_too_low() {
     assert!(lab.stored("10.0.0.0/30").is_some_and(|b| b.is_empty()));
 }
 
-// covers: RBH-01, RBH-02, RBH-03, RBH-04, RBH-05, RBH-06
 #[test]
 fn releases_every_address_of_a_handle() {
     let lab = Lab::new(0);
@@ -295,7 +290,6 @@ fn releases_every_address_of_a_handle() {
     );
 }
 
-// covers: COL-11, RBH-08
 #[test]
 fn a_release_by_handle_keeps_the_sequence_number_and_a_virtual_block() {
     let lab = Lab::new(60);
@@ -316,7 +310,6 @@ fn a_release_by_handle_keeps_the_sequence_number_and_a_virtual_block() {
     assert!(lab.stored("10.0.0.0/30").is_some_and(|b| b.is_empty()));
 }
 
-// covers: COL-04, COL-05, COL-09, COL-10
 #[test]
 fn collects_cooled_addresses_with_at_most_one_write() {
     let lab = Lab::new(30);
@@ -383,7 +376,6 @@ fn collects_cooled_addresses_with_at_most_one_write() {
     );
 }
 
-// covers: AFF-01, AFF-02, AFF-10, AFF-16
 #[test]
 fn releases_the_affinity_of_one_block() {
     let lab = Lab::new(0);
@@ -447,7 +439,6 @@ fn releases_the_affinity_of_one_block() {
     );
 }
 
-// covers: AFF-18
 #[test]
 fn the_next_attempt_completes_an_interrupted_release() {
     let lab = Lab::new(0);
@@ -517,7 +508,6 @@ fn keeps_blocks_with_cooling_addresses_and_stops_at_an_invalid_configuration() {
     assert_eq!(release(), Ok(AffinityRelease::Block));
 }
 
-// covers: AFF-06, AFF-07, AFF-15, AFF-20
 #[test]
 fn releases_the_blocks_of_a_host() {
     let lab = Lab::new(0);
@@ -559,7 +549,6 @@ fn releases_the_blocks_of_a_host() {
     assert_eq!(lab.stored("10.0.0.4/30").map(|b| b.affinity), Some(None));
 }
 
-// covers: DEL-01, DEL-02, DEL-03, DEL-05, DEL-06
 #[test]
 fn distinguishes_half_deleted_and_recreated_objects() {
     let lab = Lab::new(0);
@@ -621,7 +610,6 @@ fn distinguishes_half_deleted_and_recreated_objects() {
     });
 }
 
-// covers: CFG-02, CFG-13
 #[test]
 fn reads_the_configuration_or_its_defaults() {
     let store = MemStore::new();

@@ -98,7 +98,6 @@ fn refused(lab: &Lab, change: &OwnerUpdate, side: &'static str) {
     assert_eq!(lab.block("10.0.0.0/26"), before, "nothing changed");
 }
 
-// covers: OWN-01, OWN-02, OWN-03, OWN-04, OWN-05, OWN-06, OWN-07, OWN-08
 #[test]
 fn sets_and_clears_owners() {
     type Owners = (Option<&'static str>, Option<&'static str>);
@@ -138,7 +137,6 @@ fn sets_and_clears_owners() {
     }
 }
 
-// covers: OWN-09, OWN-10, OWN-11, OWN-12, OWN-13, OWN-14, OWN-21, OWN-22, OWN-26
 #[test]
 fn checks_all_conditions_before_it_changes_owners() {
     let expecting = |pod: &str, side: Side| Side {
@@ -179,7 +177,6 @@ fn checks_all_conditions_before_it_changes_owners() {
     assert_owners(&lab, None, None);
 }
 
-// covers: OWN-15, OWN-16
 #[test]
 fn refuses_contradictory_arguments_without_a_request() {
     let lab = with(Some("a"), Some("b"));
@@ -208,7 +205,6 @@ fn refuses_contradictory_arguments_without_a_request() {
     assert_eq!(lab.requests_since(&before), 0);
 }
 
-// covers: OWN-17, OWN-18, OWN-19, OWN-27, OWN-28
 #[test]
 fn sets_owners_only_for_addresses_allocated_to_the_handle() {
     let lab = with(Some("a"), None);
@@ -235,7 +231,6 @@ fn sets_owners_only_for_addresses_allocated_to_the_handle() {
     assert_eq!(at("10.0.0.1", H), Err(Error::InCooldown(ip("10.0.0.1"))));
 }
 
-// covers: OWN-20
 #[test]
 fn moves_the_ownership_from_source_to_target() {
     let lab = with(Some("src"), None);
@@ -283,7 +278,6 @@ fn moves_the_ownership_from_source_to_target() {
     }
 }
 
-// covers: OWN-23, OWN-29
 #[test]
 fn owner_updates_keep_the_sequence_number_and_empty_ones_write_nothing() {
     let lab = with(Some("a"), None);
@@ -298,7 +292,6 @@ fn owner_updates_keep_the_sequence_number_and_empty_ones_write_nothing() {
     );
 }
 
-// covers: OWN-24
 #[test]
 fn checks_the_conditions_again_after_a_conflict() {
     let lab = with(Some("a"), None);
@@ -317,7 +310,6 @@ fn checks_the_conditions_again_after_a_conflict() {
     refused(&lab, &change, "active");
 }
 
-// covers: OWN-30
 #[test]
 fn owners_match_by_namespace_and_name() {
     let nobody = OwnerRef {
@@ -341,7 +333,6 @@ fn owners_match_by_namespace_and_name() {
     );
 }
 
-// covers: OWN-31, OWN-32, OWN-33
 #[test]
 fn reads_the_handle_and_attributes_of_an_address() {
     let none = Lab::new(&[], &["host"]);
@@ -511,7 +502,6 @@ fn used(lab: &Lab, wanted: &[&str]) -> Vec<Used> {
     pools.iter().map(|p| (p.name.clone(), blocks(p))).collect()
 }
 
-// covers: UTL-06, UTL-07, UTL-08, UTL-09, UTL-10, UTL-11
 #[test]
 fn utilization_includes_blocks_without_a_pool() {
     let lab = Lab::new(&["10.0.0.0/24", "20.0.0.0/24"], &["n"]);
@@ -555,7 +545,6 @@ fn utilization_includes_blocks_without_a_pool() {
     assert_eq!(used(&lab, &["20.0.0.0/24"]).len(), 1);
 }
 
-// covers: UTL-13, UTL-14
 #[test]
 fn reserved_addresses_never_make_counts_negative() {
     let lab = Lab::new(&["10.0.0.0/29@29"], &["n"]);
@@ -571,7 +560,6 @@ fn reserved_addresses_never_make_counts_negative() {
     assert_eq!((counts.in_use, counts.available), (8, 0));
 }
 
-// covers: RBH-07, RBH-09
 #[test]
 fn a_release_by_handle_retries_after_a_conflict() {
     let lab = Lab::new(&["10.0.0.0/24"], &["n"]);
@@ -589,7 +577,6 @@ fn a_release_by_handle_retries_after_a_conflict() {
     lab.assert_clean();
 }
 
-// covers: HDL-07, HDL-08, HDL-10
 #[test]
 fn limits_handles_per_family_and_skips_unreadable_blocks() {
     let lab = Lab::new(&["10.0.0.0/26", "10.0.1.0/26", "fd00::/122"], &["n"]);

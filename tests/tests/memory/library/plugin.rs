@@ -20,7 +20,6 @@ fn delete(lab: &Lab, handle: &str) -> usize {
     }
 }
 
-// covers: CNI-01, CNI-08
 #[test]
 fn assigns_and_releases_one_address_per_requested_family() {
     for (n4, n6) in [(1, 0), (0, 1), (1, 1)] {
@@ -55,7 +54,6 @@ fn assigns_and_releases_one_address_per_requested_family() {
     }
 }
 
-// covers: CNI-03, CNI-04, CNI-05
 #[test]
 fn assigns_addresses_from_the_requested_pools() {
     let lab = Lab::new(&["192.168.0.0/16", "192.169.0.0/24"], &["a"]);
@@ -94,7 +92,6 @@ fn assigns_addresses_from_the_requested_pools() {
     all_in(&lab.ips(&want("a", 1)), "192.169.1.0/24");
 }
 
-// covers: CNI-06, CNI-07
 #[test]
 fn assigns_a_requested_address() {
     let lab = Lab::new(&[V4, "10.123.0.0/16"], &["a"]);
@@ -125,7 +122,6 @@ fn assigns_a_requested_address() {
     lab.assert_clean();
 }
 
-// covers: CNI-09
 #[test]
 fn releases_handles_of_every_earlier_format() {
     let lab = Lab::new(&[V4], &["a"]);
@@ -184,7 +180,6 @@ fn owners(lab: &Lab, ip: IpAddr) -> (Attrs, Attrs) {
     (now.active, now.alternate)
 }
 
-// covers: CNI-10
 #[test]
 fn a_vm_that_restarts_keeps_its_address() {
     let (lab, handle, address) = vm();
@@ -219,7 +214,6 @@ fn a_vm_that_restarts_keeps_its_address() {
     assert_eq!(lab.count(&handle), Some(1));
 }
 
-// covers: CNI-11
 #[test]
 fn the_target_of_a_migration_is_the_alternate_owner() {
     let (lab, handle, address) = vm();
@@ -247,7 +241,6 @@ fn the_target_of_a_migration_is_the_alternate_owner() {
     );
 }
 
-// covers: CNI-12
 #[test]
 fn keeps_the_address_of_a_vm_until_the_vm_is_deleted() {
     let clear = |name: &str| Side {

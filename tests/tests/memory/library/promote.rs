@@ -94,7 +94,6 @@ impl Vm {
     }
 }
 
-// covers: VMO-01, VMO-02, VMO-07
 #[test]
 fn the_target_becomes_active_and_the_source_alternate() {
     for network in ["", "multus-net1"] {
@@ -121,7 +120,6 @@ fn a_vm_is_not_promoted_partly_while_a_block_cannot_be_read() {
     assert_eq!(first.expect("assigned").active, pod("source"));
 }
 
-// covers: VMO-03, VMO-04, VMO-05
 #[test]
 fn refuses_a_promotion_without_the_expected_alternate_owner() {
     let vm = Vm::new("");
@@ -137,7 +135,6 @@ fn refuses_a_promotion_without_the_expected_alternate_owner() {
     );
 }
 
-// covers: VMO-06, VMO-08
 #[test]
 fn promotes_without_a_source_and_completes_an_interrupted_promotion() {
     let vm = Vm::new("");
@@ -201,7 +198,6 @@ fn promote_amid_changes(vm: &Vm, mut changes: usize) -> Result<(), Error> {
     }
 }
 
-// covers: VMO-09
 #[test]
 fn retries_up_to_five_times_if_the_owners_change() {
     let vm = Vm::new("");

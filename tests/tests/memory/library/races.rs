@@ -62,7 +62,6 @@ fn make_block(lab: &Lab, host: &str) {
     );
 }
 
-// covers: RACE-01
 #[test]
 fn every_host_gets_an_address_from_half_as_many_blocks() {
     let hosts: Vec<String> = (0..32).map(|n| format!("host-{n}")).collect();
@@ -103,7 +102,6 @@ fn every_host_gets_an_address_from_half_as_many_blocks() {
     lab.assert_clean();
 }
 
-// covers: RACE-02, RBH-09
 #[test]
 fn concurrent_requests_of_one_host_get_different_addresses() {
     let lab = Lab::new(&["10.0.0.0/25"], &["a"]);
@@ -130,7 +128,6 @@ fn concurrent_requests_of_one_host_get_different_addresses() {
     lab.assert_clean();
 }
 
-// covers: RACE-03
 #[test]
 fn concurrent_claims_of_one_host_all_succeed() {
     let lab = Lab::new(&["10.0.0.0/22"], &["a"]);
@@ -153,7 +150,6 @@ fn concurrent_claims_of_one_host_all_succeed() {
     assert!(lab.rows().is_empty() && lab.blocks().is_empty());
 }
 
-// covers: RACE-04
 #[test]
 fn a_claim_retries_after_a_concurrent_release() {
     let lab = Lab::new(&[BLOCK], &["a"]);
@@ -185,7 +181,6 @@ fn a_claim_retries_after_a_concurrent_release() {
     assert_affinities_match(&lab);
 }
 
-// covers: RACE-05
 #[test]
 fn a_release_deletes_nothing_after_a_concurrent_claim() {
     let lab = Lab::new(&[BLOCK], &["a"]);
@@ -210,7 +205,6 @@ fn a_release_deletes_nothing_after_a_concurrent_claim() {
     );
 }
 
-// covers: RACE-06
 #[test]
 fn deletes_the_affinity_of_a_lost_claim_even_if_the_first_attempt_fails() {
     let lab = Lab::new(&[BLOCK], &["a", "b"]);
@@ -240,7 +234,6 @@ fn deletes_the_affinity_of_a_lost_claim_even_if_the_first_attempt_fails() {
     lab.assert_clean();
 }
 
-// covers: RACE-07
 #[test]
 fn keeps_a_block_that_gets_an_address_during_its_release() {
     let lab = Lab::new(&[BLOCK], &["a"]);
@@ -261,7 +254,6 @@ fn keeps_a_block_that_gets_an_address_during_its_release() {
     lab.assert_clean();
 }
 
-// covers: RACE-10, RACE-11
 #[test]
 fn claims_a_block_whose_affinity_already_exists() {
     for state in [

@@ -54,7 +54,6 @@ fn exact(at: &str, handle: Option<&str>, seq: i64) -> Release {
     Release::exact(ip(at), handle, seq, None)
 }
 
-// covers: REL-02, REL-03, REL-04, REL-05, REL-06, REL-07, REL-09
 #[test]
 fn releases_only_the_exact_allocation() {
     let lab = Lab::new(&["192.168.0.0/16"], &["n"]);
@@ -107,7 +106,6 @@ fn releases_only_the_exact_allocation() {
     );
 }
 
-// covers: REL-08, REL-13, REL-14, REL-15
 #[test]
 fn releases_addresses_of_disabled_and_deleted_pools_in_one_call() {
     let lab = Lab::new(
@@ -160,7 +158,6 @@ fn releases_addresses_of_disabled_and_deleted_pools_in_one_call() {
     lab.assert_clean();
 }
 
-// covers: REL-20, REL-21
 #[test]
 fn a_stale_decision_never_releases_a_newer_allocation() {
     for release_block in [false, true] {
@@ -197,7 +194,6 @@ fn a_stale_decision_never_releases_a_newer_allocation() {
     }
 }
 
-// covers: AFF-03, AFF-11, AFF-12
 #[test]
 fn releases_blocks_of_a_deleted_pool() {
     let lab = Lab::new(&["10.0.0.0/24@30", "20.0.0.0/24"], &["a", "b"]);
@@ -238,7 +234,6 @@ fn releases_blocks_of_a_deleted_pool() {
     assert_eq!((lab.rows().len(), ownerless(&lab)), (0, 2));
 }
 
-// covers: AFF-04, AFF-08, AFF-21, AFF-22, AFF-23
 #[test]
 fn claims_and_releases_whole_cidrs() {
     let lab = Lab::new(
@@ -289,7 +284,6 @@ fn claims_and_releases_whole_cidrs() {
     lab.assert_clean();
 }
 
-// covers: AFF-09, AFF-13, AFF-14, AFF-19
 #[test]
 fn releases_a_block_only_for_its_owner() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
@@ -356,7 +350,6 @@ fn releases_a_block_only_for_its_owner() {
     );
 }
 
-// covers: CFG-03, CFG-06, CFG-09, CFG-10, CFG-11
 #[test]
 fn stores_and_reads_the_configuration() {
     let lab = Lab::default();
@@ -400,7 +393,6 @@ fn stores_and_reads_the_configuration() {
     assert_eq!((lab.store.rows::<ConfigKind>(), writes()), (row, before));
 }
 
-// covers: CFG-08
 #[test]
 fn does_not_overwrite_a_concurrent_change_of_the_configuration() {
     let lab = Lab::default();
@@ -419,7 +411,6 @@ fn does_not_overwrite_a_concurrent_change_of_the_configuration() {
     assert_eq!(lab.store.rows::<ConfigKind>(), theirs);
 }
 
-// covers: REL-01, REL-17, RBH-06
 #[test]
 fn keeps_empty_blocks_with_an_owner_and_deletes_those_without() {
     let lab = Lab::new(&["192.168.0.0/16"], &["n"]);
@@ -454,7 +445,6 @@ fn keeps_empty_blocks_with_an_owner_and_deletes_those_without() {
     lab.assert_clean();
 }
 
-// covers: AFF-05, AFF-17
 #[test]
 fn releases_affinities_without_labels_and_refuses_invalid_host_names() {
     let lab = Lab::new(&["10.0.0.0/16@24"], &["n"]);
@@ -503,7 +493,6 @@ fn releases_affinities_without_labels_and_refuses_invalid_host_names() {
     }
 }
 
-// covers: UPG-04
 #[test]
 fn a_failed_upgrade_of_one_affinity_does_not_stop_the_others() {
     let lab = Lab::new(&["10.10.0.0/16"], &["host-a"]);
@@ -540,7 +529,6 @@ fn a_failed_upgrade_of_one_affinity_does_not_stop_the_others() {
     );
 }
 
-// covers: UPG-01, UPG-02, UPG-03
 #[test]
 fn upgrades_only_the_affinities_of_the_host_and_only_once() {
     let lab = Lab::new(&["10.10.0.0/16"], &["host-a", "host-b"]);
@@ -570,7 +558,6 @@ fn upgrades_only_the_affinities_of_the_host_and_only_once() {
     assert_eq!(lab.requests_since(&before), 1, "one list, no write");
 }
 
-// covers: RACE-08, RACE-09, RACE-12
 #[test]
 fn a_claim_can_be_repeated_but_not_by_another_host() {
     let lab = Lab::new(&["10.1.0.0/16"], &["test-hostname", "other"]);

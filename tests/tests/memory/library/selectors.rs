@@ -8,7 +8,6 @@ use ipam::selector::{Comparison, Labels};
 use ipam_tests::data;
 use proptest::prelude::*;
 
-// covers: POOL-13
 #[test]
 fn parses_and_evaluates_selectors_like_calico() {
     let vectors = data("selectors.json");
@@ -53,7 +52,6 @@ fn deeply_nested_selectors_are_refused_and_do_not_end_the_process() {
     }
 }
 
-// covers: POOL-05, POOL-14
 #[test]
 fn refuses_invalid_selectors() {
     let long = format!("{} == 'x'", "a".repeat(513));

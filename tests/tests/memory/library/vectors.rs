@@ -198,7 +198,6 @@ fn expected_stale(before: &Block, args: &Value) -> Vec<IpAddr> {
     stale
 }
 
-// covers: BLK-24
 #[test]
 fn block_operations_match_calico_step_by_step() {
     // Calico rejects a whole release if one of its options is stale; this library does not.
@@ -268,7 +267,6 @@ fn block_operations_match_calico_step_by_step() {
     assert_eq!((rows, differing), (24 * 40, 8));
 }
 
-// covers: UTL-05
 #[test]
 fn reserved_counts_match_calico() {
     let rows = data("reserved-counts.json");
@@ -293,7 +291,6 @@ fn reserved_counts_match_calico() {
     assert_eq!(rows.as_array().map(Vec::len), Some(300));
 }
 
-// covers: NAM-01
 #[test]
 fn object_names_match_calico() {
     let mut seen = std::collections::BTreeMap::<String, usize>::new();

@@ -1,6 +1,5 @@
 //! Tables of the documentation that are generated from the code.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use ipam::ErrorClass;
@@ -17,7 +16,7 @@ use ipam_operator::observe::counters::PassResult;
 use ipam_operator::observe::events::EventReason;
 use ipam_operator::observe::states::DepartedState;
 use ipam_tests::golden::golden_tables as tables;
-use ipam_tests::{files, repo};
+use ipam_tests::repo;
 
 #[test]
 fn every_metric_is_documented() {
@@ -154,76 +153,4 @@ fn every_event_is_documented() {
             "no case sends {reason}"
         );
     }
-}
-
-/// A document names a test as `function` in `file`.
-#[test]
-fn every_test_that_a_document_names_exists() {
-    let mut named = 0;
-    for (document, text) in files("docs", &["md"]) {
-        for line in text.lines().filter(|line| line.starts_with('|')) {
-            let words: Vec<&str> = line.split('`').skip(1).step_by(2).collect();
-            let is_file = |word: &&str| word.ends_with(".rs") && word.contains('/');
-            for (at, name) in words.iter().enumerate() {
-                let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
-                let file = words[at..].iter().find(|word| is_file(word));
-                if name.matches('_').count() < 3 || !name.chars().all(is_name) {
-                    continue;
-                }
-                let Some(file) = file else { continue };
-                let code = std::fs::read_to_string(repo(file)).unwrap_or_default();
-                let known = code.contains(&format!("fn {name}("));
-                assert!(known, "{}: {name} in {file}", document.display());
-                named += 1;
-            }
-        }
-    }
-    assert!(named > 20, "{named}");
-}
-
-#[test]
-fn every_covered_case_is_listed() {
-    let root = repo(".");
-    let mut cases: BTreeMap<(String, u32), BTreeSet<String>> = BTreeMap::new();
-    for folder in [
-        "accounting",
-        "ipam",
-        "datastore",
-        "controller",
-        "cli",
-        "tests",
-    ] {
-        for (file, text) in files(folder, &["rs", "txt"]) {
-            let name = file
-                .strip_prefix(&root)
-                .expect("inside")
-                .display()
-                .to_string();
-            let lines: Vec<&str> = text.lines().collect();
-            for (at, line) in lines.iter().enumerate() {
-                let comment = line.trim_start().trim_start_matches(['/', '#']);
-                let Some(ids) = comment.strip_prefix(" covers: ") else {
-                    continue;
-                };
-                // The name of a text case is that of its file.
-                let test = lines[at..].iter().find_map(|line| line.split("fn ").nth(1));
-                let test = test.filter(|_| name.ends_with(".rs")).map_or_else(
-                    || format!("`{name}`"),
-                    |test| format!("`{}` in `{name}`", test.split('(').next().unwrap_or(test)),
-                );
-                for id in ids.split(", ") {
-                    let (area, number) = id.trim().split_once('-').expect("an area and a number");
-                    let number = number.parse().expect("a number");
-                    let tests = cases.entry((area.into(), number)).or_default();
-                    tests.insert(test.clone());
-                }
-            }
-        }
-    }
-    let mut out = String::from("| case | shown in |\n|---|---|\n");
-    for ((area, number), tests) in cases {
-        let tests: Vec<String> = tests.into_iter().collect();
-        let _ = writeln!(out, "| {area}-{number:02} | {} |", tests.join(", "));
-    }
-    tables("docs/conformance.md", &[("comments in the tests", out)]);
 }

@@ -119,7 +119,6 @@ fn checked(loaded: &mut Loaded) -> CheckReport {
     check(loaded, &GracePeriods::default(), now).expect("readable")
 }
 
-// covers: GCC-23
 #[test]
 fn a_terminating_pod_keeps_its_address_while_it_may_run() {
     let deleted = |at: &str| {

@@ -128,7 +128,6 @@ fn expected(released: impl Fn(&str) -> Vec<String>) -> BTreeSet<(i64, String, St
     want
 }
 
-// covers: GCC-46
 #[test]
 fn releases_the_expected_addresses_at_the_expected_times() {
     for file in GROUPS {
@@ -222,7 +221,6 @@ fn assert_known_findings(document: &Document, file: &str) {
     );
 }
 
-// covers: GCX-11
 #[test]
 fn audit_mode_reports_the_same_addresses_and_writes_nothing() {
     for file in GROUPS {
@@ -369,7 +367,6 @@ fn the_saved_result_has_the_same_findings_and_needs_no_action() {
     }
 }
 
-// covers: MET-02, MET-06
 #[test]
 fn the_calico_metrics_match_their_golden_files() {
     for file in GROUPS {
@@ -439,7 +436,6 @@ fn session_snapshot(session: &Session) -> AuditSnapshot {
     .expect("memory can be read")
 }
 
-// covers: MET-02
 #[test]
 fn the_metrics_match_those_of_kube_controllers() {
     // The metrics of Calico's kube-controllers were taken after 75 s, with a grace period of 20 s.
@@ -479,7 +475,6 @@ fn the_metrics_match_those_of_kube_controllers() {
     assert_eq!(families(&ours), families(&theirs), "names and types");
 }
 
-// covers: UTL-01
 #[test]
 fn utilization_matches_calico_except_for_cooling_addresses() {
     for file in GROUPS {
@@ -525,7 +520,6 @@ fn utilization_matches_calico_except_for_cooling_addresses() {
     }
 }
 
-// covers: CHK-20
 #[test]
 fn check_reports_the_expected_verdict_for_every_address() {
     for file in GROUPS {
@@ -608,7 +602,6 @@ fn the_data_computed_by_calico_is_unchanged() {
 
 /// At the start, the metrics count every address by pool and node, and every leak, as in the
 /// verdicts.
-// covers: MET-01, MET-06
 #[test]
 fn the_metrics_count_the_expected_verdicts() {
     let dump: Value =

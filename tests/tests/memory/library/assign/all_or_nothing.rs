@@ -41,7 +41,6 @@ fn has_both(got: Result<Assigned, Error>) -> bool {
     got.is_ok_and(|got| (count(&got.v4), count(&got.v6)) == (1, 1))
 }
 
-// covers: CNI-02
 #[test]
 fn keeps_no_address_if_the_other_family_has_no_pool() {
     for pool in ["10.0.0.0/24", V6] {

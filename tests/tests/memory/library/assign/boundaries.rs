@@ -3,7 +3,6 @@
 use super::*;
 use ipam::{EnsureBlock, EnsuredBlocks, Use};
 
-// covers: BOR-06
 #[test]
 fn borrowing_skips_reserved_addresses_and_creates_no_block() {
     let lab = Lab::new(&["10.0.0.0/28@30"], &["a", "b"]);
@@ -24,7 +23,6 @@ fn borrowing_skips_reserved_addresses_and_creates_no_block() {
     assert_eq!(lab.blocks(), blocks);
 }
 
-// covers: GEN-06
 #[test]
 fn skips_a_pool_with_an_invalid_cidr() {
     let lab = Lab::new(&["10.0.0.0/24", "10.0.1.0/24"], &["a"]);
@@ -36,7 +34,6 @@ fn skips_a_pool_with_an_invalid_cidr() {
     assert!(matches!(lab.assign(&want("a", 1)), Err(Error::Pool(_))));
 }
 
-// covers: WIN-05
 #[test]
 fn reports_a_shortfall_if_host_reservations_leave_too_few_addresses() {
     let strict = "No more free affine blocks and strict affinity enabled";

@@ -3,7 +3,6 @@
 use super::*;
 use ipam::{EnsureBlock, Use};
 
-// covers: RSV-03, WIN-03, WIN-04, WIN-06, WIN-08, WIN-01
 #[test]
 fn hosts_reserve_the_first_and_last_addresses_of_each_block() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a"]);

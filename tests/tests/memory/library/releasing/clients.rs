@@ -162,7 +162,6 @@ fn releases_a_judged_allocation_only_if_its_attributes_are_unchanged() {
     assert_eq!(release(), Some(Outcome::Released));
 }
 
-// covers: AFF-01
 #[test]
 fn releases_a_block_that_must_be_empty_only_when_it_is() {
     let lab = Lab::new(&["10.0.0.0/24@30"], &["a"]);
@@ -192,7 +191,6 @@ fn a_release_by_handle_reports_a_count_that_it_could_not_lower() {
     assert_eq!(lab.count("h"), Some(1));
 }
 
-// covers: HDL-05, HDL-09
 #[test]
 fn releases_an_address_whose_handle_is_missing_or_lacks_the_block() {
     let lab = Lab::new(&["10.0.0.0/24@30"], &["a"]);
