@@ -2,21 +2,21 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::check::CheckArgs;
-use crate::collect::CollectArgs;
-use crate::completion::{CompletionArgs, ManArgs};
-use crate::configure::ConfigureArgs;
-use crate::diff::DiffArgs;
-use crate::explain::ExplainArgs;
-use crate::lock::{LockArgs, UnlockArgs};
-use crate::release::ReleaseArgs;
-use crate::repair::RepairArgs;
-use crate::show::ShowArgs;
-use crate::split::SplitArgs;
-use crate::status::StatusArgs;
-use crate::stuck::StuckArgs;
-use crate::top::TopArgs;
-use crate::version::VersionArgs;
+use crate::commands::check::CheckArgs;
+use crate::commands::collect::CollectArgs;
+use crate::commands::completion::{CompletionArgs, ManArgs};
+use crate::commands::configure::ConfigureArgs;
+use crate::commands::diff::DiffArgs;
+use crate::commands::explain::ExplainArgs;
+use crate::commands::lock::{LockArgs, UnlockArgs};
+use crate::commands::release::ReleaseArgs;
+use crate::commands::repair::RepairArgs;
+use crate::commands::show::ShowArgs;
+use crate::commands::split::SplitArgs;
+use crate::commands::status::StatusArgs;
+use crate::commands::stuck::StuckArgs;
+use crate::commands::top::TopArgs;
+use crate::commands::version::VersionArgs;
 
 /// Exit statuses, as the help of every command shows them.
 const EXIT: &str = "\

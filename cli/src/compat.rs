@@ -20,10 +20,10 @@ pub use self::arguments::parse;
 pub(crate) use self::check::check;
 pub(crate) use self::show::{assignment, utilization};
 use crate::Error;
-use crate::check::Problem;
-use crate::explain::ExplainedAddress;
+use crate::commands::check::Problem;
+use crate::commands::explain::ExplainedAddress;
+use crate::commands::show::AddressAssignment;
 use crate::output::{Item, OutputArgs, OutputFormat};
-use crate::show::AddressAssignment;
 use crate::snapshot::Loaded;
 
 /// The variable that selects the meaning of an earlier release. The operator reads it, too.

@@ -4,19 +4,19 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use crate::check::{CheckSummary, Problem};
-use crate::diff::ChangedAddress;
-use crate::explain::ExplainedAddress;
-use crate::lock::DatastoreLock;
+use crate::commands::check::{CheckSummary, Problem};
+use crate::commands::diff::ChangedAddress;
+use crate::commands::explain::ExplainedAddress;
+use crate::commands::lock::DatastoreLock;
+use crate::commands::release::ReleaseResult;
+use crate::commands::repair::RepairResult;
+use crate::commands::show::{AddressAssignment, BorrowedAddress, NodeBlocks, PoolRow, Setting};
+use crate::commands::split::PoolPart;
+use crate::commands::status::Replica;
+use crate::commands::stuck::StuckPod;
+use crate::commands::top::Usage;
+use crate::commands::version::Version;
 use crate::output::{API_VERSION, Item};
-use crate::release::ReleaseResult;
-use crate::repair::RepairResult;
-use crate::show::{AddressAssignment, BorrowedAddress, NodeBlocks, PoolRow, Setting};
-use crate::split::PoolPart;
-use crate::status::Replica;
-use crate::stuck::StuckPod;
-use crate::top::Usage;
-use crate::version::Version;
 
 fn list<T: Item>(generator: &mut SchemaGenerator, summary: Option<Schema>) -> Value {
     let mut schema = json!({

@@ -20,7 +20,6 @@ use tokio::runtime::Runtime;
 
 use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
-use crate::lock::origin;
 use crate::output::note;
 use crate::progress::Progress;
 
@@ -325,4 +324,12 @@ pub fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
     let dump = cluster.wait(snapshot(&cluster.store, &mut sink))?;
     drop(progress);
     Ok(reading.finish(dump, Some(cluster)))
+}
+
+/// Describes who has locked the datastore, and why.
+pub fn origin(of: &Option<String>) -> String {
+    of.as_ref().map_or_else(
+        || "by a program that gave no reason".into(),
+        |origin| format!("by {origin}"),
+    )
 }

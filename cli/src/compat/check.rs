@@ -10,7 +10,9 @@ use serde::Serialize;
 
 use super::{reopened, when};
 use crate::Error;
-use crate::check::{CheckArgs, Checked, CheckedAllocation, checked, each_allocation_of, run};
+use crate::commands::check::{
+    CheckArgs, Checked, CheckedAllocation, checked, each_allocation_of, run,
+};
 use crate::output::{CommandResult, OutputFormat, print};
 use crate::snapshot::Loaded;
 

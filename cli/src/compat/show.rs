@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::{extended, selected};
 use crate::Error;
+use crate::commands::show::{AddressAssignment, AddressCounts, AssignmentState, ORPHANS, PoolRow};
 use crate::output::{OutputArgs, OutputFormat};
-use crate::show::{AddressAssignment, AddressCounts, AssignmentState, ORPHANS, PoolRow};
 
 /// Address counts of a pool or block. Leaked addresses count as in use.
 #[derive(Serialize)]

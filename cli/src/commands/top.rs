@@ -14,10 +14,10 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
+use crate::commands::show::percent;
 use crate::output::{
     CommandResult, Item, OutputArgs, Screen, TextTable, WIDE, number, text as column,
 };
-use crate::show::percent;
 use crate::snapshot::{Loaded, loaded, namespace_of};
 use crate::watch::{WatchArgs, watched};
 

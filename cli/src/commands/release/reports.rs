@@ -16,7 +16,7 @@ use ipam_datastore::wire::ClusterDetails;
 use super::candidates::Expected;
 use super::{ReleaseResult, ReleaseStatus};
 use crate::Error;
-use crate::check::{LeakedHandle, Report, read_report, version};
+use crate::commands::check::{LeakedHandle, Report, read_report, version};
 use crate::output::note;
 use crate::snapshot::Loaded;
 

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::lock::information;
+use crate::commands::lock::information;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 use crate::snapshot::ClusterClient;
 

@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::Error;
 use crate::args::ClusterArgs;
 use crate::output::{CommandResult, Item, OutputArgs, note};
+pub use crate::snapshot::origin;
 use crate::snapshot::{ClusterClient, Loaded};
 
 /// Arguments of `lock`.
@@ -116,14 +117,6 @@ fn user() -> String {
     let mut names = names.filter_map(|name| std::env::var(name).ok());
     let name = names.find(|name| !name.is_empty());
     name.unwrap_or_else(|| "an unknown user".into())
-}
-
-/// Describes who has locked the datastore, and why.
-pub fn origin(of: &Option<String>) -> String {
-    of.as_ref().map_or_else(
-        || "by a program that gave no reason".into(),
-        |origin| format!("by {origin}"),
-    )
 }
 
 /// Runs the command `lock`.

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::lock::information;
+use crate::commands::lock::information;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, folded, text as column};
 use crate::snapshot::ClusterClient;
 

@@ -9,9 +9,9 @@ use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
 
 use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};
+use crate::commands::stuck::StuckPod;
 use crate::output::{Screen, TextTable, text as column};
 use crate::snapshot::Loaded;
-use crate::stuck::StuckPod;
 
 /// Formats the explanation of an object, followed by its addresses. `waiting` holds the pod or the
 /// pods of the node, as far as they wait for an address.

@@ -15,10 +15,10 @@ use tokio::time::interval;
 
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs};
-use crate::lock::require_lock;
+use crate::commands::lock::require_lock;
+use crate::commands::release::confirmed;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note};
-use crate::release::confirmed;
 use crate::snapshot::{ClusterClient, Loaded, read};
 
 /// Arguments of `repair`.

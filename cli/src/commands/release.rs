@@ -26,7 +26,7 @@ use serde::Serialize;
 use self::candidates::{Candidate, Decision, Expected, decide};
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, address_of};
-use crate::check::LeakedHandle;
+use crate::commands::check::LeakedHandle;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{
     CommandResult, Item, OutputArgs, Screen, TextTable, folded, note, text as column,

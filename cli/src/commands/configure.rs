@@ -6,8 +6,8 @@ use ipam::{Change, modify};
 
 use crate::Error;
 use crate::args::ClusterArgs;
+use crate::commands::show::{Setting, settings};
 use crate::output::{CommandResult, OutputArgs};
-use crate::show::{Setting, settings};
 use crate::snapshot::ClusterClient;
 
 /// Arguments of `configure`.

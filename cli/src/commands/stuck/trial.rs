@@ -18,7 +18,7 @@ use ipam_datastore::live::address_requests::{AddressRequest, POOLS};
 use ipam_datastore::wire::{ClusterDetails, Wire as _};
 use ipnet::IpNet;
 
-use crate::lock::origin;
+use crate::commands::lock::origin;
 use crate::snapshot::Loaded;
 
 /// Why IPAM has no address for a pod, and what can be done.

@@ -12,10 +12,10 @@ pub use self::address::{ExplainedAddress, RelatedAddress};
 pub use self::target::ExplainTarget;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::commands::stuck::{StuckPod, waiting, waiting_for};
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::snapshot::loaded;
-use crate::stuck::{StuckPod, waiting, waiting_for};
 
 /// Arguments of `explain`.
 #[derive(Debug, Args)]

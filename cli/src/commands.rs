@@ -1,0 +1,17 @@
+//! One module for each command.
+
+pub mod check;
+pub mod collect;
+pub mod completion;
+pub mod configure;
+pub mod diff;
+pub mod explain;
+pub mod lock;
+pub mod release;
+pub mod repair;
+pub mod show;
+pub mod split;
+pub mod status;
+pub mod stuck;
+pub mod top;
+pub mod version;

@@ -1,0 +1,66 @@
+//! Errors that end a command.
+
+/// Why a command could not run.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The input files cannot be used.
+    #[error(transparent)]
+    Dump(#[from] ipam_datastore::DumpError),
+    /// The input files contain no IPAM objects.
+    #[error(
+        "the files contain no IPAM objects of Calico: write them with `ipamctl collect`, or include \
+         the output of `kubectl get ippools,ipamblocks,ipamhandles,blockaffinities -o yaml`"
+    )]
+    NoIpam,
+    /// There is no kubeconfig.
+    #[error("no kubeconfig found: name one with --kubeconfig")]
+    NoKubeconfig,
+    /// There is no kubeconfig, and no file is named.
+    #[error("no kubeconfig found: name one with --kubeconfig, or read a file with --from")]
+    NoInput,
+    /// The API server at this address does not respond as expected.
+    #[error("{0}")]
+    Server(String, #[source] ipam_datastore::live::ConnectError),
+    /// The cluster cannot be reached.
+    #[error(transparent)]
+    Connect(#[from] ipam_datastore::live::ConnectError),
+    /// The API server refused a request.
+    #[error(transparent)]
+    Store(#[from] ipam::StoreError),
+    /// An IPAM operation failed.
+    #[error(transparent)]
+    Ipam(#[from] ipam::Error),
+    /// The cluster has no `ClusterInformation`.
+    #[error("the ClusterInformation object does not exist, so Calico is not set up completely")]
+    NoClusterInformation,
+    /// The async runtime cannot be started.
+    #[error("failed to start the async runtime")]
+    Runtime(#[source] std::io::Error),
+    /// The argument is not an IP address.
+    #[error("invalid IP address specified: {0}")]
+    Address(String),
+    /// There is no object of this name.
+    #[error("{0} was not found")]
+    NotFound(String),
+    /// A request is invalid, or a condition for it does not hold. Nothing was written.
+    #[error("{0}")]
+    Refused(String),
+    /// Standard input is not a terminal, so a question cannot be answered.
+    #[error("standard input is not a terminal: confirm the command with --yes")]
+    Unconfirmed,
+    /// A report cannot be decoded.
+    #[error("{0} is not a report of `ipamctl check` or `calicoctl ipam check`")]
+    Report(String, #[source] serde_json::Error),
+    /// A file cannot be read or written.
+    #[error("{0}")]
+    File(String, #[source] std::io::Error),
+    /// The output cannot be written.
+    #[error("failed to write the output")]
+    Output(#[source] std::io::Error),
+    /// The output cannot be written as JSON.
+    #[error("failed to write the output as JSON")]
+    Json(#[from] serde_json::Error),
+    /// The output cannot be written as YAML.
+    #[error("failed to write the output as YAML")]
+    Yaml(#[from] yaml_serde::Error),
+}
