@@ -381,7 +381,6 @@ fn releases_two_empty_blocks_of_a_drained_pool_without_listing_blocks() {
     assert_eq!((lab.blocks().len(), lists()), (1, before));
 }
 
-
 #[test]
 fn uses_only_the_requested_pools() {
     let lab = Lab::new(&["10.0.0.0/24", "20.0.0.0/24", "30.0.0.0/24"], &["a"]);
