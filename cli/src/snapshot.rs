@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::future::Future;
+use std::sync::OnceLock;
 
 use ipam::audit::{AuditSnapshot, Finding, audit};
 use ipam::model::{ClusterKind, Config, ConfigKind, PoolKind};
@@ -10,8 +11,9 @@ use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, LeakState, ReleaseState, Wait};
 use ipam_accounting::{Inventory, Time};
+use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
-use ipam_datastore::live::discovery::discover;
+use ipam_datastore::live::discovery::{discover, with_served_schemas};
 use ipam_datastore::live::{Access, Connection, snapshot};
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::wire::ClusterDetails;
@@ -109,6 +111,7 @@ pub struct Loaded {
     pub(crate) configured_partly: bool,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
+    capabilities: OnceLock<Capabilities>,
 }
 
 impl Loaded {
@@ -122,6 +125,7 @@ impl Loaded {
             configured: OptOuts::default(),
             configured_partly: false,
             review: OptOutReview::default(),
+            capabilities: OnceLock::new(),
         }
     }
 
@@ -149,6 +153,17 @@ impl Loaded {
     /// Returns the cluster information, if there is one.
     pub fn information(&self) -> Option<Row<ClusterKind>> {
         self.dump.store.rows::<ClusterKind>().into_iter().next()
+    }
+
+    /// Returns what the cluster's Calico can do. The first call reads the schemas of a live cluster.
+    pub fn capabilities(&self) -> &Capabilities {
+        self.capabilities.get_or_init(|| {
+            let known = self.dump.capabilities();
+            match &self.cluster {
+                Some(cluster) => cluster.wait(with_served_schemas(&cluster.store, known)),
+                None => known,
+            }
+        })
     }
 
     /// Prints a note if no object is in the selected namespace, whose name may be misspelled.
@@ -257,6 +272,7 @@ impl Reading {
             configured: OptOuts::default(),
             configured_partly: false,
             review: self.review,
+            capabilities: OnceLock::new(),
         }
     }
 }

@@ -14,6 +14,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`group`] | the two API groups that store Calico's objects |
+//! | [`capabilities`] | what the cluster's release of Calico can do |
 //! | [`names`] | object names, labels, handle ids |
 //! | [`wire`] | conversion between stored objects and rows; unknown fields are preserved |
 //! | [`facts`] | the facts extracted from pods, nodes, VMs and VM instances |
@@ -29,6 +30,7 @@
 
 mod advice;
 mod bad;
+pub mod capabilities;
 mod compat;
 pub mod config_file;
 pub mod dump;

@@ -7,6 +7,7 @@ use ipam::store::{Kind, Row, RowEvent};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::{Evidence as _, Inventory, Verdict, judge};
+use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::opt_out::OptOut;
 use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_datastore::{ApiGroup, Update};
@@ -130,6 +131,7 @@ pub struct View {
     pub cache: Inventory,
     config: Option<Result<Config, String>>,
     cluster: Option<Result<ClusterInfo, String>>,
+    capabilities: Capabilities,
     settings: Option<ControllerSettings>,
     pools: BTreeMap<String, Row<PoolKind>>,
     sync: BTreeMap<ResourceKind, SyncState>,
@@ -189,7 +191,12 @@ impl View {
                 // The cooldown determines what is due.
                 self.cache.mark_all();
             }
-            Update::Cluster(cluster) => self.cluster = content(cluster),
+            Update::Cluster(cluster) => {
+                self.cluster = content(cluster);
+                if let Ok(event) = cluster {
+                    self.capabilities.apply(event);
+                }
+            }
             Update::Settings(settings) => {
                 self.settings = *settings;
                 // The grace period determines what is due.
@@ -290,6 +297,11 @@ impl View {
     /// Returns the cluster information, or the error if it could not be decoded.
     pub(crate) fn cluster(&self) -> Option<&Result<ClusterInfo, String>> {
         self.cluster.as_ref()
+    }
+
+    /// Returns what the cluster's Calico can do, according to the cluster information.
+    pub fn capabilities(&self) -> &Capabilities {
+        &self.capabilities
     }
 
     /// Returns the GUID of the cluster, if known.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ipam::audit::MissingKinds;
+use ipam::model::ClusterKind;
 use ipam::selector::Labels;
 use ipam::{MemStore, UndecodableObject};
 use ipam_accounting::inventory::{Completeness, Quarantine};
@@ -12,6 +13,7 @@ use super::input::Input;
 use super::mark::Mark;
 use super::places::LeftRows;
 use super::rows::DumpRows;
+use crate::capabilities::Capabilities;
 use crate::group::ApiGroup;
 use crate::update::ControllerSettings;
 
@@ -60,6 +62,12 @@ impl Dump {
     /// by reporting it, by an opt-out, or by another address of its handle.
     pub fn gaps(&self) -> Vec<&'static str> {
         self.gaps.iter().copied().collect()
+    }
+
+    /// Returns what Calico can do, according to the cluster information.
+    pub fn capabilities(&self) -> Capabilities {
+        let rows = self.store.rows::<ClusterKind>();
+        rows.first().map(Capabilities::of).unwrap_or_default()
     }
 
     /// Returns all rows, wherever they are.

@@ -4,6 +4,8 @@ use serde::Deserialize;
 
 use super::connection::{ConnectError, Connection};
 use super::response::Purpose;
+use super::store::KubeStore;
+use crate::capabilities::Capabilities;
 pub use crate::compat::discovery::*;
 use crate::group::ApiGroup;
 
@@ -53,6 +55,21 @@ pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, C
     let found: Groups =
         serde_json::from_slice(&body).map_err(|e| ConnectError::new(format!("discovery: {e}")))?;
     Ok(preferred(found.groups.iter().map(|g| g.name.as_str())))
+}
+
+/// Adds what the schemas of the store's API group say to the capabilities of the cluster
+/// information. Schemas that cannot be read add nothing.
+pub async fn with_served_schemas(store: &KubeStore, known: Capabilities) -> Capabilities {
+    let path = format!("/openapi/v3/apis/{}", store.group().api_version());
+    let answer = store
+        .connection()
+        .read(Purpose::Get, "OpenAPI", &path)
+        .await;
+    let body = answer.into_result(Purpose::Get, "OpenAPI").ok();
+    match body.and_then(|body| serde_json::from_slice(&body).ok()) {
+        Some(document) => known.with_schemas(store.group(), &document),
+        None => known,
+    }
 }
 
 #[cfg(test)]
