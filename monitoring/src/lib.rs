@@ -9,7 +9,6 @@ pub mod cases;
 pub mod dashboards;
 pub mod mutants;
 pub mod panels;
-pub mod picture;
 pub mod promtool;
 pub mod rules;
 

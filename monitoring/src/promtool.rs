@@ -1,6 +1,5 @@
 //! Runs the alert cases with promtool.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
@@ -132,26 +131,6 @@ pub fn run_cases(promtool: &Path, alert: &Alert, variants: &[Variant]) -> Result
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), rules(alert, variants).to_string()).expect("written");
     run(promtool, file.path(), &tests)
-}
-
-/// Returns the labels and the value of each sample in a result that promtool prints, such as
-/// `{a="b"} 1E+00, {a="c"} 2E+00`. Label values must not contain quotes or braces.
-pub fn samples(mut result: &str) -> Vec<(BTreeMap<String, String>, f64)> {
-    let mut samples = Vec::new();
-    while let Some((labels, rest)) = result.split_once("} ") {
-        let (value, next) = rest.split_once(", ").unwrap_or((rest, ""));
-        let labels = labels.rsplit_once('{').map_or("", |(_, labels)| labels);
-        let labels = labels.split("\", ").filter_map(|label| {
-            let (name, value) = label.split_once("=\"")?;
-            Some((name.to_owned(), value.trim_end_matches('"').to_owned()))
-        });
-        let value: f64 = value.parse().unwrap_or(f64::NAN);
-        if value.is_finite() {
-            samples.push((labels.collect(), value));
-        }
-        result = next;
-    }
-    samples
 }
 
 /// Runs tests of a file of rules with the program `promtool`.
