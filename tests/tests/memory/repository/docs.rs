@@ -1,5 +1,6 @@
 //! Tables of the documentation that are generated from the code.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use ipam::ErrorClass;
@@ -16,7 +17,7 @@ use ipam_operator::observe::counters::PassResult;
 use ipam_operator::observe::events::EventReason;
 use ipam_operator::observe::states::DepartedState;
 use ipam_tests::golden::golden_tables as tables;
-use ipam_tests::repo;
+use ipam_tests::{files, repo};
 
 #[test]
 fn every_metric_is_documented() {
