@@ -1,9 +1,9 @@
 //! Clocks: a simulated clock, and system clocks with a fixed offset.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use chrono::TimeDelta;
+pub use ipam::clock::SimClock;
 use ipam::{Clock, MonotonicClock, SystemClock};
 use ipam_accounting::Time;
 
@@ -48,28 +48,6 @@ const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::seconds(30);
 /// skew is not.
 pub fn agrees(skew: Option<TimeDelta>) -> bool {
     skew.is_some_and(|skew| skew.abs() <= MAX_CLOCK_SKEW)
-}
-
-/// A simulated clock, which changes only when it is set.
-#[derive(Debug)]
-pub struct SimClock(Mutex<Time>);
-
-impl SimClock {
-    /// Creates a clock that shows `now`.
-    pub fn new(now: Time) -> Self {
-        Self(Mutex::new(now))
-    }
-
-    /// Sets the time.
-    pub fn set(&self, now: Time) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now;
-    }
-}
-
-impl Clock for SimClock {
-    fn now(&self) -> Time {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// The system's clocks with a fixed offset. The steady clock starts at the wall-clock time and then

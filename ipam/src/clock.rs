@@ -1,5 +1,6 @@
-//! Access to the clocks of the system.
+//! The clocks of the system, and a simulated one.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::{TimeDelta, Timelike, Utc};
@@ -43,6 +44,28 @@ impl MonotonicClock {
     /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
         self.0.elapsed()
+    }
+}
+
+/// A simulated clock, which changes only when it is set.
+#[derive(Debug)]
+pub struct SimClock(Mutex<Time>);
+
+impl SimClock {
+    /// Creates a clock that shows `now`.
+    pub fn new(now: Time) -> Self {
+        Self(Mutex::new(now))
+    }
+
+    /// Sets the time.
+    pub fn set(&self, now: Time) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now;
+    }
+}
+
+impl Clock for SimClock {
+    fn now(&self) -> Time {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,6 +7,7 @@ use std::process::Command;
 /// # Panics
 /// Chromium is not installed, or fails.
 pub fn browse(args: &[&str], url: &str) -> (String, String) {
+    crate::tools::require_ignored();
     let profile = tempfile::tempdir().expect("a folder");
     // On a busy machine, the accessibility check of all pages takes minutes.
     let done = Command::new("timeout")

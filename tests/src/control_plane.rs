@@ -6,8 +6,7 @@
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::LazyLock;
+use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use tempfile::TempDir;
 pub use self::process::{Process, Slow};
 pub use self::snapshot::snapshot;
 use crate::repo;
+pub use crate::tools::tool;
 
 mod process;
 mod snapshot;
@@ -48,21 +48,6 @@ pub struct ControlPlane {
     further: Vec<String>,
     /// API group whose definitions are installed.
     pub group: ApiGroup,
-}
-
-/// Folder of the programs. The first use builds them, which takes minutes.
-static PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
-    let done = Command::new(repo("tests/tools/install"))
-        .stderr(Stdio::inherit())
-        .output()
-        .expect("tests/tools/install runs");
-    assert!(done.status.success(), "tests/tools/install failed");
-    PathBuf::from(String::from_utf8_lossy(&done.stdout).trim())
-});
-
-/// Returns the path of a program of tests/tools.
-pub fn tool(name: &str) -> PathBuf {
-    PROGRAMS.join(name)
 }
 
 /// Runs helm without the environment of the user.

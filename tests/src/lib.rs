@@ -8,17 +8,18 @@ pub mod cluster;
 pub mod contract;
 pub mod control_plane;
 pub mod dumps;
-pub mod faulty;
 pub mod fuzz;
 pub mod golden;
 pub mod hammer;
-pub mod lab;
 pub mod large;
 pub mod proxy;
 pub mod script;
 pub mod synthetic;
+pub mod tools;
 
 use std::path::{Path, PathBuf};
+
+pub use ipam_lab::{self as lab, data, faulty, say};
 
 /// Returns the path of a file of the repository.
 pub fn repo(path: &str) -> PathBuf {
@@ -63,20 +64,4 @@ pub fn files(below: &str, extensions: &[&str]) -> Vec<(PathBuf, String)> {
     );
     found.sort();
     found
-}
-
-/// Prints a text that is shown even if the test passes.
-pub fn say(text: impl std::fmt::Display) {
-    use std::io::Write as _;
-    drop(writeln!(std::io::stdout().lock(), "{text}"));
-}
-
-/// Reads a JSON file of the test data.
-///
-/// # Panics
-/// The file does not exist or is not JSON.
-pub fn data(name: &str) -> serde_json::Value {
-    let path = repo("tests/data").join(name);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-    serde_json::from_str(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }

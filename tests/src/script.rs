@@ -21,6 +21,7 @@ use ipam_accounting::Time;
 use ipam_accounting::inventory::Completeness;
 use ipam_datastore::Update;
 use ipam_datastore::text::go_duration;
+pub use ipam_lab::start;
 use ipam_operator::clocks::{Now, SimClock};
 use ipam_operator::config::{IndexRepairMode, OperatorConfig};
 use ipam_operator::execute::event::ActionEvent;
@@ -36,11 +37,6 @@ use self::live::Live;
 use self::restart::synced_view;
 use crate::faulty::Faulty;
 use crate::{files, repo};
-
-/// Returns the time at which every script starts.
-pub fn start() -> Time {
-    Time::UNIX_EPOCH + TimeDelta::days(20_000)
-}
 
 /// The wall clock of a script.
 struct Wall(Arc<SimClock>, TimeDelta);

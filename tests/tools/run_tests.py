@@ -36,8 +36,8 @@ def binaries():
     found = []
     for m in messages:
         is_example = m.get("target", {}).get("kind") == ["example"]
-        command = [m.get("executable"), DUMP] if is_example else [m.get("executable")]
-        if command[0] and (m["profile"]["test"] or command[1:]):
+        command = [m.get("executable"), DUMP] if is_example else [m.get("executable"), "--include-ignored", "--skip", "gate::record"]
+        if command[0] and (m["profile"]["test"] or is_example):
             folder = os.path.dirname(m["manifest_path"])
             found.append((f"{os.path.basename(folder)}/{m['target']['name']}", folder, command))
     return sorted(found, key=lambda test: FIRST.index(test[0]) if test[0] in FIRST else len(FIRST))

@@ -207,6 +207,7 @@ async fn collects_keys_without_effect(lab: &Lab) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
 async fn commands_respect_the_opt_outs_of_an_installed_operator() {
     let lab = Lab::new(ApiGroup::V3).await;
     keeps_what_the_operator_keeps(&lab).await;

@@ -86,6 +86,7 @@ pub async fn authorized(plane: &ControlPlane, user: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn permissions_of_every_command_are_documented() {
     let plane = ControlPlane::start(ApiGroup::V3).await;
     plane.fill(GROUPS[1]).await;

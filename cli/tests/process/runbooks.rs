@@ -416,6 +416,7 @@ async fn with_current_output(example: &Example, path: &str) -> String {
 
 // While the test waits for a command, a worker runs the kubelets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
 async fn documents_show_what_their_commands_print() {
     let example = Example::start().await;
     let mut made = Vec::new();

@@ -83,17 +83,20 @@ async fn run(group: ApiGroup) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn leaks_are_reclaimed_and_no_address_in_use_is_released_v1() {
     run(ApiGroup::V1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn leaks_are_reclaimed_and_no_address_in_use_is_released_v3() {
     run(ApiGroup::V3).await;
 }
 
 /// `tests/load` does the same with 500 nodes and 10 000 pods.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {
     let _alone = ALONE.lock().await;
     let options = LoadOptions {
@@ -112,6 +115,7 @@ async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {
 /// Lasts a minute, or as many minutes as `SOAK_MINUTES` says. `SOAK_SEED` repeats the faults of an
 /// earlier run.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn operator_needs_no_more_resources_after_churn_and_random_faults() {
     let _alone = ALONE.lock().await;
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();

@@ -559,11 +559,13 @@ async fn check_events(installed: &Installed) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn chart_grants_exactly_the_needed_permissions_v1() {
     check_permissions(ApiGroup::V1, "examples/leaky-cluster.yaml").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn chart_grants_exactly_the_needed_permissions_v3() {
     check_permissions(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
 }

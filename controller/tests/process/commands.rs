@@ -210,6 +210,7 @@ async fn install_kube_controllers(plane: &ControlPlane) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn documented_commands_succeed() {
     let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
     install_kube_controllers(&plane).await;

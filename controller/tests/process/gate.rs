@@ -137,6 +137,7 @@ async fn programs_offer_what_each_release_offered() {
 
 /// The operator takes over the Lease that the release has left, and `ipamctl` reads its report.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn programs_succeed_each_release_on_an_api_server() {
     let mut report = String::new();
     for release in releases() {

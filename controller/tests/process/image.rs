@@ -83,6 +83,7 @@ fn last_stage(context: &Path) {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn image_runs_unprivileged_on_a_read_only_root() {
     let context = tempfile::tempdir().expect("a folder");
     last_stage(context.path());
@@ -184,6 +185,7 @@ fn image_runs_unprivileged_on_a_read_only_root() {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn dockerfile_passes_lint_and_sets_an_unprivileged_user() {
     let file = repo("Dockerfile");
     let done = Command::new(tool("hadolint"))

@@ -172,17 +172,20 @@ async fn run_on_live_cluster(group: ApiGroup, file: &str, server_down: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn live_v1_cluster_reaches_the_simulated_state() {
     run_on_live_cluster(ApiGroup::V1, "examples/leaky-cluster.yaml", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn live_v3_cluster_reaches_the_simulated_state_after_an_outage() {
     run_on_live_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml", true).await;
 }
 
 /// Calico is installed after the operator. An API server that is starting looks the same.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn operator_waits_until_an_api_group_of_calico_is_served() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let kubeconfig = plane.access().kubeconfig.expect("a file");
@@ -207,6 +210,7 @@ async fn operator_waits_until_an_api_group_of_calico_is_served() {
 /// A stop is requested while a release hangs on an unresponsive store. The release is abandoned,
 /// the process ends cleanly and in time, and the next start continues the work.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn operator_stops_in_time_while_a_release_hangs() {
     let file = "examples/leaky-cluster.v3.yaml";
     let plane = start_cluster(ApiGroup::V3, file).await;

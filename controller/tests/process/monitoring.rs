@@ -67,6 +67,7 @@ fn test_rules(tests: &[Value]) -> String {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn alerts_fire_only_when_expected() {
     let output = run_promtool(&[
         "check",
@@ -115,6 +116,7 @@ fn alerts_fire_only_when_expected() {
 
 /// Checks the annotations of an alert after template expansion.
 #[test]
+#[ignore = "needs tests/tools"]
 fn alert_annotations_are_expanded() {
     let series = [
         "ipam_ippool_size{cluster=\"c\",ippool=\"p\"} 256x60",
@@ -333,6 +335,7 @@ fn promtool_series(page: &str) -> Vec<Value> {
 
 /// Runs all queries on the metrics of an operator on a real cluster.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn dashboard_queries_return_data() {
     let installed = Installed::new(
         ApiGroup::V3,
@@ -400,6 +403,7 @@ async fn dashboard_queries_return_data() {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn dashboards_link_to_the_configured_runbooks() {
     let values = "grafanaDashboard.enabled=true,prometheusRule.runbookUrl=https://example.org/ipam";
     let text = helm(&["template", "charts/ipam-operator", "--set", values]).expect("rendered");

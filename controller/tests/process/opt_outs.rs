@@ -224,6 +224,7 @@ fn queries_accept_ipv4_mapped_addresses() {
 
 /// The mistake is there at the start, is corrected, and returns with a reload.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn operator_writes_nothing_while_an_opt_out_has_a_mistake() {
     let values = |list| ["--set", "config.gc.leakGracePeriod=1s", "--set", list];
     let wrong = values("config.optOut.namespaces={Shop}");

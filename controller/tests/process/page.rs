@@ -343,6 +343,7 @@ fn pools_are_marked_as_nearly_full_from_the_configured_share() {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn browser_renders_light_and_dark_mode() {
     let (mut running, _, admin) = start_on_example();
     let url = |path: &str| format!("http://{admin}{path}");
@@ -381,6 +382,7 @@ fn browser_renders_light_and_dark_mode() {
 
 /// Ten thousand blocks with 640 000 addresses, of which one in 64 is leaked.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
     let clocks = RealClocks::starting_at(None);
     let (status, mut questions) = Status::new(clocks, Leadership::alone(clocks));

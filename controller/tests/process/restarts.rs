@@ -110,6 +110,7 @@ async fn holds_back(address: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn restart_and_failover_keep_the_addresses_of_a_mass_departure() {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     let mut file = tempfile::NamedTempFile::new().expect("a file");

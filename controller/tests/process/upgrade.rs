@@ -40,6 +40,7 @@ fn next_chart(folder: &Path) -> String {
 /// the unknown key and exits without releasing anything. After the rollback, everything is as
 /// before.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn upgrade_and_rollback_keep_the_operator_running() {
     let installed = Installed::new(
         ApiGroup::V3,

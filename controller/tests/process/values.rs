@@ -89,6 +89,7 @@ fn rendered([name, set, example]: &[String; 3]) -> (Result<Objects, String>, Obj
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn chart_values_change_only_the_expected_objects() {
     let mut all = BTreeSet::new();
     names(&defaults(), "", &mut all);
@@ -121,6 +122,7 @@ fn chart_values_change_only_the_expected_objects() {
 
 /// The API server validates types and rules that Helm does not know.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn api_server_accepts_the_objects_of_every_value_and_installation() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let client = plane.client().await;
@@ -167,6 +169,7 @@ async fn api_server_accepts_the_objects_of_every_value_and_installation() {
 
 /// Every value has a comment, and the README is generated from the comments.
 #[test]
+#[ignore = "needs tests/tools"]
 fn chart_readme_is_up_to_date() {
     let done = Command::new(tool("helm-docs"))
         .args(["--dry-run", "--log-level=warning", "--chart-search-root"])
@@ -191,6 +194,7 @@ fn chart_readme_is_up_to_date() {
 
 /// The installations that chart-testing tries, one per file of values.
 #[test]
+#[ignore = "needs tests/tools"]
 fn common_installations_render_as_expected() {
     let rendered = files(&format!("{CHART}/ci"), &["yaml"]).into_iter();
     let rendered = rendered.map(|(path, _)| {
@@ -205,6 +209,7 @@ fn common_installations_render_as_expected() {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn invalid_values_are_rejected_with_a_message() {
     for (wrong, message) in [
         ("config.brake.maxShares=1", "maxShares"),
@@ -288,6 +293,7 @@ fn warnings(values: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn doubtful_values_are_accepted_with_a_warning() {
     for (values, message) in [
         ("config.server.listen=127.0.0.1:9094", "a loopback address"),
@@ -321,6 +327,7 @@ fn doubtful_values_are_accepted_with_a_warning() {
 
 /// The monitors give the metrics the label `job` that the alerts select.
 #[test]
+#[ignore = "needs tests/tools"]
 fn the_job_follows_the_name_only_if_the_alerts_select_it() {
     for (selector, job) in [
         (r#"job="leaks""#, "leaks"),
@@ -347,6 +354,7 @@ fn the_job_follows_the_name_only_if_the_alerts_select_it() {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn an_empty_runbook_url_means_the_default() {
     let on = required_values("PR") + ",grafanaDashboard.enabled=true";
     let empty = render(&["--set", &on, "--set", "prometheusRule.runbookUrl="]);
@@ -355,6 +363,7 @@ fn an_empty_runbook_url_means_the_default() {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn commands_of_alerts_name_the_objects_of_the_release() {
     let values = "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
                   nameOverride=leaks,namespaceOverride=net,fullnameOverride=collector";
@@ -377,6 +386,7 @@ fn commands_of_alerts_name_the_objects_of_the_release() {
 
 /// The Service is headless, so nothing translates its port.
 #[test]
+#[ignore = "needs tests/tools"]
 fn the_test_pod_connects_to_the_port_of_the_container() {
     let values = "config.server.listen=[::]:9194,metrics.service.port=80";
     assert!(template(&["--set", values]).contains(".svc:9194/readyz"));
@@ -388,6 +398,7 @@ const MONITOR_DEFINITIONS: &str = "tests/data/crds/monitoring.yaml";
 /// The API server accepts all objects, including monitors if their kinds are served. Otherwise the
 /// release notes name the omitted objects.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn api_server_accepts_the_installed_chart() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let on = [
@@ -454,6 +465,7 @@ async fn api_server_accepts_the_installed_chart() {
 /// The server's own pod security admission: by default the pods are permitted in a restricted
 /// namespace, and with the host network only in a privileged one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn pod_security_admission_accepts_the_pods() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let client = plane.client().await;

@@ -1,32 +1,11 @@
 //! Tests that need no server, in one binary: linking a binary per folder takes longer than running
 //! all the tests.
 
-/// Calls of the library on a store in memory.
-mod library {
-    mod affinity_states;
-    mod assign;
-    mod assign_limits;
-    mod audit;
-    mod choosing;
-    mod claiming;
-    mod counting;
-    mod given_address;
-    mod operations;
-    mod overlaps;
-    mod owners;
-    mod plugin;
-    mod promote;
-    mod races;
-    mod random_operations;
-    mod releasing;
-    mod repair;
-    mod requests;
-    mod scale;
-    mod selectors;
-    mod sharing;
+/// The library together with the datastore crate.
+mod datastore {
+    mod names;
+    mod node_selectors;
     mod spawn;
-    mod undecodable;
-    mod vectors;
 }
 
 mod fuzz;

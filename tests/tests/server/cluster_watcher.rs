@@ -100,6 +100,7 @@ fn block() -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn an_undecodable_block_causes_a_quarantine_until_it_is_repaired() {
     let (plane, store) = cluster().await;
     let client = plane.client().await;
@@ -184,6 +185,7 @@ async fn an_undecodable_block_causes_a_quarantine_until_it_is_repaired() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn an_undecodable_vm_may_exist() {
     let (plane, store) = cluster().await;
     let client = plane.client().await;
@@ -232,6 +234,7 @@ async fn an_undecodable_vm_may_exist() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reports_empty_lists_of_pods_and_nodes_that_allocations_name() {
     let (plane, store) = cluster().await;
     let client = plane.client().await;
@@ -258,6 +261,7 @@ async fn reports_empty_lists_of_pods_and_nodes_that_allocations_name() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn an_object_marked_as_deleted_counts_as_absent() {
     let (plane, store) = cluster().await;
     let client = plane.client().await;
@@ -281,6 +285,7 @@ async fn an_object_marked_as_deleted_counts_as_absent() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn the_gate_is_closed_while_the_datastore_is_not_ready() {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     let store = KubeStore::new(plane.connection().await, ApiGroup::V1);
@@ -310,6 +315,7 @@ async fn the_gate_is_closed_while_the_datastore_is_not_ready() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn the_gate_closes_when_blocks_are_no_longer_served() {
     let (plane, store) = cluster().await;
     let mut followed = Followed::new(&store, None);
@@ -330,6 +336,7 @@ async fn the_gate_closes_when_blocks_are_no_longer_served() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn names_a_kind_that_rbac_forbids() {
     let (plane, _) = cluster().await;
     let client = plane.client().await;
@@ -389,6 +396,7 @@ async fn names_a_kind_that_rbac_forbids() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn a_replaced_datastore_invalidates_the_cached_state() {
     let (mut plane, store) = cluster().await;
     // Raises the revision above that of a newly created store.
@@ -421,6 +429,7 @@ async fn a_replaced_datastore_invalidates_the_cached_state() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn a_changed_api_group_invalidates_the_cached_state() {
     let (plane, store) = cluster().await;
     let mut followed = Followed::new(&store, Some(Duration::from_millis(500)));
@@ -452,6 +461,7 @@ async fn a_changed_api_group_invalidates_the_cached_state() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn only_a_not_found_response_proves_absence() {
     let (plane, store) = cluster().await;
     let client = plane.client().await;
@@ -522,6 +532,7 @@ async fn only_a_not_found_response_proves_absence() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn watches_the_kube_controllers_configuration() {
     let (plane, store) = cluster().await;
     let client = plane.client().await;

@@ -10,12 +10,14 @@ async fn the_in_memory_store_fulfils_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn the_live_store_fulfils_the_contract_with_v1() {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     contract(&LiveRow::new(&plane).await).await;
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn the_live_store_fulfils_the_contract_with_v3() {
     let plane = ControlPlane::start(ApiGroup::V3).await;
     contract(&LiveRow::new(&plane).await).await;

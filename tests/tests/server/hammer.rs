@@ -60,6 +60,7 @@ async fn disrupt(plane: &mut ControlPlane, until: Time) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tests/tools"]
 async fn no_address_is_assigned_twice_while_servers_fail() {
     let (seconds, seed) = (number("HAMMER_SECONDS", 30), number("HAMMER_SEED", 1));
     say(format_args!("hammer: {seconds} s, seed {seed}"));

@@ -78,6 +78,7 @@ async fn words(feed: &mut Events, n: usize) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reports_all_objects_and_then_every_change() {
     let cluster = Proxied::start().await;
     created(&cluster, "a").await;
@@ -112,6 +113,7 @@ async fn reports_all_objects_and_then_every_change() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn relists_after_an_expired_revision_without_streaming_lists() {
     let cluster = Proxied::start().await;
     // No streaming lists: a paged list, then a watch from the revision of the list, which has
@@ -145,6 +147,7 @@ async fn relists_after_an_expired_revision_without_streaming_lists() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn misses_no_change_when_the_server_restarts() {
     let mut cluster = Proxied::start().await;
     created(&cluster, "a").await;
@@ -173,6 +176,7 @@ async fn misses_no_change_when_the_server_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn relists_after_five_consecutive_errors() {
     let cluster = Proxied::start().await;
     created(&cluster, "a").await;
@@ -196,6 +200,7 @@ async fn relists_after_five_consecutive_errors() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn relists_after_an_invalid_event() {
     let cluster = Proxied::start().await;
     created(&cluster, "a").await;
@@ -227,6 +232,7 @@ async fn relists_after_an_invalid_event() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn distinguishes_kinds_that_are_not_served_from_forbidden_ones() {
     let cluster = Proxied::start().await;
     let mut events = feed(&cluster, "/apis/nowhere.test/v1/things");

@@ -145,18 +145,21 @@ async fn on_the_example(group: ApiGroup, file: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reads_and_updates_the_example_cluster_with_v1() {
     let (group, file) = EXAMPLES[0];
     on_the_example(group, file).await;
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reads_and_updates_the_example_cluster_with_v3() {
     let (group, file) = EXAMPLES[1];
     on_the_example(group, file).await;
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn assigns_and_releases_addresses_on_a_live_cluster() {
     for (group, file) in EXAMPLES {
         let plane = ControlPlane::start(group).await;
@@ -259,6 +262,7 @@ async fn assigns_and_releases_addresses_on_a_live_cluster() {
 /// The API server prunes fields that the CRDs do not define, so these CRDs define more than the
 /// library knows.
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn preserves_unknown_fields() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let future = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});

@@ -186,6 +186,7 @@ async fn passes_with(config: OperatorConfig) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn releases_two_thousand_leaks_with_few_requests() {
     let mut config = OperatorConfig::default();
     // All at once: neither circuit breaker nor rate limit.
@@ -195,6 +196,7 @@ async fn releases_two_thousand_leaks_with_few_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn a_rate_limit_does_not_increase_the_number_of_requests() {
     let mut config = OperatorConfig::default();
     config.brake.share = 1.0;

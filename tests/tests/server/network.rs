@@ -32,6 +32,7 @@ async fn read(store: &KubeStore) -> Option<Row<HandleKind>> {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn unanswered_writes_are_unknown_and_never_repeated() {
     let Proxied {
         plane: _plane,
@@ -97,6 +98,7 @@ async fn unanswered_writes_are_unknown_and_never_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn a_write_that_timed_out_can_take_effect_later() {
     let Proxied {
         plane: _plane,
@@ -145,6 +147,7 @@ async fn a_write_that_timed_out_can_take_effect_later() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn a_write_times_out_while_etcd_does_not_respond() {
     let plane = ControlPlane::start(ApiGroup::V3).await;
     let store = KubeStore::new(plane.connection().await, ApiGroup::V3);
@@ -174,6 +177,7 @@ async fn a_write_times_out_while_etcd_does_not_respond() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn retries_reads_a_limited_number_of_times() {
     let Proxied {
         plane: _plane,
@@ -223,6 +227,7 @@ async fn retries_reads_a_limited_number_of_times() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn cached_lists_have_no_limit_and_lists_by_host_use_a_label_selector() {
     let Proxied {
         plane: _plane,
@@ -253,6 +258,7 @@ async fn cached_lists_have_no_limit_and_lists_by_host_use_a_label_selector() {
 /// If the pages of a list expire while it is read, the list restarts. A scan reports the restart,
 /// and the objects before it do not count.
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn lists_and_scans_restart_when_their_pages_expire() {
     let Proxied {
         plane: _plane,
@@ -317,6 +323,7 @@ async fn lists_and_scans_restart_when_their_pages_expire() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn deletes_a_known_object_with_one_request() {
     let Proxied {
         plane: _plane,
@@ -336,6 +343,7 @@ async fn deletes_a_known_object_with_one_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reports_an_assignment_with_unknown_outcome() {
     let Proxied {
         plane,
@@ -367,6 +375,7 @@ async fn reports_an_assignment_with_unknown_outcome() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reads_an_expired_token_again_from_its_file() {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     let store = KubeStore::new(plane.connection().await, ApiGroup::V1);
@@ -403,6 +412,7 @@ async fn reads_an_expired_token_again_from_its_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs tests/tools"]
 async fn reports_objects_kept_by_a_finalizer_and_kinds_that_are_not_served() {
     let Proxied {
         plane,

@@ -24,6 +24,7 @@ impl Installation<'_> {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn empty_mode_installs_audit_mode() {
     let render = |values: &str| {
         let file = tempfile::NamedTempFile::new().expect("a file");
@@ -50,6 +51,7 @@ fn empty_mode_installs_audit_mode() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn upgrades_from_251a9ad_keep_enforce_mode_until_a_mode_is_set() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let installation = Installation::new(&plane, "kept", &released_chart("251a9ad"), &[]);
@@ -75,6 +77,7 @@ async fn upgrades_from_251a9ad_keep_enforce_mode_until_a_mode_is_set() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn only_enforce_mode_of_251a9ad_is_inherited() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let (first, second) = (released_chart("251a9ad"), released_chart("0d8f45f"));

@@ -232,6 +232,7 @@ fn unpack(release: &str, into: &Path) -> std::path::PathBuf {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn released_values_render_as_they_did() {
     for release in releases() {
         let folder = tempfile::tempdir().expect("a folder");
@@ -329,6 +330,7 @@ async fn start_plane() -> ControlPlane {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn released_installations_upgrade_with_and_without_reuse_values() {
     let plane = start_plane().await;
     for release in releases() {
@@ -347,6 +349,7 @@ async fn released_installations_upgrade_with_and_without_reuse_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn upgrade_from_251a9ad_warns_about_expanded_extra_objects() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let object = json!([{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "texts" },

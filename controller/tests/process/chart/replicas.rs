@@ -5,6 +5,7 @@ use super::*;
 /// One of two replicas leads. The standby is ready and synced, and exports no metrics of the
 /// cluster. It takes over when the leader is killed or stops.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn standby_takes_over() {
     let installed = Installed::new(
         ApiGroup::V3,
@@ -133,6 +134,7 @@ async fn standby_takes_over() {
 /// Two replicas act at the same time, because each has its own Lease. The result is that of a
 /// single replica, and no address in use is released.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn two_active_replicas_release_each_leak_once() {
     let installed = Installed::new(ApiGroup::V1, "examples/leaky-cluster.yaml", &QUICK).await;
     for name in ["ipam-0", "ipam-1"] {

@@ -65,6 +65,7 @@ async fn until_ready_says(address: &str, code: &str, parts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn replica_leads_with_the_permissions_of_251a9ad() {
     let installed = installed().await;
     permit(&installed, &OLD_VERBS).await;
@@ -118,6 +119,7 @@ async fn replica_leads_with_the_permissions_of_251a9ad() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn replica_that_may_not_acquire_the_lease_is_not_ready() {
     let denied = "not ready: no permission to acquire the Lease: ";
     let installed = installed().await;

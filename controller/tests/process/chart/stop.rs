@@ -30,6 +30,7 @@ impl Installation<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn emergency_stop_holds_through_upgrades() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     // Helm 3 and the releases that it installed use client-side apply.
@@ -71,6 +72,7 @@ async fn emergency_stop_holds_through_upgrades() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn stop_of_a_released_chart_holds_but_replica_count_is_no_stop() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let charts = [released_chart("251a9ad"), released_chart("0d8f45f")];

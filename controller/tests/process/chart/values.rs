@@ -5,6 +5,7 @@ use super::*;
 /// Write permissions are revoked or were never granted: the operator continues with those of audit
 /// mode. Every write is refused and reported, and nothing else is affected.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn missing_write_permissions_are_reported() {
     let values = [&QUICK[..], &["--set", "config.mode=audit"]].concat();
     let installed = Installed::new(ApiGroup::V3, "examples/leaky-cluster.v3.yaml", &values).await;
@@ -57,6 +58,7 @@ async fn missing_write_permissions_are_reported() {
 /// Runs `helm lint`, and checks the effects of values: changes of live keys do not restart the
 /// pods, other changes do. `values.rs` covers invalid values.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
 async fn pods_restart_only_if_changed_values_require_it() {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     plane.helm(&["lint", "--strict", CHART]);

@@ -117,6 +117,7 @@ fn violations(pages: &[(String, String)]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs tests/tools"]
 fn pages_have_no_accessibility_violations() {
     let (mut running, _, admin) = start_on_example();
     let mut pages = pages(&admin);

@@ -14,8 +14,8 @@ use ipam::store::StoreError;
 use ipam::{
     AssignIp, Block, BlockCidr, Clock as _, HandleId, HandleRelease, Outcome, Owner, Release,
 };
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, cidr, go_until, ip, net, want};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, cidr, go_until, ip, net, want};
 
 /// Asserts that every affinity is confirmed and matches the owner of its block.
 fn assert_affinities_match(lab: &Lab) {

@@ -7,7 +7,7 @@ use ipam::handle_ids;
 use ipam::owners::{OwnerRef, OwnerUpdate, Side};
 use ipam::{AssignIp, AutoAssign, Error, Family, HandleId, Use};
 use ipam_accounting::facts::Attrs;
-use ipam_tests::lab::{Lab, all_in, ip, net, want};
+use ipam_lab::{Lab, all_in, ip, net, want};
 
 const V4: &str = "192.168.0.0/16";
 const V6: &str = "fd80:24e2:f998:72d6::/64";

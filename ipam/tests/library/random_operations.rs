@@ -11,7 +11,7 @@ use ipam::owners::{OwnerRef, OwnerUpdate, Side};
 use ipam::{
     AssignIp, AutoAssign, Clock as _, HandleId, HandleRelease, Outcome, Owner, Release, Row, Use,
 };
-use ipam_tests::lab::{Lab, ip, net};
+use ipam_lab::{Lab, ip, net};
 
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 const HANDLES: [&str; 8] = ["h0", "h1", "h2", "h3", "h4", "h5", "h6", "h7"];

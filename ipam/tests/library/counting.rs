@@ -7,8 +7,8 @@ use ipam::mem::Verb;
 use ipam::model::{BlockKind, HandleKind};
 use ipam::store::{Kind, StoreError};
 use ipam::{AssignIp, AutoAssign, Error, Handle, HandleId, HandleRelease, Release, Use};
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, cidr, go_until, ip, net, want};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, cidr, go_until, ip, net, want};
 
 const BLOCK: &str = "10.0.0.0/26";
 

@@ -7,8 +7,8 @@ use ipam::audit::{self, AuditSnapshot, Finding, FindingKind, MissingKinds};
 use ipam::model::{Affinity, AffinityKind, AffinityState, BlockKind, Handle, HandleKind};
 use ipam::repair::Repaired;
 use ipam::{AutoAssign, Clock as _, HandleId, Owner, StoreError, Use};
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, cidr, go, go_until, want};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, cidr, go, go_until, want};
 
 fn findings(lab: &Lab) -> Vec<Finding> {
     let snapshot = block_on(AuditSnapshot::read(

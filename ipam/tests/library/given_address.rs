@@ -3,7 +3,7 @@
 use futures::executor::block_on;
 use ipam::model::{AffinityKind, BlockKind};
 use ipam::{AssignIp, Block, Error, Owner, Release};
-use ipam_tests::lab::{Lab, cidr, ip, want, windows};
+use ipam_lab::{Lab, cidr, ip, want, windows};
 
 const BLOCK: &str = "10.0.0.0/30";
 

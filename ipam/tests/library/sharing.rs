@@ -9,7 +9,7 @@ use ipam::mem::Verb;
 use ipam::model::{AffinityKind, BlockKind, PoolKind, ReservationKind};
 use ipam::store::Kind;
 use ipam::{AssignIp, Assigned, AutoAssign, Error, Freshness, Release};
-use ipam_tests::lab::{Lab, all_in, go, ip, want};
+use ipam_lab::{Lab, all_in, go, ip, want};
 
 fn ips(got: Result<Assigned, Error>) -> Vec<std::net::IpAddr> {
     got.expect("assigned")

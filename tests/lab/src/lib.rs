@@ -1,14 +1,18 @@
-//! An in-memory cluster for tests of the library.
+//! An in-memory cluster for tests of the library. It needs no other part of the product.
+
+pub mod faulty;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
+use ipam::clock::{SimClock, Time};
 use ipam::mem::{StoredKind, Verb};
 use ipam::model::{
     Affinity, AffinityKind, AffinityState, Allocatable, BlockKind, Config, ConfigKind, HandleKind,
@@ -21,11 +25,9 @@ use ipam::{
 };
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::set::Ranges;
-use ipam_operator::clocks::SimClock;
 use ipnet::IpNet;
 
 use crate::faulty::{Faulty, row_name};
-use crate::script::start;
 
 /// A store and a clock, with the library on top.
 pub struct Lab {
@@ -38,6 +40,29 @@ pub struct Lab {
     /// The library.
     pub ipam: Ipam<Faulty, Arc<SimClock>>,
     rows: Cell<u64>,
+}
+
+/// Returns the time at which every script starts.
+pub fn start() -> Time {
+    Time::UNIX_EPOCH + TimeDelta::days(20_000)
+}
+
+/// Prints a text that is shown even if the test passes.
+pub fn say(text: impl std::fmt::Display) {
+    use std::io::Write as _;
+    drop(writeln!(std::io::stdout().lock(), "{text}"));
+}
+
+/// Reads a JSON file of the test data.
+///
+/// # Panics
+/// The file does not exist or is not JSON.
+pub fn data(name: &str) -> serde_json::Value {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../data")
+        .join(name);
+    let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+    serde_json::from_str(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
 /// Parses an address.

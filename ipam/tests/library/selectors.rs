@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ipam::Selector;
 use ipam::selector::{Comparison, Labels};
-use ipam_tests::data;
+use ipam_lab::data;
 use proptest::prelude::*;
 
 #[test]

@@ -9,8 +9,8 @@ use ipam::repair::Repaired;
 use ipam::{
     AssignIp, Block, Clock as _, EnsureBlock, Error, ErrorClass, Family, Owner, StoreError,
 };
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, cidr, ip, net, want, windows};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, cidr, ip, net, want, windows};
 
 const BLOCK: &str = "10.0.0.0/26";
 
@@ -229,7 +229,7 @@ fn a_block_without_affinity_counts_towards_the_limit_of_explicit_assignments() {
     lab.ips(&want("a", 1));
     let block = cidr(&lab.blocks()[0].0);
     lab.store.take::<AffinityKind>(&(host("a"), block));
-    let elsewhere = ipam::AssignIp::new(ipam_tests::lab::ip("10.0.0.200"), "a").max_blocks(1);
+    let elsewhere = ipam::AssignIp::new(ipam_lab::ip("10.0.0.200"), "a").max_blocks(1);
     assert_eq!(
         block_on(lab.ipam.assign_ip(&elsewhere)),
         Err(Error::BlockLimit(1))

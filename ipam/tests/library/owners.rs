@@ -10,8 +10,8 @@ use ipam::queries::Assignment;
 use ipam::store::StoreError;
 use ipam::{AssignIp, AutoAssign, HandleId, Use};
 use ipam_accounting::facts::Attrs;
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, all_in, cidr, go_until, ip, want, windows};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, all_in, cidr, go_until, ip, want, windows};
 
 const H: &str = "h";
 
@@ -631,7 +631,7 @@ fn limits_handles_per_family_and_skips_unreadable_blocks() {
         lab.ips(
             &want("n", 1)
                 .handle(H)
-                .pools(ipam::Family::V4, &[ipam_tests::lab::net(pool)]),
+                .pools(ipam::Family::V4, &[ipam_lab::net(pool)]),
         );
     }
     lab.faulty.fail_reading(

@@ -5,8 +5,8 @@ use futures::executor::block_on;
 use futures::future::join_all;
 use ipam::model::BlockKind;
 use ipam::{Release, Use};
-use ipam_tests::lab::{Lab, cidr, want};
-use ipam_tests::say;
+use ipam_lab::say;
+use ipam_lab::{Lab, cidr, want};
 
 /// Runs a call and asserts how many requests it needs at most.
 fn assert_cost<T>(lab: &Lab, what: &str, most: u64, call: impl FnOnce() -> T) -> T {

@@ -15,8 +15,8 @@ use ipam::{
     AssignIp, Block, ClaimedBlocks, Clock as _, Error, ErrorClass, Family, Freshness, HandleId,
     Owner,
 };
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, all_in, cidr, go, go_until, ip, net, want};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, all_in, cidr, go, go_until, ip, net, want};
 use ipnet::IpNet;
 
 const BLOCK: &str = "10.0.0.0/26";

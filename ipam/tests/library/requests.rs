@@ -12,8 +12,8 @@ use ipam::ids::HandleId;
 use ipam::mem::Verb;
 use ipam::owners::OwnerUpdate;
 use ipam::{AssignIp, AutoAssign, Family, KnownHandles, Outcome, Release, Use};
-use ipam_tests::lab::{Lab, net, want};
-use ipam_tests::say;
+use ipam_lab::say;
+use ipam_lab::{Lab, net, want};
 
 /// Returns the result of a call, with its requests and round trips.
 fn counted<T>(lab: &Lab, call: impl Future<Output = T>) -> (T, u64, usize) {

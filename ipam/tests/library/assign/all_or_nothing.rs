@@ -8,7 +8,7 @@ use ipam::block::BlockError;
 use ipam::model::ConfigKind;
 use ipam::owners::{OwnerUpdate, Side};
 use ipam::{Assigned, Attrs, FamilyAssignment};
-use ipam_tests::lab::go_until;
+use ipam_lab::go_until;
 
 const V4_BLOCK: &str = "10.0.0.0/30";
 const V6_BLOCK: &str = "fd00::/126";

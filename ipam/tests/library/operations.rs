@@ -14,15 +14,15 @@ use ipam::{
 };
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::set::Ranges;
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{cidr, ip};
-use ipam_tests::script::start;
+use ipam_lab::faulty::row_name;
+use ipam_lab::start;
+use ipam_lab::{cidr, ip};
 
 /// The shared lab, with blocks that are created directly.
-struct Lab(ipam_tests::lab::Lab);
+struct Lab(ipam_lab::Lab);
 
 impl Deref for Lab {
-    type Target = ipam_tests::lab::Lab;
+    type Target = ipam_lab::Lab;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -35,7 +35,7 @@ fn host(name: &str) -> Owner {
 
 impl Lab {
     fn new(cooldown_seconds: u32) -> Self {
-        let lab = ipam_tests::lab::Lab::default();
+        let lab = ipam_lab::Lab::default();
         lab.config(|c| c.cooldown_seconds = cooldown_seconds);
         Self(lab)
     }
@@ -613,7 +613,7 @@ fn distinguishes_half_deleted_and_recreated_objects() {
 #[test]
 fn reads_the_configuration_or_its_defaults() {
     let store = MemStore::new();
-    let ipam = Ipam::new(store.clone(), ipam_operator::clocks::SimClock::new(start()));
+    let ipam = Ipam::new(store.clone(), ipam::clock::SimClock::new(start()));
     assert_eq!(block_on(ipam.get_config()), Ok(Config::default()));
     assert!(store.rows::<ConfigKind>().is_empty());
     let lab = Lab::new(0);

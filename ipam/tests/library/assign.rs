@@ -12,8 +12,8 @@ use ipam::mem::Verb;
 use ipam::model::{Affinity, AffinityKind, AffinityState, BlockKind, PoolKind, ReservationKind};
 use ipam::store::{Kind as _, StoreError};
 use ipam::{AssignIp, AutoAssign, EnsureBlock, Error, Family, HandleId, HostReserve, Owner, Use};
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, all_in, cidr, ip, net, want, windows};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, all_in, cidr, ip, net, want, windows};
 use ipnet::IpNet;
 
 const V6: &str = "fd80:24e2:f998:72d6::/120";
@@ -35,7 +35,7 @@ fn uses_the_same_block_until_its_pool_is_deleted() {
     assert!(block.cidr.ordinal(second).is_some() && second != first);
     assert_eq!(lab.rows().len(), 1);
     lab.store.take::<PoolKind>(&"10.0.0.0/24".into());
-    lab.put::<PoolKind>("20.0.0.0/24".into(), ipam_tests::lab::pool("20.0.0.0/24"));
+    lab.put::<PoolKind>("20.0.0.0/24".into(), ipam_lab::pool("20.0.0.0/24"));
     all_in(&lab.ips(&want("host-b", 1)), "20.0.0.0/24");
     all_in(&lab.ips(&want("host-a", 1)), "20.0.0.0/24");
     lab.assert_clean();

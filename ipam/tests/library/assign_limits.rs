@@ -9,8 +9,8 @@ use ipam::store::{Revision, StoreError};
 use ipam::{
     AssignIp, AutoAssign, Clock as _, EnsureBlock, Error, Family, Handle, HandleId, Owner, Use,
 };
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, all_in, cidr, go_until, ip, net, want, windows};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, all_in, cidr, go_until, ip, net, want, windows};
 use ipnet::IpNet;
 
 const V6: &str = "fd80:24e2:f998:72d6::/120";
@@ -357,12 +357,12 @@ fn releases_blocks_that_their_pool_no_longer_selects() {
         .for_each(|i| lab.release(i));
     lab.change_pool("10.0.0.0/24", |p| p.node_selector = "foo!='bar'".into());
     assert_eq!(lab.rows().len(), 1);
-    lab.put::<PoolKind>("20.0.0.0/24".into(), ipam_tests::lab::pool("20.0.0.0/24"));
+    lab.put::<PoolKind>("20.0.0.0/24".into(), ipam_lab::pool("20.0.0.0/24"));
     all_in(&lab.ips(&want("a", 3)), "20.0.0.0/24");
     assert_eq!((lab.rows().len(), lab.blocks().len()), (1, 1));
     // A block in use is not released.
     lab.change_pool("20.0.0.0/24", |p| p.node_selector = "foo!='bar'".into());
-    lab.put::<PoolKind>("30.0.0.0/24".into(), ipam_tests::lab::pool("30.0.0.0/24"));
+    lab.put::<PoolKind>("30.0.0.0/24".into(), ipam_lab::pool("30.0.0.0/24"));
     all_in(&lab.ips(&want("a", 1)), "30.0.0.0/24");
     assert_eq!(lab.rows().len(), 2);
 }

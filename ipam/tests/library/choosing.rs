@@ -7,7 +7,7 @@ use ipam::mem::Verb;
 use ipam::model::{Affinity, AffinityKind, AffinityState, BlockKind, PoolKind};
 use ipam::order::BlockOrder;
 use ipam::{AssignIp, Block, BlockCidr, Clock as _, Error, Family, HostReserve, Owner};
-use ipam_tests::lab::{Lab, all_in, cidr, ip, net, pool, want, windows};
+use ipam_lab::{Lab, all_in, cidr, ip, net, pool, want, windows};
 use ipnet::IpNet;
 
 /// Creates two blocks of host-a with one usable address each, .2 and .6.

@@ -16,7 +16,7 @@ use ipam::{
     AutoAssign, Block, BlockCidr, Clock as _, HandleId, Ipam, MemStore, Owner, StoreError,
     SystemClock,
 };
-use ipam_tests::lab::{Lab, cidr, want};
+use ipam_lab::{Lab, cidr, want};
 use proptest::prelude::*;
 
 fn read(lab: &Lab) -> AuditSnapshot {
@@ -213,7 +213,7 @@ fn reports_a_finding_if_its_object_cannot_be_read_again() {
     let lab = Lab::with_two_handles();
     lab.store.take::<HandleKind>(&HandleId::new("other"));
     lab.faulty.fail_reading(
-        ipam_tests::faulty::row_name::<HandleKind>(&HandleId::new("other")),
+        ipam_lab::faulty::row_name::<HandleKind>(&HandleId::new("other")),
         StoreError::Unavailable("away".into()),
     );
     assert_found(

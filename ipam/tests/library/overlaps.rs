@@ -4,7 +4,7 @@
 use futures::executor::block_on;
 use ipam::model::BlockKind;
 use ipam::{AssignIp, Block, Error};
-use ipam_tests::lab::{Lab, cidr, net, want};
+use ipam_lab::{Lab, cidr, net, want};
 
 /// Block of host `a`.
 const BLOCK: &str = "10.0.0.0/26";

@@ -10,8 +10,8 @@ use ipam::{
     AssignIp, BlockCidr, Clock as _, Error, ErrorClass, Family, HandleId, Outcome, Owner, Release,
     StoreError, UndecodableObject,
 };
-use ipam_tests::faulty::row_name;
-use ipam_tests::lab::{Lab, cidr, ip, net, want};
+use ipam_lab::faulty::row_name;
+use ipam_lab::{Lab, cidr, ip, net, want};
 
 /// Returns a lab in which host `a` has a full block and one with room.
 fn two_blocks() -> Lab {

@@ -1,0 +1,45 @@
+//! The programs that tests/tools/install provides.
+//!
+//! `cargo test` needs none of them, because each test that uses one has the attribute
+//! `#[ignore = "needs tests/tools"]`. `tests/run` and `cargo test -- --include-ignored` run these
+//! tests, too.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+use crate::repo;
+
+/// Folder of the programs. The first use builds them, which takes minutes.
+static PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
+    let done = Command::new(repo("tests/tools/install"))
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("tests/tools/install runs");
+    assert!(done.status.success(), "tests/tools/install failed");
+    PathBuf::from(String::from_utf8_lossy(&done.stdout).trim())
+});
+
+/// Returns the path of a program of tests/tools.
+///
+/// # Panics
+/// As [`require_ignored`], or the programs cannot be installed.
+pub fn tool(name: &str) -> PathBuf {
+    require_ignored();
+    PROGRAMS.join(name)
+}
+
+/// Keeps the calling test out of a plain `cargo test`.
+///
+/// # Panics
+/// This process is a test binary that was not asked for ignored tests. cargo-nextest asks for them
+/// test by test, so `tests/run` notices a missing attribute, too.
+pub fn require_ignored() {
+    let program = std::env::current_exe().expect("the path of this program");
+    let is_test = program.parent().is_some_and(|dir| dir.ends_with("deps"));
+    let asked = std::env::args_os().any(|arg| arg == "--ignored" || arg == "--include-ignored");
+    assert!(
+        asked || !is_test,
+        "this test needs more than Rust: give it the attribute #[ignore = \"needs tests/tools\"]"
+    );
+}
