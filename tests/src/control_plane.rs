@@ -4,10 +4,10 @@
 //! The processes end with the test process, however it ends: a shell kills them when its standard
 //! input closes.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use backon::{ConstantBuilder, Retryable};
@@ -77,23 +77,20 @@ pub fn helm(args: &[&str]) -> Result<String, String> {
 /// between its choice and its use.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
 
-/// Returns unused ports on loopback. No port is returned twice within a process, and other
-/// processes start at a different port.
+/// Returns unused TCP ports on loopback, which no other test gets while this process runs.
 pub fn free_ports() -> [u16; 3] {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let len = PORTS.len() as u32;
-    let first = std::process::id().wrapping_mul(251) % len;
-    std::array::from_fn(|_| {
-        let mut given = (0..len).map(|_| {
-            (first + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % len + u32::from(PORTS.start)
-        });
-        let free = given.find_map(|port| {
-            u16::try_from(port)
-                .ok()
-                .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-        });
-        free.expect("a free port")
-    })
+    // The UDP port of the same number is the reservation. It also holds while a server restarts.
+    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+    let reserve = |port| {
+        let reservation = UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok()?;
+        RESERVED.lock().expect("not poisoned").push(reservation);
+        Some(port)
+    };
+    // Each process starts elsewhere, away from the clients of a test that has just ended.
+    let first = std::process::id().wrapping_mul(251) as usize % PORTS.len();
+    let mut ports = PORTS.skip(first).chain(PORTS).filter_map(reserve);
+    std::array::from_fn(|_| ports.next().expect("a free port"))
 }
 
 impl ControlPlane {
