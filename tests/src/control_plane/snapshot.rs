@@ -26,9 +26,9 @@ pub(super) fn copy(data: &Path, to: &Path) {
 fn version(group: ApiGroup, sources: &[&str]) -> u64 {
     let mut hasher = DefaultHasher::new();
     sources.iter().for_each(|text| text.hash(&mut hasher));
-    // The name of the folder of programs is a hash of their versions.
-    let programs = tool("").file_name().map(ToOwned::to_owned);
-    programs.hash(&mut hasher);
+    // The target of the link names the version.
+    let server = tool("kube-apiserver").canonicalize().expect("installed");
+    server.hash(&mut hasher);
     for set in ["v1", "v3"] {
         std::fs::read(repo(&format!("tests/data/crds/{set}.yaml")))
             .expect("definitions")
