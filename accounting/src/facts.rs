@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use crate::Time;
 pub use crate::compat::facts::*;
+pub use crate::host::HostFacts;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
@@ -158,6 +159,8 @@ pub struct SandboxFacts {
     pub starting: bool,
     /// Whether the pod asks for further networks, and has no current status of them.
     pub networks_unreported: bool,
+    /// Whether an annotation gives the pod its addresses without an allocation.
+    pub bypasses_ipam: bool,
 }
 
 impl<N> PodFacts<N> {
@@ -236,6 +239,8 @@ pub struct NodeFacts {
     /// Whether a reported tunnel address cannot be parsed, so that previously reported addresses
     /// may still be in use.
     pub unclear: bool,
+    /// What decides which addresses the node can get.
+    pub host: HostFacts,
 }
 
 /// A tunnel address that a node reports.

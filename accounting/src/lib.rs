@@ -43,6 +43,7 @@
 mod compat;
 pub mod explain;
 pub mod facts;
+mod host;
 pub mod inventory;
 pub mod judge;
 pub mod names;

@@ -1,5 +1,6 @@
 //! Extraction of the facts that are kept of pods, nodes, VMs and VM instances.
 
+mod host;
 mod pruned;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::opt_out::{OptOut, StrayKey};
+use crate::requests::NO_IPAM;
 
 pub use pruned::pruned;
 
@@ -109,6 +111,10 @@ struct Spec {
     node_name: Option<String>,
     #[serde(default)]
     host_network: Option<bool>,
+    #[serde(default, rename = "podCIDRs")]
+    pod_cidrs: Option<Vec<String>>,
+    #[serde(default, rename = "podCIDR")]
+    pod_cidr: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -126,6 +132,16 @@ struct Status {
     init_container_statuses: Option<Vec<ContainerStatus>>,
     #[serde(default)]
     ephemeral_container_statuses: Option<Vec<ContainerStatus>>,
+    #[serde(default)]
+    addresses: Option<Vec<NodeAddress>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct NodeAddress {
+    #[serde(default, rename = "type")]
+    kind: Option<String>,
+    #[serde(default)]
+    address: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -195,7 +211,7 @@ fn text(of: &Option<String>) -> Option<&str> {
 }
 
 impl CoreObject {
-    fn annotation(&self, key: &str) -> Option<&str> {
+    pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
         self.metadata
             .as_ref()?
             .annotations
@@ -281,11 +297,13 @@ impl CoreObject {
         let container = self
             .annotation(CONTAINER_ID)
             .filter(|id| id.len() <= MAX_CONTAINER_ID);
-        (starting || networks_unreported).then(|| {
+        let bypasses_ipam = self.annotation(NO_IPAM).is_some_and(|v| !v.is_empty());
+        (starting || networks_unreported || bypasses_ipam).then(|| {
             Box::new(SandboxFacts {
                 container: container.map(Into::into),
                 starting,
                 networks_unreported,
+                bypasses_ipam,
             })
         })
     }
@@ -317,6 +335,19 @@ impl CoreObject {
                 .any(|key| self.annotation(key) == Some(""));
         (network_gone && !self.runs())
             .then(|| deleted.to_utc().checked_add_signed(AFTER_DELETION))?
+    }
+
+    /// Returns whether the kubelet tries to set up a sandbox for a pod with these facts: the status
+    /// shows no address, or the plugin has removed the network and nothing runs.
+    pub(crate) fn needs_sandbox(&self, facts: &PodFacts<String>) -> bool {
+        let is_deleted = (self.metadata.iter()).any(|m| m.deletion_timestamp.is_some());
+        // The kubelet may never fill in the status of a mirror pod.
+        let has_address = facts.reported || facts.mirror && !facts.ips.is_empty();
+        facts.node.is_some()
+            && facts.vouches()
+            && !is_deleted
+            && (!has_address || self.annotation(POD_IP) == Some(""))
+            && !self.runs()
     }
 
     /// Returns whether any container of the pod is running according to its status.
@@ -363,6 +394,7 @@ impl CoreObject {
     pub fn node(&self) -> NodeFacts {
         let mut facts = NodeFacts {
             migrating: self.label(MIGRATION).is_some_and(|v| v != "calico"),
+            host: self.host(),
             ..NodeFacts::default()
         };
         for (tunnel, key) in (0u8..).zip(TUNNELS) {

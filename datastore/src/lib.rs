@@ -18,6 +18,7 @@
 //! | [`names`] | object names, labels, handle ids |
 //! | [`wire`] | conversion between stored objects and rows; unknown fields are preserved |
 //! | [`facts`] | the facts extracted from pods, nodes, VMs and VM instances |
+//! | [`requests`] | the pods that wait for an address, and what their annotations request |
 //! | [`update`] | changes that watches and dumps report to a cache |
 //! | `bad` | quarantine of objects that cannot be decoded |
 //! | [`opt_out`], [`opt_outs`] | objects whose addresses must not be released |
@@ -43,6 +44,7 @@ pub mod names;
 pub mod opt_out;
 pub mod opt_outs;
 pub mod pseudonyms;
+pub mod requests;
 pub mod text;
 pub mod update;
 pub mod wire;

@@ -15,6 +15,7 @@ use crate::facts::{
 };
 use crate::group::ApiGroup;
 use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey};
+use crate::requests::KEYS as REQUESTS;
 use crate::wire::{V3_METADATA, Wire, decode, encode};
 
 /// Replaces the names of nodes, namespaces, pods and VMs. The same name always gets the same
@@ -83,6 +84,13 @@ impl Pseudonyms {
                 match key.as_str() {
                     NETWORK_STATUS | NETWORKS_STATUS => *text = without_names(text),
                     NETWORKS if asks_for_networks(text) => *text = self.name("network", text),
+                    // A valid request names only pools, families and addresses.
+                    key if REQUESTS.contains(&key)
+                        && !text.is_empty()
+                        && serde_json::from_str::<Option<Vec<String>>>(text).is_err() =>
+                    {
+                        *text = "invalid".into();
+                    }
                     NODE_LABELS => {
                         *text = match serde_json::from_str(text) {
                             Ok(mut labels) => {

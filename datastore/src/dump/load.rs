@@ -38,6 +38,7 @@ use crate::bad::{QuarantinedObject, concerns_handles, holds};
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
 use crate::opt_out::OptOut;
+use crate::requests::PodRequests;
 use crate::update::{ControllerSettings, ResourceKind, Update};
 use crate::wire::FieldError;
 
@@ -145,6 +146,7 @@ pub(crate) struct Loader<'a> {
     gaps: BTreeSet<&'static str>,
     /// Labels of the namespaces.
     labels: BTreeMap<String, Labels>,
+    requests: PodRequests,
     /// Kinds with an object that could not be decoded and has no readable name.
     nameless: BTreeSet<String>,
     /// Blocks and handles that stay in the files.
@@ -172,6 +174,7 @@ impl<'a> Loader<'a> {
             partial: BTreeSet::new(),
             gaps: BTreeSet::new(),
             labels: BTreeMap::new(),
+            requests: PodRequests::default(),
             nameless: BTreeSet::new(),
             left: None,
             seen: HashMap::new(),
@@ -443,6 +446,7 @@ impl Loader<'_> {
             completeness,
             settings: self.settings,
             namespaces: self.labels,
+            requests: self.requests,
             notes: self.notes,
             counts: self.counts,
             inputs,

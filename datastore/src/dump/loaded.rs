@@ -15,6 +15,7 @@ use super::places::LeftRows;
 use super::rows::DumpRows;
 use crate::capabilities::Capabilities;
 use crate::group::ApiGroup;
+use crate::requests::PodRequests;
 use crate::update::ControllerSettings;
 
 /// A loaded dump.
@@ -38,6 +39,8 @@ pub struct Dump {
     pub settings: Option<ControllerSettings>,
     /// Labels of the namespaces, by name.
     pub namespaces: BTreeMap<String, Labels>,
+    /// The pods that wait for an address, and what they request.
+    pub requests: PodRequests,
     /// Messages for the user, one line each.
     pub notes: Vec<String>,
     /// Number of objects by kind, including kinds that are not used.

@@ -2,14 +2,16 @@
 
 use serde_json::{Map, Value, json};
 
+use super::host::{INTERNAL, OWN_ADDRESSES, WIREGUARD};
 use super::{
     AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
     NODE_LABELS, POD_IP, POD_IPS, SOURCES, TUNNELS,
 };
 use crate::opt_out::{DO_NOT_RELEASE, resembling};
+use crate::requests::{ADDRESSES, FAMILIES, NO_IPAM, POOLS};
 
 /// Annotations that are read, in addition to [`TUNNELS`].
-const ANNOTATIONS: [&str; 12] = [
+const ANNOTATIONS: [&str; 21] = [
     CONTAINER_ID,
     MIRROR,
     NETWORKS,
@@ -22,6 +24,15 @@ const ANNOTATIONS: [&str; 12] = [
     SOURCES,
     NODE_LABELS,
     DO_NOT_RELEASE,
+    POOLS[0],
+    POOLS[1],
+    FAMILIES,
+    ADDRESSES,
+    NO_IPAM,
+    OWN_ADDRESSES[0],
+    OWN_ADDRESSES[1],
+    WIREGUARD[0],
+    WIREGUARD[1],
 ];
 
 const METADATA: [&str; 6] = [
@@ -50,6 +61,12 @@ pub fn pruned(object: &Value) -> Value {
     let read: Vec<&str> = ANNOTATIONS.iter().chain(&TUNNELS).copied().collect();
     let mut annotations = resembling(&object["metadata"]["annotations"]);
     annotations.extend(some(&object["metadata"]["annotations"], &read));
+    // A public key would identify the node, and only its presence is read.
+    for key in WIREGUARD {
+        if let Some(value) = annotations.get_mut(key).filter(|value| **value != "") {
+            *value = "set".into();
+        }
+    }
     if !annotations.is_empty() {
         metadata.insert("annotations".into(), annotations.into());
     }
@@ -91,6 +108,14 @@ pub fn pruned(object: &Value) -> Value {
         out.insert("spec".into(), spec.into());
         out.insert("status".into(), status.into());
     }
+    if object["kind"] == "Node" {
+        let spec = some(&object["spec"], &["podCIDR", "podCIDRs"]);
+        let addresses = object["status"]["addresses"].as_array().into_iter();
+        let internal = addresses.flatten().filter(|a| a["type"] == INTERNAL);
+        let internal: Value = internal.cloned().collect();
+        out.insert("spec".into(), spec.into());
+        out.insert("status".into(), json!({ "addresses": internal }));
+    }
     out.into()
 }
 
@@ -117,11 +142,14 @@ mod tests {
             "labels": {"zone": "a", MIGRATION: "other"},
             "annotations": {POD_IP: "10.0.0.1/32", NODE_LABELS: "{\"b\":\"c\"}", TUNNELS[1]: "10.0.0.2",
                 NETWORK_STATUS: "[{\"ips\": [\"10.1.0.1\"]}]", DO_NOT_RELEASE: "true",
-                CONTAINER_ID: "c", MIRROR: "m", NETWORKS: "side", "private": "secret"},
+                CONTAINER_ID: "c", MIRROR: "m", NETWORKS: "side", NO_IPAM: "[]",
+                WIREGUARD[0]: "secret", OWN_ADDRESSES[1]: "fd00::1/64", "private": "secret"},
             "ownerReferences": [{"kind": "VirtualMachine", "name": "private"}]});
-        let spec = json!({"nodeName": "n", "hostNetwork": false,
+        let spec = json!({"nodeName": "n", "hostNetwork": false, "podCIDRs": ["10.0.0.0/24"],
             "containers": [{"env": [{"name": "PASSWORD", "value": "secret"}]}]});
         let status = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}],
+            "addresses": [{"type": "Hostname", "address": "secret"},
+                {"type": INTERNAL, "address": "192.0.2.1"}],
             "containerStatuses": [{"state": {"running": {"startedAt": "secret"}}}]});
         for kind in ["Pod", "Node", "Namespace", "VirtualMachineInstance"] {
             let whole = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec,
@@ -130,11 +158,13 @@ mod tests {
             assert!(!less.to_string().contains("secret"), "{less}");
             let read = |object: &Value| CoreObject::deserialize(object).expect("decodes");
             let (a, b) = (read(&whole), read(&less));
-            assert_eq!(
-                (a.node(), a.vmi(), a.opt_out()),
-                (b.node(), b.vmi(), b.opt_out()),
-                "{kind}"
-            );
+            assert_eq!((a.vmi(), a.opt_out()), (b.vmi(), b.opt_out()), "{kind}");
+            if kind == "Node" {
+                assert_eq!(a.node(), b.node());
+                let host = b.node().host;
+                assert_eq!((host.addresses.len(), host.pod_cidrs.len()), (2, 1));
+                assert_eq!(host.wireguard, [true, false]);
+            }
             if kind == "Pod" {
                 assert_eq!(a.pod(), b.pod());
             } else if kind != "VirtualMachineInstance" {

@@ -415,7 +415,7 @@ fn a_pod_is_starting_while_it_is_pending_and_no_container_runs() {
     let starting = SandboxFacts {
         container: Some("c".into()),
         starting: true,
-        networks_unreported: false,
+        ..SandboxFacts::default()
     };
     assert_eq!(of("Pending", "waiting").sandbox, Some(Box::new(starting)));
     assert_eq!(of("Pending", "running").sandbox, None);

@@ -8,14 +8,8 @@ use ipam::store::Freshness;
 use serde_json::Value;
 
 use super::store::KubeStore;
-
-/// Annotations of a pod or namespace with a list of IPv4 pools, and of IPv6 pools.
-pub const POOLS: [&str; 2] = [
-    "cni.projectcalico.org/ipv4pools",
-    "cni.projectcalico.org/ipv6pools",
-];
-/// Annotation of a pod with a list of addresses.
-const ADDRESSES: &str = "cni.projectcalico.org/ipAddrs";
+use crate::requests::ADDRESSES;
+pub use crate::requests::POOLS;
 
 /// Pools and addresses that a pod requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -24,6 +24,7 @@ use crate::facts::CoreObject;
 use crate::group::ApiGroup;
 use crate::live::of_kind;
 use crate::opt_out::{OptOut, StrayKey};
+use crate::requests::Requester;
 use crate::update::{ControllerSettings, ResourceKind, Update};
 use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from};
 
@@ -199,6 +200,10 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
         .filter(|_| kind != "Node")
         .unwrap_or_default();
     let facts = facts(core, &kind, &namespace, &name);
+    let requester = match &facts {
+        Some((_, Update::Pod(_, _, Lookup::Seen(pod)))) => Requester::of_pod(core, pod),
+        _ => (kind == "Namespace").then(|| Requester::of_namespace(core)),
+    };
     let key = hash(&(&kind, &namespace, &name));
     let stray = core.stray_keys(about_node.is_some());
     let stray = Some(stray).filter(|keys| !keys.is_empty());
@@ -207,6 +212,9 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
     DecodedObject::other(move |loader| {
         loader.count(&kind);
         loader.pass(stray);
+        if let Some(requester) = requester {
+            loader.requests.add(&namespace, &name, requester);
+        }
         if let Some((labels, opt_out)) = about_node {
             loader.labelled(&kind, &name, labels, opt_out);
         }

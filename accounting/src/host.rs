@@ -1,0 +1,64 @@
+//! Facts about a node that decide which addresses its pods and tunnels can get.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+/// Facts about a node that only audits read. No verdict depends on them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct HostFacts {
+    /// The node's own addresses in the cluster's network.
+    pub addresses: Vec<IpAddr>,
+    /// `spec.podCIDRs`: the ranges from which the plugin host-local would assign addresses.
+    pub pod_cidrs: Vec<IpNet>,
+    /// Whether the node runs WireGuard for IPv4, and for IPv6.
+    pub wireguard: [bool; 2],
+    /// Whether the node runs Windows.
+    pub windows: bool,
+    /// Whether a provider runs the pods of the node somewhere else, without a CNI plugin.
+    pub is_virtual: bool,
+    /// Keys and values, each followed by [`END`]. A map would take three times the memory.
+    labels: Box<str>,
+}
+
+/// A character that no valid label contains.
+const END: char = '\0';
+
+impl HostFacts {
+    /// Returns the labels that node selectors match.
+    pub fn labels(&self) -> BTreeMap<String, String> {
+        let mut parts = self.labels.split_terminator(END).map(str::to_owned);
+        std::iter::from_fn(|| parts.next().zip(parts.next())).collect()
+    }
+
+    /// Replaces the labels.
+    pub fn set_labels(&mut self, labels: &BTreeMap<String, String>) {
+        let mut packed = String::new();
+        for (key, value) in labels {
+            if !key.contains(END) && !value.contains(END) {
+                for part in [key, value] {
+                    packed.push_str(part);
+                    packed.push(END);
+                }
+            }
+        }
+        self.labels = packed.into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_kept_with_empty_values() {
+        let labels = [("a", ""), ("b", "1"), ("c\0", "2"), ("d", "")];
+        let mut labels = BTreeMap::from(labels.map(|(k, v)| (k.to_owned(), v.to_owned())));
+        let mut facts = HostFacts::default();
+        facts.set_labels(&labels);
+        labels.remove("c\0");
+        assert_eq!(facts.labels(), labels);
+    }
+}
