@@ -16,6 +16,17 @@ pub(crate) use self::lease::{LeaseWriter, lease_grace, lease_grace_warning};
 use crate::config::Values;
 use crate::execute::event::ActionKind;
 
+/// Names that release 0d8f45f exported with a feature for its tests. They have no effect.
+pub mod fault_injection {
+    ipam::injected_faults! {
+        SkipRecheck, UnreadIsAbsent, IgnoreReturnedNode, IgnoreLiveOptOut, ReleaseAnySequence,
+        ReleaseAnyHandle, IgnoreGracePeriod, KeepLeakTimer, ForgetLeakTimer, ReleaseSingly,
+        IgnoreQuarantine, IgnoreOptOuts, IgnoreLaterReport, IgnoreChangedBasis, LoseUpdates,
+        IgnoreLostLease, SkipTakeOverScan, IgnoreUnsynced, SkipNodeRecheck, IgnoreBrake,
+        IgnoreMassDeparture, ForgetFailure,
+    }
+}
+
 /// The release whose meaning of a name applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Compatibility {

@@ -23,7 +23,6 @@ use ipam_datastore::live::recheck::{LiveEvidence, node_is_absent};
 use crate::execute::cancellation::{CancellableStore, Cancellation};
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};
 use crate::execute::recheck::{Recheck, refusal};
-use crate::fault_injection::{InjectedFault, injected};
 use crate::plan::{Action, Leaked, Observed};
 use crate::state::view::View;
 
@@ -201,9 +200,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
 
     /// Returns why nothing may be released for a node. A departed node must still be absent.
     async fn refuses(&self, node: &str, departed: bool) -> Option<Refusal> {
-        let refuse = departed
-            && !injected(InjectedFault::SkipNodeRecheck)
-            && !node_is_absent(&self.view.cache, self.recheck, node).await;
+        let refuse = departed && !node_is_absent(&self.view.cache, self.recheck, node).await;
         refuse.then_some(Refusal::NodePresent)
     }
 

@@ -33,10 +33,6 @@ pub mod clocks;
 mod compat;
 pub mod config;
 pub mod execute;
-#[cfg(feature = "fault-injection")]
-pub mod fault_injection;
-#[cfg(not(feature = "fault-injection"))]
-mod fault_injection;
 pub mod http;
 pub mod leadership;
 pub mod observe;
@@ -47,3 +43,6 @@ pub mod threads;
 
 #[cfg(test)]
 mod testing;
+
+#[doc(hidden)]
+pub use compat::fault_injection;

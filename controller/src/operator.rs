@@ -20,7 +20,6 @@ use crate::execute::guard::{ExecutionGuard, NoopGuard};
 use crate::execute::index_repair::IndexRepair;
 use crate::execute::recheck::Recheck;
 use crate::execute::report::PassReport;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::StateQuery;
 use crate::operator::context::RunContext;
@@ -119,9 +118,7 @@ impl Operator {
                 self.ledger.recalled = None;
             }
             self.ledger.brake.clear();
-            if !injected(InjectedFault::SkipTakeOverScan) {
-                self.view.cache.mark_all();
-            }
+            self.view.cache.mark_all();
         }
     }
 
@@ -218,11 +215,9 @@ impl Operator {
             guard: &interrupts,
         };
         let done = pass.run(&policy, now).await;
-        interrupts
-            .into_updates()
-            .iter()
-            .filter(|_| !injected(InjectedFault::LoseUpdates))
-            .for_each(|update| self.view.apply(update));
+        for update in interrupts.into_updates() {
+            self.view.apply(&update);
+        }
         // An invalidated cache is reported by the next step: the results of this pass must be
         // published first.
         drop(self.drain(source));

@@ -25,7 +25,6 @@ use rustc_hash::FxHashSet;
 
 pub use self::action::{Action, Leaked, Observed, Plan};
 use crate::clocks::Now;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::state::ledger::{Ledger, Target, TimerKey};
 use crate::state::opt_outs::ActiveOptOuts;
 use crate::state::policy::{Mode, Policy};
@@ -117,9 +116,7 @@ impl<'a> Planner<'a> {
         gone.into_iter()
             .for_each(|(name, node)| self.departed(name, node));
         self.order();
-        if !injected(InjectedFault::IgnoreBrake) {
-            self.brake();
-        }
+        self.brake();
         if self.policy.writes() {
             self.limit();
         }

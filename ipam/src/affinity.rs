@@ -12,7 +12,6 @@ use crate::blocks::BlockIndex;
 use crate::clock::Clock;
 pub use crate::compat::affinity::*;
 use crate::datastore::Datastore;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, Owner, check_host};
 use crate::model::{Affinity, AffinityKind, AffinitySelection, AffinityState, BlockKind, Config};
 use crate::modify::RETRIES;
@@ -102,12 +101,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         })?;
         // The block is read after the affinity: a claim in progress has either rewritten the
         // affinity or created the block.
-        let block = match Table::<BlockKind>::get(&self.store, &cidr).await {
-            Err(StoreError::Undecodable(_)) if injected(InjectedFault::UndecodableIsMissing) => {
-                None
-            }
-            read => read?,
-        };
+        let block = Table::<BlockKind>::get(&self.store, &cidr).await?;
         self.release_seen(&config, owner, &conditions, row, block)
             .await
     }
@@ -142,8 +136,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         {
             return Err(Error::Conflict);
         }
-        let must_be_empty = conditions.must_be_empty && !injected(InjectedFault::ReleaseNonEmpty);
-        if must_be_empty && !seen.is_empty() {
+        if conditions.must_be_empty && !seen.is_empty() {
             return Err(Error::NotEmpty(block.key));
         }
         let marked = match &row {
@@ -175,7 +168,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Gives a marked affinity its former state back, if the owner still has the block. Errors are
     /// ignored: an audit finds the affinity, and the next assignment from the block confirms it.
     async fn unmark(&self, owner: &Owner, before: Row<AffinityKind>, marked: Row<AffinityKind>) {
-        if before.value == marked.value || injected(InjectedFault::LeaveMark) {
+        if before.value == marked.value {
             return;
         }
         let block = Table::<BlockKind>::get(&self.store, &marked.key.1).await;
@@ -215,14 +208,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 
     async fn disown(&self, row: Row<BlockKind>, seen: Block) -> Result<AffinityRelease, Error> {
-        if seen.is_empty() || injected(InjectedFault::DeleteFull) {
-            let row = if injected(InjectedFault::DeleteUnread) {
-                Table::<BlockKind>::get(&self.store, &row.key)
-                    .await?
-                    .unwrap_or(row)
-            } else {
-                row
-            };
+        if seen.is_empty() {
             return match Table::<BlockKind>::delete(&self.store, &row).await {
                 Ok(()) | Err(StoreError::Absent) => Ok(AffinityRelease::Block),
                 Err(e) => Err(Error::of_race(e)),
@@ -281,12 +267,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         check_host(host)?;
         let owner = Owner::Host(host.into());
         let Listing { rows, undecodable } = self.affinities_of_host(host).await?;
-        let own = |of: &Owner, _| *of == owner || injected(InjectedFault::ReleaseOtherHosts);
+        let own = |of: &Owner, _| *of == owner;
         let held = self.held(rows, own).await?;
-        let mut blocks = self.release_all(held, must_be_empty).await?;
-        if injected(InjectedFault::OmitFailures) {
-            blocks.retain(|(_, done)| done.is_ok());
-        }
+        let blocks = self.release_all(held, must_be_empty).await?;
         Ok(HostRelease {
             blocks: blocks
                 .into_iter()

@@ -8,7 +8,6 @@ use ipam_accounting::set::Ranges;
 use ipnet::IpNet;
 
 use crate::block::Prospect;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, Owner};
 use crate::model::{AffinityKind, BlockKind};
 use crate::store::{Listing, Row};
@@ -31,9 +30,7 @@ impl From<Listing<BlockKind>> for BlockIndex {
         let mut index = Self::default();
         for object in listing.undecodable {
             match object.block {
-                Some(_) if injected(InjectedFault::ClaimOverUndecodable) => {}
                 Some(cidr) => drop(index.blocks.insert(cidr, None)),
-                None if injected(InjectedFault::ClaimAnywhere) => {}
                 None => index.unplaced = Some(object.to_string()),
             }
         }

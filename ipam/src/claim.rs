@@ -16,7 +16,6 @@
 use crate::block::{Block, HostReserve};
 use crate::clock::{Clock, round_up};
 use crate::datastore::Datastore;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, Owner};
 use crate::model::{Affinity, AffinityKind, AffinityState, BlockKind};
 use crate::modify::{CreateError, RETRIES, create_over};
@@ -92,11 +91,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         block.affinity = Some(owner.to_string());
         block.claim_time = Some(round_up(now));
         let row = self.pending_row(owner, cidr, row).await?;
-        let row = if injected(InjectedFault::ConfirmFirst) {
-            self.confirm(row).await?
-        } else {
-            row
-        };
         let block = match create_over::<BlockKind, _>(&self.store, &cidr, block).await {
             Ok(row) => row,
             Err(CreateError::Write(StoreError::Exists)) => {
@@ -146,14 +140,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 }
             }
         };
-        if confirmed(&row) {
-            let block = match Table::<BlockKind>::get(&self.store, &cidr).await {
-                Err(_) if injected(InjectedFault::DemoteUnread) => None,
-                read => read?,
-            };
-            if block.is_some() {
-                return Ok(row);
-            }
+        if confirmed(&row) && Table::<BlockKind>::get(&self.store, &cidr).await?.is_some() {
+            return Ok(row);
         }
         Table::<AffinityKind>::update(
             &self.store,

@@ -191,8 +191,44 @@ pub(crate) mod owners {
     pub type OwnerError = crate::Error;
 }
 
-/// The faults that the tests inject, under the names of the feature `planted`.
-#[cfg(feature = "fault-injection")]
+/// Declares names of faults. It has no effect: the code contains no deliberate faults.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! injected_faults {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        #[allow(missing_docs)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum InjectedFault {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl InjectedFault {
+            /// All names.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+        }
+
+        /// Does nothing.
+        pub fn inject(_: Option<InjectedFault>) {}
+
+        #[allow(non_upper_case_globals, dead_code)]
+        pub(crate) const injected: fn(InjectedFault) -> bool = |_| false;
+    };
+}
+
+/// Names that release 0d8f45f exported with a feature for its tests. They have no effect.
+pub mod fault_injection {
+    injected_faults! {
+        ReleaseWithoutSequence, CountAfterWrite, CountOnce, CountSecondOnce, LowerBeforeRelease,
+        LowerDeletes, UndoUnknown, UnknownIsDone, WriteOldDecision, DeleteUnread, DeleteFull,
+        DropCounts, MoveAnything, ReleaseOthers, GoneIsDeleted, LowerAnyRow, ConfirmFirst,
+        UnlimitedClaims, LeaveMark, DemoteUnread, UnreadIsMissing, UnreadIsUnknown,
+        UndecodableIsMissing, ClaimOverUndecodable, ClaimAnywhere, ReleaseOtherHosts,
+        ReleaseNonEmpty, OmitFailures, AuditUndecodable, UndoAnyAllocation, CoolUnused,
+        KeepUndone,
+    }
+}
+
+/// The same names as release 251a9ad exported them.
 pub mod planted {
     #[doc(hidden)]
     #[deprecated = "use `InjectedFault`"]

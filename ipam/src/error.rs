@@ -6,7 +6,6 @@ use ipnet::IpNet;
 
 use crate::block::BlockError;
 pub use crate::error_class::{ErrorClass, chain};
-use crate::fault_injection::{InjectedFault, injected};
 use crate::handles::{CountError, HandleRelease};
 use crate::ids::{BlockCidr, HandleId, NameError};
 use crate::modify::{ModifyError, RETRIES};
@@ -184,9 +183,6 @@ impl Error {
     fn of_modify<E>(e: ModifyError<E>, own: impl FnOnce(E) -> Self) -> Self {
         match e {
             ModifyError::Own(e) => own(e),
-            ModifyError::Read(e) if injected(InjectedFault::UnreadIsUnknown) => {
-                Self::UnknownOutcome(e)
-            }
             ModifyError::Read(e) | ModifyError::Refused(e) => Self::Store(e),
             ModifyError::TooManyRetries => Self::TooManyRetries,
             ModifyError::Unknown(e) => Self::UnknownOutcome(e),

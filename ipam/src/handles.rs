@@ -15,7 +15,6 @@ use std::net::IpAddr;
 use crate::clock::Clock;
 use crate::datastore::Datastore;
 use crate::error_class::chain;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, HandleId};
 use crate::model::{BlockKind, Handle, HandleKind};
 use crate::modify::{Change, CreateError, ModifyError, RETRIES, create_over, modify, modify_from};
@@ -177,7 +176,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                     counted.last = Some(row);
                     return Ok(());
                 }
-                Err(StoreError::Exists) if injected(InjectedFault::CountOnce) => return Ok(()),
                 Err(StoreError::Exists) => {}
                 Err(e @ StoreError::Unavailable(_)) => return Err(ModifyError::Unknown(e)),
                 Err(e) => return Err(ModifyError::Refused(e)),
@@ -191,11 +189,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                     Ok(Change::Write(more, Some(row.uid.clone())))
                 });
             if let Some(row) = there.await? {
-                if let Some(second) = &mut counted.second
-                    && injected(InjectedFault::CountSecondOnce)
-                {
-                    second.row = Some(row.clone());
-                }
                 counted.add(n, row);
                 return Ok(());
             }
@@ -277,7 +270,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 }
 
 fn same_row(row: &Row<HandleKind>, uid: &Uid) -> bool {
-    row.uid == *uid || injected(InjectedFault::LowerAnyRow)
+    row.uid == *uid
 }
 
 /// Returns the handle with `n` more addresses of a block.
@@ -331,13 +324,11 @@ fn lowered(
             _ => drop(handle.blocks.insert(*cidr, left)),
         }
     }
-    Ok(
-        if handle.blocks.is_empty() || injected(InjectedFault::LowerDeletes) {
-            Change::Delete(())
-        } else {
-            Change::Write(handle, ())
-        },
-    )
+    Ok(if handle.blocks.is_empty() {
+        Change::Delete(())
+    } else {
+        Change::Write(handle, ())
+    })
 }
 
 #[cfg(test)]

@@ -66,10 +66,6 @@ pub mod config;
 pub mod datastore;
 pub mod error;
 mod error_class;
-#[cfg(feature = "fault-injection")]
-pub mod fault_injection;
-#[cfg(not(feature = "fault-injection"))]
-mod fault_injection;
 pub mod handle_ids;
 mod handles;
 pub mod ids;
@@ -94,10 +90,9 @@ pub use assign::{
 };
 pub use block::{Attribute, Block, HostReserve};
 pub use clock::{Clock, MonotonicClock, SystemClock, Time};
-#[cfg(feature = "fault-injection")]
-#[doc(hidden)]
-pub use compat::planted;
 pub use compat::root::*;
+#[doc(hidden)]
+pub use compat::{fault_injection, planted};
 pub use datastore::Datastore;
 pub use error::{Error, ErrorClass};
 pub use futures::Stream;

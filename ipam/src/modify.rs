@@ -1,7 +1,6 @@
 //! The read-modify-write loop through which contended rows are changed.
 
 use crate::error_class::ErrorClass;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::store::{Kind, Row, StoreError, Table};
 
 /// Maximum number of attempts to change a row while other clients keep changing it.
@@ -97,19 +96,10 @@ where
     for _ in 0..RETRIES {
         let row = match known.take() {
             Some(row) => Some(row),
-            None => match store.get(key).await {
-                Err(_) if injected(InjectedFault::UnreadIsMissing) => None,
-                read => read.map_err(ModifyError::Read)?,
-            },
+            None => store.get(key).await.map_err(ModifyError::Read)?,
         };
         let (written, answer) = match (f(row.as_ref()).map_err(ModifyError::Own)?, row) {
             (Change::Keep(answer), _) | (Change::Delete(answer), None) => return Ok(answer),
-            (Change::Write(value, answer), Some(row))
-                if injected(InjectedFault::WriteOldDecision) =>
-            {
-                let row = store.get(key).await.ok().flatten().unwrap_or(row);
-                (store.update(Row { value, ..row }).await.map(drop), answer)
-            }
             (Change::Write(value, answer), Some(row)) => {
                 (store.update(Row { value, ..row }).await.map(drop), answer)
             }
@@ -120,9 +110,6 @@ where
             },
             // If another client has deleted the row in the meantime, `f` is called again without a
             // row and decides what that means.
-            (Change::Delete(answer), Some(row)) if injected(InjectedFault::GoneIsDeleted) => {
-                (gone_is_fine(store.delete(&row).await), answer)
-            }
             (Change::Delete(answer), Some(row)) => (store.delete(&row).await, answer),
         };
         match written {

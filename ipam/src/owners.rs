@@ -9,7 +9,6 @@ use crate::block::{Attribute, Block, BlockError};
 use crate::clock::Clock;
 pub use crate::compat::owners::*;
 use crate::datastore::Datastore;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::handles::Counted;
 use crate::ids::{BlockCidr, HandleId, check_handle};
 use crate::model::{BlockKind, HandleKind};
@@ -213,11 +212,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             let current = row.filter(|r| r.uid == uid).ok_or(Error::NotAssigned(ip))?;
             let mut block = current.value.clone();
             block.collect(self.clock.now(), self.frees_after(&config));
-            let (from, there) = movable(if injected(InjectedFault::MoveAnything) {
-                &seen
-            } else {
-                &block
-            })?;
+            let (from, there) = movable(&block)?;
             if there {
                 return Ok(Change::Keep(None));
             }

@@ -33,7 +33,6 @@ pub use crate::compat::release::*;
 use crate::datastore::Datastore;
 #[doc(hidden)]
 pub use crate::error_class::chain;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::handles::HandleRelease;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{BlockKind, Config, HandleKind, PoolKind};
@@ -272,23 +271,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         &self,
         cidr: BlockCidr,
         InOneBlock {
-            mut options,
+            options,
             row: mut block,
         }: InOneBlock,
         config: &Config,
         known: &Handles,
     ) -> InBlock {
-        if injected(InjectedFault::ReleaseWithoutSequence) {
-            options.iter_mut().for_each(|o| o.seq = None);
-        }
-        for row in known
-            .values()
-            .flatten()
-            .flatten()
-            .filter(|_| injected(InjectedFault::LowerBeforeRelease))
-        {
-            self.decrement_handle(row, &[(cidr, 1)]).await;
-        }
         let mut rows: Handles = BTreeMap::new();
         for _ in 0..RETRIES {
             let first = block.take();
@@ -349,29 +337,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .ok_or_else(|| Error::HandleNotFound(handle.clone()))?;
         let (mut ips, mut counts, mut gone, mut failed) = (Vec::new(), Vec::new(), false, None);
         let mut changed = Vec::new();
-        for (&cidr, &entry) in &row.value.blocks {
+        for &cidr in row.value.blocks.keys() {
             let released = modify::<BlockKind, _, _, Infallible, _>(&self.store, &cidr, |row| {
                 let Some(row) = row else {
                     return Ok(Change::Keep(None));
                 };
                 let mut block = row.value.clone();
                 let now = round_up(self.clock.now());
-                let mut released =
+                let released =
                     block.release_by_handle(handle, None, now, self.frees_after(&config));
-                for other in row
-                    .value
-                    .attributes
-                    .iter()
-                    .filter_map(|a| a.handle.as_deref())
-                    .filter(|_| injected(InjectedFault::ReleaseOthers))
-                {
-                    released.extend(block.release_by_handle(
-                        &HandleId::new(other),
-                        None,
-                        now,
-                        self.frees_after(&config),
-                    ));
-                }
                 let owner = block.owner();
                 Ok(if released.is_empty() {
                     Change::Keep(Some((released, None)))
@@ -383,11 +357,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Ok(Some((released, owner))) => {
                     // A block without addresses of the handle keeps its entry, which index repair
                     // corrects.
-                    let n = if injected(InjectedFault::DropCounts) {
-                        entry
-                    } else {
-                        released.len() as i64
-                    };
+                    let n = released.len() as i64;
                     counts.extend((n > 0).then_some((cidr, n)));
                     ips.extend(released);
                     changed.push((cidr, owner));

@@ -354,16 +354,14 @@ def report(known, accepted):
 def main():
     root, out, listed, accepted = (pathlib.Path(argument).absolute() for argument in sys.argv[1:5])
     part, parts = map(int, sys.argv[5].split("/"))
-    # The tests of the schedule explorer decide about the guards of injected faults.
-    every = json.loads(listed.read_text())
-    mutants = [mutant for mutant in every if "match guard injected(" not in mutant["name"]]
+    mutants = json.loads(listed.read_text())
     tree, results = out / "tree", out / "results.json"
     commit = prepare(root, tree)
     known = json.loads(results.read_text()) if results.exists() else {"commit": None}
     if known["commit"] != commit:
         known = {"commit": commit, "caught": {}, "survivors": [], "before": known.get("before", {}) | known.get("caught", {})}
     unviable = build(tree, mutants)
-    print(f"of {len(every)} mutants, {len(unviable)} do not compile and {len(every) - len(mutants)} concern injected faults", flush=True)
+    print(f"of {len(mutants)} mutants, {len(unviable)} do not compile", flush=True)
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as workers:
         judge = Judge(reach(tree, workers))
         names = {n: m["name"] for n, m in enumerate(mutants) if n not in unviable and n % parts == part - 1}

@@ -6,7 +6,6 @@ pub use ipam_datastore::live::recheck::{ClusterRecheck, LiveNode, NoRecheck, Rec
 use ipam_datastore::live::recheck::{LiveEvidence, Objection, Terms};
 
 use crate::execute::guard::Refusal;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::plan::Leaked;
 
 /// Returns why a leak must not be released, or `None` if `fresh` confirms the release.
@@ -33,13 +32,7 @@ pub(crate) fn refusal(
         Objection::OptedOut => Refusal::OptedOut,
         Objection::NodePresent => Refusal::NodePresent,
     };
-    let ignored = match refusal {
-        Refusal::Unknown => injected(InjectedFault::UnreadIsAbsent),
-        Refusal::OptedOut => injected(InjectedFault::IgnoreLiveOptOut),
-        Refusal::NodePresent => injected(InjectedFault::IgnoreReturnedNode),
-        _ => false,
-    };
-    (!ignored && !injected(InjectedFault::SkipRecheck)).then_some(refusal)
+    Some(refusal)
 }
 
 #[cfg(test)]

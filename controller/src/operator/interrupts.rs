@@ -17,7 +17,6 @@ use ipam_datastore::update::{ControllerSettings, SyncState};
 
 use crate::clocks::agrees;
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};
-use crate::fault_injection::{InjectedFault, injected};
 use crate::state::feed::UpdateSource;
 use crate::state::opt_outs::OptOutAnnotations;
 use crate::state::view::{View, content};
@@ -204,9 +203,7 @@ impl<'a, P: ExecutionGuard, S: UpdateSource> Interrupts<'a, P, S> {
                 // The recheck before a release only reads the recorded owner and node, so another
                 // pod or node that reports the address must be noticed here.
                 let released = |ip: &IpAddr| next.ips.contains(ip);
-                *upset |= (self.premises.upset_by(&update, next)
-                    && !injected(InjectedFault::IgnoreChangedBasis))
-                    || (ips.iter().any(released) && !injected(InjectedFault::IgnoreLaterReport));
+                *upset |= self.premises.upset_by(&update, next) || ips.iter().any(released);
                 reported.extend(ips);
                 kept.push(update);
             });
@@ -253,7 +250,6 @@ impl<P: ExecutionGuard, S: UpdateSource> ExecutionGuard for Interrupts<'_, P, S>
     fn halt(&self) -> Option<Refusal> {
         self.inner
             .halt()
-            .filter(|_| !injected(InjectedFault::IgnoreLostLease))
             .or_else(|| self.upset().then_some(Refusal::Outdated))
     }
 }

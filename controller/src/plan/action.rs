@@ -11,7 +11,6 @@ use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::Wait;
 use ipnet::IpNet;
 
-use crate::fault_injection::{InjectedFault, injected};
 use crate::state::ledger::Order;
 
 /// A leaked address to release.
@@ -42,14 +41,6 @@ pub struct Leaked {
 impl Leaked {
     /// Returns the release of exactly this allocation.
     pub fn release(&self) -> Release {
-        if injected(InjectedFault::ReleaseAnyHandle) {
-            return Release::anything(self.ip);
-        }
-        if let Some(handle) = &self.handle
-            && injected(InjectedFault::ReleaseAnySequence)
-        {
-            return Release::of_handle(self.ip, handle);
-        }
         Release::exact(self.ip, self.handle.as_deref(), self.seq, Some(self.block))
             .judged(self.entry)
     }

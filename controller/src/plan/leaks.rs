@@ -10,7 +10,6 @@ use ipam_accounting::{Inventory, Verdict, judge};
 use rustc_hash::FxHashSet;
 
 use super::{Action, Leaked, Planner};
-use crate::fault_injection::{InjectedFault, injected};
 use crate::state::ledger::{PreviewedAction, SeenLeak};
 
 /// Allocations that are only released together.
@@ -27,8 +26,7 @@ impl ReleaseUnit {
     pub(super) fn of(cache: &Inventory, at: AllocRef, slot: &Slot) -> Self {
         let first = slot
             .handle()
-            .and_then(|handle| cache.sandbox(handle).first().copied())
-            .filter(|_| !injected(InjectedFault::ReleaseSingly));
+            .and_then(|handle| cache.sandbox(handle).first().copied());
         first.map_or(Self::Single(at), Self::Handle)
     }
 }
@@ -81,13 +79,11 @@ impl Planner<'_> {
                 ReleaseState::Open {
                     due: Some(due),
                     with_node: false,
-                } if due <= self.now || injected(InjectedFault::IgnoreGracePeriod) => {
-                    self.release(together)
-                }
+                } if due <= self.now => self.release(together),
                 ReleaseState::Open {
                     due: Some(due),
                     with_node: false,
-                } if !injected(InjectedFault::ForgetLeakTimer) => {
+                } => {
                     if let Some(at) = self.members(together).first()
                         && let Some(block) = self.view.cache.block(at.block)
                     {
@@ -122,10 +118,7 @@ impl Planner<'_> {
         let state = view.cache.unit_state(
             &members,
             |block, slot| self.member(block, slot),
-            |block, slot| {
-                opt_outs.allocation(block, slot).is_some()
-                    && !injected(InjectedFault::IgnoreOptOuts)
-            },
+            |block, slot| opt_outs.allocation(block, slot).is_some(),
             &policy.limits,
         );
         let held = if let ReleaseState::Held(by) = state {
@@ -144,10 +137,7 @@ impl Planner<'_> {
     /// Returns the state of one allocation for the schedule, and records a leak in the ledger.
     pub(super) fn member(&mut self, block: &CachedBlock, slot: &Slot) -> Member {
         let mut member = self.view.cache.member(block, slot, self.now);
-        if member.wait == Wait::Now
-            && self.is_suspect_departure(block.cidr, slot)
-            && !injected(InjectedFault::IgnoreMassDeparture)
-        {
+        if member.wait == Wait::Now && self.is_suspect_departure(block.cidr, slot) {
             member.wait = Wait::Grace;
         }
         let Some(leak) = member.verdict.leak() else {

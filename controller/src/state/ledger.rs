@@ -20,7 +20,6 @@ use ipam_accounting::schedule::{HeldBy, Wait};
 use ipnet::IpNet;
 use rustc_hash::FxBuildHasher;
 
-use crate::fault_injection::{InjectedFault, injected};
 use crate::state::brake::Brake;
 use crate::state::departures::Departures;
 use crate::state::history::Journal;
@@ -246,9 +245,9 @@ impl Ledger {
             wait,
         } = seen;
         let entries = self.leaks.entry(block.cidr).or_default();
-        let known = entries.get(&slot.ordinal).filter(|e| {
-            (e.seq == slot.seq && e.entry == slot.entry) || injected(InjectedFault::KeepLeakTimer)
-        });
+        let known = entries
+            .get(&slot.ordinal)
+            .filter(|e| e.seq == slot.seq && e.entry == slot.entry);
         let again = |e: &LeakEntry| {
             leak == Leak::PodRecreated && (e.leak, e.recreated) != (leak, recreated)
         };
@@ -395,9 +394,7 @@ impl Ledger {
                 failures,
             },
         );
-        if let Some(subject) = wakes
-            && (worked || !injected(InjectedFault::ForgetFailure))
-        {
+        if let Some(subject) = wakes {
             self.timers.lower(subject, until);
         }
     }

@@ -12,7 +12,6 @@ use ipam_datastore::opt_out::OptOut;
 use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_datastore::{ApiGroup, Update};
 
-use crate::fault_injection::{InjectedFault, injected};
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
 
 /// Why the operator must not act at the moment.
@@ -177,7 +176,6 @@ impl View {
     pub fn apply(&mut self, update: &Update) {
         self.review.apply(update);
         match update {
-            Update::Quarantine(_) if injected(InjectedFault::IgnoreQuarantine) => {}
             Update::Block(RowEvent::Synced) => self.full(ResourceKind::Block),
             Update::Affinity(RowEvent::Synced) => self.full(ResourceKind::Affinity),
             Update::Pool(RowEvent::Synced) => self.full(ResourceKind::Pool),
@@ -384,7 +382,7 @@ impl View {
                     .iter()
                     .filter_map(|w| self.lacks(*w))
                     .collect();
-                if lacking.is_empty() || injected(InjectedFault::IgnoreUnsynced) {
+                if lacking.is_empty() {
                     Ok(())
                 } else {
                     Err(NotReady::NotSynced(lacking.join(", ")))

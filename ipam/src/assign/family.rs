@@ -26,7 +26,6 @@ use crate::claim::{CREATED_PER_READING, ClaimError, Owned};
 use crate::clock::{Clock, Time};
 use crate::datastore::Datastore;
 use crate::error::chain;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::handles::{CountError, Counted};
 use crate::ids::{BlockCidr, Owner};
 use crate::model::{AffinityKind, BlockKind, HandleKind};
@@ -500,13 +499,4 @@ fn collected(block: &Block, now: Time, work: &Work<'_>) -> Block {
     let mut block = block.clone();
     block.collect(now, crate::frees_after(work.collects, &work.seen.config));
     block
-}
-
-/// Passes on the error of a block write, except that an injected fault can turn an unknown outcome
-/// into success.
-fn as_done(e: StoreError) -> Result<Option<Row<BlockKind>>, StoreError> {
-    match e {
-        StoreError::Unavailable(_) if injected(InjectedFault::UnknownIsDone) => Ok(None),
-        e => Err(e),
-    }
 }

@@ -10,7 +10,6 @@ use crate::block::Stale;
 use crate::clock::Clock;
 use crate::datastore::Datastore;
 use crate::error::chain;
-use crate::fault_injection::{InjectedFault, injected};
 use crate::release::Outcome;
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
@@ -54,9 +53,6 @@ impl FamilyAssignment {
                     | Outcome::AlreadyFree
                     | Outcome::Stale(Stale::Sequence { .. } | Stale::Handle),
                 ) => freed += 1,
-                Some(Outcome::Unknown(_)) if injected(InjectedFault::KeepUndone) => {
-                    self.ips.push(ip)
-                }
                 Some(Outcome::Unknown(e)) => {
                     self.unknown.push(ip);
                     self.say_kept(e);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::BlockCidr;
 use crate::model::{AffinityKind, BlockKind, HandleKind};
 use crate::store::{Kind as _, UndecodableObject};
@@ -39,11 +38,6 @@ pub(super) struct Unclear {
 
 impl Unclear {
     pub(super) fn new(bad: &[UndecodableObject], missing: MissingKinds) -> Self {
-        let bad = if injected(InjectedFault::AuditUndecodable) {
-            &[]
-        } else {
-            bad
-        };
         let of = |kind: &'static str| bad.iter().filter(move |b| b.kind == kind);
         Self {
             blocks: bad.iter().filter_map(|b| b.block).collect(),

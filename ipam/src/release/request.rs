@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use ipam_accounting::facts::EntryFingerprint;
 
 use crate::block::{Block, HandleCheck, ReleaseOption};
-use crate::fault_injection::{InjectedFault, injected};
 use crate::ids::{BlockCidr, HandleId};
 
 /// An allocation to release, with the conditions for its release.
@@ -79,10 +78,7 @@ impl Release {
         let (entry, seq) = (block.entry(ordinal)?, block.seq_of(ordinal));
         let exact = Self::exact(ip, entry.handle.as_deref(), seq, Some(block.cidr));
         let mut release = exact.judged(entry.fingerprint());
-        if injected(InjectedFault::UndoAnyAllocation) {
-            release = Self::anything(ip);
-        }
-        release.option.unused = !injected(InjectedFault::CoolUnused);
+        release.option.unused = true;
         Some(release)
     }
 

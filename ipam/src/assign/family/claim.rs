@@ -40,7 +40,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 return Ok(None);
             }
             let begun = self.begun(work).await?;
-            if begun.is_none() && !(work.lost > 0 && injected(InjectedFault::UnlimitedClaims)) {
+            if begun.is_none() {
                 check_limits(work, limit)?;
             }
             let Some(found) = begun.map(Found::Missing).or_else(|| self.find(work)) else {

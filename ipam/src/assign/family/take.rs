@@ -20,8 +20,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await;
         work.handle = counted.row();
         work.ahead.counted = counted.take_second().or(work.ahead.counted.take());
-        let unknown =
-            matches!(done, Err(Error::UnknownOutcome(_))) && !injected(InjectedFault::UndoUnknown);
+        let unknown = matches!(done, Err(Error::UnknownOutcome(_)));
         if let Some(handle) = work.args.handle.as_deref()
             && !unknown
         {
@@ -92,9 +91,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 return Ok(BlockAttempt::Some);
             }
             let n = taken.len();
-            if !injected(InjectedFault::CountAfterWrite)
-                && !self.count_more(work, cidr, n, counted).await?
-            {
+            if !self.count_more(work, cidr, n, counted).await? {
                 capped += 1;
                 if let Some(ips) = self.at_cap(work, capped).await? {
                     return Ok(BlockAttempt::HandleHas(ips));
@@ -102,25 +99,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 continue;
             }
             block.seq = block.next_seq();
-            match Table::<BlockKind>::update(
-                &self.store,
-                Row {
-                    value: block,
-                    ..current
-                },
-            )
-            .await
-            .map(Some)
-            .or_else(as_done)
-            {
+            let row = Row {
+                value: block,
+                ..current
+            };
+            match Table::<BlockKind>::update(&self.store, row).await {
                 Ok(written) => {
-                    if injected(InjectedFault::CountAfterWrite) {
-                        drop(self.count_more(work, cidr, n, counted).await);
-                    }
                     counted.took(if handle.is_some() { n } else { 0 });
-                    written.iter().for_each(|row| work.wrote(row, &taken));
+                    work.wrote(&written, &taken);
                     work.got.ips.extend(taken);
-                    work.last = written.filter(|_| affine);
+                    work.last = affine.then_some(written);
                     return Ok(BlockAttempt::Some);
                 }
                 Err(StoreError::Conflict | StoreError::Absent | StoreError::Exists) => {}
@@ -157,7 +145,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 )
                 .await
             {
-                Ok(()) if injected(InjectedFault::CountOnce) => break,
                 Ok(()) => {}
                 Err(ModifyError::Own(CountError::Full)) => return Ok(false),
                 Err(e) => return Err(Error::of_count(handle, e)),
