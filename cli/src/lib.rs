@@ -14,7 +14,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`command`] | the list of commands |
+//! | [`command_line`] | the list of commands |
 //! | [`args`] | arguments that several commands share |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
 //! | [`opt_outs`] | the opt-outs of the operator's configuration |
@@ -24,7 +24,7 @@
 //! | `compat` | arguments and JSON of release 251a9ad |
 
 pub mod args;
-pub mod command;
+pub mod command_line;
 mod commands;
 #[doc(hidden)]
 pub mod compat;
@@ -41,7 +41,8 @@ use std::process::ExitCode;
 
 use clap::CommandFactory as _;
 
-use crate::command::{Cli, Command};
+pub use crate::command_line as command;
+use crate::command_line::{Cli, Command};
 pub use crate::commands::{
     check, collect, completion, configure, diff, explain, lock, release, repair, show, split,
     status, stuck, top, version,

@@ -107,14 +107,14 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
             }
         }
         self.guard.releasing(PendingRelease::default());
-        results.extend(self.tidy(actions).await);
+        results.extend(self.clean_up(actions).await);
         results
     }
 
     /// Collects cooled addresses, and releases blocks and affinities.
-    async fn tidy(&self, actions: &[Action]) -> Vec<ActionResult> {
+    async fn clean_up(&self, actions: &[Action]) -> Vec<ActionResult> {
         let (mut results, mut unfinished) = (Vec::new(), BTreeSet::new());
-        let begun = self.guard.seconds();
+        let start = self.guard.seconds();
         for action in actions
             .iter()
             .filter(|action| !matches!(action, Action::Release(_)))
@@ -123,14 +123,14 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
             let done = match (self.guard.halt(), action) {
                 (_, Action::Release(_)) => continue,
                 (Some(why), _) => ActionOutcome::Refused(why),
-                _ if self.guard.seconds() - begun >= CLEANUP_SECONDS => ActionOutcome::Deferred,
+                _ if self.guard.seconds() - start >= CLEANUP_SECONDS => ActionOutcome::Deferred,
                 (None, Action::CollectCold(block) | Action::ReleaseBlock { block, .. })
                     if self.is_used_by_now(*block) =>
                 {
                     ActionOutcome::Deferred
                 }
                 (None, Action::CollectCold(block)) => {
-                    self.begun(async |ipam| collect(ipam, *block, self.config).await)
+                    self.run_to_end(async |ipam| collect(ipam, *block, self.config).await)
                         .await
                 }
                 (
@@ -148,7 +148,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                         .or_else(|| self.guard.halt())
                     {
                         None => {
-                            self.begun(async |ipam| {
+                            self.run_to_end(async |ipam| {
                                 release_block(ipam, node, *block, observed).await
                             })
                             .await
@@ -222,18 +222,18 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 results.extend(
                     members
                         .iter()
-                        .map(|m| one(m, ActionOutcome::Deferred, fresh.describe(m.at))),
+                        .map(|m| release_result(m, ActionOutcome::Deferred, fresh.describe(m.at))),
                 );
                 continue;
             }
             let refuses = |m| refusal(&self.view.cache, &fresh, m, self.config.cooldown());
             match members.iter().find_map(refuses) {
                 None => confirmed.extend(members.iter()),
-                Some(why) => results.extend(
-                    members
-                        .iter()
-                        .map(|m| one(m, ActionOutcome::Refused(why), fresh.describe(m.at))),
-                ),
+                Some(why) => {
+                    results.extend(members.iter().map(|m| {
+                        release_result(m, ActionOutcome::Refused(why), fresh.describe(m.at))
+                    }))
+                }
             }
         }
         while !confirmed.is_empty() {
@@ -247,7 +247,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 .stoppable(
                     |_| true,
                     async |ipam| {
-                        ipam.only_releasing()
+                        ipam.without_cleanup()
                             .release_ips_with_handles(&exact, known)
                             .await
                     },
@@ -262,9 +262,9 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 report.outcomes
             });
             results.extend(now.into_iter().map(|m| {
-                one(
+                release_result(
                     m,
-                    unless_stopped(done(&outcomes, m.ip), &stop),
+                    unless_stopped(release_outcome(&outcomes, m.ip), &stop),
                     fresh.describe(m.at),
                 )
             }));
@@ -275,7 +275,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
 
     /// Runs an action that takes several writes. Once begun, only the loss of leadership or a
     /// shutdown stops the action halfway.
-    async fn begun(
+    async fn run_to_end(
         &self,
         action: impl AsyncFnOnce(&Ipam<CancellableStore<S>, &C>) -> ActionOutcome,
     ) -> ActionOutcome {
@@ -303,7 +303,7 @@ fn refused(handles: &[&Vec<Leaked>], why: Refusal) -> Vec<ActionResult> {
     handles
         .iter()
         .flat_map(|h| h.iter())
-        .map(|m| one(m, ActionOutcome::Refused(why), String::new()))
+        .map(|m| release_result(m, ActionOutcome::Refused(why), String::new()))
         .collect()
 }
 
@@ -316,7 +316,7 @@ fn unless_stopped(done: ActionOutcome, stop: &Cancellation) -> ActionOutcome {
 }
 
 /// Returns the result for one address.
-fn done(
+fn release_outcome(
     outcomes: &std::result::Result<BTreeMap<IpAddr, Outcome>, Error>,
     ip: IpAddr,
 ) -> ActionOutcome {
@@ -334,7 +334,7 @@ fn done(
     }
 }
 
-fn one(leaked: &Leaked, done: ActionOutcome, evidence: String) -> ActionResult {
+fn release_result(leaked: &Leaked, done: ActionOutcome, evidence: String) -> ActionResult {
     ActionResult {
         action: Action::Release(vec![leaked.clone()]),
         done,

@@ -56,7 +56,7 @@ fn main() -> ExitCode {
     let done = match what {
         Command::Run(run) => operate(&run),
         Command::Config(show) => configuration(&show),
-        Command::Healthcheck(ask) => well(&ask),
+        Command::Healthcheck(args) => run_healthcheck(&args),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -127,10 +127,10 @@ fn access(cluster: &ClusterArgs) -> Access {
     }
 }
 
-fn well(ask: &HealthcheckArgs) -> anyhow::Result<()> {
+fn run_healthcheck(args: &HealthcheckArgs) -> anyhow::Result<()> {
     print!(
         "{}",
-        runtime()?.block_on(healthcheck(&ask.url, ask.insecure))?
+        runtime()?.block_on(healthcheck(&args.url, args.insecure))?
     );
     Ok(())
 }
@@ -145,8 +145,8 @@ fn configuration(show: &ConfigArgs) -> anyhow::Result<()> {
     let (configured, config) =
         FollowedConfig::first(given, show.sources.file(), SystemClock.now())?;
     require_safe(&configured)?;
-    let asked = show.cluster.kubeconfig.is_some() || show.cluster.context.is_some();
-    let settings = if asked {
+    let names_cluster = show.cluster.kubeconfig.is_some() || show.cluster.context.is_some();
+    let settings = if names_cluster {
         runtime()?.block_on(async {
             let connection = Connection::new(access(&show.cluster)).await?;
             let group = match config.api_group {

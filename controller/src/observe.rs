@@ -6,6 +6,7 @@ pub(crate) mod changes;
 pub mod cluster_names;
 pub mod conditions;
 pub mod counters;
+pub mod departed;
 pub mod dependencies;
 pub mod events;
 pub mod gauges;
@@ -14,7 +15,6 @@ mod opt_outs;
 mod publish;
 pub mod sender;
 pub mod snapshot;
-pub mod states;
 pub mod status;
 mod transitions;
 pub mod usage;
@@ -43,8 +43,8 @@ use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::{PassSummary, Status};
 use crate::observe::transitions::TransitionTracker;
 use crate::observe::usage::usage;
-use crate::state::feed::UpdateSource;
 use crate::state::ledger::Totals;
+use crate::state::sources::UpdateSource;
 
 /// Interval at which the expensive gauges of the cluster are computed.
 const GAUGE_INTERVAL: TimeDelta = TimeDelta::seconds(5);

@@ -25,9 +25,9 @@ use crate::observe::status::StateQuery;
 use crate::operator::context::RunContext;
 use crate::operator::interrupts::Interrupts;
 use crate::operator::pass::Pass;
-use crate::state::feed::UpdateSource;
 use crate::state::ledger::Ledger;
 use crate::state::policy::Policy;
+use crate::state::sources::UpdateSource;
 use crate::state::view::{Gate, View};
 use crate::threads::OwnThread;
 
@@ -126,16 +126,16 @@ impl Operator {
     /// whether the clocks count as synchronised, all blocks are checked again: addresses whose
     /// cooldown is over may have become collectable.
     pub fn set_skew(&mut self, skew: Option<TimeDelta>) {
-        let before = self.in_step();
+        let before = self.clocks_agree();
         self.skew = skew;
-        if self.in_step() != before {
+        if self.clocks_agree() != before {
             self.view.cache.mark_all();
         }
     }
 
     /// Returns whether the local clock is known to agree with the API server's. Always true for a
     /// dump, which has no other clock.
-    fn in_step(&self) -> bool {
+    fn clocks_agree(&self) -> bool {
         agrees(self.skew) || (self.skew.is_none() && !self.view.is_live())
     }
 
@@ -154,7 +154,7 @@ impl Operator {
         Policy {
             active: self.active,
             paused: self.config.paused,
-            in_step: self.in_step(),
+            in_step: self.clocks_agree(),
             // Timestamps in a dump are compared with the local clock.
             server_ahead: self.skew.or((!self.view.is_live()).then(TimeDelta::zero)),
             mode: self.config.mode,

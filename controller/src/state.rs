@@ -8,11 +8,13 @@
 
 pub mod brake;
 pub mod departures;
-pub mod feed;
 pub mod history;
 pub mod ledger;
 pub mod policy;
 pub mod rate;
+pub mod sources;
 pub mod view;
 
+#[doc(hidden)]
+pub use self::sources as feed;
 pub use ipam_datastore::opt_outs;

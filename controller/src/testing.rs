@@ -15,8 +15,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::state::feed::{MemFeed, UpdateSource as _};
 use crate::state::ledger::Ledger;
+use crate::state::sources::{MemFeed, UpdateSource as _};
 use crate::state::view::View;
 
 /// Creates a cluster from a script (`ipam_tests::script`). Returns its store, the feed that follows

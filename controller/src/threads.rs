@@ -52,7 +52,7 @@ impl<T> Future for OwnThread<T> {
 ///
 /// # Panics
 /// Panics outside of a runtime.
-pub fn beside<T, F>(
+pub fn spawn_on_runtime<T, F>(
     name: &'static str,
     work: impl FnOnce() -> F + Send + 'static,
 ) -> Result<OwnThread<T>, ThreadError>
@@ -71,7 +71,7 @@ where
 ///
 /// # Errors
 /// Fails if the thread or its runtime cannot be created.
-pub fn apart<T, F>(
+pub fn spawn_with_runtime<T, F>(
     name: &'static str,
     work: impl FnOnce() -> F + Send + 'static,
 ) -> Result<OwnThread<T>, ThreadError>
@@ -115,6 +115,9 @@ async fn unless_dropped<T, F: Future<Output = T>>(
     drop(outcome.send(done));
 }
 
+#[doc(hidden)]
+pub use self::{spawn_on_runtime as beside, spawn_with_runtime as apart};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,15 +134,15 @@ mod tests {
     fn blocked_thread_does_not_delay_others() {
         let (release, released) = std::sync::mpsc::channel::<()>();
         runtime().block_on(async {
-            let blocked = beside("blocked", move || async move {
+            let blocked = spawn_on_runtime("blocked", move || async move {
                 assert!(released.recv().is_ok())
             })
             .expect("starts");
-            let beside = beside("beside", || async {
+            let beside = spawn_on_runtime("beside", || async {
                 std::thread::current().name().map(str::to_owned)
             })
             .expect("starts");
-            let apart = apart("apart", || async {
+            let apart = spawn_with_runtime("apart", || async {
                 std::thread::current().name().map(str::to_owned)
             })
             .expect("starts");
@@ -154,14 +157,15 @@ mod tests {
     fn dropped_work_is_cancelled_and_a_panic_is_an_error() {
         runtime().block_on(async {
             let (held, dropped) = oneshot::channel::<()>();
-            let forever = apart("forever", move || async move {
+            let forever = spawn_with_runtime("forever", move || async move {
                 let _held = held;
                 std::future::pending::<()>().await;
             });
             drop(forever.expect("starts"));
             assert!(dropped.await.is_err(), "the work was dropped");
-            let panics = beside("panics", || async { assert_eq!(1, 2, "deliberate panic") })
-                .expect("starts");
+            let panics =
+                spawn_on_runtime("panics", || async { assert_eq!(1, 2, "deliberate panic") })
+                    .expect("starts");
             assert_eq!(
                 panics.await.expect_err("no outcome").to_string(),
                 "the thread panics panicked"

@@ -21,7 +21,7 @@
 //! | [`requests`] | the pods that wait for an address, and what their annotations request |
 //! | [`update`] | changes that watches and dumps report to a cache |
 //! | `bad` | quarantine of objects that cannot be decoded |
-//! | [`opt_out`], [`opt_outs`] | objects whose addresses must not be released |
+//! | [`opt_outs`] | objects whose addresses must not be released |
 //! | [`config_file`] | the text of the operator's configuration file |
 //! | [`text`] | durations, times and addresses as text |
 //! | [`live`] | a live API server as a store |
@@ -41,7 +41,7 @@ pub mod files;
 pub mod group;
 pub mod live;
 pub mod names;
-pub mod opt_out;
+
 pub mod opt_outs;
 pub mod pseudonyms;
 pub mod requests;
@@ -56,4 +56,5 @@ pub use explained::compat::restore_251a9ad;
 pub use explained::explained;
 pub use group::ApiGroup;
 pub use live::KubeStore;
+pub use opt_outs::annotation as opt_out;
 pub use update::Update;

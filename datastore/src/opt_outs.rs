@@ -1,6 +1,7 @@
 //! Opt-outs: pools, namespaces, nodes and CIDRs whose addresses must not be released. Such
 //! addresses are still counted and judged like all others.
 
+pub mod annotation;
 mod review;
 mod settings;
 

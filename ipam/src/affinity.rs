@@ -8,13 +8,13 @@ use futures::{StreamExt as _, stream};
 
 pub use self::by_cidr::ClaimedBlocks;
 use crate::block::Block;
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::clock::Clock;
 pub use crate::compat::affinity::*;
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, Owner, check_host};
 use crate::model::{Affinity, AffinityKind, AffinitySelection, AffinityState, BlockKind, Config};
 use crate::modify::RETRIES;
+use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Revision, Row, StoreError, Table, UndecodableObject};
 use crate::{Error, ErrorClass, Ipam};
 
@@ -102,12 +102,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         // The block is read after the affinity: a claim in progress has either rewritten the
         // affinity or created the block.
         let block = Table::<BlockKind>::get(&self.store, &cidr).await?;
-        self.release_seen(&config, owner, &conditions, row, block)
+        self.release_read_affinity(&config, owner, &conditions, row, block)
             .await
     }
 
     /// Releases the affinity of a block that was read together with its affinity.
-    async fn release_seen(
+    async fn release_read_affinity(
         &self,
         config: &Config,
         owner: &Owner,
@@ -123,11 +123,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let Some(block) = block else {
             return self.drop_row(row, AffinityRelease::Row).await;
         };
-        let mut seen = block.value.clone();
-        seen.collect(self.clock.now(), self.frees_after(config));
+        let mut collected = block.value.clone();
+        collected.collect(self.clock.now(), self.frees_after(config));
         // An empty block without an owner is deleted together with the affinity that still refers
         // to it.
-        let leftover = block.value.affinity.is_none() && row.is_some() && seen.is_empty();
+        let leftover = block.value.affinity.is_none() && row.is_some() && collected.is_empty();
         if !leftover && block.value.affinity.as_deref() != Some(owner.to_string().as_str()) {
             return self.drop_row(row, AffinityRelease::NotOurs).await;
         }
@@ -136,7 +136,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         {
             return Err(Error::Conflict);
         }
-        if conditions.must_be_empty && !seen.is_empty() {
+        if conditions.must_be_empty && !collected.is_empty() {
             return Err(Error::NotEmpty(block.key));
         }
         let marked = match &row {
@@ -149,7 +149,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             },
             None => None,
         };
-        match self.disown(block, seen).await {
+        match self.disown(block, collected).await {
             Ok(done) => {
                 self.drop_row(marked, done).await?;
                 Ok(done)
@@ -171,7 +171,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if before.value == marked.value {
             return;
         }
-        let block = Table::<BlockKind>::get(&self.store, &marked.key.1).await;
+        let block = Table::<BlockKind>::get(&self.store, &marked.cidr()).await;
         if let Ok(Some(block)) = block
             && block.value.belongs_to(owner)
         {
@@ -207,8 +207,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .map_err(Error::of_race)
     }
 
-    async fn disown(&self, row: Row<BlockKind>, seen: Block) -> Result<AffinityRelease, Error> {
-        if seen.is_empty() {
+    async fn disown(
+        &self,
+        row: Row<BlockKind>,
+        collected: Block,
+    ) -> Result<AffinityRelease, Error> {
+        if collected.is_empty() {
             return match Table::<BlockKind>::delete(&self.store, &row).await {
                 Ok(()) | Err(StoreError::Absent) => Ok(AffinityRelease::Block),
                 Err(e) => Err(Error::of_race(e)),
@@ -217,8 +221,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let value = Block {
             affinity: None,
             claim_time: None,
-            seq: seen.next_seq(),
-            ..seen
+            seq: collected.next_seq(),
+            ..collected
         };
         Table::<BlockKind>::update(&self.store, Row { value, ..row })
             .await
@@ -321,7 +325,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             // them gives the error.
             let known = block.is_some() || (!blocks.has(cidr) && blocks.unplaced().is_none());
             let first = if known && row.is_some() {
-                self.release_seen(config, &owner, conditions, row, block)
+                self.release_read_affinity(config, &owner, conditions, row, block)
                     .await
             } else {
                 Err(Error::Conflict)
@@ -351,7 +355,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             // This list contains all undecodable affinities: their labels prove nothing.
             self.affinities(AffinitySelection::NotIndexed),
         )?;
-        rows.extend(plain.rows.into_iter().filter(|r| r.key.0 == owner));
+        rows.extend(plain.rows.into_iter().filter(|r| *r.owner() == owner));
         let mut undecodable = Vec::new();
         for object in plain.undecodable {
             if self.may_belong_to(&object, &owner).await {

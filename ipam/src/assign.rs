@@ -7,7 +7,7 @@ mod request;
 mod turns;
 mod undo;
 
-use self::family::Carried;
+use self::family::FamilyHandover;
 pub use self::reads::AssignmentSnapshot;
 use self::request::at;
 pub use self::request::{
@@ -17,8 +17,8 @@ pub use self::request::{
 pub(crate) use self::turns::HostQueues;
 use crate::clock::Clock;
 pub use crate::compat::assign::*;
-use crate::datastore::Datastore;
 use crate::pools::Family;
+use crate::store::Datastore;
 use crate::{Error, Ipam};
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
@@ -31,32 +31,35 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// been assigned by a write whose outcome is unknown.
     pub async fn auto_assign(&self, args: &AutoAssign) -> Result<Assigned, Error> {
         args.check()?;
-        let mut carried = Carried::default();
-        let mut out = self.assign_families(args, &mut carried).await;
-        self.undo_ahead(args, &mut carried).await;
-        self.free_if_incomplete(args, &mut out, &mut carried).await;
-        let (handle, behind) = (args.handle.as_deref().unwrap_or_default(), carried.behind);
+        let mut handover = FamilyHandover::default();
+        let mut out = self.assign_families(args, &mut handover).await;
+        self.undo_prefetched(args, &mut handover).await;
+        self.free_if_incomplete(args, &mut out, &mut handover).await;
+        let (handle, count_error) = (
+            args.handle.as_deref().unwrap_or_default(),
+            handover.count_error,
+        );
         let families = || [&out.v4, &out.v6].into_iter().flatten();
-        let holds = families().any(|got| !got.ips.is_empty() || !got.unknown.is_empty());
-        if let Some(why) = families().find_map(|got| got.stopped.clone())
+        let holds = families().any(|result| !result.ips.is_empty() || !result.unknown.is_empty());
+        if let Some(why) = families().find_map(|result| result.stopped.clone())
             && !holds
         {
-            return Err(why.with_behind(handle, behind));
+            return Err(why.with_count_error(handle, count_error));
         }
         if let Some(last) = out.v6.as_mut().or(out.v4.as_mut()) {
-            last.say_behind(behind);
+            last.add_count_error(count_error);
         }
         Ok(out)
     }
 
-    async fn assign_families(&self, args: &AutoAssign, carried: &mut Carried) -> Assigned {
+    async fn assign_families(&self, args: &AutoAssign, handover: &mut FamilyHandover) -> Assigned {
         let mut out = Assigned::default();
         for (family, slot) in [(Family::V4, &mut out.v4), (Family::V6, &mut out.v6)] {
             if args.num[at(family)] == 0 {
                 continue;
             }
-            let got = match self.assign_family(args, family, carried).await {
-                Ok(got) => got,
+            let result = match self.assign_family(args, family, handover).await {
+                Ok(result) => result,
                 Err(e) => FamilyAssignment {
                     requested: args.num[at(family)],
                     stopped: Some(e),
@@ -65,8 +68,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             };
             // A call without its IPv4 addresses takes none of IPv6, so that concurrent calls for the
             // last addresses cannot each prevent the other.
-            let ends = got.stopped.is_some() || args.all_or_nothing && !got.is_met();
-            *slot = Some(got);
+            let ends = result.stopped.is_some() || args.all_or_nothing && !result.is_met();
+            *slot = Some(result);
             if ends {
                 break;
             }

@@ -11,13 +11,12 @@ use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam_accounting::facts::{Attrs, EntryFingerprint, is_windows_handle, sanitise};
-use ipam_accounting::inventory::{BlockFacts, BlockOwner as FactOwner, EntryFacts};
 use ipam_accounting::set::Ranges;
 use ipnet::IpNet;
 
 use crate::clock::Time;
 pub use crate::compat::block::*;
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::row::Extra;
 
@@ -297,12 +296,12 @@ impl Block {
     /// Returns what [`Self::collect`] would leave: whether an address that is not reserved can be
     /// assigned, and whether the block is [empty](Self::is_empty). Unlike `collect`, this copies
     /// nothing.
-    pub(crate) fn after_collecting(
+    pub(crate) fn availability(
         &self,
         now: Time,
         cooldown: Option<TimeDelta>,
         reserved: &Ranges,
-    ) -> (bool, bool) {
+    ) -> Availability {
         self.prospect(reserved).at(now, cooldown)
     }
 
@@ -539,14 +538,25 @@ impl Prospect {
     }
 
     /// Returns whether the block has room, and whether it is empty.
-    pub(crate) fn at(self, now: Time, cooldown: Option<TimeDelta>) -> (bool, bool) {
+    pub(crate) fn at(self, now: Time, cooldown: Option<TimeDelta>) -> Availability {
         let reached = |moment| match moment {
             Moment::Now => true,
             Moment::AfterCooldown(since) => is_over(since, now, cooldown),
             Moment::Never => false,
         };
-        (reached(self.room), reached(self.empty))
+        Availability {
+            has_room: reached(self.room),
+            is_empty: reached(self.empty),
+        }
     }
+}
+
+/// State of a block after the addresses whose cooldown has ended are freed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Availability {
+    /// Whether an address that is not reserved can be assigned.
+    pub(crate) has_room: bool,
+    pub(crate) is_empty: bool,
 }
 
 /// Returns whether a cooldown that began at `since` is over; never without a cooldown.

@@ -15,10 +15,10 @@
 
 use crate::block::{Block, HostReserve};
 use crate::clock::{Clock, round_up};
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, Owner};
 use crate::model::{Affinity, AffinityKind, AffinityState, BlockKind};
 use crate::modify::{CreateError, RETRIES, create_over};
+use crate::store::Datastore;
 use crate::store::{Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -225,7 +225,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         owner: &Owner,
         row: &Row<AffinityKind>,
     ) -> Result<Owned, ClaimError> {
-        let cidr = row.key.1;
+        let cidr = row.cidr();
         let Some(block) = Table::<BlockKind>::get(&self.store, &cidr).await? else {
             return Ok(Owned::NoBlock);
         };
@@ -260,7 +260,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Works like [`Self::claim_block`], and lets a claim that was disturbed end with a confirmed
     /// affinity if the owner has got the block. Returns `None` if it has not.
-    pub(crate) async fn claim_surely(
+    pub(crate) async fn claim_and_confirm(
         &self,
         owner: &Owner,
         cidr: BlockCidr,
@@ -277,7 +277,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if block.is_none_or(|b| !b.value.belongs_to(owner)) {
             return Ok(None);
         }
-        match self.restore_surely(owner, cidr).await? {
+        match self.restore_with_retries(owner, cidr).await? {
             Owned::Usable(block) => {
                 let key = (owner.clone(), cidr);
                 let row = Table::<AffinityKind>::get(&self.store, &key).await?;
@@ -289,7 +289,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Works like [`Self::restore_affinity`], and starts again while other clients change the block
     /// or the affinity.
-    pub(crate) async fn restore_surely(
+    pub(crate) async fn restore_with_retries(
         &self,
         owner: &Owner,
         cidr: BlockCidr,

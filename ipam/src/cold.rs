@@ -8,10 +8,10 @@ use std::net::IpAddr;
 
 use crate::block::Block;
 use crate::clock::Clock;
-use crate::datastore::Datastore;
 use crate::ids::BlockCidr;
 use crate::model::{BlockKind, Config};
 use crate::modify::{Change, modify};
+use crate::store::Datastore;
 use crate::{Error, Ipam};
 
 /// Result of freeing the cooled-down addresses of a block.

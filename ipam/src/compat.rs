@@ -282,8 +282,6 @@ pub(crate) mod selector {
 }
 
 pub(crate) mod store {
-    #[doc(hidden)]
-    pub use crate::datastore::Datastore;
 
     #[doc(hidden)]
     #[deprecated = "use `RowEvent`"]
@@ -377,5 +375,23 @@ impl<'a> IntoIterator for &'a HandleRelease {
 
     fn into_iter(self) -> Self::IntoIter {
         self.ips.iter()
+    }
+}
+
+/// Other names of methods, from release 0d8f45f.
+impl<S: crate::Datastore, C: crate::Clock> crate::Ipam<S, C> {
+    #[doc(hidden)]
+    pub fn collecting(&self, yes: bool) -> crate::Ipam<S, &C> {
+        self.with_cooldown_collection(yes)
+    }
+
+    #[doc(hidden)]
+    pub fn only_releasing(&self) -> crate::Ipam<S, &C> {
+        self.without_cleanup()
+    }
+
+    #[doc(hidden)]
+    pub fn over<T: crate::Datastore>(&self, store: T) -> crate::Ipam<T, &C> {
+        self.with_store(store)
     }
 }

@@ -1,9 +1,9 @@
 //! Changes to the stored IPAM configuration.
 
 use crate::clock::Clock;
-use crate::datastore::Datastore;
 use crate::model::{Config, ConfigKind};
 use crate::modify::{CreateError, create_over};
+use crate::store::Datastore;
 use crate::store::{Row, StoreError, Table};
 use crate::{Error, Ipam};
 

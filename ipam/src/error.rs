@@ -1,11 +1,13 @@
 //! Errors of all operations, and the classes by which callers distinguish them.
 
+mod class;
+
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+pub use self::class::{ErrorClass, chain};
 use crate::block::BlockError;
-pub use crate::error_class::{ErrorClass, chain};
 use crate::handles::{CountError, HandleRelease};
 use crate::ids::{BlockCidr, HandleId, NameError};
 use crate::modify::{ModifyError, RETRIES};
@@ -173,8 +175,8 @@ impl Error {
     }
 
     /// Adds the reason why a count of the handle stays too high, if there is one.
-    pub(crate) fn with_behind(self, handle: &str, behind: Option<String>) -> Self {
-        match behind {
+    pub(crate) fn with_count_error(self, handle: &str, count_error: Option<String>) -> Self {
+        match count_error {
             Some(why) => Self::HandleBehind(handle.into(), why, Box::new(self)),
             None => self,
         }

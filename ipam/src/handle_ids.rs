@@ -4,7 +4,7 @@
 use data_encoding::BASE64URL_NOPAD;
 use sha2::Digest as _;
 
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 
 /// Maximum length of the handle id of a VM.
 const VM_HANDLE: usize = 128;

@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::clock::Clock;
-use crate::datastore::Datastore;
-use crate::error_class::chain;
+use crate::error::chain;
 use crate::ids::{BlockCidr, HandleId};
 use crate::model::{BlockKind, Handle, HandleKind};
 use crate::modify::{Change, CreateError, ModifyError, RETRIES, create_over, modify, modify_from};
 use crate::pools::Family;
+use crate::store::Datastore;
 use crate::store::{Row, StoreError, Table, Uid};
 use crate::{Error, Ipam};
 use ipam_accounting::facts::sanitise;
@@ -60,7 +60,7 @@ pub(crate) struct Counted {
     last: Option<Row<HandleKind>>,
     second: Option<SecondBlock>,
     /// Why counts that were not needed could not be lowered again.
-    behind: Option<String>,
+    count_error: Option<String>,
 }
 
 /// A block of the other family, whose addresses are counted too if the handle is created.
@@ -111,8 +111,8 @@ impl Counted {
     }
 
     /// Takes the reason why a count stays too high, if there is one.
-    pub(crate) fn take_behind(&mut self) -> Option<String> {
-        self.behind.take()
+    pub(crate) fn take_count_error(&mut self) -> Option<String> {
+        self.count_error.take()
     }
 
     /// Records that `n` of the counted addresses were allocated.
@@ -134,7 +134,7 @@ impl Counted {
 /// Description of why the count of a handle was not lowered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-struct Behind(String);
+struct CountNotLowered(String);
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Adds `n` addresses of a block to the count of a handle.
@@ -219,7 +219,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             };
             let key = HandleId::new(handle);
             let done = modify::<HandleKind, _, _, _, _>(&self.store, &key, down).await;
-            counted.behind = done.err().map(|e| chain(&e)).or(counted.behind.take());
+            counted.count_error = done.err().map(|e| chain(&e)).or(counted.count_error.take());
         }
     }
 
@@ -303,10 +303,10 @@ fn with_more(
 fn lowered(
     row: &Row<HandleKind>,
     counts: &[(BlockCidr, i64)],
-) -> Result<Change<Handle, ()>, Behind> {
+) -> Result<Change<Handle, ()>, CountNotLowered> {
     let mut handle = row.value.clone();
     if sanitise(&handle.id) != row.key.as_str() {
-        return Err(Behind(format!(
+        return Err(CountNotLowered(format!(
             "its IPAMHandle object belongs to handle {}",
             handle.id
         )));
@@ -319,7 +319,11 @@ fn lowered(
             .unwrap_or(0)
             .saturating_sub(*n);
         match left {
-            ..0 => return Err(Behind(format!("its count for {cidr} is lower than {n}"))),
+            ..0 => {
+                return Err(CountNotLowered(format!(
+                    "its count for {cidr} is lower than {n}"
+                )));
+            }
             0 => drop(handle.blocks.remove(cidr)),
             _ => drop(handle.blocks.insert(*cidr, left)),
         }

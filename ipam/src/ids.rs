@@ -8,7 +8,7 @@ use ipam_accounting::facts::sanitise;
 use ipam_accounting::set::{addr_at, ordinal_of, size};
 use ipnet::IpNet;
 
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 
 /// CIDR of a block, with at most 65 536 addresses. Host bits are cleared, so that different
 /// spellings of one CIDR are equal.

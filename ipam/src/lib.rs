@@ -57,15 +57,15 @@ pub mod affinity;
 pub mod assign;
 pub mod audit;
 pub mod block;
-mod blocks;
+mod block_index;
 mod claim;
 pub mod clock;
 pub mod cold;
 mod compat;
 pub mod config;
-pub mod datastore;
+
 pub mod error;
-mod error_class;
+
 pub mod handle_ids;
 mod handles;
 pub mod ids;
@@ -93,7 +93,7 @@ pub use clock::{Clock, MonotonicClock, SystemClock, Time};
 pub use compat::root::*;
 #[doc(hidden)]
 pub use compat::{fault_injection, planted};
-pub use datastore::Datastore;
+
 pub use error::{Error, ErrorClass};
 pub use futures::Stream;
 pub use handles::HandleRelease;
@@ -110,8 +110,10 @@ pub use modify::{Change, ModifyError, modify};
 pub use pools::{Family, Use};
 pub use release::{KnownHandles, Outcome, Release};
 pub use selector::Selector;
+#[doc(hidden)]
+pub use store::datastore;
 pub use store::{
-    Extra, Freshness, Kind, Listing, Revision, Row, RowEvent, StoreError, Table, Uid,
+    Datastore, Extra, Freshness, Kind, Listing, Revision, Row, RowEvent, StoreError, Table, Uid,
     UndecodableObject, Watch,
 };
 
@@ -160,25 +162,25 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// may have written. Disable the freeing where the local clock is not reliable: no operation of
     /// the returned client then frees a cooling address. With a cooldown of zero the clock does not
     /// matter, and released addresses are free immediately in either case.
-    pub fn collecting(&self, yes: bool) -> Ipam<S, &C> {
+    pub fn with_cooldown_collection(&self, yes: bool) -> Ipam<S, &C> {
         Ipam {
             collects: yes,
-            ..self.over(self.store.clone())
+            ..self.with_store(self.store.clone())
         }
     }
 
     /// Returns the same client with all side effects of a release disabled. Its releases free no
     /// cooling addresses (unless the cooldown is zero), and release no affinity of a block whose
     /// pool no longer selects the node. Use this client where the caller decides about both.
-    pub fn only_releasing(&self) -> Ipam<S, &C> {
+    pub fn without_cleanup(&self) -> Ipam<S, &C> {
         Ipam {
             gives_up_blocks: false,
-            ..self.collecting(false)
+            ..self.with_cooldown_collection(false)
         }
     }
 
     /// Returns the same client on another datastore, such as a wrapper of this client's datastore.
-    pub fn over<T: Datastore>(&self, store: T) -> Ipam<T, &C> {
+    pub fn with_store<T: Datastore>(&self, store: T) -> Ipam<T, &C> {
         let Self {
             clock,
             turns,

@@ -241,6 +241,18 @@ impl AffinitySelection {
     }
 }
 
+impl crate::store::Row<AffinityKind> {
+    /// Returns the owner that the affinity names.
+    pub(crate) fn owner(&self) -> &Owner {
+        &self.key.0
+    }
+
+    /// Returns the block that the affinity names.
+    pub(crate) fn cidr(&self) -> BlockCidr {
+        self.key.1
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

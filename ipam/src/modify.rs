@@ -1,6 +1,6 @@
 //! The read-modify-write loop through which contended rows are changed.
 
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 use crate::store::{Kind, Row, StoreError, Table};
 
 /// Maximum number of attempts to change a row while other clients keep changing it.
@@ -120,14 +120,6 @@ where
         }
     }
     Err(ModifyError::TooManyRetries)
-}
-
-fn gone_is_fine(deleted: Result<(), StoreError>) -> Result<(), StoreError> {
-    if deleted == Err(StoreError::Absent) {
-        Ok(())
-    } else {
-        deleted
-    }
 }
 
 /// Reason why [`create_over`] did not create a row.

@@ -8,11 +8,11 @@ use ipam_accounting::facts::{Attrs, sanitise};
 use crate::block::{Attribute, Block, BlockError};
 use crate::clock::Clock;
 pub use crate::compat::owners::*;
-use crate::datastore::Datastore;
 use crate::handles::Counted;
 use crate::ids::{BlockCidr, HandleId, check_handle};
 use crate::model::{BlockKind, HandleKind};
 use crate::modify::{Change, modify, modify_from};
+use crate::store::Datastore;
 use crate::store::{Row, Table};
 use crate::{Error, Ipam};
 
@@ -189,9 +189,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 old.is_of(&new),
             ))
         };
-        let mut seen = row.value.clone();
-        seen.collect(self.clock.now(), self.frees_after(&config));
-        let (from, there) = movable(&seen)?;
+        let mut collected = row.value.clone();
+        collected.collect(self.clock.now(), self.frees_after(&config));
+        let (from, there) = movable(&collected)?;
         if there {
             return Ok(None);
         }
@@ -235,13 +235,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         });
         let moved = moved.await.map_err(Error::from);
         let old = (before, from);
-        let behind = self.settle(&moved, old, handle, cidr, &mut counted);
-        let behind = behind.await;
+        let count_error = self.settle(&moved, old, handle, cidr, &mut counted);
+        let count_error = count_error.await;
         match moved {
             // Another client has moved the address to the same handle in the meantime.
-            Ok(None) => Ok(behind.map(|why| format!("{handle}: {why}"))),
-            Ok(Some(_)) => Ok(behind),
-            Err(e) => Err(e.with_behind(handle, behind)),
+            Ok(None) => Ok(count_error.map(|why| format!("{handle}: {why}"))),
+            Ok(Some(_)) => Ok(count_error),
+            Err(e) => Err(e.with_count_error(handle, count_error)),
         }
     }
 
@@ -259,8 +259,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let mut old = None;
         match (moved, row) {
             (Ok(Some(was)), Some(row)) if *was == before => {
-                let behind = self.decrement_handle(&row, &[(cidr, 1)]).await;
-                old = behind.map(|(handle, why)| format!("{handle}: {why}"));
+                let count_error = self.decrement_handle(&row, &[(cidr, 1)]).await;
+                old = count_error.map(|(handle, why)| format!("{handle}: {why}"));
             }
             (Ok(Some(Some(was))), _) if before.as_ref() != Some(was) => {
                 old = Some(format!(
@@ -270,6 +270,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             (Ok(Some(_)) | Err(Error::UnknownOutcome(_)), _) => {}
             (Ok(None) | Err(_), _) => self.undo_increment(handle, cidr, counted).await,
         }
-        counted.take_behind().or(old)
+        counted.take_count_error().or(old)
     }
 }

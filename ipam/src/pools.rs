@@ -14,7 +14,7 @@ use ipnet::IpNet;
 
 use crate::block::HostReserve;
 pub use crate::compat::pools::*;
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 use crate::ids::BlockCidr;
 use crate::model::{Allocatable, Pool, PoolKind};
 use crate::selector::{Labels, Selector, SelectorError};

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use crate::clock::Clock;
 pub use crate::compat::promote::*;
-use crate::datastore::Datastore;
 use crate::ids::HandleId;
 use crate::owners::{OwnerRef, OwnerUpdate, Side};
+use crate::store::Datastore;
 use crate::{Error, Ipam};
 
 /// Maximum number of attempts for an address whose owners change concurrently.

@@ -9,13 +9,13 @@ use ipam_accounting::tracker::{BlockUse, Counts};
 use ipnet::IpNet;
 
 use crate::block::{Attribute, BlockError};
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::clock::Clock;
 pub use crate::compat::queries::*;
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, HandleId};
 use crate::model::{BlockKind, HandleKind, PoolKind, Reservation, ReservationKind};
 use crate::pools::expected_block;
+use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Row, StoreError, Table};
 use crate::{Error, Ipam};
 

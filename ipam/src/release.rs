@@ -26,18 +26,18 @@ use self::known::Handles;
 pub use self::known::KnownHandles;
 pub use self::request::Release;
 use crate::block::{BlockError, BlockRelease, ReleaseOption, Released, Stale};
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::clock::{Clock, round_up};
 use crate::cold::put_back;
 pub use crate::compat::release::*;
-use crate::datastore::Datastore;
 #[doc(hidden)]
-pub use crate::error_class::chain;
+pub use crate::error::chain;
 use crate::handles::HandleRelease;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{BlockKind, Config, HandleKind, PoolKind};
 use crate::modify::{Change, ModifyError, RETRIES, modify, modify_from};
 use crate::pools::expected_block;
+use crate::store::Datastore;
 use crate::store::{Freshness, Row, StoreError, Table, Uid};
 use crate::{Error, ErrorClass, Ipam};
 
@@ -104,17 +104,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let works = by_block
             .into_iter()
             .map(|(cidr, there)| self.release_in_block(cidr, there, &config, &known));
-        let done: Vec<InBlock> = stream::iter(works).buffered(self.in_flight).collect().await;
-        let mut lower: BTreeMap<(HandleId, Uid), Lower> = BTreeMap::new();
+        let done: Vec<BlockResult> = stream::iter(works).buffered(self.in_flight).collect().await;
+        let mut decrements: BTreeMap<(HandleId, Uid), HandleDecrement> = BTreeMap::new();
         let mut changed = Vec::new();
-        for InBlock {
+        for BlockResult {
             cidr,
             outcomes,
             released,
         } in done
         {
             report.outcomes.extend(outcomes);
-            let Some(Written {
+            let Some(BlockWrite {
                 counted,
                 owner,
                 mut rows,
@@ -127,9 +127,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 match rows.remove(&handle) {
                     Some(Ok(Some(row))) => {
                         let key = (handle, row.uid.clone());
-                        lower
+                        decrements
                             .entry(key)
-                            .or_insert_with(|| Lower {
+                            .or_insert_with(|| HandleDecrement {
                                 row,
                                 counts: Vec::new(),
                             })
@@ -145,11 +145,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 }
             }
         }
-        let works = lower
+        let works = decrements
             .into_values()
-            .map(|Lower { row, counts }| async move { self.decrement_handle(&row, &counts).await });
-        let behind: Vec<_> = stream::iter(works).buffered(self.in_flight).collect().await;
-        report.handles_behind.extend(behind.into_iter().flatten());
+            .map(|HandleDecrement { row, counts }| async move {
+                self.decrement_handle(&row, &counts).await
+            });
+        let count_errors: Vec<_> = stream::iter(works).buffered(self.in_flight).collect().await;
+        report
+            .handles_behind
+            .extend(count_errors.into_iter().flatten());
         report.blocks_kept = self.keep_consistent(changed, &pools).await;
         Ok(report)
     }
@@ -197,8 +201,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         &self,
         releases: &[Release],
         pools: &[Row<PoolKind>],
-    ) -> Result<(BTreeMap<BlockCidr, InOneBlock>, Vec<(IpAddr, Outcome)>), Error> {
-        let (mut by_block, mut nowhere) = (BTreeMap::<_, InOneBlock>::new(), Vec::new());
+    ) -> Result<(BTreeMap<BlockCidr, BlockRequest>, Vec<(IpAddr, Outcome)>), Error> {
+        let (mut by_block, mut nowhere) = (BTreeMap::<_, BlockRequest>::new(), Vec::new());
         let unplaced: BTreeSet<IpAddr> = releases
             .iter()
             .filter(|r| r.block.is_none())
@@ -270,26 +274,26 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     async fn release_in_block(
         &self,
         cidr: BlockCidr,
-        InOneBlock {
+        BlockRequest {
             options,
             row: mut block,
-        }: InOneBlock,
+        }: BlockRequest,
         config: &Config,
         known: &Handles,
-    ) -> InBlock {
+    ) -> BlockResult {
         let mut rows: Handles = BTreeMap::new();
         for _ in 0..RETRIES {
             let first = block.take();
             let done =
-                modify_from::<BlockKind, _, _, NotReleased, _>(&self.store, &cidr, first, |row| {
+                modify_from::<BlockKind, _, _, AttemptError, _>(&self.store, &cidr, first, |row| {
                     let Some(row) = row else {
-                        return Ok(Change::Keep(Seen::NoBlock));
+                        return Ok(Change::Keep(Attempt::NoBlock));
                     };
                     let mut block = row.value.clone();
                     let now = self.clock.now();
                     let out = block.release(&options, round_up(now), self.frees_after(config))?;
                     if out.results.iter().all(|(_, r)| *r != Released::Yes) {
-                        return Ok(Change::Keep(Seen::Nothing(out)));
+                        return Ok(Change::Keep(Attempt::Nothing(out)));
                     }
                     let unread: Vec<HandleId> = out
                         .counts
@@ -298,23 +302,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                         .cloned()
                         .collect();
                     if !unread.is_empty() {
-                        return Err(NotReleased::Unread(unread));
+                        return Err(AttemptError::Unread(unread));
                     }
                     let owner = block.owner();
-                    Ok(put_back(block, |_| Seen::Wrote(out, owner)))
+                    Ok(put_back(block, |_| Attempt::Wrote(out, owner)))
                 });
             match done.await {
-                Err(ModifyError::Own(NotReleased::Unread(handles))) => {
+                Err(ModifyError::Own(AttemptError::Unread(handles))) => {
                     rows.extend(self.read_handles(handles).await)
                 }
                 done => {
-                    return in_block(cidr, &options, done, |h| {
+                    return block_result(cidr, &options, done, |h| {
                         rows.remove(h).or_else(|| known.get(h).cloned())
                     });
                 }
             }
         }
-        in_block(cidr, &options, Err(ModifyError::TooManyRetries), |_| None)
+        block_result(cidr, &options, Err(ModifyError::TooManyRetries), |_| None)
     }
 
     /// Releases all addresses of a handle.
@@ -372,7 +376,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 }
             }
         }
-        let behind = if counts.is_empty() {
+        let count_error = if counts.is_empty() {
             None
         } else {
             self.decrement_handle(&row, &counts).await
@@ -382,7 +386,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
         let done = HandleRelease {
             ips,
-            behind: behind.map(|(_, why)| why),
+            behind: count_error.map(|(_, why)| why),
             blocks_kept: self.keep_consistent(changed, &pools).await,
         };
         match failed {
@@ -404,34 +408,34 @@ struct Located {
 
 /// The addresses to release from one block, and the block if this call has read it already.
 #[derive(Debug, Default)]
-struct InOneBlock {
+struct BlockRequest {
     options: Vec<ReleaseOption>,
     row: Option<Row<BlockKind>>,
 }
 
 /// Result of a release in one block.
-struct InBlock {
+struct BlockResult {
     cidr: BlockCidr,
     outcomes: Vec<(IpAddr, Outcome)>,
-    released: Option<Written>,
+    released: Option<BlockWrite>,
 }
 
 /// A block that was written: the number of released addresses per handle, the owner of the block,
 /// and the rows of the handles as read before the release.
-struct Written {
+struct BlockWrite {
     counted: BTreeMap<HandleId, i64>,
     owner: Option<Owner>,
     rows: Handles,
 }
 
 /// Counts to subtract from a handle, and its row as read before the release.
-struct Lower {
+struct HandleDecrement {
     row: Row<HandleKind>,
     counts: Vec<(BlockCidr, i64)>,
 }
 
 /// Result of an attempt to release addresses in a block.
-enum Seen {
+enum Attempt {
     NoBlock,
     Nothing(BlockRelease),
     Wrote(BlockRelease, Option<Owner>),
@@ -439,7 +443,7 @@ enum Seen {
 
 /// Reason why an attempt released nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum NotReleased {
+enum AttemptError {
     /// The rows of these handles must be read before the release.
     #[error("the IPAMHandle objects have not been read")]
     Unread(Vec<HandleId>),
@@ -448,37 +452,37 @@ enum NotReleased {
     Block(#[from] BlockError),
 }
 
-impl From<NotReleased> for Error {
-    fn from(e: NotReleased) -> Self {
+impl From<AttemptError> for Error {
+    fn from(e: AttemptError) -> Self {
         match e {
-            NotReleased::Block(e) => e.into(),
+            AttemptError::Block(e) => e.into(),
             // Never reached: the release reads the missing rows and tries again.
-            NotReleased::Unread(_) => Self::TooManyRetries,
+            AttemptError::Unread(_) => Self::TooManyRetries,
         }
     }
 }
 
-fn in_block(
+fn block_result(
     cidr: BlockCidr,
     options: &[ReleaseOption],
-    done: Result<Seen, ModifyError<NotReleased>>,
+    done: Result<Attempt, ModifyError<AttemptError>>,
     mut row: impl FnMut(&HandleId) -> Option<Result<Option<Row<HandleKind>>, StoreError>>,
-) -> InBlock {
+) -> BlockResult {
     let all = |outcome: Outcome| options.iter().map(|o| (o.ip, outcome.clone())).collect();
     let outcomes_of = |results: Vec<(IpAddr, Released)>| {
         results.into_iter().map(|(ip, r)| (ip, r.into())).collect()
     };
     let (outcomes, released) = match done {
-        Ok(Seen::NoBlock) => (all(Outcome::AlreadyFree), None),
-        Ok(Seen::Nothing(out)) => (outcomes_of(out.results), None),
-        Ok(Seen::Wrote(BlockRelease { results, counts }, owner)) => {
+        Ok(Attempt::NoBlock) => (all(Outcome::AlreadyFree), None),
+        Ok(Attempt::Nothing(out)) => (outcomes_of(out.results), None),
+        Ok(Attempt::Wrote(BlockRelease { results, counts }, owner)) => {
             let rows = counts
                 .keys()
                 .filter_map(|h| Some((h.clone(), row(h)?)))
                 .collect();
             (
                 outcomes_of(results),
-                Some(Written {
+                Some(BlockWrite {
                     counted: counts,
                     owner,
                     rows,
@@ -488,7 +492,7 @@ fn in_block(
         Err(ModifyError::Unknown(e)) => (all(Outcome::Unknown(e)), None),
         Err(e) => (all(Outcome::Failed(e.into())), None),
     };
-    InBlock {
+    BlockResult {
         cidr,
         outcomes,
         released,

@@ -11,11 +11,11 @@ use crate::audit::{Finding, FindingKind, FindingSubject, SubjectRow};
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
 pub use crate::compat::repair::*;
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{
     Affinity, AffinityKind, AffinitySelection, AffinityState, BlockKind, HandleKind,
 };
+use crate::store::Datastore;
 use crate::store::{Freshness, Kind, Revision, Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -185,9 +185,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             Table::<AffinityKind>::list(&self.store, &AffinitySelection::All, Freshness::Latest)
                 .await?;
         let mut done = Repaired::Stale;
-        for row in rows.into_iter().filter(|r| r.key.1 == cidr) {
+        for row in rows.into_iter().filter(|r| r.cidr() == cidr) {
             if self
-                .drop_stale_affinity(&row.key.0, cidr, Some(&row.revision))
+                .drop_stale_affinity(row.owner(), cidr, Some(&row.revision))
                 .await?
                 == Repaired::Done
             {

@@ -17,13 +17,17 @@
 //!
 //! Callers compare revisions for equality only; revisions have no order.
 
+#[doc(hidden)]
+pub mod datastore;
+
 use std::fmt;
 use std::future::Future;
 
 use futures::Stream;
 
+pub use self::datastore::Datastore;
 pub use crate::compat::store::*;
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 use crate::ids::BlockCidr;
 pub use crate::row::{Extra, Kind, Revision, Row, Uid};
 

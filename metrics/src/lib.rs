@@ -151,11 +151,11 @@ pub struct AtScrape {
     pub samples: Samples,
 }
 
-struct Look(Box<dyn Fn() -> AtScrape + Send + Sync>);
+struct ScrapeHook(Box<dyn Fn() -> AtScrape + Send + Sync>);
 
-impl std::fmt::Debug for Look {
+impl std::fmt::Debug for ScrapeHook {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Look")
+        f.write_str("ScrapeHook")
     }
 }
 
@@ -167,7 +167,7 @@ pub struct MetricsPage {
     further: Arc<Mutex<Arc<Samples>>>,
     /// Whether explicit zeros of metrics by pool and node are omitted.
     without_zeros: Arc<AtomicBool>,
-    at_scrape: Arc<OnceLock<Look>>,
+    at_scrape: Arc<OnceLock<ScrapeHook>>,
 }
 
 impl MetricsPage {
@@ -185,8 +185,8 @@ impl MetricsPage {
     }
 
     /// Sets the function that is called at every scrape. Only the first call has an effect.
-    pub fn ask_at_scrape(&self, look: impl Fn() -> AtScrape + Send + Sync + 'static) {
-        drop(self.at_scrape.set(Look(Box::new(look))));
+    pub fn ask_at_scrape(&self, hook: impl Fn() -> AtScrape + Send + Sync + 'static) {
+        drop(self.at_scrape.set(ScrapeHook(Box::new(hook))));
     }
 
     /// Returns the latest published samples of the additional metrics.
@@ -220,8 +220,8 @@ impl MetricsPage {
     pub fn pieces(&self) -> impl Iterator<Item = String> + Send + use<> {
         let zeros = !self.without_zeros.load(Ordering::Relaxed);
         let (mut further, mut report) = (self.further(), self.latest());
-        if let Some(Look(look)) = self.at_scrape.get() {
-            let AtScrape { passive, samples } = look();
+        if let Some(ScrapeHook(hook)) = self.at_scrape.get() {
+            let AtScrape { passive, samples } = hook();
             let mut all = if passive {
                 further.for_standby()
             } else {

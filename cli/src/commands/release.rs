@@ -372,7 +372,7 @@ fn release(
     let (candidates, mut results) = split(decide(loaded, &fresh, &wanted, services));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
     let ipam = Ipam::new(cluster.store.clone(), SystemClock);
-    let report = cluster.wait(ipam.only_releasing().release_ips(&exact))?;
+    let report = cluster.wait(ipam.without_cleanup().release_ips(&exact))?;
     for (handle, error) in &report.handles_behind {
         note(format_args!(
             "note: the count of handle {handle} was not lowered: {error}"

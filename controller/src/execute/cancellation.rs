@@ -45,7 +45,7 @@ impl Cancellation {
         &self,
         ipam: &'a Ipam<S, C>,
     ) -> Ipam<CancellableStore<S>, &'a C> {
-        ipam.over(CancellableStore {
+        ipam.with_store(CancellableStore {
             store: ipam.store().clone(),
             stop: self.clone(),
         })

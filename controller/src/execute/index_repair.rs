@@ -15,9 +15,9 @@ use crate::clocks::Now;
 use crate::config::IndexRepairMode;
 use crate::execute::cancellation::Cancellation;
 use crate::execute::guard::{ExecutionGuard, Refusal};
-use crate::state::feed::UpdateSource;
 use crate::state::opt_outs::ActiveOptOuts;
 use crate::state::policy::Policy;
+use crate::state::sources::UpdateSource;
 use crate::state::view::View;
 
 /// Time in seconds after which repairs are interrupted for the next pass.

@@ -53,8 +53,8 @@ pub fn admin(status: Status, others: bool) -> Router {
         .route("/status", get(show_status))
         .route("/config", get(show_config));
     for (place, path, _) in PageKind::ALL {
-        let show = async move |State(status): State<Status>, Query(asked): Query<PageQuery>| {
-            show(status, place, asked).await
+        let show = async move |State(status): State<Status>, Query(query): Query<PageQuery>| {
+            show(status, place, query).await
         };
         router = router.route(path, get(show));
     }
@@ -192,14 +192,14 @@ fn busy(status: &Status) -> Response {
         .into_response()
 }
 
-async fn show(status: Status, place: PageKind, asked: PageQuery) -> Response {
+async fn show(status: Status, place: PageKind, query: PageQuery) -> Response {
     // A search for an IP address leads directly to its explanation.
-    if let (PageKind::Search, Some(ip)) = (place, asked.q.as_deref().and_then(address)) {
+    if let (PageKind::Search, Some(ip)) = (place, query.q.as_deref().and_then(address)) {
         return Redirect::to(&page::explain(ip)).into_response();
     }
     let report = status.summary();
     match status
-        .ask(move |state| place.page(state, &asked, &report))
+        .ask(move |state| place.page(state, &query, &report))
         .await
     {
         Some(Some(page)) => Html(page).into_response(),
@@ -237,8 +237,8 @@ async fn explain(
     headers: HeaderMap,
     Query(about): Query<About>,
 ) -> Response {
-    let asked = about.ip.unwrap_or_default();
-    let Some(ip) = address(&asked) else {
+    let query = about.ip.unwrap_or_default();
+    let Some(ip) = address(&query) else {
         let text = "the parameter `ip` must be an IP address, as in /explain?ip=10.0.0.1\n";
         return (StatusCode::BAD_REQUEST, text).into_response();
     };

@@ -50,26 +50,26 @@ impl PageKind {
     pub fn page(
         self,
         state: &StateSnapshot<'_>,
-        asked: &PageQuery,
+        query: &PageQuery,
         report: &PassSummary,
     ) -> Option<String> {
         let (_, path, name) = Self::ALL.into_iter().find(|(place, ..)| *place == self)?;
-        let cidr = asked.cidr.as_deref().filter(|_| self == PageKind::Block);
+        let cidr = query.cidr.as_deref().filter(|_| self == PageKind::Block);
         let content = match self {
-            PageKind::Overview => overview(state, asked, report),
-            PageKind::Blocks => blocks(state, asked),
-            PageKind::Block => block(state, asked, network(cidr?)?)?,
-            PageKind::Leaks => leaks(state, asked),
-            PageKind::Findings => findings(state, asked),
-            PageKind::Releases => releases(state, asked),
-            PageKind::Search => search(state, asked),
+            PageKind::Overview => overview(state, query, report),
+            PageKind::Blocks => blocks(state, query),
+            PageKind::Block => block(state, query, network(cidr?)?)?,
+            PageKind::Leaks => leaks(state, query),
+            PageKind::Findings => findings(state, query),
+            PageKind::Releases => releases(state, query),
+            PageKind::Search => search(state, query),
         };
         let title = cidr.map_or_else(|| name.to_owned(), |cidr| format!("{name} {cidr}"));
         let of = Frame {
             path,
             title: &title,
-            q: asked.q.as_deref(),
-            again: &asked.link(path),
+            q: query.q.as_deref(),
+            again: &query.link(path),
         };
         Some(parts::frame(&of, Some(state), report, &content))
     }
@@ -87,7 +87,7 @@ pub fn explained(state: &StateSnapshot<'_>, ip: IpAddr, report: &PassSummary) ->
     parts::frame(&of, Some(state), report, &explanation(state, ip))
 }
 
-fn overview(state: &StateSnapshot<'_>, asked: &PageQuery, report: &PassSummary) -> Markup {
+fn overview(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) -> Markup {
     let (pools, leaks, blocks) = (state.pools(), state.leaks(FEW), state.blocks(None, None));
     let sum = |f: fn(&rows::PoolView) -> u128| parts::number(pools.iter().map(f).sum());
     let held = state
@@ -110,7 +110,7 @@ fn overview(state: &StateSnapshot<'_>, asked: &PageQuery, report: &PassSummary) 
         }
         h2 { "Pools" }
         (parts::key())
-        (parts::pools(pools, asked, "/"))
+        (parts::pools(pools, query, "/"))
         h2 { a href="/blocks" { "Blocks" } }
         p.note { "Each square is a block: " (parts::SQUARES_KEY) "." }
         (parts::grid(&blocks[..blocks.len().min(SQUARES)]))
@@ -175,14 +175,14 @@ fn next(state: &StateSnapshot<'_>, report: &PassSummary) -> Markup {
     }
 }
 
-fn blocks(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
-    let mut rows = state.blocks(asked.pool.as_deref(), asked.node.as_deref());
-    let as_table = asked.r#as.as_deref() == Some("table");
+fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
+    let mut rows = state.blocks(query.pool.as_deref(), query.node.as_deref());
+    let as_table = query.r#as.as_deref() == Some("table");
     let to = |how: Option<&str>| {
         PageQuery {
             r#as: how.map(Into::into),
             part: None,
-            ..asked.clone()
+            ..query.clone()
         }
         .link("/blocks")
     };
@@ -190,17 +190,17 @@ fn blocks(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
         PageQuery {
             sort: Some(sort.into()),
             part: None,
-            ..asked.clone()
+            ..query.clone()
         }
         .link("/blocks")
     };
     if !as_table {
-        sort_squares(&mut rows, asked.sort.as_deref());
+        sort_squares(&mut rows, query.sort.as_deref());
     }
-    let (shown, links) = part(&rows, SQUARES, asked, "/blocks");
+    let (shown, links) = part(&rows, SQUARES, query, "/blocks");
     html! {
-        h1 { (rows.len()) " blocks" @if let Some(pool) = &asked.pool {
-            " of pool " (pool) } @if let Some(node) = &asked.node { " of node " (node) } }
+        h1 { (rows.len()) " blocks" @if let Some(pool) = &query.pool {
+            " of pool " (pool) } @if let Some(node) = &query.node { " of node " (node) } }
         p.note {
             @if as_table { a href=(to(None)) { "show as grid" } } @else {
                 a href=(to(Some("table"))) { "show as table" } " · sort by "
@@ -209,13 +209,13 @@ fn blocks(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
                     "leaks" }
                 " · " (parts::SQUARES_KEY)
             }
-            @if asked.pool.is_some() || asked.node.is_some() { " · " a href="/blocks" {
+            @if query.pool.is_some() || query.node.is_some() { " · " a href="/blocks" {
                 "show all blocks" } }
         }
-        @if as_table { (parts::blocks(rows, asked)) } @else { (parts::grid(shown)) (links) }
-        @if let Some(node) = &asked.node {
+        @if as_table { (parts::blocks(rows, query)) } @else { (parts::grid(shown)) (links) }
+        @if let Some(node) = &query.node {
             h2 { "Addresses of the node" }
-            (parts::addresses(state.addresses_of_node(node), state, asked, "/blocks"))
+            (parts::addresses(state.addresses_of_node(node), state, query, "/blocks"))
         }
     }
 }
@@ -229,7 +229,7 @@ fn sort_squares(rows: &mut [BlockView], sort: Option<&str>) {
     }
 }
 
-fn block(state: &StateSnapshot<'_>, asked: &PageQuery, cidr: IpNet) -> Option<Markup> {
+fn block(state: &StateSnapshot<'_>, query: &PageQuery, cidr: IpNet) -> Option<Markup> {
     let (_, block) = state.view.cache.block_of(cidr)?;
     let row = state.block(block);
     Some(html! {
@@ -259,11 +259,11 @@ fn block(state: &StateSnapshot<'_>, asked: &PageQuery, cidr: IpNet) -> Option<Ma
         }
         (parts::bar(&row.counts, row.leaks as u128)) (parts::key())
         h2 { "Addresses" }
-        (parts::addresses(state.addresses(block), state, asked, "/block"))
+        (parts::addresses(state.addresses(block), state, query, "/block"))
     })
 }
 
-fn leaks(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
+fn leaks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     let (rows, all) = (state.leaks(LEAKS), state.ledger.leaks().count());
     html! {
         h1 { (all) " leaked addresses" }
@@ -271,11 +271,11 @@ fn leaks(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
             "Sorted by due time; addresses that are held back are listed last."
             @if all > LEAKS { " Only the first " (LEAKS) " are shown." }
         }
-        (parts::addresses(rows, state, asked, "/leaks"))
+        (parts::addresses(rows, state, query, "/leaks"))
     }
 }
 
-fn findings(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
+fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     type Row = (String, &'static str, String, String, &'static str);
     let rows: Vec<Row> = state
         .index_repair
@@ -325,15 +325,15 @@ fn findings(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
                 None => "No audit has finished yet.",
             }
         }
-        @if !rows.is_empty() { (table(&columns, rows, asked, "/findings")) }
+        @if !rows.is_empty() { (table(&columns, rows, query, "/findings")) }
     }
 }
 
-fn releases(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
+fn releases(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     html! {
         h1 { "Recent actions" }
         p.note { "Newest first. The log contains all actions." }
-        (events(state, usize::MAX, asked))
+        (events(state, usize::MAX, query))
     }
 }
 
@@ -348,7 +348,7 @@ struct ActionRow<'a> {
     block: Option<IpNet>,
 }
 
-fn events(state: &StateSnapshot<'_>, most: usize, asked: &PageQuery) -> Markup {
+fn events(state: &StateSnapshot<'_>, most: usize, query: &PageQuery) -> Markup {
     let simulated = !state.view.is_live();
     let rows: Vec<ActionRow<'_>> = state
         .recent
@@ -403,7 +403,7 @@ fn events(state: &StateSnapshot<'_>, most: usize, asked: &PageQuery) -> Markup {
             |a, b| a.event.why.cmp(b.event.why),
         ),
     ];
-    table(&columns, rows, asked, "/releases")
+    table(&columns, rows, query, "/releases")
 }
 
 fn of_what(ActionRow { event, block, .. }: &ActionRow<'_>) -> Markup {
@@ -419,8 +419,8 @@ fn of_what(ActionRow { event, block, .. }: &ActionRow<'_>) -> Markup {
     }
 }
 
-fn search(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
-    let q = asked.q.as_deref().unwrap_or("").trim();
+fn search(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
+    let q = query.q.as_deref().unwrap_or("").trim();
     if q.is_empty() {
         return html! {
             h1 { "Search" }
@@ -440,11 +440,11 @@ fn search(state: &StateSnapshot<'_>, asked: &PageQuery) -> Markup {
     html! {
         h1 { "“" (q) "”" }
         @if pools.is_empty() && blocks.is_empty() && n == 0 { p.note { "No matches." } }
-        @if !pools.is_empty() { h2 { "Pools" } (parts::pools(pools, asked, "/search")) }
+        @if !pools.is_empty() { h2 { "Pools" } (parts::pools(pools, query, "/search")) }
         @if !blocks.is_empty() { h2 {
             (blocks.len()) " blocks" } (parts::grid(&blocks[..blocks.len().min(SQUARES)])) }
         @if n > 0 { h2 { @if n == FOUND {
-            "The first " } (n) " addresses" } (parts::addresses(found, state, asked, "/search")) }
+            "The first " } (n) " addresses" } (parts::addresses(found, state, query, "/search")) }
     }
 }
 

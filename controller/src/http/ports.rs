@@ -67,13 +67,17 @@ struct Open {
 struct Connection {
     task: AbortHandle,
     /// Whether a request has arrived on the connection.
-    asked: Arc<AtomicBool>,
+    has_request: Arc<AtomicBool>,
 }
 
 impl Open {
-    fn add(&mut self, asked: Arc<AtomicBool>, serve: impl Future<Output = ()> + Send + 'static) {
+    fn add(
+        &mut self,
+        has_request: Arc<AtomicBool>,
+        serve: impl Future<Output = ()> + Send + 'static,
+    ) {
         let task = self.tasks.spawn(serve);
-        self.connections.push_back(Connection { task, asked });
+        self.connections.push_back(Connection { task, has_request });
     }
 
     /// Closes connections until there is room for another one.
@@ -82,7 +86,7 @@ impl Open {
             let idle = self
                 .connections
                 .iter()
-                .position(|c| !c.asked.load(Ordering::Relaxed));
+                .position(|c| !c.has_request.load(Ordering::Relaxed));
             let Some(closed) = self.connections.remove(idle.unwrap_or(0)) else {
                 return;
             };
@@ -108,9 +112,9 @@ pub async fn serve(
         tokio::select! {
             (stream, _) = Listener::accept(&mut listener) => {
                 open.make_room(limits.connections);
-                let asked = Arc::<AtomicBool>::default();
+                let has_request = Arc::<AtomicBool>::default();
                 let tls = tls.as_ref().map(|newest| newest.borrow().clone());
-                open.add(asked.clone(), connection(stream, app.clone(), tls, limits, asked));
+                open.add(has_request.clone(), connection(stream, app.clone(), tls, limits, has_request));
             }
             Some(ended) = open.tasks.join_next_with_id() => match ended {
                 Ok((task, ())) => open.ended(task),
@@ -125,15 +129,15 @@ async fn connection(
     app: Router,
     tls: Option<TlsAcceptor>,
     limits: PortLimits,
-    asked: Arc<AtomicBool>,
+    has_request: Arc<AtomicBool>,
 ) {
     // Responses to probes and scrapes are short, so delaying them to fill packets gains nothing.
     drop(stream.set_nodelay(true));
     match tls {
-        None => http(stream, app, limits, asked).await,
+        None => http(stream, app, limits, has_request).await,
         Some(tls) => {
             if let Ok(Ok(stream)) = timeout(limits.handshake, tls.accept(stream)).await {
-                http(stream, app, limits, asked).await;
+                http(stream, app, limits, has_request).await;
             }
         }
     }
@@ -143,11 +147,11 @@ async fn http(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     app: Router,
     limits: PortLimits,
-    asked: Arc<AtomicBool>,
+    has_request: Arc<AtomicBool>,
 ) {
     let app = TowerToHyperService::new(app);
     let service = service_fn(move |request| {
-        asked.store(true, Ordering::Relaxed);
+        has_request.store(true, Ordering::Relaxed);
         app.call(request)
     });
     let served = http1::Builder::new()

@@ -15,7 +15,7 @@ use crate::http::admin::{admin, probes};
 use crate::http::ports::{PortLimits, serve};
 use crate::http::tls::Certificate;
 use crate::operator::context::RunContext;
-use crate::threads::{OwnThread, ThreadError, apart, beside};
+use crate::threads::{OwnThread, ThreadError, spawn_on_runtime, spawn_with_runtime};
 
 /// Time that a running action has to finish after a stop was requested.
 const GRACEFUL_STOP: Duration = Duration::from_secs(10);
@@ -120,7 +120,7 @@ impl Ports {
                 never = certificates => Ok(never),
             }
         };
-        Ok(apart("ports", || work)?)
+        Ok(spawn_with_runtime("ports", || work)?)
     }
 }
 
@@ -145,7 +145,7 @@ pub async fn while_served<T: Send + 'static>(
     );
     let abandon = Arc::<Notify>::default();
     let abandoned = abandon.clone();
-    let mut done = beside("loop", move || async move {
+    let mut done = spawn_on_runtime("loop", move || async move {
         tokio::select! {
             () = work(&mut subject, &mut context) => leadership.work_ended(),
             () = abandoned.notified() => {}

@@ -262,7 +262,7 @@ impl Elector {
             Some(record) if self.is_ours(record) => Step::Write(LeaseChange::Renew),
             Some(record) if record.holder.is_empty() => Step::Write(LeaseChange::Take),
             Some(record) => {
-                let expires = seen.since + self.kept_away(record);
+                let expires = seen.since + self.takeover_delay(record);
                 if now >= expires {
                     return Step::Write(LeaseChange::Take);
                 }
@@ -351,7 +351,7 @@ impl Elector {
             return self.failed(sent);
         }
         let from = if change == LeaseChange::Create {
-            now + self.kept_away(&record)
+            now + self.takeover_delay(&record)
         } else {
             Duration::ZERO
         };
@@ -413,7 +413,7 @@ impl Elector {
 
     /// Returns how long an unchanged record prevents a take-over: the duration in the record, but
     /// at least the duration that this process is configured with.
-    fn kept_away(&self, record: &Record) -> Duration {
+    fn takeover_delay(&self, record: &Record) -> Duration {
         record
             .duration
             .clamp(self.timing.duration, self.timing.duration.max(LONGEST))

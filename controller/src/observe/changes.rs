@@ -51,8 +51,8 @@ impl Observer {
             rejected.is_none(),
             rejected.unwrap_or_default(),
         );
-        let (in_step, clocks) = clock_skew(state.policy.in_step, state.skew);
-        set(ConditionType::ClockInStep, in_step, clocks);
+        let (clocks_agree, clocks) = clock_skew(state.policy.in_step, state.skew);
+        set(ConditionType::ClockInStep, clocks_agree, clocks);
         let (empty, kinds) = empty_kinds(state.view.cache.empty_kinds());
         set(ConditionType::EmptyKind, empty, kinds);
         let forbidden: Vec<String> = self.counters.forbidden.values().cloned().collect();
@@ -260,15 +260,15 @@ pub(super) fn empty_kinds(empty: EmptyKinds) -> (bool, String) {
 }
 
 /// Returns whether the clocks agree, and a message that explains the result.
-pub(crate) fn clock_skew(in_step: bool, skew: Option<TimeDelta>) -> (bool, String) {
+pub(crate) fn clock_skew(clocks_agree: bool, skew: Option<TimeDelta>) -> (bool, String) {
     let text = match skew {
         Some(skew) => {
             let by = skew.as_seconds_f64();
-            let what = if in_step { "" } else { NOT_FREED };
+            let what = if clocks_agree { "" } else { NOT_FREED };
             format!("the API server's clock differs from the local clock by {by:+.1} s{what}")
         }
-        None if in_step => String::new(),
+        None if clocks_agree => String::new(),
         None => format!("the API server's time is not known yet{NOT_FREED}"),
     };
-    (in_step, text)
+    (clocks_agree, text)
 }

@@ -17,7 +17,7 @@ use ipam_metrics::further as series;
 use ipnet::IpNet;
 
 use crate::clocks::Now;
-use crate::observe::states::DepartedState;
+use crate::observe::departed::DepartedState;
 use crate::plan::brake::counts;
 use crate::state::brake::BrakeState;
 use crate::state::ledger::{LeakEntry, Ledger};

@@ -18,8 +18,8 @@ use crate::observe::conditions::ConditionType;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
 use crate::state::brake::BrakeState;
-use crate::state::feed::{UpdateSource, bad_by_kind};
 use crate::state::policy::Mode;
+use crate::state::sources::{UpdateSource, bad_by_kind};
 use crate::state::view::{Gate, View};
 
 /// Version and revision of this program.

@@ -9,9 +9,9 @@ use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::schedule::HeldBy;
 use ipam_datastore::opt_out::DO_NOT_RELEASE;
 
+use crate::observe::departed::DepartedState;
 use crate::observe::events::{EventAggregator, EventReason, Regarding};
 use crate::observe::gauges::{FAMILIES, Gauges};
-use crate::observe::states::DepartedState;
 use crate::state::opt_outs::OptOutKind;
 
 /// Time for which a leaked handle must be held before an event is sent.

@@ -18,7 +18,7 @@ use crate::observe::Observer;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
 use crate::operator::interrupts::Interrupts;
-use crate::state::feed::UpdateSource;
+use crate::state::sources::UpdateSource;
 use crate::threads::{self, ThreadError};
 
 /// Delay before an audit that could not be read is retried.
@@ -90,7 +90,7 @@ impl Operator {
             // Reading all blocks, handles and affinities of a large cluster takes much processor
             // time.
             let read = IndexRepair::read(ipam.store().clone(), &*source);
-            match threads::beside("audit", move || timeout(AUDIT_TIMEOUT, read)) {
+            match threads::spawn_on_runtime("audit", move || timeout(AUDIT_TIMEOUT, read)) {
                 Ok(reading) => self.audit = Some(reading),
                 Err(e) => self.audited(Err((ErrorClass::Unavailable, chain(&e))), context),
             }
@@ -120,7 +120,7 @@ impl Operator {
             return Repairs::default();
         }
         guard.step("repairing");
-        let ipam = ipam.collecting(self.in_step());
+        let ipam = ipam.with_cooldown_collection(self.clocks_agree());
         let interrupts = Interrupts::new(guard, &self.view, source);
         let repairs = self.index_repair.repair(due, &ipam, &interrupts, now).await;
         interrupts

@@ -18,7 +18,7 @@ use crate::observe::status::Status;
 use crate::operator::context::RunContext;
 use crate::operator::{Ended, HEARTBEAT, Operator};
 use crate::state::view::{OwnPod, View};
-use crate::threads::{OwnThread, ThreadError, apart};
+use crate::threads::{OwnThread, ThreadError, spawn_with_runtime};
 
 /// The thread of leader election, and its result.
 pub type Election = OwnThread<Result<(), ConnectError>>;
@@ -36,7 +36,7 @@ pub fn elect(
     leadership: Leadership,
     ended: oneshot::Receiver<()>,
 ) -> Result<Election, ThreadError> {
-    apart("lease", move || async move {
+    spawn_with_runtime("lease", move || async move {
         let own = connection.separate().await?;
         hold(own, lease, holder, leadership, async { drop(ended.await) }).await;
         Ok(())

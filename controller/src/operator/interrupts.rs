@@ -17,8 +17,8 @@ use ipam_datastore::update::{ControllerSettings, SyncState};
 
 use crate::clocks::agrees;
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};
-use crate::state::feed::UpdateSource;
 use crate::state::opt_outs::OptOutAnnotations;
+use crate::state::sources::UpdateSource;
 use crate::state::view::{View, content};
 
 /// Size in KiB of the updates buffered during a pass above which the watches are no longer drained.
@@ -158,19 +158,19 @@ pub(super) struct Interrupts<'a, P, S> {
     premises: Premises,
     now: Option<Time>,
     /// Whether the clocks were synchronised when the pass began.
-    in_step: bool,
+    clocks_agree: bool,
     feeds: Mutex<(&'a mut S, PendingUpdates)>,
 }
 
 impl<'a, P: ExecutionGuard, S: UpdateSource> Interrupts<'a, P, S> {
     /// Creates a guard for a pass over `view`, which is updated from `source`.
     pub(super) fn new(inner: &'a P, view: &View, source: &'a mut S) -> Self {
-        let in_step = agrees(source.skew());
+        let clocks_agree = agrees(source.skew());
         Self {
             inner,
             premises: Premises::of(view),
             now: view.cache.time(),
-            in_step,
+            clocks_agree,
             feeds: Mutex::new((source, PendingUpdates::default())),
         }
     }
@@ -190,7 +190,7 @@ impl<'a, P: ExecutionGuard, S: UpdateSource> Interrupts<'a, P, S> {
         // Updates that are not drained may contain anything.
         pending.upset |= pending.kept.size >= KEPT;
         // With a clock that has jumped, addresses in their cooldown would count as cooled.
-        pending.upset |= self.in_step && !agrees(source.skew());
+        pending.upset |= self.clocks_agree && !agrees(source.skew());
         if !pending.upset {
             let PendingUpdates {
                 kept,

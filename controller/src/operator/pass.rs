@@ -103,7 +103,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
                 ledger.journal.flush().await;
                 Arc::make_mut(&mut ledger.handles)
                     .expect(plan.soon.iter().map(Leaked::release).collect());
-                let ipam = &ipam.collecting(policy.in_step);
+                let ipam = &ipam.with_cooldown_collection(policy.in_step);
                 guard.step("executing");
                 let execution = Executor {
                     view,

@@ -21,7 +21,7 @@ use crate::execute::recheck::NoRecheck;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
 use crate::operator::timeline::{Document, HeldLeak, Summary};
-use crate::state::feed::{MemFeed, is_row};
+use crate::state::sources::{MemFeed, is_row};
 use crate::state::view::View;
 
 /// Maximum simulated duration of a run.

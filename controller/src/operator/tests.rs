@@ -24,9 +24,9 @@ use crate::execute::recheck::NoRecheck;
 use crate::leadership::Leadership;
 use crate::observe::changes::clock_skew;
 use crate::operator::context::LoopGuard;
-use crate::state::feed::MemFeed;
 use crate::state::ledger::PreviewedAction;
 use crate::state::policy::Mode;
+use crate::state::sources::MemFeed;
 use crate::testing::{Log, cluster, running_ledger};
 
 /// A cluster without leaks: the pods report their addresses.

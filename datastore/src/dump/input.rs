@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use super::error::DumpError;
 use super::piece::{Head, TextFormat};
-use super::pieces::heads;
+use super::split::heads;
 
 /// An input file. Standard input and pipes are copied to a temporary file so that they can be read
 /// again.

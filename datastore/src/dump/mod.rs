@@ -14,10 +14,10 @@ mod loaded;
 mod mark;
 mod objects;
 mod piece;
-mod pieces;
 mod places;
 mod rows;
 mod save;
+mod split;
 mod workers;
 
 pub use self::complete::CompleteKind;

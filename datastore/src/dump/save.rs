@@ -11,7 +11,7 @@ use super::error::DumpError;
 use super::loaded::Dump;
 use super::objects::objects;
 use super::piece::{Head, ObjectText, Piece, TextFormat};
-use super::pieces::cut;
+use super::split::cut;
 use crate::files::write_file;
 use crate::group::ApiGroup;
 use crate::wire::{Wire, decode, encode};

@@ -223,7 +223,7 @@ impl<'a> LiveEvidence<'a> {
                 _ => {}
             }
         }
-        let pods = asked(pods, recheck, |pod| async move {
+        let pods = read_concurrently(pods, recheck, |pod| async move {
             let (namespace, name) = cache.pod_name(pod);
             let answer = recheck.pod(namespace, name).await?;
             Some(answer.map(|f| {
@@ -232,12 +232,12 @@ impl<'a> LiveEvidence<'a> {
                 facts
             }))
         });
-        let nodes = asked(nodes, recheck, |node| recheck.node(cache.node_text(node)));
-        let vmis = asked(vms.clone(), recheck, |vm| async move {
+        let nodes = read_concurrently(nodes, recheck, |node| recheck.node(cache.node_text(node)));
+        let vmis = read_concurrently(vms.clone(), recheck, |vm| async move {
             let (namespace, name) = cache.vm_name(vm);
             recheck.vmi(namespace, name).await
         });
-        let vms = asked(vms, recheck, |vm| async move {
+        let vms = read_concurrently(vms, recheck, |vm| async move {
             let (namespace, name) = cache.vm_name(vm);
             recheck.vm(namespace, name).await
         });
@@ -440,7 +440,7 @@ fn is_young(leak: Leak, allocated: Option<UnixSeconds>, now: Option<UnixSeconds>
 
 /// Returns whether a node is absent at this moment. Without live evidence, the cache decides.
 pub async fn node_is_absent(cache: &Inventory, recheck: &impl Recheck, name: &str) -> bool {
-    match asked([name].into(), recheck, |name| recheck.node(name))
+    match read_concurrently([name].into(), recheck, |name| recheck.node(name))
         .await
         .remove(name)
     {
@@ -453,7 +453,7 @@ pub async fn node_is_absent(cache: &Inventory, recheck: &impl Recheck, name: &st
 
 /// Reads objects concurrently. Objects without live evidence are omitted, and objects that were not
 /// read before the deadline are `Unsure`.
-async fn asked<K: Copy + Ord, T, F: Future<Output = Option<Lookup<T>>>>(
+async fn read_concurrently<K: Copy + Ord, T, F: Future<Output = Option<Lookup<T>>>>(
     about: BTreeSet<K>,
     recheck: &impl Recheck,
     ask: impl Fn(K) -> F,
@@ -495,7 +495,7 @@ mod tests {
                 })
             }
         }
-        let answers = asked([1, 2, 3, 4].into(), &ShortTimeout, |n| async move {
+        let answers = read_concurrently([1, 2, 3, 4].into(), &ShortTimeout, |n| async move {
             match n {
                 1 => Some(Lookup::Seen("here")),
                 2 => Some(Lookup::Absent),

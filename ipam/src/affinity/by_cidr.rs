@@ -7,15 +7,15 @@ use futures::try_join;
 use ipnet::IpNet;
 
 use super::{ReleaseConditions, Released};
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::claim::{CREATED_PER_READING, ClaimError};
 use crate::clock::Clock;
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, Owner, check_host};
 use crate::model::{Affinity, AffinityKind, AffinitySelection, BlockKind, NodeKind, PoolKind};
 use crate::modify::RETRIES;
 use crate::order::BlockOrder;
 use crate::pools::{Family, certain, deselects, enabled, pool_for};
+use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Row, StoreError, Table, UndecodableObject};
 use crate::{Error, ErrorClass, Ipam};
 
@@ -167,7 +167,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             mut rows,
             undecodable,
         } = affinities;
-        rows.retain(|row| cidr.contains(&row.key.1.net()));
+        rows.retain(|row| cidr.contains(&row.cidr().net()));
         let held = self
             .held(rows, |of, block| {
                 *of == owner && cidr.contains(&block.net())
@@ -222,7 +222,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 mut rows,
                 undecodable,
             } = listing.await?;
-            rows.retain(|row| inside(row.key.1));
+            rows.retain(|row| inside(row.cidr()));
             let held = self.held(rows, |_, block| inside(block)).await?;
             if held.held.is_empty() {
                 left(undecodable, inside)?;
@@ -249,7 +249,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         check_host(host)?;
         let rows = self.affinities(AffinitySelection::NotIndexed).await?;
         let (mut done, mut failed) = (0, None);
-        for row in rows.into_iter().filter(|r| r.key.0.name() == host) {
+        for row in rows.into_iter().filter(|r| r.owner().name() == host) {
             let value = Affinity {
                 indexed: true,
                 ..row.value.clone()

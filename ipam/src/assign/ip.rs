@@ -7,16 +7,17 @@ use ipam_accounting::set::Ranges;
 
 use super::family::CAP_TRIES;
 use super::request::{AssignIp, block_limit};
+use crate::block::Availability;
 use crate::block::{Block, BlockError};
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
-use crate::datastore::Datastore;
 use crate::handles::{CountError, Counted};
 use crate::ids::{BlockCidr, HandleId, Owner, check_handle, check_host};
 use crate::model::{AffinityKind, AffinitySelection, BlockKind, Config, PoolKind};
 use crate::modify::{ModifyError, RETRIES};
 use crate::pools::{Enabled, Family, certain, enabled, pool_for_assign};
+use crate::store::Datastore;
 use crate::store::{Freshness, Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -51,10 +52,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if !matches!(done, Err(Error::UnknownOutcome(_))) {
             self.undo_increment(handle, cidr, &mut counted).await;
         }
-        let behind = counted.take_behind();
+        let count_error = counted.take_count_error();
         match done {
-            Ok(()) => Ok(behind),
-            Err(e) => Err(e.with_behind(handle, behind)),
+            Ok(()) => Ok(count_error),
+            Err(e) => Err(e.with_count_error(handle, count_error)),
         }
     }
 
@@ -154,7 +155,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if affinity.is_some_and(|row| row.value.state.is_confirmed()) {
             return Ok(Some(block));
         }
-        match self.restore_surely(owner, block.key).await? {
+        match self.restore_with_retries(owner, block.key).await? {
             Owned::Usable(block) => Ok(Some(*block)),
             Owned::NoBlock | Owned::Stale => Ok(None),
         }
@@ -163,7 +164,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Returns whether a block has no owner and is empty once addresses whose cooldown has ended
     /// are free.
     fn is_abandoned(&self, block: &Block, config: &Config) -> bool {
-        let (_, empty) = block.after_collecting(
+        let Availability {
+            is_empty: empty, ..
+        } = block.availability(
             self.clock.now(),
             self.frees_after(config),
             &Ranges::default(),
@@ -232,7 +235,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             self.list::<BlockKind>((), Freshness::Latest),
         )?;
         let blocks: BlockIndex = blocks.into();
-        let known = rows.iter().find(|r| r.key.1 == cidr).cloned();
+        let known = rows.iter().find(|r| r.cidr() == cidr).cloned();
         let limit = block_limit(config, args.max_blocks);
         // Only a claim that was interrupted before it created the block may be finished regardless of
         // the limits.
@@ -271,7 +274,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         // If another process was faster, its block is read: without strict affinity the address can
         // be assigned from the block of any host.
         match self
-            .claim_surely(&owner, cidr, args.reserve.as_ref(), known)
+            .claim_and_confirm(&owner, cidr, args.reserve.as_ref(), known)
             .await
         {
             Err(ClaimError::Stale) => Ok(None),

@@ -4,15 +4,15 @@
 use futures::try_join;
 use ipam_accounting::set::{AddrSet, Ranges};
 
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::clock::Clock;
-use crate::datastore::Datastore;
 use crate::ids::Owner;
 use crate::model::{
     AffinityKind, AffinitySelection, BlockKind, Config, NodeKind, PoolKind, ReservationKind,
 };
 use crate::queries::readable;
 use crate::selector::Labels;
+use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Row, Table};
 use crate::{Error, Ipam};
 
@@ -88,14 +88,14 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             self.list::<AffinityKind>(AffinitySelection::Of(owner.clone()), latest),
             self.list::<BlockKind>((), latest),
         )?;
-        let seen = AssignmentSnapshot {
+        let snapshot = AssignmentSnapshot {
             config,
             node,
             pools,
             reserved: reserved(&reservations)?,
             rows: rows.rows,
         };
-        Ok((seen, blocks.into()))
+        Ok((snapshot, blocks.into()))
     }
 
     pub(crate) async fn list<K: crate::store::Kind>(

@@ -344,16 +344,16 @@ pub struct FamilyAssignment {
 }
 
 impl FamilyAssignment {
-    pub(crate) fn say(&mut self, message: String) {
+    pub(crate) fn add_message(&mut self, message: String) {
         if !self.messages.contains(&message) {
             self.messages.push(message);
         }
     }
 
     /// Reports that a count of the handle stays too high, if there is a reason.
-    pub(super) fn say_behind(&mut self, behind: Option<String>) {
-        if let Some(why) = behind {
-            self.say(format!("a count of the handle was not lowered: {why}"));
+    pub(super) fn add_count_error(&mut self, count_error: Option<String>) {
+        if let Some(why) = count_error {
+            self.add_message(format!("a count of the handle was not lowered: {why}"));
         }
     }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use async_lock::MutexGuardArc;
 
 use super::reads::AssignmentSnapshot;
-use crate::blocks::BlockIndex;
+use crate::block_index::BlockIndex;
 use crate::ids::Owner;
 use crate::model::BlockKind;
 use crate::pools::Family;
@@ -40,22 +40,22 @@ struct Shared {
 /// Lists that a call read, and when.
 #[derive(Debug)]
 pub(super) struct Lists {
-    pub(super) seen: Arc<AssignmentSnapshot>,
+    pub(super) snapshot: Arc<AssignmentSnapshot>,
     /// All blocks, if they were read in the same period.
     pub(super) blocks: Option<BlockIndex>,
-    pub(super) span: Span,
+    pub(super) period: ReadPeriod,
 }
 
 /// Period in which data was read, measured in calls that had joined the queue at its start and at
 /// its end.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span {
+pub(super) struct ReadPeriod {
     began: u64,
     ended: u64,
     fresh: Freshness,
 }
 
-impl Span {
+impl ReadPeriod {
     /// Returns how many calls had joined the queue when the read began.
     pub(super) fn began(self) -> u64 {
         self.began
@@ -131,8 +131,8 @@ impl HostTurn {
 
     /// Returns the period from `began`, an earlier result of [`Self::came`], until now, in which data
     /// was read with this freshness.
-    pub(super) fn since(&self, began: u64, fresh: Freshness) -> Span {
-        Span {
+    pub(super) fn since(&self, began: u64, fresh: Freshness) -> ReadPeriod {
+        ReadPeriod {
             began,
             ended: self.came(),
             fresh,
@@ -145,8 +145,10 @@ impl HostTurn {
     pub(super) fn take_lists(&mut self, fresh: Freshness) -> Option<Lists> {
         let lists = self.guard.lists.take()?;
         let is_new = match fresh {
-            Freshness::Latest => self.covers(lists.span) && lists.span.fresh == Freshness::Latest,
-            Freshness::Cached => self.number <= lists.span.ended,
+            Freshness::Latest => {
+                self.covers(lists.period) && lists.period.fresh == Freshness::Latest
+            }
+            Freshness::Cached => self.number <= lists.period.ended,
         };
         is_new.then_some(lists)
     }
@@ -157,8 +159,8 @@ impl HostTurn {
     }
 
     /// Returns whether the read began after this call had joined the queue.
-    pub(super) fn covers(&self, span: Span) -> bool {
-        self.number <= span.began
+    pub(super) fn covers(&self, period: ReadPeriod) -> bool {
+        self.number <= period.began
     }
 
     /// Takes the block that was written last.

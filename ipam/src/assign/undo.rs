@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::family::Carried;
+use super::family::FamilyHandover;
 use super::request::{Assigned, AutoAssign, FamilyAssignment};
 use crate::Ipam;
 use crate::block::Stale;
 use crate::clock::Clock;
-use crate::datastore::Datastore;
 use crate::error::chain;
 use crate::release::Outcome;
+use crate::store::Datastore;
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Frees the addresses that a call has taken for an
@@ -23,22 +23,26 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         &self,
         args: &AutoAssign,
         out: &mut Assigned,
-        carried: &mut Carried,
+        handover: &mut FamilyHandover,
     ) {
-        let has = [&out.v4, &out.v6].map(|got| got.as_ref().map_or(0, |got| got.ips.len()));
-        if carried.taken.is_empty() || has == args.num {
+        let has =
+            [&out.v4, &out.v6].map(|result| result.as_ref().map_or(0, |result| result.ips.len()));
+        if handover.undo.is_empty() || has == args.num {
             return;
         }
-        let done = self.release_ips(&carried.taken).await;
-        for got in [&mut out.v4, &mut out.v6].into_iter().flatten() {
+        let done = self.release_ips(&handover.undo).await;
+        for result in [&mut out.v4, &mut out.v6].into_iter().flatten() {
             match &done {
-                Ok(report) => got.remove_freed(&report.outcomes),
-                Err(e) if !got.ips.is_empty() => got.say_kept(e),
+                Ok(report) => result.remove_freed(&report.outcomes),
+                Err(e) if !result.ips.is_empty() => result.add_undo_error(e),
                 Err(_) => {}
             }
         }
-        let behind = done.into_iter().flat_map(|report| report.handles_behind);
-        carried.behind = behind.map(|(_, why)| why).next().or(carried.behind.take());
+        let count_error = done.into_iter().flat_map(|report| report.handles_behind);
+        handover.count_error = count_error
+            .map(|(_, why)| why)
+            .next()
+            .or(handover.count_error.take());
     }
 }
 
@@ -55,28 +59,28 @@ impl FamilyAssignment {
                 ) => freed += 1,
                 Some(Outcome::Unknown(e)) => {
                     self.unknown.push(ip);
-                    self.say_kept(e);
+                    self.add_undo_error(e);
                 }
                 Some(Outcome::Failed(e)) => {
                     self.ips.push(ip);
-                    self.say_kept(e);
+                    self.add_undo_error(e);
                 }
                 Some(Outcome::Stale(why @ Stale::Entry)) => {
                     self.ips.push(ip);
-                    self.say_kept(why);
+                    self.add_undo_error(why);
                 }
                 None => self.ips.push(ip),
             }
         }
         if freed > 0 {
-            self.say(format!(
+            self.add_message(format!(
                 "assigned addresses freed again because others are missing: {freed}"
             ));
         }
     }
 
-    fn say_kept(&mut self, why: &dyn std::error::Error) {
-        self.say(format!(
+    fn add_undo_error(&mut self, why: &dyn std::error::Error) {
+        self.add_message(format!(
             "assigned addresses were not freed again: {}",
             chain(why)
         ));

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use ipam_accounting::facts::is_windows_handle;
 
 use super::finding::{Finding, FindingKind, FindingSubject, SubjectRow};
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{AffinityKind, AffinitySelection, AffinityState, BlockKind, Handle, HandleKind};
+use crate::store::Datastore;
 use crate::store::{Freshness, Kind, Revision, Row, StoreError, Table};
 
 /// Returns the row if its revision is still the one that an audit saw.
@@ -161,7 +161,11 @@ pub(super) async fn still_holds<S: Datastore>(
         SubjectRow::Block(cidr) if finding.kind == FindingKind::DuplicateAffinity => {
             let all =
                 Table::<AffinityKind>::list(store, &AffinitySelection::All, Freshness::Latest);
-            let of_block = all.await?.rows.into_iter().filter(|row| row.key.1 == *cidr);
+            let of_block = all
+                .await?
+                .rows
+                .into_iter()
+                .filter(|row| row.cidr() == *cidr);
             Ok(of_block.count() > 1)
         }
         SubjectRow::Block(cidr) => {

@@ -15,9 +15,9 @@ use super::handles::HandleTable;
 use super::rows::{AffinityTable, BlockTable};
 use super::unclear::{MissingKinds, Unclear};
 use crate::clock::Time;
-use crate::datastore::Datastore;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{AffinityKind, BlockKind, HandleKind, PoolKind, ReservationKind};
+use crate::store::Datastore;
 use crate::store::{Kind, Revision, Row, Scanned, StoreError, Table, UndecodableObject};
 
 /// Maximum number of findings that are confirmed by a second read, the most severe first. A larger

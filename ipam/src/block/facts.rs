@@ -1,6 +1,11 @@
 //! Violated invariants of a block, and its representation for the cache.
 
-use super::*;
+use std::collections::BTreeSet;
+
+use ipam_accounting::inventory::{BlockFacts, BlockOwner as FactOwner, EntryFacts};
+
+use super::{Block, BlockDefect, released_ahead};
+use crate::clock::Time;
 
 impl Block {
     /// Returns all violated invariants. A release time in the future is reported if it is more than

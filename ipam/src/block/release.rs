@@ -1,6 +1,14 @@
 //! Releases of addresses, in memory.
 
-use super::*;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use chrono::TimeDelta;
+use ipam_accounting::facts::EntryFingerprint;
+
+use super::{Block, BlockError};
+use crate::clock::Time;
+use crate::ids::HandleId;
 
 /// Condition of a release on the handle of the address.
 #[derive(Clone, Debug, PartialEq, Eq)]

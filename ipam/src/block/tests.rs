@@ -1,5 +1,7 @@
 //! Tests of the operations on a single block in memory.
 
+use ipam_accounting::inventory::BlockOwner as FactOwner;
+
 use super::*;
 use ipam_accounting::reserved::reserved_set;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::error_class::ErrorClass;
+use crate::error::ErrorClass;
 
 /// Maximum length of a label name in bytes.
 const LONGEST: usize = 512;

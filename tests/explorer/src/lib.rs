@@ -10,6 +10,7 @@
 //! and the loss of leadership.
 
 mod answers;
+pub mod faults;
 mod fixtures;
 pub mod gate;
 mod ledger;

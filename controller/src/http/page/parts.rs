@@ -158,7 +158,7 @@ pub fn number(n: u128) -> String {
 }
 
 /// Renders a table of pools with usage bars.
-pub fn pools(rows: Vec<PoolView>, asked: &PageQuery, path: &str) -> Markup {
+pub fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
     let columns: [Column<PoolView>; 10] = [
         Column::text(
             "pool",
@@ -229,11 +229,11 @@ pub fn pools(rows: Vec<PoolView>, asked: &PageQuery, path: &str) -> Markup {
             |a, b| a.fragmentation().total_cmp(&b.fragmentation()),
         ),
     ];
-    table(&columns, rows, asked, path)
+    table(&columns, rows, query, path)
 }
 
 /// Renders a table of blocks.
-pub fn blocks(rows: Vec<BlockView>, asked: &PageQuery) -> Markup {
+pub fn blocks(rows: Vec<BlockView>, query: &PageQuery) -> Markup {
     let columns: [Column<BlockView>; 7] = [
         Column::text(
             "block",
@@ -281,7 +281,7 @@ pub fn blocks(rows: Vec<BlockView>, asked: &PageQuery) -> Markup {
             |a, b| a.leaks.cmp(&b.leaks),
         ),
     ];
-    table(&columns, rows, asked, "/blocks")
+    table(&columns, rows, query, "/blocks")
 }
 
 /// Renders a grid with one square per block.
@@ -301,7 +301,7 @@ pub fn grid(rows: &[BlockView]) -> Markup {
 pub fn addresses(
     rows: Vec<AddressView>,
     state: &StateSnapshot<'_>,
-    asked: &PageQuery,
+    query: &PageQuery,
     path: &str,
 ) -> Markup {
     let now = state.now;
@@ -374,7 +374,7 @@ pub fn addresses(
             |a, b| (a.0.due.is_none(), a.0.due).cmp(&(b.0.due.is_none(), b.0.due)),
         ),
     ];
-    table(&columns, rows, asked, path)
+    table(&columns, rows, query, path)
 }
 
 /// Formats a time, also relative to the time of the page.

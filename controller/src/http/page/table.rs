@@ -117,14 +117,14 @@ impl<R> Column<R> {
 pub const ROWS: usize = 200;
 
 /// Returns the requested part of a list, with links to the other parts.
-pub fn part<'r, R>(rows: &'r [R], size: usize, asked: &PageQuery, path: &str) -> (&'r [R], Markup) {
+pub fn part<'r, R>(rows: &'r [R], size: usize, query: &PageQuery, path: &str) -> (&'r [R], Markup) {
     let parts = rows.len().div_ceil(size).max(1);
-    let this = asked.part.unwrap_or(1).clamp(1, parts);
+    let this = query.part.unwrap_or(1).clamp(1, parts);
     let shown = &rows[(this - 1) * size..(this * size).min(rows.len())];
     let to = |n: usize| {
         PageQuery {
             part: Some(n),
-            ..asked.clone()
+            ..query.clone()
         }
         .link(path)
     };
@@ -141,8 +141,8 @@ pub fn part<'r, R>(rows: &'r [R], size: usize, asked: &PageQuery, path: &str) ->
 }
 
 /// Renders a table, sorted and split into parts as requested.
-pub fn table<R>(columns: &[Column<R>], mut rows: Vec<R>, asked: &PageQuery, path: &str) -> Markup {
-    let (descending, key) = match asked.sort.as_deref() {
+pub fn table<R>(columns: &[Column<R>], mut rows: Vec<R>, query: &PageQuery, path: &str) -> Markup {
+    let (descending, key) = match query.sort.as_deref() {
         Some(sort) => sort
             .strip_prefix('-')
             .map_or((false, sort), |key| (true, key)),
@@ -158,13 +158,13 @@ pub fn table<R>(columns: &[Column<R>], mut rows: Vec<R>, asked: &PageQuery, path
             }
         });
     }
-    let (shown, parts) = part(&rows, ROWS, asked, path);
+    let (shown, parts) = part(&rows, ROWS, query, path);
     let to = |key: &str| {
         let again = sorted.is_some_and(|c| c.key == key) && !descending;
         PageQuery {
             sort: Some(if again { format!("-{key}") } else { key.into() }),
             part: None,
-            ..asked.clone()
+            ..query.clone()
         }
         .link(path)
     };
@@ -194,12 +194,12 @@ mod tests {
 
     #[test]
     fn links_escape_query_parameters() {
-        let asked = PageQuery {
+        let query = PageQuery {
             q: Some("a&b=ü".into()),
             part: Some(2),
             ..PageQuery::default()
         };
-        assert_eq!(asked.link("/leaks"), "/leaks?q=a%26b%3D%C3%BC&part=2");
+        assert_eq!(query.link("/leaks"), "/leaks?q=a%26b%3D%C3%BC&part=2");
         assert_eq!(explain("fd00::1"), "/explain?ip=fd00%3A%3A1");
     }
 

@@ -1,11 +1,25 @@
 //! Claims a block for an assignment.
 
+use std::sync::Arc;
+
+use ipam_accounting::set::Ranges;
 use ipam_accounting::set::overlap;
 
-use super::*;
+use super::state::Assignment;
 use crate::affinity::ReleaseConditions;
 use crate::assign::MIN_CLAIM_AGE;
+use crate::assign::request::at;
+use crate::block::Block;
+use crate::claim::ClaimError;
+use crate::clock::{Clock, Time};
 use crate::error::ErrorClass;
+use crate::ids::BlockCidr;
+use crate::model::{AffinityKind, BlockKind};
+use crate::modify::RETRIES;
+use crate::order::BlockOrder;
+use crate::pools::Family;
+use crate::store::{Datastore, Freshness, Row, StoreError, Table};
+use crate::{Error, Ipam};
 
 /// Number of lost claims after which the blocks are listed again. They are listed once more each
 /// time this number has doubled.
@@ -29,21 +43,24 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// as a new claim.
     pub(super) async fn new_block(
         &self,
-        work: &mut Work<'_>,
+        assignment: &mut Assignment<'_>,
         limit: Option<u32>,
     ) -> Result<Option<Row<BlockKind>>, Error> {
-        let reserve = work.args.reserve[at(work.family)].as_ref();
+        let reserve = assignment.args.reserve[at(assignment.family)].as_ref();
         for _ in 0..RETRIES {
-            if let Some(object) = work.index().unplaced() {
+            if let Some(object) = assignment.index().unplaced() {
                 let why = Error::UnplacedBlock(object.into()).to_string();
-                work.got.say(why);
+                assignment.result.add_message(why);
                 return Ok(None);
             }
-            let begun = self.begun(work).await?;
-            if begun.is_none() {
-                check_limits(work, limit)?;
+            let interrupted_claim = self.interrupted_claim(assignment).await?;
+            if interrupted_claim.is_none() {
+                check_limits(assignment, limit)?;
             }
-            let Some(found) = begun.map(Found::Missing).or_else(|| self.find(work)) else {
+            let Some(found) = interrupted_claim
+                .map(Found::Missing)
+                .or_else(|| self.find(assignment))
+            else {
                 return Ok(None);
             };
             let cidr = match &found {
@@ -54,22 +71,32 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 && !self.take_over(row).await?
             {
                 // The block stays in the list: addresses can still be borrowed from it.
-                work.tried.insert(cidr);
+                assignment.tried.insert(cidr);
                 continue;
             }
-            let known = work.seen.rows.iter().find(|r| r.key.1 == cidr).cloned();
-            work.tried.insert(cidr);
-            match self.claim_surely(&work.owner, cidr, reserve, known).await {
+            let known = assignment
+                .snapshot
+                .rows
+                .iter()
+                .find(|r| r.cidr() == cidr)
+                .cloned();
+            assignment.tried.insert(cidr);
+            match self
+                .claim_and_confirm(&assignment.owner, cidr, reserve, known)
+                .await
+            {
                 Ok(Some((row, block))) => {
-                    work.put(block.clone());
-                    work.forget(cidr);
-                    Arc::make_mut(&mut work.seen).rows.push(row);
+                    assignment.put(block.clone());
+                    assignment.forget(cidr);
+                    Arc::make_mut(&mut assignment.snapshot).rows.push(row);
                     return Ok(Some(block));
                 }
                 // Another process claimed the block or is claiming it: do not try the block again
                 // in this call.
-                Ok(None) | Err(ClaimError::Stale) => self.after_loss(work, cidr).await?,
-                Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => work.pass_over(cidr, &e),
+                Ok(None) | Err(ClaimError::Stale) => self.after_loss(assignment, cidr).await?,
+                Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
+                    assignment.skip_undecodable(cidr, &e)
+                }
                 Err(e) => return Err(e.into()),
             }
         }
@@ -77,42 +104,51 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 
     /// Updates what is known of the blocks after a lost claim.
-    async fn after_loss(&self, work: &mut Work<'_>, cidr: BlockCidr) -> Result<(), Error> {
-        work.lost += 1;
-        if work.lost >= LOST_CLAIMS_BEFORE_RELIST && work.lost.is_power_of_two() {
+    async fn after_loss(
+        &self,
+        assignment: &mut Assignment<'_>,
+        cidr: BlockCidr,
+    ) -> Result<(), Error> {
+        assignment.lost_claims += 1;
+        if assignment.lost_claims >= LOST_CLAIMS_BEFORE_RELIST
+            && assignment.lost_claims.is_power_of_two()
+        {
             let blocks = self.list::<BlockKind>((), Freshness::Latest).await?;
-            work.blocks = Some(blocks.into());
+            assignment.blocks = Some(blocks.into());
             return Ok(());
         }
         match Table::<BlockKind>::get(&self.store, &cidr).await {
-            Ok(Some(row)) => work.put(row),
+            Ok(Some(row)) => assignment.put(row),
             Ok(None) => {}
-            Err(e @ StoreError::Undecodable(_)) => work.pass_over(cidr, &e),
+            Err(e @ StoreError::Undecodable(_)) => assignment.skip_undecodable(cidr, &e),
             Err(e) => return Err(Error::Store(e)),
         }
         Ok(())
     }
 
     /// Returns whether there is a block to claim, as far as the blocks are known.
-    pub(super) fn may_claim(&self, work: &Work<'_>) -> bool {
-        !interrupted(work).is_empty() || self.find(work).is_some()
+    pub(super) fn may_claim(&self, assignment: &Assignment<'_>) -> bool {
+        !interrupted(assignment).is_empty() || self.find(assignment).is_some()
     }
 
     /// Returns a block for which the owner has an affinity but which does not exist: its claim was
     /// interrupted. Deletes affinities whose block cannot be created, because no pool has blocks of
     /// this size there or another block overlaps.
-    async fn begun(&self, work: &mut Work<'_>) -> Result<Option<BlockCidr>, Error> {
-        for row in interrupted(work) {
-            let cidr = row.key.1;
+    async fn interrupted_claim(
+        &self,
+        assignment: &mut Assignment<'_>,
+    ) -> Result<Option<BlockCidr>, Error> {
+        for row in interrupted(assignment) {
+            let cidr = row.cidr();
             let fits = |p: &crate::pools::Enabled| {
                 p.cidr.contains(&cidr.net()) && p.pool.block_size == cidr.net().prefix_len()
             };
-            let overlaps = work.index().overlapping(cidr.net()).next().is_some();
-            if work.claim.pools.iter().any(fits) && !overlaps {
+            let overlaps = assignment.index().overlapping(cidr.net()).next().is_some();
+            if assignment.pools.pools.iter().any(fits) && !overlaps {
                 return Ok(Some(cidr));
             }
-            work.tried.insert(cidr);
-            work.forget(cidr);
+            assignment.tried.insert(cidr);
+            assignment.forget(cidr);
             if let Err(e @ StoreError::Unavailable(_)) =
                 Table::<AffinityKind>::delete(&self.store, &row).await
             {
@@ -124,17 +160,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Finds the block to claim next: the first that does not exist yet, or else the first empty
     /// block that is unowned or belongs to another host.
-    fn find(&self, work: &Work<'_>) -> Option<Found> {
+    fn find(&self, assignment: &Assignment<'_>) -> Option<Found> {
         let now = self.clock.now();
-        let occupied = work.index().occupied();
-        let missing = work
-            .claim
+        let occupied = assignment.index().occupied();
+        let missing = assignment
+            .pools
             .pools
             .iter()
-            .find_map(|pool| missing(work, pool, occupied, now));
+            .find_map(|pool| missing(assignment, pool, occupied, now));
         missing.map(Found::Missing).or_else(|| {
-            let mut pools = work.claim.pools.iter();
-            let row = pools.find_map(|pool| first_empty(work, pool, now))?;
+            let mut pools = assignment.pools.pools.iter();
+            let row = pools.find_map(|pool| first_empty(assignment, pool, now))?;
             Some(Found::Empty(Box::new(row.clone())))
         })
     }
@@ -182,22 +218,27 @@ fn ends_the_call(class: ErrorClass) -> bool {
 }
 
 /// Returns the owner's affinities whose block does not exist.
-fn interrupted(work: &Work<'_>) -> Vec<Row<AffinityKind>> {
-    let mut rows = work.owned();
-    rows.retain(|row| !work.tried.contains(&row.key.1) && !work.index().has(row.key.1));
+fn interrupted(assignment: &Assignment<'_>) -> Vec<Row<AffinityKind>> {
+    let mut rows = assignment.owned();
+    rows.retain(|row| {
+        !assignment.tried.contains(&row.cidr()) && !assignment.index().has(row.cidr())
+    });
     rows
 }
 
 /// Checks that the owner may claim another block.
-fn check_limits(work: &Work<'_>, limit: Option<u32>) -> Result<(), Error> {
-    let counts =
-        |cidr: BlockCidr| Family::of(cidr.net()) == work.family && work.claim.may_use(cidr);
-    let rows = &work.seen.rows;
-    let own = work.index().count_owned(&work.owner, rows, counts);
+fn check_limits(assignment: &Assignment<'_>, limit: Option<u32>) -> Result<(), Error> {
+    let counts = |cidr: BlockCidr| {
+        Family::of(cidr.net()) == assignment.family && assignment.pools.may_use(cidr)
+    };
+    let rows = &assignment.snapshot.rows;
+    let own = assignment
+        .index()
+        .count_owned(&assignment.owner, rows, counts);
     if let Some(limit) = limit.filter(|limit| own >= *limit as usize) {
         return Err(Error::BlockLimit(limit));
     }
-    if !work.seen.config.auto_allocate_blocks {
+    if !assignment.snapshot.config.auto_allocate_blocks {
         return Err(Error::AutoAllocateDisabled);
     }
     Ok(())
@@ -206,15 +247,15 @@ fn check_limits(work: &Work<'_>, limit: Option<u32>) -> Result<(), Error> {
 /// Returns the first block of a pool, in the order of the host, that does not exist and has
 /// addresses to assign.
 fn missing(
-    work: &Work<'_>,
+    assignment: &Assignment<'_>,
     pool: &crate::pools::Enabled,
     occupied: &Ranges,
     now: Time,
 ) -> Option<BlockCidr> {
-    let reserve = work.args.reserve[at(work.family)].as_ref();
-    let reserved = &work.seen.reserved;
+    let reserve = assignment.args.reserve[at(assignment.family)].as_ref();
+    let reserved = &assignment.snapshot.reserved;
     let nonce = now.timestamp_nanos_opt().unwrap_or(0);
-    let mut order = BlockOrder::new(pool.cidr, pool.pool.block_size, &work.start(), nonce);
+    let mut order = BlockOrder::new(pool.cidr, pool.pool.block_size, &assignment.start(), nonce);
     let mut probed = 0;
     while let Some(cidr) = order.next() {
         let net = cidr.net();
@@ -225,7 +266,8 @@ fn missing(
         }
         // Skips a block that the host's reserve and the reservations would fill completely.
         let usable = || Block::new(cidr, reserve, 0).is_ok_and(|b| b.free(reserved) > 0);
-        if !work.tried.contains(&cidr) && (!reserved.overlaps(net) && reserve.is_none() || usable())
+        if !assignment.tried.contains(&cidr)
+            && (!reserved.overlaps(net) && reserve.is_none() || usable())
         {
             return Some(cidr);
         }
@@ -239,24 +281,25 @@ fn missing(
 
 /// Returns the first empty block of a pool, in the order of the host, that may be taken over.
 fn first_empty<'a>(
-    work: &'a Work<'_>,
+    assignment: &'a Assignment<'_>,
     pool: &crate::pools::Enabled,
     now: Time,
 ) -> Option<&'a Row<BlockKind>> {
     let nonce = now.timestamp_nanos_opt().unwrap_or(0);
-    let order = BlockOrder::new(pool.cidr, pool.pool.block_size, &work.start(), nonce);
+    let order = BlockOrder::new(pool.cidr, pool.pool.block_size, &assignment.start(), nonce);
     let free = |b: &&Row<BlockKind>| {
         let old = b.value.claim_time.is_none_or(|t| now - t >= MIN_CLAIM_AGE);
         let owner = b.value.owner();
         b.key.net().prefix_len() == pool.pool.block_size
             && overlap(pool.cidr, b.key.net())
-            && !work.tried.contains(&b.key)
-            && owner.as_ref() != Some(&work.owner)
+            && !assignment.tried.contains(&b.key)
+            && owner.as_ref() != Some(&assignment.owner)
             && (owner.is_none() || old)
             // The block is deleted and created again, and nothing is created over another block.
-            && work.index().is_separate(b.key)
+            && assignment.index().is_separate(b.key)
     };
-    work.with_room(now)
+    assignment
+        .with_room(now)
         .filter_map(|(block, empty)| empty.then_some(block))
         .filter(free)
         .min_by_key(|b| order.place(b.key))

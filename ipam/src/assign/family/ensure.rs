@@ -1,7 +1,19 @@
 //! Claims of a block without an assignment.
 
-use super::*;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::prefetched::Prefetched;
+use super::state::Assignment;
+use crate::assign::request::{AutoAssign, FamilyAssignment, at};
 use crate::assign::request::{EnsureBlock, EnsuredBlocks};
+use crate::claim::{ClaimError, Owned};
+use crate::clock::Clock;
+use crate::ids::BlockCidr;
+use crate::model::BlockKind;
+use crate::pools::Family;
+use crate::store::{Datastore, Row, StoreError};
+use crate::{Error, Ipam};
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Ensures that the host has a block in each requested family. An existing block is preferred,
@@ -35,56 +47,64 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let owner = args.owner();
         let mut turn = self.turns.wait(&owner, family).await;
         turn.forget();
-        let (seen, blocks) = self.read_again(&owner, None).await?;
-        let claim = self.qualified(args, family, &seen)?;
-        let mut work = Work {
+        let (snapshot, blocks) = self.read_again(&owner, None).await?;
+        let pools = self.qualified(args, family, &snapshot)?;
+        let mut assignment = Assignment {
             args,
             family,
             owner,
-            seen: Arc::new(seen),
+            snapshot: Arc::new(snapshot),
             blocks: Some(blocks),
-            read: None,
+            read_period: None,
             inherited: false,
             handle: None,
-            ahead: Ahead::default(),
-            last: None,
-            claim,
-            got: FamilyAssignment::default(),
-            taken: Vec::new(),
+            prefetched: Prefetched::default(),
+            last_block: None,
+            pools,
+            result: FamilyAssignment::default(),
+            undo: Vec::new(),
             tried: BTreeSet::new(),
-            lost: 0,
+            lost_claims: 0,
             collects: self.collects,
         };
-        self.give_up_deselected(&mut work).await;
-        for row in work.owned() {
-            match self.owned_block(&work.owner, &row).await {
+        self.give_up_deselected(&mut assignment).await;
+        for row in assignment.owned() {
+            match self.owned_block(&assignment.owner, &row).await {
                 Ok(Owned::Usable(block)) => return Ok(block.key),
                 // The affinity was deleted, so a claim must create a new one.
-                Ok(Owned::Stale) => work.forget(row.key.1),
-                Ok(Owned::NoBlock) => work.remove(row.key.1),
+                Ok(Owned::Stale) => assignment.forget(row.cidr()),
+                Ok(Owned::NoBlock) => assignment.remove(row.cidr()),
                 Err(ClaimError::Stale) => {}
                 Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
-                    work.pass_over(row.key.1, &e);
+                    assignment.skip_undecodable(row.cidr(), &e);
                 }
                 Err(e) => return Err(e.into()),
             }
         }
-        let own =
-            |b: &&Row<BlockKind>| work.claim.may_use(b.key) && b.value.belongs_to(&work.owner);
-        let without_affinity: Vec<_> = work.index().rows().filter(own).map(|b| b.key).collect();
+        let own = |b: &&Row<BlockKind>| {
+            assignment.pools.may_use(b.key) && b.value.belongs_to(&assignment.owner)
+        };
+        let without_affinity: Vec<_> = assignment
+            .index()
+            .rows()
+            .filter(own)
+            .map(|b| b.key)
+            .collect();
         for cidr in without_affinity {
-            match self.restore_surely(&work.owner, cidr).await {
+            match self.restore_with_retries(&assignment.owner, cidr).await {
                 Ok(Owned::Usable(block)) => return Ok(block.key),
-                Ok(Owned::NoBlock) => work.remove(cidr),
+                Ok(Owned::NoBlock) => assignment.remove(cidr),
                 Ok(Owned::Stale) => {}
-                Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => work.pass_over(cidr, &e),
+                Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
+                    assignment.skip_undecodable(cidr, &e)
+                }
                 Err(e) => return Err(e.into()),
             }
         }
-        let claimed = self.new_block(&mut work, None).await?;
+        let claimed = self.new_block(&mut assignment, None).await?;
         claimed.map(|row| row.key).ok_or_else(|| {
             let mut why = vec!["no block is free".to_owned()];
-            why.append(&mut work.got.messages);
+            why.append(&mut assignment.result.messages);
             crate::pools::PoolError::NoQualifiedPool(why.join("; ")).into()
         })
     }

@@ -115,7 +115,7 @@ impl BlockIndex {
         counts: impl Fn(BlockCidr) -> bool,
     ) -> usize {
         let is_foreign = |cidr| self.get(cidr).is_some_and(|b| !b.value.belongs_to(owner));
-        let rows = rows.iter().map(|row| row.key.1);
+        let rows = rows.iter().map(|row| row.cidr());
         let own: BTreeSet<BlockCidr> = rows
             .filter(|cidr| !is_foreign(*cidr))
             .chain(self.blocks_of(owner).iter().copied())

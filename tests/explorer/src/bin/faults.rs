@@ -1,0 +1,77 @@
+//! Shows that the explorer notices every planted fault. `tests/long/faults` runs this program.
+//!
+//! `faults apply FOLDER` patches a copy of the repository. `faults`, built from that copy, explores
+//! the schedules of each fault in a child process in which the fault is active.
+
+use std::error::Error;
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+use std::{env, fs};
+
+use ipam_explorer::faults::{Fault, Schedules, VARIABLE, all, patched};
+use ipam_explorer::operator::wander;
+
+fn main() -> Result<ExitCode, Box<dyn Error>> {
+    let faults = all();
+    let args: Vec<String> = env::args().skip(1).collect();
+    match (&args[..], env::var(VARIABLE)) {
+        ([command, root], _) if command == "apply" => {
+            for (file, text) in patched(Path::new(root), &faults)? {
+                fs::write(Path::new(root).join(file), text)?;
+            }
+        }
+        ([], Ok(name)) => {
+            let fault = faults.iter().find(|fault| fault.name == name);
+            let (schedule, why) = notice(fault.ok_or("no such fault")?)?;
+            print!("{schedule}\n{why}");
+        }
+        ([], Err(_)) => {
+            let mut missed = 0;
+            for fault in &faults {
+                let result = check(fault).inspect_err(|_| missed += 1);
+                let result = result.unwrap_or_else(|e| format!("FAILED: {e}"));
+                println!("{}: {result}", fault.name);
+            }
+            println!("{} passed, {missed} failed", faults.len() - missed);
+            return Ok(u8::from(missed > 0).into());
+        }
+        _ => return Err("usage: faults [apply FOLDER]".into()),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns a schedule that breaks a rule while the fault is active, and the rule.
+fn notice(fault: &Fault) -> Result<(String, String), Box<dyn Error>> {
+    let (schedule, why) = fault.noticed_by.violation().ok_or("no rule is broken")?;
+    if fault.noticed_by.replay(&schedule) != Err(why.clone()) {
+        return Err(format!("{schedule} does not reproduce the violation").into());
+    }
+    if let Schedules::Operator { rule, random, .. } = &fault.noticed_by {
+        if !why.contains(rule) {
+            return Err(format!("another rule is broken: {why}").into());
+        }
+        if *random && (1..=200).all(|number| wander(number).is_ok()) {
+            return Err("no random schedule breaks a rule".into());
+        }
+    }
+    Ok((schedule, why))
+}
+
+/// Checks that the fault, and only the fault, breaks a rule. Returns the schedule and the rule.
+fn check(fault: &Fault) -> Result<String, Box<dyn Error>> {
+    let mut child = Command::new(env::current_exe()?);
+    let output = child
+        .env(VARIABLE, &fault.name)
+        .stderr(Stdio::inherit())
+        .output()?;
+    let found = String::from_utf8(output.stdout)?;
+    let found = found.split_once('\n').filter(|_| output.status.success());
+    let (schedule, why) = found.ok_or("not noticed")?;
+    // Without the fault, a decision of the operator's schedule may not be possible.
+    match (fault.noticed_by.replay(schedule), &fault.noticed_by) {
+        (Ok(()), _) => {}
+        (Err(other), Schedules::Operator { .. }) if other != why => {}
+        (Err(other), _) => return Err(format!("without the fault: {schedule}: {other}").into()),
+    }
+    Ok(format!("{schedule}: {why}"))
+}

@@ -1,0 +1,500 @@
+# Wrong algorithms that the schedule explorer must notice. `tests/run long faults` applies them to a
+# copy of the repository.
+#
+# changes     `old` occurs once in `file`, whatever its white space. The expression between « and »
+#             is replaced by the block `new`.
+# noticed_by  For the library, a seed and concurrent operations. For the operator, a scenario and a
+#             part of the rule that breaks; with `random`, random schedules must notice it as well.
+
+# A release ignores the sequence number.
+- name: ReleaseWithoutSequence
+  noticed_by: {seed: Used, operations: [Release, Reuse]}
+  changes:
+    - file: ipam/src/release.rs
+      old: 'block.release(«&options»,'
+      new: |-
+        &options.iter().cloned().map(|option| ReleaseOption { seq: None, ..option
+        }).collect::<Vec<_>>()
+
+# Addresses are counted for their handle after the block is written instead of before.
+- name: CountAfterWrite
+  noticed_by: {seed: Used, operations: [AssignA, AssignB]}
+  changes:
+    - file: ipam/src/assign/family/take.rs
+      old: 'if «!self.count_more(assignment, cidr, n, counted).await?» {'
+      new: 'false'
+    - file: ipam/src/assign/family/take.rs
+      old: '«counted.took(if handle.is_some() { n } else { 0 })»;'
+      new: |-
+        drop(self.count_more(assignment, cidr, n, counted).await);
+        counted.took(if handle.is_some() { n } else { 0 })
+
+# The count of an existing handle is not raised.
+- name: CountOnce
+  noticed_by: {seed: Used, operations: [AssignA, AssignMore]}
+  changes:
+    - file: ipam/src/assign/family/take.rs
+      old: 'Ok(()) => «{}» Err(ModifyError::Own(CountError::Full))'
+      new: 'break'
+    - file: ipam/src/handles.rs
+      old: 'Err(StoreError::Exists) => «{}»'
+      new: 'return Ok(())'
+
+# The addresses of the second family count as counted although the handle existed already.
+- name: CountSecondOnce
+  noticed_by: {seed: Dual, operations: [AssignBoth, AssignA]}
+  changes:
+    - file: ipam/src/handles.rs
+      old: 'if let Some(row) = there.await? { «counted.add(n, row)»;'
+      new: |-
+        if let Some(second) = &mut counted.second {
+            second.row = Some(row.clone());
+        }
+        counted.add(n, row)
+
+# The count of a handle is lowered before the block is written instead of after.
+- name: LowerBeforeRelease
+  noticed_by: {seed: Used, operations: [AssignA, Release]}
+  changes:
+    - file: ipam/src/release.rs
+      old: 'let mut rows: Handles = «BTreeMap::new()»;'
+      new: |-
+        for row in known.values().flatten().flatten() {
+            self.decrement_handle(row, &[(cidr, 1)]).await;
+        }
+        BTreeMap::new()
+
+# The last release in one block deletes the handle, even if the handle has addresses in other
+# blocks.
+- name: LowerDeletes
+  noticed_by: {seed: Used, operations: [AssignA, AssignMore]}
+  changes:
+    - file: ipam/src/handles.rs
+      old: 'if «handle.blocks.is_empty()» { Change::Delete'
+      new: 'true'
+
+# A write with unknown outcome is undone.
+- name: UndoUnknown
+  noticed_by: {seed: Used, operations: [AssignA, AssignB]}
+  changes:
+    - file: ipam/src/assign/family/take.rs
+      old: '«matches!(done, Err(Error::UnknownOutcome(_)))»'
+      new: 'false'
+
+# A write with unknown outcome is treated as successful.
+- name: UnknownIsDone
+  noticed_by: {seed: Used, operations: [AssignA, AssignB]}
+  changes:
+    - file: ipam/src/assign/family/take.rs
+      old: 'Err(e @ StoreError::Unavailable(_)) => { «assignment.result.unknown.extend(taken)»;'
+      new: |-
+        counted.took(if handle.is_some() { n } else { 0 });
+        assignment.result.ips.extend(taken);
+        assignment.last_block = None;
+        return Ok(BlockAttempt::Some)
+
+# After a conflict, the old decision is written again without calling the closure.
+- name: WriteOldDecision
+  noticed_by: {seed: Used, operations: [AssignA, Release]}
+  changes:
+    - file: ipam/src/modify.rs
+      old: 'store.update(«Row { value, ..row }»)'
+      new: 'Row { value, ..store.get(key).await.ok().flatten().unwrap_or(row) }'
+
+# A block is deleted although addresses were allocated after it was read.
+- name: DeleteUnread
+  noticed_by: {seed: Free, operations: [AssignA, AssignB]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: |-
+        return match «Table::<BlockKind>::delete(&self.store, &row).await» { Ok(()) |
+        Err(StoreError::Absent) => Ok(AffinityRelease::Block)
+      new: |-
+        let again = Table::<BlockKind>::get(&self.store, &row.key).await?;
+        Table::<BlockKind>::delete(&self.store, again.as_ref().unwrap_or(&row)).await
+
+# A block with allocated addresses is deleted instead of only losing its owner.
+- name: DeleteFull
+  noticed_by: {seed: Used, operations: [AssignA, ReleaseHost]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: 'if «collected.is_empty()» { return match'
+      new: 'true'
+
+# A release by handle drops the counts of blocks in which it finds no address of the handle.
+- name: DropCounts
+  noticed_by: {seed: Used, operations: [AssignMore, ReleaseHandle]}
+  changes:
+    - file: ipam/src/release.rs
+      old: 'let n = «released.len() as i64»;'
+      new: 'row.value.blocks[&cidr]'
+
+# A change of ownership does not check the current owner of the address.
+- name: MoveAnything
+  noticed_by: {seed: Used, operations: [Reuse, Move]}
+  changes:
+    - file: ipam/src/owners.rs
+      old: 'movable(«&block»)'
+      new: '&collected'
+
+# A release by handle also releases the addresses of other handles.
+- name: ReleaseOthers
+  noticed_by: {seed: Used, operations: [AssignA, ReleaseHandle]}
+  changes:
+    - file: ipam/src/release.rs
+      old: '«block.release_by_handle(handle, None, now, self.frees_after(&config))»'
+      new: |-
+        let handles = row.value.attributes.iter().filter_map(|entry| entry.handle.as_deref());
+        let cooldown = self.frees_after(&config);
+        let mut released = block.release_by_handle(handle, None, now, cooldown);
+        for other in handles {
+            released.extend(block.release_by_handle(&HandleId::new(other), None, now, cooldown));
+        }
+        released
+
+# A client that finds a row already deleted reports that it deleted the row itself.
+- name: GoneIsDeleted
+  noticed_by: {seed: Orphan, operations: [Release, ReleaseHandle]}
+  changes:
+    - file: ipam/src/modify.rs
+      old: '(«store.delete(&row).await», answer)'
+      new: |-
+        store.delete(&row).await.or_else(|e| if e == StoreError::Absent { Ok(()) } else { Err(e)
+        })
+
+# The count of a handle is lowered even if its row was deleted and created again in the meantime.
+- name: LowerAnyRow
+  noticed_by: {seed: Orphan, operations: [Release, ReleaseHandle, AssignMore]}
+  changes:
+    - file: ipam/src/handles.rs
+      old: '«row.uid == *uid»'
+      new: 'true'
+
+# An affinity is confirmed before its block exists.
+- name: ConfirmFirst
+  noticed_by: {seed: Nothing, operations: [ClaimA, Collect]}
+  changes:
+    - file: ipam/src/claim.rs
+      old: '«self.pending_row(owner, cidr, row).await?»; let block = match create_over'
+      new: 'self.confirm(self.pending_row(owner, cidr, row).await?).await?'
+
+# A claim beyond the block limit is not refused after an interrupted claim was lost.
+- name: UnlimitedClaims
+  noticed_by: {seed: Limited, operations: [AssignA, ClaimB]}
+  changes:
+    - file: ipam/src/assign/family/claim.rs
+      old: '«check_limits(assignment, limit)?»'
+      new: 'if assignment.lost_claims == 0 { check_limits(assignment, limit)? }'
+
+# A release that fails after it has marked an affinity leaves the mark.
+- name: LeaveMark
+  noticed_by: {seed: Free, operations: [AssignA, ReleaseAffinity]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: 'if «before.value == marked.value» {'
+      new: 'true'
+
+# A confirmed affinity is set back to pending if its block cannot be read.
+- name: DemoteUnread
+  noticed_by: {seed: Used, operations: [ClaimA, Release]}
+  changes:
+    - file: ipam/src/claim.rs
+      old: 'confirmed(&row) && «Table::<BlockKind>::get(&self.store, &cidr).await?»'
+      new: 'Table::<BlockKind>::get(&self.store, &cidr).await.unwrap_or(None)'
+
+# A row that cannot be read is treated as missing.
+- name: UnreadIsMissing
+  noticed_by: {seed: Used, operations: [Release, AssignB]}
+  changes:
+    - file: ipam/src/modify.rs
+      old: 'None => «store.get(key).await.map_err(ModifyError::Read)?»'
+      new: 'store.get(key).await.unwrap_or(None)'
+
+# A failed read is reported as a write with unknown outcome.
+- name: UnreadIsUnknown
+  noticed_by: {seed: Used, operations: [SetOwner, AssignB]}
+  changes:
+    - file: ipam/src/error.rs
+      old: '-> Self { match «e» { ModifyError::Own(e) => own(e),'
+      new: 'match e { ModifyError::Read(e) => ModifyError::Unknown(e), e => e }'
+
+# A release of an affinity treats an undecodable block as missing.
+- name: UndecodableIsMissing
+  noticed_by: {seed: BadBlock, operations: [ReleaseAffinity, AssignA]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: '«Table::<BlockKind>::get(&self.store, &cidr).await?»; self.release_read_affinity('
+      new: |-
+        match Table::<BlockKind>::get(&self.store, &cidr).await {
+            Err(StoreError::Undecodable(_)) => None,
+            read => read?,
+        }
+
+# Blocks are created without regard to undecodable blocks that overlap them.
+- name: ClaimOverUndecodable
+  noticed_by: {seed: BadOverlap, operations: [AssignA, AssignB]}
+  changes:
+    - file: ipam/src/block_index.rs
+      old: '«drop(index.blocks.insert(cidr, None))»'
+      new: '()'
+
+# Blocks are created although there is an undecodable block of unknown CIDR.
+- name: ClaimAnywhere
+  noticed_by: {seed: BadBlockAnywhere, operations: [AssignA, Release]}
+  changes:
+    - file: ipam/src/block_index.rs
+      old: 'index.unplaced = «Some(object.to_string())»'
+      new: 'None'
+
+# The release of a host also releases the blocks of other hosts.
+- name: ReleaseOtherHosts
+  noticed_by: {seed: Free, operations: [AssignB, ReleaseHost]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: 'let own = |of: &Owner, _| «*of == owner»;'
+      new: 'true'
+
+# The release of an affinity does not check whether the block is empty.
+- name: ReleaseNonEmpty
+  noticed_by: {seed: Used, operations: [ReleaseAffinity, AssignA]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: 'if «conditions.must_be_empty» && !collected'
+      new: 'false'
+
+# The result of releasing a host omits blocks that could not be released.
+- name: OmitFailures
+  noticed_by: {seed: BadBlock, operations: [ReleaseHost, AssignA]}
+  changes:
+    - file: ipam/src/affinity.rs
+      old: '«self.release_all(held, must_be_empty).await?»; Ok(HostRelease'
+      new: |-
+        let mut blocks = self.release_all(held, must_be_empty).await?;
+        blocks.retain(|(_, result)| result.is_ok());
+        blocks
+
+# An audit treats undecodable blocks as missing.
+- name: AuditUndecodable
+  noticed_by: {seed: BadBlock, operations: [AssignA, Collect]}
+  changes:
+    - file: ipam/src/audit/unclear.rs
+      old: 'missing: MissingKinds) -> Self { let of = |kind: &''static str| «bad».iter()'
+      new: '&bad[..0]'
+    - file: ipam/src/audit/unclear.rs
+      old: 'blocks: «bad».iter().filter_map(|b| b.block)'
+      new: '&bad[..0]'
+    - file: ipam/src/audit/unclear.rs
+      old: 'handles: «bad».iter().filter_map(|b| b.handle.clone())'
+      new: '&bad[..0]'
+
+# An incomplete request frees its addresses even if another client has them by now.
+- name: UndoAnyAllocation
+  noticed_by: {seed: LastOfOthers, operations: [TwoOrNone, ReleaseHandle, AssignB]}
+  changes:
+    - file: ipam/src/release/request.rs
+      old: '«exact.judged(entry.fingerprint())»; release.option.unused'
+      new: 'Self::anything(ip)'
+
+# The addresses that an incomplete request frees have a cooldown.
+- name: CoolUnused
+  noticed_by: {seed: DualFull, operations: [BothOrNone, Collect]}
+  changes:
+    - file: ipam/src/release/request.rs
+      old: 'release.option.unused = «true»'
+      new: 'false'
+
+# An incomplete request reports an address as assigned that it may have freed.
+- name: KeepUndone
+  noticed_by: {seed: DualFull, operations: [BothOrNone, AssignB]}
+  changes:
+    - file: ipam/src/assign/undo.rs
+      old: 'Some(Outcome::Unknown(e)) => { «self.unknown.push(ip)»;'
+      new: 'self.ips.push(ip)'
+
+# The recheck confirms every release.
+- name: SkipRecheck
+  noticed_by: {scenario: NewNode, rule: running pod}
+  changes:
+    - file: controller/src/execute/recheck.rs
+      old: '}; «Some(refusal)»'
+      new: 'None'
+
+# An object that the recheck cannot read counts as absent.
+- name: UnreadIsAbsent
+  noticed_by: {scenario: NewNode, rule: running pod}
+  changes:
+    - file: controller/src/execute/recheck.rs
+      old: '}; «Some(refusal)»'
+      new: '(refusal != Refusal::Unknown).then_some(refusal)'
+
+# A leak that skipped the grace period because its node had departed is released although the
+# recheck finds the node.
+- name: IgnoreReturnedNode
+  noticed_by: {scenario: NewNode, rule: running pod}
+  changes:
+    - file: controller/src/execute/recheck.rs
+      old: '}; «Some(refusal)»'
+      new: '(refusal != Refusal::NodePresent).then_some(refusal)'
+
+# The recheck ignores the opt-out of a node.
+- name: IgnoreLiveOptOut
+  noticed_by: {scenario: ExcludedNode, rule: excluded}
+  changes:
+    - file: controller/src/execute/recheck.rs
+      old: '}; «Some(refusal)»'
+      new: '(refusal != Refusal::OptedOut).then_some(refusal)'
+
+# A release names the address and the handle, but not the sequence number.
+- name: ReleaseAnySequence
+  noticed_by: {scenario: AssignedAgain, rule: running pod}
+  changes:
+    - file: controller/src/plan/action.rs
+      old: |-
+        «Release::exact(self.ip, self.handle.as_deref(), self.seq,
+        Some(self.block)).judged(self.entry)»
+      new: |-
+        match &self.handle {
+            Some(handle) => Release::of_handle(self.ip, handle),
+            None => Release::exact(self.ip, None, self.seq, Some(self.block)).judged(self.entry),
+        }
+
+# A release names only the address.
+- name: ReleaseAnyHandle
+  noticed_by: {scenario: Reassigned, rule: running pod, random: true}
+  changes:
+    - file: controller/src/plan/action.rs
+      old: |-
+        «Release::exact(self.ip, self.handle.as_deref(), self.seq,
+        Some(self.block)).judged(self.entry)»
+      new: 'Release::anything(self.ip)'
+
+# Leaks are released before the end of their grace period.
+- name: IgnoreGracePeriod
+  noticed_by: {scenario: Forced, rule: running pod, random: true}
+  changes:
+    - file: controller/src/plan/leaks.rs
+      old: 'if «due <= self.now» => self.release(together)'
+      new: 'true'
+
+# The grace period of an earlier allocation counts for a later one of the same address.
+- name: KeepLeakTimer
+  noticed_by: {scenario: Forced, rule: running pod}
+  changes:
+    - file: controller/src/state/ledger.rs
+      old: |-
+        .get(&slot.ordinal).filter(|e| «e.seq == slot.seq && e.entry == slot.entry»); let again
+      new: 'true'
+
+# The block of a leak is not checked again at the end of the grace period.
+- name: ForgetLeakTimer
+  noticed_by: {scenario: Forced, rule: nothing is due, random: true}
+  changes:
+    - file: controller/src/plan/leaks.rs
+      old: '«self.wake_block(block.cidr, due)»'
+      new: '()'
+
+# Each address is judged and released without the others of its handle.
+- name: ReleaseSingly
+  noticed_by: {scenario: TwoAddresses, rule: running pod, random: true}
+  changes:
+    - file: controller/src/plan/leaks.rs
+      old: '«first.map_or(Self::Single(at), Self::Handle)»'
+      new: 'Self::Single(at)'
+
+# Everything that undecodable objects may refer to counts as known.
+- name: IgnoreQuarantine
+  noticed_by: {scenario: Undecodable, rule: running pod}
+  changes:
+    - file: controller/src/state/view.rs
+      old: 'update: &Update) { «self.review.apply(update)»;'
+      new: |-
+        self.review.apply(update);
+        if matches!(update, Update::Quarantine(_)) { return; }
+
+# Opt-outs do not prevent releases.
+- name: IgnoreOptOuts
+  noticed_by: {scenario: ExcludedNamespace, rule: excluded}
+  changes:
+    - file: controller/src/plan/leaks.rs
+      old: '|block, slot| «opt_outs.allocation(block, slot).is_some()», &policy.limits'
+      new: 'false'
+
+# A pass ignores that a pod has reported an address that is about to be released.
+- name: IgnoreLaterReport
+  noticed_by: {scenario: Adopted, rule: running pod}
+  changes:
+    - file: controller/src/operator/interrupts.rs
+      old: '«ips.iter().any(released)»'
+      new: 'false'
+
+# A pass continues although something that the whole plan depends on has changed.
+- name: IgnoreChangedBasis
+  noticed_by: {scenario: ExcludedNamespace, rule: excluded}
+  changes:
+    - file: controller/src/operator/interrupts.rs
+      old: '«self.premises.upset_by(&update, next)»'
+      new: 'false'
+
+# Updates that arrive during a pass are lost.
+- name: LoseUpdates
+  noticed_by: {scenario: Adopted, rule: running pod, random: true}
+  changes:
+    - file: controller/src/operator.rs
+      old: 'interrupts.into_updates() { «self.view.apply(&update)»;'
+      new: '()'
+
+# A pass continues after the loss of leadership.
+- name: IgnoreLostLease
+  noticed_by: {scenario: Lease, rule: without the lease}
+  changes:
+    - file: controller/src/operator/interrupts.rs
+      old: '«self.inner.halt()».or_else('
+      new: 'self.inner.halt().filter(|_| false)'
+
+# A new leader does not check again what it has seen as a standby.
+- name: SkipTakeOverScan
+  noticed_by: {scenario: Lease, rule: nothing is due}
+  changes:
+    - file: controller/src/operator.rs
+      old: 'self.ledger.brake.clear(); «self.view.cache.mark_all()»'
+      new: '()'
+
+# The operator acts while some kinds are not synced.
+- name: IgnoreUnsynced
+  noticed_by: {scenario: Watch, rule: not synced, random: true}
+  changes:
+    - file: controller/src/state/view.rs
+      old: 'if «lacking.is_empty()» {'
+      new: 'true'
+
+# Blocks of a departed node are released although the node has returned.
+- name: SkipNodeRecheck
+  noticed_by: {scenario: ReturningNode, rule: last block}
+  changes:
+    - file: controller/src/execute.rs
+      old: 'departed && «!node_is_absent(&self.view.cache, self.recheck, node).await»'
+      new: 'false'
+
+# The circuit breaker never engages.
+- name: IgnoreBrake
+  noticed_by: {scenario: VanishedPods, rule: running pod}
+  changes:
+    - file: controller/src/plan.rs
+      old: '«self.brake()»;'
+      new: '()'
+
+# The addresses of nodes that departed together are released at once.
+- name: IgnoreMassDeparture
+  noticed_by: {scenario: VanishedNodes, rule: running pod}
+  changes:
+    - file: controller/src/plan/leaks.rs
+      old: 'Wait::Now && «self.is_suspect_departure(block.cidr, slot)» { member.wait'
+      new: 'false'
+
+# A failed release is not retried.
+- name: ForgetFailure
+  noticed_by: {scenario: ExcludedNamespace, rule: nothing is due}
+  changes:
+    - file: controller/src/state/ledger.rs
+      old: 'if let Some(subject) = «wakes» { self.timers.lower(subject, until)'
+      new: 'wakes.filter(|_| worked)'
