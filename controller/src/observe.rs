@@ -30,6 +30,8 @@ use ipam_metrics::further as series;
 use ipam_metrics::{AtScrape, MetricsPage, Samples};
 use tokio::sync::mpsc;
 
+#[doc(hidden)]
+pub use self::departed as states;
 use crate::clocks::RealClocks;
 use crate::config::file::FollowedConfig;
 use crate::config::{EventSettings, OperatorConfig};
