@@ -47,6 +47,7 @@ mod host;
 pub mod inventory;
 pub mod judge;
 pub mod names;
+pub mod plural;
 pub mod reserved;
 pub mod schedule;
 pub mod set;

@@ -4,6 +4,7 @@ mod class;
 
 use std::net::IpAddr;
 
+use ipam_accounting::plural::quantity;
 use ipnet::IpNet;
 
 pub use self::class::{ErrorClass, chain};
@@ -76,7 +77,7 @@ pub enum Error {
     NotEmpty(BlockCidr),
     /// The host has as many blocks as it may have.
     #[error(
-        "need to allocate an IPAM block but could not: limit of {0} blocks reached for this node"
+        "need to allocate an IPAM block but could not: limit of {} reached for this node", quantity(.0, "block", "blocks")
     )]
     BlockLimit(u32),
     /// The host's own blocks have no free address, and new blocks are disabled.
@@ -88,7 +89,7 @@ pub enum Error {
     /// The handle has as many addresses as it may have, and fewer than were asked for: another call
     /// is in progress.
     #[error(
-        "handle {handle} has {have} of the {need} requested addresses, and has reached its limit"
+        "handle {handle} has {have} of the {}, and has reached its limit", quantity(.need, "requested address", "requested addresses")
     )]
     InsufficientByHandle {
         /// The handle.
@@ -130,7 +131,7 @@ pub enum Error {
     #[error("the count of handle {0} stays too high ({1}) after a failure")]
     HandleBehind(String, String, #[source] Box<Error>),
     /// A claim of several blocks failed. The listed blocks had been claimed before the failure.
-    #[error("failed to claim a block after {} blocks had been claimed", .0.len())]
+    #[error("failed to claim a block after {} had been claimed", quantity(.0.len(), "block", "blocks"))]
     Claim(Vec<BlockCidr>, #[source] Box<Error>),
     /// The store failed. Nothing of this step was written.
     #[error("the datastore request failed")]

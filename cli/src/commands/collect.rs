@@ -4,6 +4,7 @@ use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ipam_accounting::plural::quantity;
 use ipam_datastore::files::write_file;
 use ipam_datastore::live::collect::collect_list;
 use ipam_datastore::pseudonyms::Pseudonyms;
@@ -60,7 +61,8 @@ pub fn run(args: &CollectArgs) -> Result<CommandResult, Error> {
         })
     })?;
     Ok(CommandResult::done(format!(
-        "{written} objects written to {name}. Read the file with the option --from.\n"
+        "{} written to {name}. Read the file with the option --from.\n",
+        quantity(written, "object", "objects")
     )))
 }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 use clap::Args;
 use ipam::error::chain;
 use ipam::{Clock as _, Ipam, MonotonicClock, Outcome as Released, Release, SystemClock};
+use ipam_accounting::plural::quantity;
 use ipam_datastore::live::recheck::LiveEvidence;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -283,7 +284,10 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
             )
             .collect();
         note(table(&shown, &Screen::of(&args.output)));
-        if !confirmed(&format!("Release {planned} objects?"))? {
+        if !confirmed(&format!(
+            "Release {}?",
+            quantity(planned, "object", "objects")
+        ))? {
             return Ok(CommandResult::done("Nothing was released.\n"));
         }
     }

@@ -8,6 +8,7 @@ use ipam::audit::{Finding, ObjectName};
 use ipam::error::chain;
 use ipam::repair::Repaired;
 use ipam::{Clock as _, Ipam, SystemClock};
+use ipam_accounting::plural::quantity;
 use ipam_datastore::text::duration;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -169,7 +170,10 @@ pub fn run(args: &RepairArgs) -> Result<CommandResult, Error> {
             &of(RepairStatus::Inconsistent),
             &Screen::of(&args.output),
         ));
-        if !confirmed(&format!("Repair {} objects?", found.len()))? {
+        if !confirmed(&format!(
+            "Repair {}?",
+            quantity(found.len(), "object", "objects")
+        ))? {
             return Ok(CommandResult::done("Nothing was repaired.\n"));
         }
     }

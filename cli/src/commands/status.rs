@@ -2,6 +2,7 @@
 
 use clap::Args;
 use ipam::{Clock as _, SystemClock};
+use ipam_accounting::plural::quantity;
 use ipam_datastore::brake_allowance;
 use ipam_datastore::live::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
@@ -193,8 +194,9 @@ fn brake(status: &Value) -> Option<String> {
     let (due, total) = (&brake["due"], &brake["total"]);
     let setting = brake_allowance(due.as_u64()?, SystemClock.now());
     Some(format!(
-        "The circuit breaker holds back the release of {due} of {total} addresses. If the releases \
-         are correct, permit them for an hour in the operator's configuration: {setting}"
+        "The circuit breaker holds back the release of {due} of {}. If the releases \
+         are correct, permit them for an hour in the operator's configuration: {setting}",
+        quantity(total, "address", "addresses")
     ))
 }
 

@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use ipam_accounting::VerdictKind;
 use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::inventory::Reporter;
+use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::set::overlap;
 use ipam_datastore::text::network;
@@ -101,7 +102,7 @@ fn overview(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) 
         div.sums {
             div { b { (sum(|r| r.counts.in_use)) } span { "in use" } }
             div { b { (sum(|r| r.counts.cooling)) } span { "cooling" } }
-            div { b { (blocks.len()) } span { "blocks" } }
+            div { b { (blocks.len()) } span { "block" @if blocks.len() != 1 { "s" } } }
             div { b.leak[n > 0] { (n) } span { a href="/leaks" { "leaked" } } }
             div { b { (held) } span { "of them held back" } }
             div { b { (state.index_repair.findings().count()) } span { a href="/findings" {
@@ -199,7 +200,7 @@ fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     }
     let (shown, links) = part(&rows, SQUARES, query, "/blocks");
     html! {
-        h1 { (rows.len()) " blocks" @if let Some(pool) = &query.pool {
+        h1 { (quantity(rows.len(), "block", "blocks")) @if let Some(pool) = &query.pool {
             " of pool " (pool) } @if let Some(node) = &query.node { " of node " (node) } }
         p.note {
             @if as_table { a href=(to(None)) { "show as grid" } } @else {
@@ -266,7 +267,7 @@ fn block(state: &StateSnapshot<'_>, query: &PageQuery, cidr: IpNet) -> Option<Ma
 fn leaks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     let (rows, all) = (state.leaks(LEAKS), state.ledger.leaks().count());
     html! {
-        h1 { (all) " leaked addresses" }
+        h1 { (quantity(all, "leaked address", "leaked addresses")) }
         p.note {
             "Sorted by due time; addresses that are held back are listed last."
             @if all > LEAKS { " Only the first " (LEAKS) " are shown." }
@@ -318,7 +319,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         ),
     ];
     html! {
-        h1 { (rows.len()) " findings" }
+        h1 { (quantity(rows.len(), "finding", "findings")) }
         p.note {
             @match state.index_repair.at {
                 Some(at) => { "Last audit: " (parts::time(state, at)) },
@@ -442,9 +443,9 @@ fn search(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         @if pools.is_empty() && blocks.is_empty() && n == 0 { p.note { "No matches." } }
         @if !pools.is_empty() { h2 { "Pools" } (parts::pools(pools, query, "/search")) }
         @if !blocks.is_empty() { h2 {
-            (blocks.len()) " blocks" } (parts::grid(&blocks[..blocks.len().min(SQUARES)])) }
+            (quantity(blocks.len(), "block", "blocks")) } (parts::grid(&blocks[..blocks.len().min(SQUARES)])) }
         @if n > 0 { h2 { @if n == FOUND {
-            "The first " } (n) " addresses" } (parts::addresses(found, state, query, "/search")) }
+            "The first " } (quantity(n, "address", "addresses")) } (parts::addresses(found, state, query, "/search")) }
     }
 }
 

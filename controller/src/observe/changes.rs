@@ -2,6 +2,7 @@
 
 use chrono::TimeDelta;
 use ipam_accounting::inventory::EmptyKinds;
+use ipam_accounting::plural::quantity;
 use ipam_datastore::text::to_rfc3339;
 
 use super::Observer;
@@ -90,9 +91,12 @@ impl Observer {
         };
         let counted = state.ledger.brake.counted;
         let text = format!(
-            "of {} addresses of pods and VMs, {} are due for release; \
-             {} were released within brake.window, and brake.maxShare is {}",
-            counted.total, counted.due, counted.released, state.policy.brake.share
+            "of {} of pods and VMs, {} due for release; \
+             {} released within brake.window, and brake.maxShare is {}",
+            quantity(counted.total, "address", "addresses"),
+            quantity(counted.due, "is", "are"),
+            quantity(counted.released, "was", "were"),
+            state.policy.brake.share
         );
         let brake = state.ledger.brake.state();
         let engaged = set(
@@ -165,7 +169,10 @@ impl Observer {
                     Regarding::Own,
                     EventReason::ReleaseAllowed,
                     false,
-                    format!("brake.allow permits {n} more releases: {text}"),
+                    format!(
+                        "brake.allow permits {}: {text}",
+                        quantity(n, "more release", "more releases")
+                    ),
                 );
             }
             BrakeState::Clear if self.was_ready => {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chrono::TimeDelta;
 use ipam::model::Config;
 use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::HeldBy;
 use ipam_datastore::opt_out::DO_NOT_RELEASE;
 
@@ -144,7 +145,12 @@ impl TransitionTracker {
                 let name = gauges.view.cache.node_text(node).to_owned();
                 if !self.full.contains(&(name.clone(), version)) {
                     let text = format!(
-                        "The node has {held} IPv{version} blocks and cannot claim another one"
+                        "The node has {} and cannot claim another one",
+                        quantity(
+                            held,
+                            &format!("IPv{version} block"),
+                            &format!("IPv{version} blocks")
+                        )
                     );
                     events.say(
                         Regarding::Node(name.clone()),

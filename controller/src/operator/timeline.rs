@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam_accounting::Time;
+use ipam_accounting::plural::quantity;
 use serde::Serialize;
 
 use crate::execute::event::ActionEvent;
@@ -91,7 +92,10 @@ impl Document {
             line(&format!("Would do:  {}", counts(&s.actions)));
         }
         let (end, verdicts, blocks) = (&s.end, counts(&s.verdicts), s.blocks);
-        line(&format!("State at {end}: {verdicts} in {blocks} blocks"));
+        line(&format!(
+            "State at {end}: {verdicts} in {}",
+            quantity(blocks, "block", "blocks")
+        ));
         if let Some(why) = &s.not_ready {
             line(&format!("Not ready: {why}"));
         }

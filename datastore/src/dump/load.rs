@@ -17,6 +17,7 @@ use ipam::selector::Labels;
 use ipam::store::{Extra, Revision, Row, Uid};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Completeness;
+use ipam_accounting::plural::quantity;
 use serde_json::{Map, Value};
 
 use self::coverage::Coverage;
@@ -423,8 +424,8 @@ impl Loader<'_> {
         (self.sink)(Update::Quarantine(holds.clone()));
         if self.copies > 0 {
             self.notes.push(format!(
-                "{} objects appear more than once in the dump, with the same content",
-                self.copies
+                "{} more than once in the dump, with the same content",
+                quantity(self.copies, "object appears", "objects appear")
             ));
         }
         let unused: Vec<String> = self

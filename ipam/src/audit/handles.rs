@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use ipam_accounting::facts::{is_windows_handle, sanitise};
 use ipam_accounting::names::Names;
+use ipam_accounting::plural::quantity;
 
 use super::finding::{Finding, FindingKind, ObjectName, SubjectRow};
 use super::rows::BlockTable;
@@ -233,8 +234,10 @@ impl HandleTable {
             .iter()
             .filter(|(_, counted, held)| *counted != i64::from(*held))
         {
-            let message =
-                format!("counts {counted} addresses in block {cidr}, but the block has {held}");
+            let message = format!(
+                "counts {} in block {cidr}, but the block has {held}",
+                quantity(counted, "address", "addresses")
+            );
             findings.insert(
                 Finding::new(FindingKind::HandleCount, name.clone(), message)
                     .about(subject(), Some(&seen)),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ipam_accounting::inventory::{BlockFacts, BlockOwner as FactOwner, EntryFacts};
+use ipam_accounting::plural::quantity;
 
 use super::{Block, BlockDefect, released_ahead};
 use crate::clock::Time;
@@ -18,8 +19,8 @@ impl Block {
             defect(
                 true,
                 format!(
-                    "allocations has {} entries, not {size}",
-                    self.allocations.len()
+                    "allocations has {}, not {size}",
+                    quantity(self.allocations.len(), "entry", "entries")
                 ),
             );
         }
@@ -71,7 +72,10 @@ impl Block {
         if lost > 0 {
             defect(
                 false,
-                format!("{lost} addresses are neither allocated nor in unallocated"),
+                format!(
+                    "{} neither allocated nor in unallocated",
+                    quantity(lost, "address is", "addresses are")
+                ),
             );
         }
         defects

@@ -707,7 +707,7 @@ fn to_chk_10_invariants() {
         &|b| {
             b.unallocated.pop();
         },
-        "1 addresses are neither",
+        "1 address is neither",
     );
     assert_eq!(
         with(&|b| place(b, &[0], cooling(at(5)))),

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use ipam::audit::Severity;
 use ipam_accounting::VerdictKind;
 use ipam_accounting::facts::Attrs;
+use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 
 use super::{CheckSummary, CheckedAllocation, Problem, is_shown};
@@ -30,7 +31,10 @@ pub(super) fn text(problems: &[Problem], summary: &CheckSummary, screen: &Screen
     let formatted = formatted.map(|part| part(problems, screen));
     parts.extend(formatted.into_iter().filter(|part| !part.is_empty()));
     let found = count(problems);
-    parts.push(format!("Check complete; found {found} problems.\n"));
+    parts.push(format!(
+        "Check complete; found {}.\n",
+        quantity(found, "problem", "problems")
+    ));
     parts.join("\n")
 }
 

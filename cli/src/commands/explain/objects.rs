@@ -4,6 +4,7 @@ use ipam::model::{AffinityKind, HandleKind};
 use ipam::{HandleId, Owner};
 use ipam_accounting::explain::pod_line;
 use ipam_accounting::facts::{Lookup, NodeId, PodId};
+use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
 
@@ -163,24 +164,31 @@ fn kept_by(addresses: &[ExplainedAddress]) -> String {
     let is = |a: &ExplainedAddress, kind| a.verdict == kind;
     let held = |a: &ExplainedAddress| a.state.is_some_and(LeakState::is_held);
     let parts = [
-        (count(&|a| is(a, VerdictKind::InUse)), "addresses in use"),
+        (
+            count(&|a| is(a, VerdictKind::InUse)),
+            "address in use",
+            "addresses in use",
+        ),
         (
             count(&|a| is(a, VerdictKind::Unknown)),
+            "address that may be in use",
             "addresses that may be in use",
         ),
         (
             count(&|a| is(a, VerdictKind::Leaked) && held(a)),
+            "leaked address that is held back",
             "leaked addresses that are held back",
         ),
         (
             count(&|a| is(a, VerdictKind::Leaked) && !held(a)),
+            "leaked address that waits for its release",
             "leaked addresses that wait for their release",
         ),
     ];
     let parts: Vec<String> = parts
         .into_iter()
-        .filter(|(n, _)| *n > 0)
-        .map(|(n, what)| format!("{n} {what}"))
+        .filter(|(n, ..)| *n > 0)
+        .map(|(n, singular, plural)| quantity(n, singular, plural))
         .collect();
     if parts.is_empty() {
         format!(

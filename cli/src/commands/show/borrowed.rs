@@ -6,6 +6,7 @@ use futures::executor::block_on;
 use ipam::Table as _;
 use ipam::model::BlockKind;
 use ipam::store::Scanned;
+use ipam_accounting::plural::quantity;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -104,7 +105,12 @@ pub(super) fn text(rows: &[BorrowedAddress], unclear: usize, screen: &Screen) ->
     let mut out = table.render(screen);
     if unclear > 0 {
         let note = format!(
-            "Note: {unclear} allocations name no node, so it is unknown whether they are borrowed."
+            "Note: {} borrowed.",
+            quantity(
+                unclear,
+                "allocation names no node, so it is unknown whether it is",
+                "allocations name no node, so it is unknown whether they are"
+            )
         );
         out.push('\n');
         out += &screen.fold(&note, 0);
