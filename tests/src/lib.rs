@@ -19,7 +19,7 @@ pub mod tools;
 
 use std::path::{Path, PathBuf};
 
-pub use ipam_lab::{self as lab, data, faulty, say};
+pub use ipam_lab::{self as lab, data, faulty, say, speed};
 
 /// Returns the path of a file of the repository.
 pub fn repo(path: &str) -> PathBuf {

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, future, stream};
+use ipam_tests::speed::assert_within;
 use serde_json::{Value, json};
 
 use super::*;
@@ -331,12 +332,16 @@ async fn leadership_ends_in_time_if_the_server_stops_responding() {
         until("the replica leads", || leadership.active()).await;
         server.shared.set(mode);
         let clock = MonotonicClock::start();
-        until("leadership ends", || !leadership.active()).await;
-        let took = clock.elapsed();
-        assert!(
-            took < Duration::from_secs(3),
-            "{mode:?}: {took:?}, but a standby may take over after three seconds"
-        );
+        until("leadership ends", || {
+            // With the clock read first, a delay of this test cannot make the replica seem late.
+            let (took, active) = (clock.elapsed(), leadership.active());
+            assert!(
+                !active || took < Duration::from_secs(3),
+                "{mode:?}: {took:?}, but a standby may take over after three seconds"
+            );
+            !active
+        })
+        .await;
         until("the change is logged", || {
             !log.lines("lost leadership").is_empty()
         })
@@ -384,7 +389,7 @@ async fn leadership_ends_in_time_if_the_server_stops_responding() {
 }
 
 #[tokio::test]
-async fn unresponsive_server_does_not_delay_shutdown() {
+async fn shutdown_ends_in_time_if_the_server_does_not_respond() {
     let mut server = Server::start().await;
     server.store_free_lease();
     let stop = Arc::new(Notify::new());
@@ -402,11 +407,8 @@ async fn unresponsive_server_does_not_delay_shutdown() {
         .await
         .expect("a task")
         .expect("no panic");
-    assert!(
-        clock.elapsed() < RELEASE_TIMEOUT + Duration::from_secs(2),
-        "{:?}",
-        clock.elapsed()
-    );
+    let limit = RELEASE_TIMEOUT + Duration::from_secs(2);
+    assert_within("shutdown", clock.elapsed(), limit);
 }
 
 /// Reads succeed and every write is refused, so the election makes no progress. The dependency
@@ -488,7 +490,7 @@ async fn lease_is_left_to_expire_if_work_was_abandoned() {
 /// One replica leads. After it stops, the standby takes over, but never while the first replica may
 /// still act. A deleted Lease is created again.
 #[tokio::test]
-async fn standby_takes_over() {
+async fn standby_takes_over_in_time() {
     let mut server = Server::start().await;
     let stop = Arc::new(Notify::new());
     // The Lease does not exist. The replica that creates it waits, because the Lease may have been
@@ -518,11 +520,7 @@ async fn standby_takes_over() {
         two.active()
     })
     .await;
-    assert!(
-        clock.elapsed() < Duration::from_secs(2),
-        "a clean hand-over took {:?}",
-        clock.elapsed()
-    );
+    assert_within("a clean hand-over", clock.elapsed(), Duration::from_secs(2));
     assert_eq!(server.shared.spec()["leaseTransitions"], 1);
 
     server.shared.with(|inner| inner.lease = None);

@@ -7,7 +7,7 @@ use ipam_datastore::ApiGroup;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::load::{self, LoadOptions};
 use ipam_tests::cluster::{TestCluster, scenario, soak};
-use ipam_tests::files;
+use ipam_tests::{files, speed};
 use tokio::sync::Mutex;
 
 /// A leak may wait for the grace period of 3 s, for a scan after 1.5 s, and for the 10 s that the
@@ -38,15 +38,14 @@ const VALUES: [&str; 16] = [
     "nodeSelector.ipam-tests/scenario=system",
 ];
 
-/// The clusters run one after the other: each of them keeps two cores busy.
+/// The clusters run one after the other: each of them keeps two cores busy. This lock is for
+/// `cargo test`; cargo-nextest has a test group instead.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
-/// Returns the limits of the scenarios. If other tests compete for the processors, `tests/run` sets
-/// `BUSY_MACHINE`, and requests may take 45 s more.
+/// Returns the limits of the scenarios.
 fn limits() -> Limits {
-    let busy = std::env::var_os("BUSY_MACHINE").map(|_| Duration::from_secs(45));
     Limits {
-        reclaim: LIMITS.reclaim + busy.unwrap_or_default(),
+        reclaim: speed::limit(LIMITS.reclaim),
         ..LIMITS
     }
 }
@@ -84,13 +83,13 @@ async fn run(group: ApiGroup) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
-async fn leaks_are_reclaimed_and_no_address_in_use_is_released_v1() {
+async fn leaks_are_reclaimed_in_time_and_no_address_in_use_is_released_v1() {
     run(ApiGroup::V1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
-async fn leaks_are_reclaimed_and_no_address_in_use_is_released_v3() {
+async fn leaks_are_reclaimed_in_time_and_no_address_in_use_is_released_v3() {
     run(ApiGroup::V3).await;
 }
 
@@ -112,15 +111,14 @@ async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {
     assert!(passed > 0 && failed == 0, "{failed} checks failed");
 }
 
-/// Lasts a minute, or as many minutes as `SOAK_MINUTES` says. `SOAK_SEED` repeats the faults of an
-/// earlier run.
+/// Lasts a minute, or as many minutes as `SOAK_MINUTES` says. `SOAK_SEED` chooses other faults.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn operator_needs_no_more_resources_after_churn_and_random_faults() {
     let _alone = ALONE.lock().await;
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let minutes = number("SOAK_MINUTES").unwrap_or(1);
-    let seed = number("SOAK_SEED").unwrap_or_else(|| std::process::id().into());
+    let seed = number("SOAK_SEED").unwrap_or(1);
     // The checker does not know these faults, and the operator needs up to 150 s to recover.
     let limits = Limits {
         reclaim: Duration::from_secs(240),

@@ -23,7 +23,7 @@ async fn recovers(group: ApiGroup, faults: impl Iterator<Item = &'static Disrupt
 /// Three clusters share the faults, because most of the time is spent waiting.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
-async fn operator_recovers_from_every_disruption() {
+async fn operator_recovers_from_every_disruption_in_time() {
     // The last three faults take as long as half of the others.
     let (others, last) = DISRUPTIONS.split_at(DISRUPTIONS.len() - 3);
     join!(

@@ -50,6 +50,7 @@ async fn state(store: &impl Datastore) -> BTreeMap<String, String> {
 }
 
 /// Returns the final state of a simulation on the dump, with all waiting times set to 2 s.
+#[expect(clippy::disallowed_methods, reason = "a thread outside the runtime")]
 async fn simulated(file: &str) -> BTreeMap<String, String> {
     let text = std::fs::read_to_string(repo(file))
         .expect("the example")
@@ -251,10 +252,9 @@ async fn operator_stops_in_time_while_a_release_hangs() {
         })
     })
     .await;
-    let since = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("a time");
+    let clock = ipam::MonotonicClock::start();
     running.stop("-TERM");
-    let took = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("a time") - since;
-    assert!(took < Duration::from_secs(15), "shutdown took {took:?}");
+    ipam_tests::speed::assert_within("shutdown", clock.elapsed(), Duration::from_secs(15));
     drop(frozen);
     let store = KubeStore::new(plane.connection().await, ApiGroup::V3);
     let mut again = Running::start(&mut operator(&args));

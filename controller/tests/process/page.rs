@@ -8,7 +8,6 @@ mod accessibility;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
 
 use chrono::TimeDelta;
 use ipam::MonotonicClock;
@@ -440,9 +439,9 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
             ("/leaks", 300_000),
             ("/search?q=ip-10-0000", 1_500_000),
         ] {
-            let start = UNIX_EPOCH.elapsed().expect("a time");
+            let clock = MonotonicClock::start();
             let (head, text) = page(&admin, path);
-            let took = UNIX_EPOCH.elapsed().expect("a time") - start;
+            let took = clock.elapsed();
             say(format_args!("{path}: {} bytes in {took:?}", text.len()));
             assert!(
                 // The status is 503 if the main loop takes more than ten seconds.

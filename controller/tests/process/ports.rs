@@ -75,6 +75,14 @@ fn until_closed(stream: &mut TcpStream) -> String {
     }
 }
 
+/// Repeats an attempt that a busy machine can delay beyond [`SHORT`].
+fn eventually(what: &str, succeeds: impl Fn() -> bool) {
+    let clock = ipam::MonotonicClock::start();
+    while !succeeds() {
+        assert!(clock.elapsed() < LONG, "{what}");
+    }
+}
+
 /// Sends a probe like a kubelet: a new connection with an immediate request.
 fn probe(address: SocketAddr) -> String {
     let mut stream = connect(address);
@@ -99,13 +107,13 @@ fn incomplete_requests_and_idle_connections_are_closed() {
         stream.write_all(part.as_bytes()).expect("sent");
         assert!(!until_closed(&mut stream).contains("200"), "{part:?}");
     }
-    let mut stream = connect(address);
-    stream
-        .write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        .expect("sent");
-    assert!(
-        until_closed(&mut stream).ends_with("ok\n"),
-        "the server responds, and closes the idle connection"
+    eventually(
+        "the server responds, and closes the idle connection",
+        || {
+            let mut stream = connect(address);
+            let sent = stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n");
+            sent.is_ok() && until_closed(&mut stream).ends_with("ok\n")
+        },
     );
 }
 
@@ -132,14 +140,10 @@ fn incomplete_tls_handshakes_are_closed() {
         until_closed(&mut stream);
     }
     let url = format!("https://{address}/healthz");
-    let done = super::operator(&["healthcheck", "--url", &url, "--insecure"])
-        .output()
-        .expect("runs");
-    assert!(
-        done.status.success(),
-        "{}",
-        String::from_utf8_lossy(&done.stderr)
-    );
+    eventually("a complete handshake succeeds", || {
+        let mut check = super::operator(&["healthcheck", "--url", &url, "--insecure"]);
+        check.status().expect("runs").success()
+    });
 }
 
 /// Number of connections, below the usual default limit of open file descriptors per process.

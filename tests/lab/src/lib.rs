@@ -1,6 +1,7 @@
 //! An in-memory cluster for tests of the library. It needs no other part of the product.
 
 pub mod faulty;
+pub mod speed;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

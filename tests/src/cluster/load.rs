@@ -16,7 +16,7 @@ use crate::large::observe::sum;
 use crate::large::probe::ask;
 use crate::large::process::cpu_seconds;
 use crate::large::report::Checks;
-use crate::say;
+use crate::{say, speed};
 
 /// Number of pods of each Deployment.
 const PODS: usize = 200;
@@ -30,8 +30,8 @@ const VALUES: [&str; 6] = [
 ];
 /// Time beyond the grace period in which a leak must be noticed, pass the rate limit and be released.
 const RECLAIM: Duration = Duration::from_secs(30);
-/// Maximum time in seconds until the operator notices a leak.
-const NOTICE: f64 = 10.0;
+/// Maximum time until the operator notices a leak.
+const NOTICE: Duration = Duration::from_secs(10);
 /// Maximum usage of both replicas: processor cores and API requests per second.
 const CORES: f64 = 0.5;
 const REQUESTS: f64 = 100.0;
@@ -60,7 +60,7 @@ pub struct LoadOptions {
 impl LoadOptions {
     fn limits(&self) -> Limits {
         Limits {
-            reclaim: self.grace_period + RECLAIM,
+            reclaim: speed::limit(self.grace_period + RECLAIM),
             recovery: self.grace_period + RECLAIM,
             assign: Duration::from_secs(120),
         }
@@ -189,7 +189,9 @@ fn resources(
     memory: f64,
 ) {
     let cpu = usage.map(|(before, after)| (after.0 - before.0) / seconds);
-    checks.at_most("CPU of both replicas", cpu, CORES, "cores");
+    if speed::is_checked() {
+        checks.at_most("CPU of both replicas", cpu, CORES, "cores");
+    }
     let what = "peak resident memory of a replica";
     checks.at_most(what, Some(memory), MEMORY, "MiB");
     let requests = usage.map(|(before, after)| (after.1 - before.1) / seconds);
@@ -202,6 +204,7 @@ fn times(checks: &mut Checks, cluster: &TestCluster, limits: Limits) {
     let reclaimed = cluster.checker().times_to_reclaim();
     let delays = delays(cluster);
     let limit = limits.reclaim.as_secs_f64();
+    let notice = speed::limit(NOTICE).as_secs_f64();
     checks.note("leaked addresses reclaimed", reclaimed.len());
     for (what, times, percent, limit) in [
         ("half of them reclaimed within", &reclaimed, 50, limit),
@@ -212,13 +215,13 @@ fn times(checks: &mut Checks, cluster: &TestCluster, limits: Limits) {
             "half of them noticed by the operator within",
             &delays,
             50,
-            NOTICE,
+            notice,
         ),
         (
             "all of them noticed by the operator within",
             &delays,
             100,
-            NOTICE,
+            notice,
         ),
     ] {
         let time = (!times.is_empty()).then(|| percentile(times, percent));

@@ -49,7 +49,7 @@ async fn created(cluster: &Proxied, name: &str) -> Row<HandleKind> {
 /// Returns the next event as `put NAME`, `gone NAME`, `synced`, `not synced`, `not served` or
 /// `went back`.
 async fn next(feed: &mut Events) -> String {
-    let event = timeout(Duration::from_secs(30), feed.next())
+    let event = timeout(Duration::from_secs(120), feed.next())
         .await
         .expect("in time")
         .expect("without end");

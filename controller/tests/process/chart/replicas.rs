@@ -1,12 +1,15 @@
 //! Tests two replicas: only one acts, and even two active replicas release no address in use.
 
+use ipam::MonotonicClock;
+use ipam_tests::speed::assert_within;
+
 use super::*;
 
 /// One of two replicas leads. The standby is ready and synced, and exports no metrics of the
 /// cluster. It takes over when the leader is killed or stops.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
-async fn standby_takes_over() {
+async fn standby_takes_over_in_time() {
     let installed = Installed::new(
         ApiGroup::V3,
         "examples/leaky-cluster.v3.yaml",
@@ -84,9 +87,11 @@ async fn standby_takes_over() {
         pods.reverse();
     }
 
-    // After a clean shutdown the standby takes over within two seconds, and keeps its findings.
+    // A clean shutdown releases the Lease. The standby takes over, and keeps its findings.
     first.stop("-TERM");
-    let since = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("a time");
+    let clock = MonotonicClock::start();
+    let holder = installed.object(&lease).await["spec"]["holderIdentity"].to_string();
+    assert!(!holder.contains(pods[0]), "{holder} still holds the Lease");
     let mut first_page = String::new();
     until("the second replica leads", async || {
         first_page = get(&two, "/metrics")
@@ -95,12 +100,8 @@ async fn standby_takes_over() {
         first_page.lines().any(|l| l == LEADER)
     })
     .await;
-    let took = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("a time") - since;
-    assert!(
-        took < Duration::from_secs(2),
-        "failover after a clean shutdown took {took:?}"
-    );
-    eprintln!("failover after a clean shutdown: {took:?}");
+    let limit = Duration::from_secs(2);
+    assert_within("failover after a clean shutdown", clock.elapsed(), limit);
     assert!(
         first_page.contains("ipam_findings{"),
         "the findings are kept: {first_page}"
@@ -120,14 +121,10 @@ async fn standby_takes_over() {
     })
     .await;
     second.kill();
-    let since = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("a time");
+    let clock = MonotonicClock::start();
     until("the third replica leads", async || page_has(&three, LEADER)).await;
-    let took = std::time::SystemTime::UNIX_EPOCH.elapsed().expect("a time") - since;
-    assert!(
-        took < Duration::from_secs(15),
-        "failover after a crash took {took:?}"
-    );
-    eprintln!("failover after a crash: {took:?}");
+    let limit = Duration::from_secs(15);
+    assert_within("failover after a crash", clock.elapsed(), limit);
     third.stop("-TERM");
 }
 

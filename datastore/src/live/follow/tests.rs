@@ -154,7 +154,7 @@ async fn absences_are_proven_only_while_the_kind_is_fully_synced() {
 }
 
 #[tokio::test]
-async fn quarantine_of_a_thousand_blocks_is_computed_once() {
+async fn quarantine_of_a_thousand_blocks_is_computed_once_and_in_time() {
     let (mut watcher, out) = watcher();
     (0..1000).for_each(|n| {
         out.try_send(Message::Kind(bad_block(n)))
@@ -165,11 +165,7 @@ async fn quarantine_of_a_thousand_blocks_is_computed_once() {
     watcher
         .drain(&mut |update| updates.push(update))
         .expect("the cache stays valid");
-    assert!(
-        clock.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        clock.elapsed()
-    );
+    ipam_lab::speed::assert_within("the quarantine", clock.elapsed(), Duration::from_secs(1));
     let [Update::Quarantine(holds)] = &updates[..] else {
         panic!("{} updates", updates.len())
     };

@@ -20,7 +20,7 @@ use crate::cluster::operators::{NAME, NAMESPACE};
 use crate::cluster::view::{POD_IPS, annotation};
 use crate::cluster::{TICK, TestCluster};
 use crate::large::probe::ask;
-use crate::{repo, say};
+use crate::{repo, say, speed};
 
 const LIMITS: Limits = Limits {
     reclaim: Duration::from_secs(600),
@@ -251,7 +251,8 @@ pub async fn run(cluster: &TestCluster, faults: &[&Disruption], complete: bool) 
             fault.name
         );
         say(&line);
-        if seconds > fault.recovery as f64 || requests > fault.requests {
+        let limit = speed::limit(Duration::from_secs(fault.recovery));
+        if seconds > limit.as_secs_f64() || requests > fault.requests {
             wrong.push(line);
         }
     }
