@@ -1,5 +1,10 @@
 //! The `ipam-operator` binary.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "the errors of this file are only printed"
+)]
+
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 

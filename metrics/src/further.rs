@@ -177,6 +177,10 @@ pub struct Samples(
 );
 
 impl Samples {
+    #[expect(
+        clippy::disallowed_macros,
+        reason = "the test profile enables them for this crate"
+    )]
     fn put(&mut self, series: &'static SeriesDefinition, labels: &[&str], value: Value) {
         debug_assert_eq!(labels.len(), series.labels.len(), "{}", series.name);
         let labels = labels.iter().map(|l| (*l).to_owned()).collect();

@@ -143,6 +143,10 @@ mod tests {
     use crate::clocks::RealClocks;
 
     #[test]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the heartbeat comes from another thread"
+    )]
     fn requests_of_other_threads_are_no_heartbeat_of_the_main_loop() {
         let clocks = RealClocks::starting_at(None);
         let (status, _questions) = Status::new(clocks, Leadership::alone(clocks));

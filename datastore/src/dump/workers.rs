@@ -42,6 +42,7 @@ where
 
     /// Starts the work for an input. If all threads are in use, waits for the oldest and returns its
     /// input and result.
+    #[expect(clippy::disallowed_methods, reason = "the threads that decode a dump")]
     pub fn start(&mut self, input: I) -> Option<(Arc<I>, T)> {
         let input = Arc::new(input);
         let (work, same) = (self.work, input.clone());

@@ -12,6 +12,7 @@ use ipam_tests::say;
 type Job = (Seed, Vec<Op>, FaultLimit);
 
 /// Explores all jobs on all cores and returns the results in the order of the jobs.
+#[expect(clippy::disallowed_methods, reason = "one thread for each core")]
 fn explore_all(jobs: &[Job]) -> Vec<Explored> {
     let (next, done) = (
         AtomicUsize::new(0),

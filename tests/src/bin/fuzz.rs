@@ -43,6 +43,7 @@ fn main() -> ExitCode {
 
 /// Runs a target on all processors. The threads are named after it, because a stack overflow ends
 /// the process with the name of the thread.
+#[expect(clippy::disallowed_methods, reason = "one thread for each core")]
 fn run(target: &'static Target, from: u64, count: u64) -> usize {
     let threads = available_parallelism().map_or(1, |n| n.get() as u64);
     scope(|scope| {

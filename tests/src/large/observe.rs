@@ -79,6 +79,10 @@ impl Measured {
 
 /// Observes an operator that was started together with `clock`, and stops it. The operator is
 /// killed if more than `limit` MiB are resident.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "measurements have threads of their own"
+)]
 pub fn observe(
     runtime: &Runtime,
     mut child: Child,

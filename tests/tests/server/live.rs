@@ -38,6 +38,7 @@ fn source(from: Vec<PathBuf>, kubeconfig: Option<PathBuf>) -> InputArgs {
 
 /// Returns the report of `ipamctl check`, which needs its own thread because it starts its own
 /// runtime.
+#[expect(clippy::disallowed_methods, reason = "a thread outside the runtime")]
 fn report(source: InputArgs) -> Value {
     std::thread::scope(|scope| {
         let run = || {

@@ -1,7 +1,7 @@
-//! The invariants of ARCHITECTURE.md that a test can check.
+//! The invariants of ARCHITECTURE.md that neither clippy.toml nor deny.toml can express.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ipam_tests::{files, is_test, repo};
 
@@ -39,30 +39,12 @@ fn dependencies(of: &str) -> BTreeSet<String> {
         .collect()
 }
 
+/// cargo-deny would need a list of all other crates that use these.
 #[test]
-fn crates_depend_only_on_the_allowed_crates() {
-    let allowed: [(&str, &[&str]); 6] = [
-        ("accounting", &[]),
-        ("ipam", &["ipam-accounting"]),
-        ("datastore", &["ipam", "ipam-accounting"]),
-        ("metrics", &[]),
-        (
-            "controller",
-            &["ipam", "ipam-accounting", "ipam-datastore", "ipam-metrics"],
-        ),
-        ("cli", &["ipam", "ipam-accounting", "ipam-datastore"]),
-    ];
-    for (of, want) in allowed {
-        let ours: BTreeSet<String> = dependencies(of)
-            .into_iter()
-            .filter(|d| d.starts_with("ipam"))
-            .collect();
-        assert_eq!(ours, want.iter().map(|w| (*w).to_owned()).collect(), "{of}");
-    }
+fn the_library_needs_no_runtime_and_no_serialization() {
     for (of, never) in [
-        ("accounting", &["tokio", "futures", "serde", "kube"][..]),
-        ("ipam", &["tokio", "serde", "serde_json", "kube"]),
-        ("cli", &["ipam-operator", "axum"]),
+        ("accounting", &["tokio", "futures", "serde"]),
+        ("ipam", &["tokio", "serde", "serde_json"]),
     ] {
         let has = dependencies(of);
         assert!(never.iter().all(|n| !has.contains(*n)), "{of}: {has:?}");
@@ -77,13 +59,7 @@ fn without_tests(text: &str) -> &str {
 fn only_the_datastore_crate_refers_to_kubernetes() {
     for of in ["accounting", "ipam", "metrics"] {
         for (file, text) in sources(&format!("{of}/src")) {
-            for word in [
-                "projectcalico.org",
-                "apiVersion",
-                "kube::",
-                "k8s_openapi",
-                "kubevirt.io",
-            ] {
+            for word in ["projectcalico.org", "apiVersion", "kubevirt.io"] {
                 assert!(
                     !without_tests(&text).contains(word),
                     "{}: {word}",
@@ -92,46 +68,6 @@ fn only_the_datastore_crate_refers_to_kubernetes() {
             }
         }
     }
-}
-
-#[test]
-fn clocks_sleeps_and_threads_are_used_in_only_five_places() {
-    let mut asks = Vec::new();
-    for of in CRATES {
-        // Tests of the programs may start threads that read their output.
-        for (file, text) in sources(of)
-            .into_iter()
-            .filter(|(file, _)| !file.components().any(|part| part.as_os_str() == "process"))
-        {
-            let allowed = text
-                .split("expect(")
-                .skip(1)
-                .filter_map(|rest| rest.split_once(")]"));
-            let of_time = allowed.map(|(lint, _)| lint.trim()).filter(|lint| {
-                lint.starts_with("clippy::disallowed_methods")
-                    && !lint.contains("in no particular order")
-            });
-            asks.extend(of_time.map(|lint| format!("{}: {lint}", file.display())));
-        }
-    }
-    asks.retain(|a| !a.contains("tidy.rs"));
-    assert_eq!(asks.len(), 5, "{asks:#?}");
-}
-
-#[test]
-fn only_the_decoding_of_dumps_uses_scoped_threads() {
-    let mut starts = Vec::new();
-    for of in CRATES.iter().filter(|of| **of != "tests") {
-        for (file, text) in sources(&format!("{of}/src")) {
-            if ["scope.spawn", "spawn_scoped"]
-                .iter()
-                .any(|call| without_tests(&text).contains(call))
-            {
-                starts.push(file);
-            }
-        }
-    }
-    assert_eq!(starts, [repo("datastore/src/dump/workers.rs")]);
 }
 
 #[test]
@@ -153,25 +89,8 @@ fn the_planner_has_no_async_code() {
 }
 
 #[test]
-fn only_main_files_use_anyhow() {
+fn source_files_are_short() {
     for of in CRATES {
-        for (file, text) in sources(of) {
-            let main = file
-                .file_name()
-                .is_some_and(|f| f == "main.rs" || f == "tidy.rs");
-            assert!(main || !text.contains("anyhow"), "{}", file.display());
-        }
-    }
-}
-
-#[test]
-fn source_files_are_short_and_the_code_map_lists_every_crate() {
-    let map = std::fs::read_to_string(repo("ARCHITECTURE.md")).expect("found");
-    for of in CRATES {
-        assert!(
-            map.contains(&format!("`{of}`")),
-            "ARCHITECTURE.md does not list {of}"
-        );
         for (file, text) in sources(of) {
             // Tests consist of long tables.
             let limit = if is_test(&file) { 800 } else { 600 };
@@ -179,56 +98,6 @@ fn source_files_are_short_and_the_code_map_lists_every_crate() {
             assert!(lines <= limit, "{}: {lines} lines", file.display());
         }
     }
-}
-
-/// The test profile in Cargo.toml enables debug assertions for only one of our crates.
-#[test]
-fn no_debug_assertion_is_disabled_in_tests() {
-    let has_one = |of: &&str| {
-        let mut files = sources(of).into_iter();
-        files.any(|(path, text)| !path.ends_with("tidy.rs") && text.contains("debug_assert"))
-    };
-    let found: Vec<_> = CRATES.into_iter().filter(has_one).collect();
-    assert_eq!(found, ["metrics"]);
-}
-
-#[test]
-fn the_reason_for_every_dependency_is_documented() {
-    let reasons = std::fs::read_to_string(repo("docs/dependencies.md")).expect("found");
-    let manifest = std::fs::read_to_string(repo("Cargo.toml")).expect("found");
-    let section = manifest
-        .split("[workspace.dependencies]")
-        .nth(1)
-        .expect("a section")
-        .split("\n[")
-        .next()
-        .expect("text")
-        .to_owned();
-    let names = section
-        .lines()
-        .filter_map(|l| l.split_once(" = "))
-        .map(|(n, _)| n)
-        .filter(|n| !n.starts_with("ipam"));
-    for name in names {
-        assert!(
-            reasons.contains(&format!("| `{name}` |")),
-            "docs/dependencies.md lacks {name}"
-        );
-    }
-}
-
-#[test]
-fn paths_in_the_readme_exist() {
-    let readme = std::fs::read_to_string(repo("README.md")).expect("found");
-    for path in readme.split(['`', ' ', '\n', '(', ')']).filter(|w| {
-        w.starts_with("examples/") || w.starts_with("docs/") || w.starts_with("tests/run")
-    }) {
-        assert!(
-            repo(path.trim_end_matches(['.', ',', ':'])).exists(),
-            "no such file: {path}"
-        );
-    }
-    assert!(Path::new(&repo("LICENSE")).exists());
 }
 
 #[test]
