@@ -1,8 +1,8 @@
 //! The programs that tests/tools/install provides.
 //!
 //! `cargo test` needs none of them, because each test that uses one has the attribute
-//! `#[ignore = "needs tests/tools"]`. `tests/run` and `cargo test -- --include-ignored` run these
-//! tests, too.
+//! `#[ignore = "needs tests/tools"]`. `tests/tools/nextest` runs these tests, too, and so does
+//! `cargo test --workspace NAME -- --include-ignored`.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

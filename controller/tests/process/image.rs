@@ -45,7 +45,7 @@ impl Buildah {
             .args(args)
             .env("BUILDAH_ISOLATION", "chroot")
             .output()
-            .expect("buildah runs (tests/tools/install)");
+            .expect("buildah runs (tests/tools/install --image-packages)");
         assert!(
             done.status.success(),
             "buildah {args:?}: {}",
@@ -83,7 +83,7 @@ fn last_stage(context: &Path) {
 }
 
 #[test]
-#[ignore = "needs tests/tools"]
+#[ignore = "needs root: tests/run long image"]
 fn image_runs_unprivileged_on_a_read_only_root() {
     let context = tempfile::tempdir().expect("a folder");
     last_stage(context.path());

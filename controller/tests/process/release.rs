@@ -140,7 +140,7 @@ impl Buildah<'_> {
 }
 
 #[test]
-#[ignore = "needs tests/tools"]
+#[ignore = "needs root: tests/run long image"]
 fn release_contains_images_charts_and_packages_for_all_architectures() {
     let folder = tempfile::tempdir().expect("a folder");
     let workspace = folder.path().join("workspace");
