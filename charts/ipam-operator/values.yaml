@@ -131,9 +131,8 @@ priorityClassName: system-cluster-critical
 runtimeClassName: ""
 # -- Scheduler of the pods. Empty: the default scheduler of the cluster.
 schedulerName: ""
-# -- Resource requests and limits of the operator container. The cache needs 21 MB of memory for
-# 64,000 allocated addresses and 291 MB for 1,000,000; reading complete lists of objects temporarily
-# needs more. There is no CPU limit by default.
+# -- Resource requests and limits of the operator container. The memory that it needs by cluster
+# size is in [docs/performance.md](../../docs/performance.md). There is no CPU limit by default.
 resources:
   requests:
     cpu: 50m

@@ -58,3 +58,7 @@ pub use group::ApiGroup;
 pub use live::KubeStore;
 pub use opt_outs::annotation as opt_out;
 pub use update::Update;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library.md")]
+mod guide {}

@@ -230,6 +230,7 @@ fn frees_after(collects: bool, config: &Config) -> Option<TimeDelta> {
     (collects || cooldown <= TimeDelta::zero()).then_some(cooldown)
 }
 
-#[cfg(any(doc, doctest))]
+// The examples need a live store, so `ipam-datastore` tests them.
+#[cfg(all(doc, not(doctest)))]
 #[doc = include_str!("../../docs/library.md")]
 pub mod guide {}

@@ -1,9 +1,9 @@
-//! Encodes a report in the Prometheus text format, in chunks: the page of a large cluster has 60 MB
-//! and should never be in memory as a whole.
+//! Encodes a report in the Prometheus text format, in chunks: the page of a large cluster has tens
+//! of megabytes and should never be in memory as a whole.
 //!
 //! The encoder of the `prometheus` crate allocates a string for every label of every sample, which
-//! took 600 ms for the half a million zeros of a large cluster. A test ensures that both encoders
-//! produce identical output.
+//! is too slow for half a million series. A test ensures that both encoders produce identical
+//! output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,175 +1,98 @@
 //! The documentation of the commands, and the schema of their output.
 
-use clap::{Command, CommandFactory as _};
+use clap::error::ErrorKind;
+use clap::{Arg, CommandFactory as _};
+use ipam_tests::golden::{golden, golden_tables};
 use ipamctl::command::Cli;
 use serde_json::Value;
 
-use crate::shell::{GROUPS, NOW, run};
+use crate::shell::{GROUPS, NOW, repo, run};
 
-/// Commands of calicoctl, the corresponding command of `ipamctl`, and how they differ.
-const CALICOCTL: [(&str, &str, &str); 14] = [
-    (
-        "calicoctl ipam show",
-        "ipamctl show",
-        "Leaked and cooling addresses do not count as in use.",
-    ),
-    (
-        "calicoctl ipam show --show-blocks",
-        "ipamctl show --show-blocks",
-        "Also shows owner, affinity and age.",
-    ),
-    (
-        "calicoctl ipam show --ip=10.0.0.1",
-        "ipamctl show --ip=10.0.0.1",
-        "`ipamctl explain 10.0.0.1` also shows the evidence.",
-    ),
-    (
-        "calicoctl ipam show --show-borrowed",
-        "ipamctl show --show-borrowed",
-        "",
-    ),
-    (
-        "calicoctl ipam show --show-configuration",
-        "ipamctl show --show-configuration",
-        "",
-    ),
-    (
-        "calicoctl ipam check",
-        "ipamctl check",
-        "Exits with 2 if there are problems. Also judges virtual machines, IPv6 tunnels and secondary addresses.",
-    ),
-    (
-        "calicoctl ipam check --show-all-ips",
-        "ipamctl check --show-all-ips",
-        "",
-    ),
-    (
-        "calicoctl ipam check -o report.json",
-        "ipamctl check --report report.json",
-        "Both programs accept the report of the other.",
-    ),
-    (
-        "calicoctl ipam release --ip=10.0.0.1",
-        "ipamctl release 10.0.0.1",
-        "Refuses addresses that are in use.",
-    ),
-    (
-        "calicoctl ipam release --from-report=report.json",
-        "ipamctl release --from-report=report.json",
-        "Judges every address again before its release.",
-    ),
-    (
-        "calicoctl ipam configure --strictaffinity=true",
-        "ipamctl configure --strictaffinity=true",
-        "",
-    ),
-    (
-        "calicoctl ipam split 4 --name=pool",
-        "ipamctl split pool 4",
-        "Checks all arguments before the first write, and finishes an interrupted split.",
-    ),
-    (
-        "calicoctl datastore migrate lock",
-        "ipamctl lock",
-        "Records who has locked the datastore, and why.",
-    ),
-    (
-        "calicoctl datastore migrate unlock",
-        "ipamctl unlock",
-        "Shows who had locked the datastore, and why.",
-    ),
-];
+const PAGE: &str = "docs/ipamctl.md";
 
-const INTRODUCTION: &str = "\
-# ipamctl
+/// Returns the cells of an option or argument in a table: its form and its meaning.
+fn cells(arg: &Arg) -> String {
+    let short = arg.get_short().map(|short| format!("`-{short}`, "));
+    let aliases = arg.get_visible_aliases().unwrap_or_default();
+    let aliases = aliases.iter().map(|alias| format!(", `--{alias}`"));
+    let mut form = format!("{}`{arg}`", short.unwrap_or_default());
+    form.extend(aliases);
 
-`ipamctl` inspects and repairs the IP address management of a Calico cluster.
-It reads a live cluster, or files that `ipamctl collect` or `kubectl get -o yaml` has written.
-Installed under the name `kubectl-ipam`, it is also available as `kubectl ipam`.
-
-This page is generated from the program.
-
-## First steps
-
-| Question | Command |
-|---|---|
-| Are there leaked addresses or inconsistencies? | `ipamctl check` |
-| Why does a pod not get an address? | `ipamctl stuck` |
-| Who has this address, and why is it not free? | `ipamctl explain 10.48.7.10` |
-| What keeps the blocks of a deleted node? | `ipamctl explain node-17` |
-| Which pools are full? | `ipamctl show` |
-| Who uses the addresses? | `ipamctl top namespaces` |
-| What does the operator do? | `ipamctl status` |
-| How are all leaked addresses released without the operator? | `ipamctl release $(ipamctl check --only leaked -o name)` |
-
-With `-o json` or `-o yaml`, all commands but `collect` and `completion` print a list with `apiVersion`, `kind` and `items`.
-[ipamctl.schema.json](ipamctl.schema.json) describes the items.
-[Scripts for release 251a9ad](#scripts-for-release-251a9ad) describes further, deprecated keys.
-
-| Exit status | Meaning |
-|---|---|
-| 0 | The command succeeded and found no problem. |
-| 1 | The command failed, or its arguments are invalid. |
-| 2 | The command found problems, or refused a part of the request. |
-
-## Scripts for release 251a9ad
-
-With `-o json`, three commands also print the top-level keys of release 251a9ad, with the values of that release.
-New scripts should read `items`.
-
-| Command | Further keys |
-|---|---|
-| `check`, without `--watch` | `allocations` has every allocated address, in address order, and `findings` has the findings. Filters apply to both, so `--only findings` shortens the output for a large cluster. |
-| `explain ADDRESS` | The explanation, with `when`, `held` and `reportedBy`. `rule` is the old id of the rule, or its name if the rule is newer. |
-| `show --ip` | `ip`, `state`, `block`, `handle`, `active` and `alternate`. A leaked address has the state `in use`. |
-
-In that release, `show -o json` printed an array of pools, in which `inUse` included leaked addresses.
-The environment variable `IPAM_OPERATOR_COMPATIBILITY=251a9ad` selects this form.
-Any other value that is not empty is an error.
-
-`check`, `explain` and `show` also accept several files after one `--from`, as in `ipamctl check --from *.yaml`.
-
-## For users of calicoctl
-
-| calicoctl | ipamctl | Difference |
-|---|---|---|
-";
-
-/// Formats the help of a command as Markdown.
-fn section(command: &mut Command) -> String {
-    let name = command.get_name().to_owned();
-    let help = command.render_long_help().to_string();
-    let help: Vec<&str> = help.lines().map(str::trim_end).collect();
-    format!(
-        "### {name}\n\n```text\n{}\n```\n",
-        help.join("\n").trim_end()
-    )
+    let help = arg.get_long_help().or(arg.get_help()).expect("a help text");
+    let help = help.to_string().replace('\n', " ");
+    let mut meaning = format!("{}.", help.trim_end_matches('.'));
+    if arg.get_action().takes_values() {
+        let values = arg.get_possible_values();
+        let values = values.iter().filter(|value| !value.is_hide_set());
+        let values: Vec<&str> = values.map(|value| value.get_name()).collect();
+        if !values.is_empty() {
+            meaning += &format!(" Values: `{}`.", values.join("`, `"));
+        }
+        if let [default] = arg.get_default_values() {
+            meaning += &format!(" Default: `{}`.", default.display());
+        }
+    }
+    if let Some(variable) = arg.get_env() {
+        meaning += &format!(" Variable: `{}`.", variable.display());
+    }
+    [form, meaning].map(|c| c.replace('|', "\\|")).join(" | ")
 }
 
 #[test]
-fn documentation_is_up_to_date() {
-    let mut text = INTRODUCTION.to_owned();
-    for (theirs, ours, difference) in CALICOCTL {
-        let args = ours.split_whitespace();
-        Cli::command()
-            .try_get_matches_from(args)
-            .unwrap_or_else(|e| panic!("{ours}: {e}"));
-        text += &format!("| `{theirs}` | `{ours}` | {difference} |\n");
-    }
-    text += "\n## Commands\n\n";
-    let mut root = Cli::command().bin_name("ipamctl");
+fn every_option_is_documented_once() {
+    let mut root = Cli::command();
     root.build();
-    let commands = root
-        .get_subcommands_mut()
-        .filter(|c| !c.is_hide_set() && c.get_name() != "help");
-    text += &commands.map(section).collect::<Vec<_>>().join("\n");
-    ipam_tests::golden::golden([
-        ("docs/ipamctl.md", text),
-        (
-            "docs/ipamctl.schema.json",
-            format!("{:#}\n", ipamctl::schema::schema()),
-        ),
-    ]);
+    let commands = root.get_subcommands();
+    let commands: Vec<_> = commands
+        .filter(|command| !command.is_hide_set() && command.get_name() != "help")
+        .collect();
+    let mut options: Vec<(String, Vec<&str>)> = Vec::new();
+    for command in &commands {
+        let args = command.get_arguments();
+        for arg in args.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help") {
+            let cells = cells(arg);
+            match options.iter_mut().find(|(known, _)| *known == cells) {
+                Some((_, users)) => users.push(command.get_name()),
+                None => options.push((cells, vec![command.get_name()])),
+            }
+        }
+    }
+    let mut shared = String::from("| Option | Meaning | Commands |\n|---|---|---|\n");
+    let mut own = String::from("| Command | Option | Meaning |\n|---|---|---|\n");
+    for (cells, users) in options {
+        let names = commands.iter().map(|command| command.get_name());
+        let others: Vec<&str> = names.filter(|name| !users.contains(name)).collect();
+        match users[..] {
+            [command] => own += &format!("| {command} | {cells} |\n"),
+            _ if others.is_empty() => shared += &format!("| {cells} | all |\n"),
+            _ if others.len() * 2 < users.len() => {
+                shared += &format!("| {cells} | all but {} |\n", others.join(", "));
+            }
+            _ => shared += &format!("| {cells} | {} |\n", users.join(", ")),
+        }
+    }
+    golden_tables(PAGE, &[("shared options", shared), ("other options", own)]);
+}
+
+/// The examples with output run in `runbooks.rs`.
+#[test]
+fn inline_commands_of_the_page_are_valid() {
+    let text = std::fs::read_to_string(repo(PAGE)).expect("found");
+    let prose: String = text.split("\n```").step_by(2).collect();
+    let spans = prose.split('`').skip(1).step_by(2);
+    for span in spans.filter(|span| span.starts_with("ipamctl ")) {
+        let words: Vec<&str> = span.split_whitespace().collect();
+        if let Err(e) = Cli::command().try_get_matches_from(&words) {
+            let only_named = words.len() == 2 && e.kind() == ErrorKind::MissingRequiredArgument;
+            assert!(only_named, "{span}: {e}");
+        }
+    }
+}
+
+#[test]
+fn schema_is_up_to_date() {
+    let schema = format!("{:#}\n", ipamctl::schema::schema());
+    golden([("docs/ipamctl.schema.json", schema)]);
 }
 
 /// Checks a value against the parts of JSON schema that the schema of the program uses.

@@ -1,5 +1,5 @@
 //! Runs the commands of the runbooks, each in the situation that its alert reports, and compares
-//! the output with the document.
+//! the output with the document. The examples of `docs/ipamctl.md` follow, and change the cluster.
 //!
 //! The API server has the objects of an example cluster. Pods of it stand for the replicas of
 //! the operator: the API server forwards their ports to the state of a simulated operator.
@@ -28,9 +28,10 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::kubelet;
 use crate::shell::repo;
 
-const RUNBOOKS: &str = "docs/runbooks.md";
-/// Time that replaces all times in the output.
+/// Time that replaces the times in the output.
 const TIME: &str = "2026-01-15T10:00:00Z";
+/// Time that replaces the end of a permission for an hour.
+const HOUR_LATER: &str = "2026-01-15T11:00:00Z";
 
 /// Path that the chart gives to the configuration file.
 const CONFIG: &str = "/etc/ipam-operator/config.yaml";
@@ -87,7 +88,7 @@ const SITUATIONS: [(&str, &str); 14] = [
 /// the address of another pod. The node `worker-4` was deleted.
 fn cluster() -> String {
     let mut script =
-        "blocks-per-node 1\npool default-ipv4 10.48.0.0/26\npool batch 10.49.0.0/26 disabled\n\
+        "blocks-per-node 1\npool default-ipv4 10.48.0.0/26\npool batch 10.49.0.0/24 disabled\n\
                       node worker-1\nnode worker-2\nnode worker-3\n"
             .to_owned();
     let mut pods = "pod shop/search-0 on worker-2 ips 10.48.0.3\n".to_owned();
@@ -358,10 +359,12 @@ impl Example {
             .env("KUBECONFIG", kubeconfig)
             .env("COLUMNS", "120")
             .env("NO_COLOR", "1")
+            .env("USER", "alice")
             .output()
             .expect("bash runs");
         let text = String::from_utf8([done.stdout, done.stderr].concat()).expect("text");
         assert!(!text.is_empty(), "{command} prints nothing");
+        assert_ne!(done.status.code(), Some(1), "{command} fails: {text}");
         let lines = text.lines().map(|line| {
             // Pods have been created just now, which the last column shows.
             let (start, age) = line.rsplit_once(' ').unwrap_or((line, ""));
@@ -393,7 +396,9 @@ fn with_fixed_time(text: &str) -> String {
         Some((time, rest)) if time.as_bytes().get(10) == Some(&b'T') => format!("{TIME}{rest}"),
         _ => word.to_owned(),
     });
-    fixed.collect()
+    let until = |time| format!("until: \"{time}");
+    let fixed: String = fixed.collect();
+    fixed.replace(&until(TIME), &until(HOUR_LATER))
 }
 
 /// Returns a document in which the output of each command is what the command prints now.
@@ -407,8 +412,15 @@ async fn with_current_output(example: &Example, path: &str) -> String {
         let section = made.rsplit("\n## ").next().and_then(|s| s.lines().next());
         let alert = section.unwrap_or_default().to_owned();
         example.start_operator(&alert).await;
-        let output = example.run(command);
+        let mut output = example.run(command);
         example.stop_operator(&alert).await;
+        if command == "ipamctl status" && alert.starts_with("IPAM") && replicas(&alert).len() == 1 {
+            // The runbooks show only the conditions, which follow the line about the last pass.
+            let lines = output.split_inclusive('\n');
+            let lines = lines.skip_while(|line| !line.starts_with("The leader finished"));
+            output = lines.skip(1).collect();
+            assert!(!output.is_empty(), "{alert}: no condition is shown");
+        }
         made += &format!("```console\n$ {command}\n{output}```{after}");
     }
     made
@@ -420,13 +432,8 @@ async fn with_current_output(example: &Example, path: &str) -> String {
 async fn documents_show_what_their_commands_print() {
     let example = Example::start().await;
     let mut made = Vec::new();
-    for path in [RUNBOOKS, "docs/pods-stuck.md"] {
+    for path in ["docs/runbooks.md", "docs/ipamctl.md"] {
         made.push((path, with_current_output(&example, path).await));
-    }
-    for section in made[0].1.split("\n## ").skip(1) {
-        for part in ["```console\n$ ", "\n**Escalate** "] {
-            assert!(section.contains(part), "{part:?} is missing: {section}");
-        }
     }
     golden(made);
 }

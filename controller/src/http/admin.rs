@@ -27,7 +27,7 @@ use crate::observe::status::Status;
 
 /// Returns the router for metrics and probes.
 pub fn probes(page: MetricsPage, status: Status) -> Router {
-    // The page of a large cluster has 60 MB, of which gzip leaves 3 %, and is read every 30 s.
+    // The page of a large cluster has tens of megabytes of repetitive text, and is read often.
     let compression = CompressionLayer::new().quality(CompressionLevel::Fastest);
     Router::new()
         .route("/metrics", get(metrics).layer(compression))

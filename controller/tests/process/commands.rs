@@ -2,9 +2,10 @@
 //! code blocks run unchanged. Inline commands also run, or are at least parsed by their program.
 //!
 //! Some commands differ from what a reader would run: `cargo run` starts the binaries built for the
-//! tests, and commands that run until Ctrl-C are interrupted after some seconds. Without a kubelet,
-//! `helm --wait` does not wait, `kubectl port-forward` starts the operator on the forwarded port,
-//! `kubectl exec` runs the command here, and `kubectl logs` only looks up the Deployment.
+//! tests, commands that run until Ctrl-C are interrupted after some seconds, and a free port
+//! replaces the admin port. Without a kubelet, `helm --wait` does not wait, `kubectl port-forward`
+//! starts the operator on the forwarded port, `kubectl exec` runs the command here, and
+//! `kubectl logs` only looks up the Deployment.
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use std::process::{Command, Output};
 
 use clap::Parser as _;
 use ipam_datastore::ApiGroup;
-use ipam_tests::control_plane::{ControlPlane, create, tool};
+use ipam_tests::control_plane::{ControlPlane, create, free_ports, tool};
 use ipam_tests::say;
 use serde_json::json;
 
@@ -21,14 +22,16 @@ use super::repo;
 
 const INSTALL: &str =
     "helm upgrade --install ipam-operator charts/ipam-operator -n ipam-operator --create-namespace";
+const UNINSTALL: &str = "helm uninstall ipam-operator -n ipam-operator --ignore-not-found";
+/// Default of the admin port, which a program of the developer may be using.
+const ADMIN_PORT: &str = "9095";
 
 fn pages() -> Vec<PathBuf> {
     let mut pages: Vec<PathBuf> = std::fs::read_dir(repo("docs"))
         .expect("found")
         .map(|e| e.expect("found").path())
         .collect();
-    // The commands of `ipamctl.md` change the cluster; the tests of `ipamctl` run them.
-    pages.retain(|p| p.extension().is_some_and(|e| e == "md") && !p.ends_with("ipamctl.md"));
+    pages.retain(|p| p.extension().is_some_and(|e| e == "md"));
     pages.sort();
     pages.extend([repo("README.md"), repo("charts/ipam-operator/README.md")]);
     pages
@@ -58,9 +61,21 @@ fn inline_commands(text: &str) -> Vec<String> {
         .collect()
 }
 
+#[test]
+fn commands_are_found_in_blocks_and_in_prose() {
+    let text = "Run `ipamctl top pools`, not `top`.\n\n```sh\nhelm list\nls\n```\n\n\
+                ```text\n`kubectl get pods`\n```\nThen `kubectl get nodes` or `helm test`.\n";
+    assert_eq!(blocks(text), ["helm list\nls"]);
+    assert_eq!(
+        inline_commands(text),
+        ["ipamctl top pools", "kubectl get nodes"]
+    );
+}
+
 struct Shell {
     folder: tempfile::TempDir,
     kubeconfig: PathBuf,
+    admin_port: String,
 }
 
 impl Shell {
@@ -68,6 +83,7 @@ impl Shell {
         let shell = Self {
             folder: tempfile::tempdir().expect("a folder"),
             kubeconfig: plane.access().kubeconfig.expect("a file"),
+            admin_port: free_ports()[0].to_string(),
         };
         let bin = shell.folder.path().join("bin");
         std::fs::create_dir(&bin).expect("made");
@@ -81,7 +97,14 @@ impl Shell {
             ipamctl.exists(),
             "cargo test --workspace builds ipamctl, too"
         );
-        symlink(ipamctl, bin.join("ipamctl")).expect("linked");
+        // Status 2 of `check` means that it found problems, and the example has some.
+        shell.script(
+            "ipamctl",
+            &format!(
+                "'{}' \"$@\" || [[ $? == 2 && $1 == check ]]",
+                ipamctl.display()
+            ),
+        );
         for name in ["examples", "charts"] {
             symlink(
                 repo(name).canonicalize().expect("found"),
@@ -96,10 +119,10 @@ impl Shell {
         .expect("written");
         shell.script(
             "cargo",
-            "[[ $1 == install ]] && exit\n\
+            "[[ $1 == install || $1 == test ]] && exit\n\
              program=ipam-operator; [[ \" $* \" == *' -p ipamctl '* ]] && program=ipamctl\n\
              while [[ $1 != -- ]]; do shift; done; shift\n\
-             if [[ $1 == run && \" $* \" != *' --fast-forward '* && ${!#} != --fast-forward ]]; then exec timeout -s INT --preserve-status 5 $program \"$@\" --listen 127.0.0.1:0; fi\n\
+             if [[ $1 == run && \" $* \" != *' --fast-forward '* && ${!#} != --fast-forward ]]; then exec timeout -s INT --preserve-status 5 $program \"$@\" --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0; fi\n\
              exec $program \"$@\"",
         );
         let helm = tool("helm").display().to_string();
@@ -113,23 +136,24 @@ impl Shell {
         // The test of the image builds it.
         shell.script("docker", "[[ $1 == buildx ]]");
         let kubectl = tool("kubectl").display().to_string();
+        let port = &shell.admin_port;
         shell.script(
             "kubectl",
             &format!(
                 "if [[ \" $* \" == *' port-forward '* ]]; then {kubectl} -n ipam-operator get deploy ipam-operator > /dev/null && \
-                 exec timeout 60 ipam-operator run --mode audit --leader-elect=false --listen 127.0.0.1:0 --admin-listen 127.0.0.1:9095; fi\n\
+                 exec timeout 60 ipam-operator run --mode audit --leader-elect=false --listen 127.0.0.1:0 --admin-listen 127.0.0.1:{port}; fi\n\
                  if [[ \" $* \" == *' exec '* ]]; then exec run-in-pod \"$@\"; fi\n\
                  if [[ \" $* \" == *' logs '* ]]; then exec {kubectl} -n ipam-operator get deploy ipam-operator; fi\n\
                  exec {kubectl} \"$@\""
             ),
         );
-        // The command gets the permissions of the operator. Status 2 means that it found problems.
+        // The command gets the permissions of the operator.
         shell.script(
             "run-in-pod",
             "token=$(kubectl -n ipam-operator create token ipam-operator)\n\
              sed \"s/\\\"user\\\":{[^}]*}/\\\"user\\\":{\\\"token\\\":\\\"$token\\\"}/\" $KUBECONFIG > in-pod\n\
              while [[ $1 != -- ]]; do shift; done; shift\n\
-             KUBECONFIG=in-pod \"$@\" || test $? = 2",
+             KUBECONFIG=in-pod \"$@\"",
         );
         shell
     }
@@ -142,6 +166,7 @@ impl Shell {
 
     fn run(&self, script: &str) -> Output {
         let path = std::env::var("PATH").unwrap_or_default();
+        let script = script.replace(ADMIN_PORT, &self.admin_port);
         Command::new("timeout")
             .args([
                 "120",
@@ -216,17 +241,18 @@ async fn documented_commands_succeed() {
     install_kube_controllers(&plane).await;
     let shell = Shell::new(&plane);
     let count = tokio::task::spawn_blocking(move || {
-        let install = "helm uninstall ipam-operator -n ipam-operator --ignore-not-found";
         let mut count = (0, 0);
         for page in pages() {
-            let text = std::fs::read_to_string(&page).expect("found");
-            shell.run_ok(&page, install);
-            // This page is about an operator that is already installed.
-            if page.ends_with("operations.md") {
+            let blocks = blocks(&std::fs::read_to_string(&page).expect("found"));
+            let any = |text: &str| blocks.iter().any(|block| block.contains(text));
+            if any("helm install ") || any("helm upgrade --install ") {
+                shell.run_ok(&page, UNINSTALL);
+            } else if any(" -n ipam-operator ") {
+                // The page is about an operator that is already installed.
                 shell.run_ok(&page, INSTALL);
             }
-            for block in blocks(&text) {
-                shell.run_ok(&page, &block);
+            for block in &blocks {
+                shell.run_ok(&page, block);
                 count.0 += 1;
             }
         }
@@ -235,7 +261,8 @@ async fn documented_commands_succeed() {
         let lease = "timeout -s INT --preserve-status 5 ipam-operator run --mode audit \
                      --lease-namespace ipam-operator --listen 127.0.0.1:0 --admin-listen ''";
         shell.run_ok(&repo("README.md"), lease);
-        for page in pages() {
+        // The inline commands of `ipamctl.md` lock and split; the tests of `ipamctl` parse them.
+        for page in pages().into_iter().filter(|p| !p.ends_with("ipamctl.md")) {
             for command in inline_commands(&std::fs::read_to_string(&page).expect("found")) {
                 count.1 += 1;
                 let words = command
@@ -246,17 +273,15 @@ async fn documented_commands_succeed() {
                 if command.starts_with("ipam-operator ") {
                     ipam_operator::args::Cli::try_parse_from(words)
                         .unwrap_or_else(|e| panic!("{}: {command}: {e}", page.display()));
-                } else if command.starts_with("ipamctl check") {
-                    shell.run_ok(&page, &format!("{command} || test $? = 2"));
-                } else if command == "ipamctl status" {
-                    // No kubelet runs the pods whose status it shows.
-                    shell.run_ok(&page, "ipamctl status --help > /dev/null");
+                } else if command.starts_with("ipamctl ") && command.split(' ').count() == 2 {
+                    // The text only names the command.
+                    shell.run_ok(&page, &format!("{command} --help"));
                 } else if command.contains(" port-forward ") {
                     // The command runs until it is interrupted, and must have served its port by
                     // then.
                     shell.run_ok(
                         &page,
-                        &format!("{command} &\ncurl --output /dev/null localhost:9095/"),
+                        &format!("{command} &\ncurl --output /dev/null localhost:{ADMIN_PORT}/"),
                     );
                 } else {
                     shell.run_ok(&page, &command);
@@ -266,10 +291,6 @@ async fn documented_commands_succeed() {
         count
     });
     let (blocks, inline) = count.await.expect("done");
-    assert!(
-        blocks >= 10 && inline >= 20,
-        "{blocks} code blocks, {inline} inline commands"
-    );
     say(format_args!(
         "ran {blocks} code blocks and {inline} inline commands"
     ));

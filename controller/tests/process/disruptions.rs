@@ -6,8 +6,6 @@ use futures::join;
 use ipam_datastore::ApiGroup;
 use ipam_tests::cluster::disruptions::{DISRUPTIONS, Disruption, trial};
 
-use super::repo;
-
 /// Injects faults one after the other. `DISRUPTION` selects those whose name contains a text. With
 /// `DISRUPTIONS=complete`, they last for a minute or longer.
 async fn recovers(group: ApiGroup, faults: impl Iterator<Item = &'static Disruption>) {
@@ -31,17 +29,4 @@ async fn operator_recovers_from_every_disruption_in_time() {
         recovers(ApiGroup::V3, others.iter().step_by(2)),
         recovers(ApiGroup::V1, others.iter().skip(1).step_by(2))
     );
-}
-
-#[test]
-fn every_disruption_is_documented() {
-    let text = std::fs::read_to_string(repo("docs/reliability.md")).expect("found");
-    for fault in DISRUPTIONS {
-        let row = format!("\n| {} | ", fault.name);
-        assert!(
-            text.contains(&row),
-            "docs/reliability.md lacks {}",
-            fault.name
-        );
-    }
 }

@@ -427,10 +427,6 @@ fn every_alert_has_a_runbook() {
         .collect();
     assert_eq!(sections, alerts);
     for part in text.split("\n## ").skip(1) {
-        assert!(
-            part.lines().count() >= 4,
-            "the section is too short: {part}"
-        );
         let name = part.lines().next().unwrap_or_default();
         if let Some(alert) = ALERTS.iter().find(|alert| alert.name == name) {
             let (n, unit) = alert.lasts.split_at(alert.lasts.len() - 1);

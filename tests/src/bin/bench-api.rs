@@ -21,7 +21,8 @@ use serde_json::json;
 type Requests = BTreeMap<(Verb, &'static str), u64>;
 type Library = Ipam<KubeStore, SystemClock>;
 
-/// Times of Calico's library for the same work, in GETs by name.
+/// Times of Calico's library for the same work, in GETs by name. They were measured outside this
+/// project; `docs/performance.md` has the version and the method.
 const CALICO: [(&str, u32); 4] = [
     ("AutoAssign, block at hand", 112),
     ("AutoAssign, first block of a host", 110),
@@ -204,6 +205,7 @@ async fn main() {
     }
     .percentile(0.5);
     println!("median GET by name: {unit:.2} ms");
+    println!("the column Calico is not measured by this program: see docs/performance.md");
     println!(
         "| work | requests | p50 | Calico | p90 | by verb and kind |\n|---|---|---|---|---|---|"
     );

@@ -1,7 +1,7 @@
 //! Faults of everything that the operator depends on, injected one after the other while addresses
 //! leak.
 //!
-//! `docs/reliability.md` shows the measured times and request rates.
+//! `docs/performance.md` shows the measured times and request rates.
 
 mod stage;
 pub mod trial;
@@ -82,7 +82,7 @@ pub enum Reaction {
 /// A fault, and what is expected of the operator.
 #[derive(Clone, Copy, Debug)]
 pub struct Disruption {
-    /// Name of the fault in `docs/reliability.md`.
+    /// Name of the fault in the output, and for the variable `DISRUPTION`.
     pub name: &'static str,
     /// Steps that begin the fault.
     pub start: &'static [Step],

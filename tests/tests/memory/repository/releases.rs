@@ -37,7 +37,7 @@ fn recorded_releases_are_unchanged() {
     assert!(
         changed.is_empty(),
         "a recorded release never changes: restore these files, or for a new release see \
-         docs/release.md\n{changed:#?}"
+         CONTRIBUTING.md\n{changed:#?}"
     );
 }
 

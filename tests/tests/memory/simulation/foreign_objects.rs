@@ -330,7 +330,7 @@ fn the_table_of_old_and_foreign_objects_is_up_to_date() {
         );
     }
     golden_tables(
-        "docs/upgrading.md",
+        "docs/rules.md",
         &[
             (
                 "allocations in tests/data/foreign-objects.yaml",
