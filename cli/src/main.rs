@@ -4,14 +4,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
+use ipam_allocator as _;
 use ipamctl::command::Cli;
 use ipamctl::split::USAGE;
-
-/// The global allocator. Large dumps are decoded on several threads, and their objects are freed on
-/// another one.
-#[cfg(unix)]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Parses the command line. A program that is installed as `kubectl-ipam` is called as a plugin of
 /// kubectl, and says so in its help.

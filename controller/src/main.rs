@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use chrono::SubsecRound as _;
 use clap::Parser as _;
 use ipam::{Clock as _, SystemClock};
+use ipam_allocator as _;
 use ipam_datastore::ApiGroup;
 use ipam_datastore::dump::save;
 use ipam_datastore::files::refuse_input;
@@ -39,12 +40,6 @@ use tokio::sync::{mpsc, oneshot};
 use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt, reload};
-
-/// The global allocator. Paginated lists leave holes between the objects that are kept, and the
-/// allocator of glibc keeps those holes resident. The settings of jemalloc are in
-/// `.cargo/config.toml`.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let what = match Cli::try_parse() {

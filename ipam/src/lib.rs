@@ -232,5 +232,5 @@ fn frees_after(collects: bool, config: &Config) -> Option<TimeDelta> {
 
 // The examples need a live store, so `ipam-datastore` tests them.
 #[cfg(all(doc, not(doctest)))]
-#[doc = include_str!("../../docs/library.md")]
+#[doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
 pub mod guide {}

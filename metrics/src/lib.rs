@@ -31,8 +31,12 @@ use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricT
 
 use self::encode::PageChunks;
 
-/// Page that describes each alert, and what to do about it.
-pub const RUNBOOKS: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/runbooks.md");
+/// Page that describes each alert, and what to do about it: the URL that `IPAM_RUNBOOKS` contained
+/// during the build, or else the path in the repository.
+pub const RUNBOOKS: &str = match option_env!("IPAM_RUNBOOKS") {
+    Some(url) if !url.is_empty() => url,
+    _ => "docs/runbooks.md",
+};
 
 /// Names of a pool and a node.
 pub type PoolNode = (String, String);

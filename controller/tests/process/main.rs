@@ -1,5 +1,6 @@
 //! Tests the built binary on dumps and on live clusters.
 
+mod allocator;
 mod chart;
 mod commands;
 mod compat;

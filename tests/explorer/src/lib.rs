@@ -30,6 +30,8 @@ use std::fmt;
 use std::ops::Range;
 
 use gate::Choice;
+// Schedules spend much of their time allocating small values.
+use ipam_allocator as _;
 use ipam_tests::say;
 use ops::Op;
 use search::{Schedule, search};
@@ -38,10 +40,6 @@ use state::Transitions;
 use world::World;
 
 pub use world::FaultLimit;
-
-/// Schedules spend much of their time allocating small values.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Returns the number of lost races in one schedule after which its clients run one after the
 /// other. Each client retries up to a hundred times, and two clients that keep overtaking each
