@@ -22,13 +22,16 @@ WORKDIR /src
 COPY . .
 ARG TARGETARCH
 ARG REVISION=unknown
+# URL of docs/runbooks.md, for the links of the status page.
+ARG RUNBOOKS=
 ENV CARGO_TARGET_DIR=/target
 # The cache may contain files that were compiled from other sources. Cargo compares only the times
 # of files, so `touch` makes it compile the packages of this repository again.
 RUN --mount=type=cache,target=/root/.cargo --mount=type=cache,target=/target \
     find . -exec touch {} + && \
     cpu=$(dpkg-architecture -a "$TARGETARCH" -q DEB_HOST_GNU_CPU) && \
-    export IPAM_REVISION="$REVISION" RUSTFLAGS="-C linker=$cpu-linux-gnu-gcc" && \
+    export IPAM_REVISION="$REVISION" IPAM_RUNBOOKS="$RUNBOOKS" \
+      RUSTFLAGS="-C linker=$cpu-linux-gnu-gcc" && \
     cargo auditable build --locked --profile dist --target "$cpu-unknown-linux-gnu" \
       -p ipam-operator -p ipamctl && \
     install -D -t /out/usr/local/bin \

@@ -327,8 +327,10 @@ prometheusRule:
   # -- Label matchers that select the operator's metrics in the expressions of the alerts.
   selector: job="ipam-operator"
   # -- URL of the runbooks for the dashboards, and for the annotation `runbook_url` of the alerts,
-  # where the chart appends `#` and the name of the alert in lower case. Empty: the default.
-  runbookUrl: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md
+  # where the chart appends `#` and the name of the alert in lower case. Empty: the runbooks in the
+  # repository from which the chart was released. A chart from a clone knows no such URL: its alerts
+  # name the path `docs/runbooks.md`, and its dashboards have no link.
+  runbookUrl: ""
   # -- URL of Grafana for the annotation `dashboard_url` of the alerts. Empty: no such annotation.
   grafanaUrl: ""
   # -- Names of alerts to omit, for example `[IPAMPoolFull]`.

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipam_metrics::ALL;
 use ipam_metrics::further::FURTHER;
-use ipam_metrics::{ALL, RUNBOOKS};
 use serde_json::{Value, json};
 
 use super::{expand, series};
@@ -329,7 +329,7 @@ impl Dashboard {
         }
         json!({
             "uid": self.uid, "title": self.title, "tags": ["ipam"], "schemaVersion": 39,
-                "version": 1, "editable": true, "graphTooltip": 1,
+                "version": 1, "editable": false, "graphTooltip": 1,
             "refresh": "1m", "time": { "from": "now-24h", "to": "now" }, "timezone": "browser",
             "templating": { "list": self.variables() },
             "annotations": { "list": [
@@ -340,9 +340,7 @@ impl Dashboard {
                     "orange"),
             ] },
             "links": [{ "type": "dashboards", "title": "IPAM", "tags": ["ipam"],
-                "asDropdown": false, "includeVars": true, "keepTime": true, "targetBlank": false },
-                { "type": "link", "title": "Runbooks", "url": RUNBOOKS, "icon": "doc",
-                    "targetBlank": true }],
+                "asDropdown": false, "includeVars": true, "keepTime": true, "targetBlank": false }],
             "panels": panels,
         })
     }

@@ -11,7 +11,7 @@ groups:
   - alert: IPAMNoAddressesLeft
     annotations:
       description: Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run `ipamctl show` to see what uses the addresses, then add a pool.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamnoaddressesleft
+      runbook_url: docs/runbooks.md#ipamnoaddressesleft
       summary: No IPv{{ $labels.ip_version }} addresses are left for pods{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (ippool) (max without (instance, pod, container, endpoint, service) (ipam_ippool_available{job="ipam-operator"}) * on (cluster, ippool) group_left (ip_version) max without (instance, pod, container, endpoint, service) (ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"}) and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 1) == 0
     for: 5m
@@ -20,7 +20,7 @@ groups:
   - alert: IPAMAddressConflict
     annotations:
       description: '{{ $value }} addresses are used by a pod or node other than their owner, or by several of them (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl check` to list them.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamaddressconflict
+      runbook_url: docs/runbooks.md#ipamaddressconflict
       summary: Several pods or nodes may use the same address{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice"}) > 0
     for: 10m
@@ -29,7 +29,7 @@ groups:
   - alert: IPAMPoolFull
     annotations:
       description: New pods that must use pool {{ $labels.ippool }} get no address and stay in ContainerCreating. Run `ipamctl stuck` to list these pods. Let them use another pool, or add one.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipampoolfull
+      runbook_url: docs/runbooks.md#ipampoolfull
       summary: IP pool {{ $labels.ippool }} is full{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_ippool_available{job="ipam-operator"}) == 0 and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 1
     for: 10m
@@ -38,7 +38,7 @@ groups:
   - alert: IPAMPoolNearlyFull
     annotations:
       description: When pool {{ $labels.ippool }} is full, new pods that use it get no address. Add a pool, or run `ipamctl check` to see why leaked addresses are not released.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipampoolnearlyfull
+      runbook_url: docs/runbooks.md#ipampoolnearlyfull
       summary: IP pool {{ $labels.ippool }} is {{ $value | humanizePercentage }} full{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: ippool:ipam_fill:ratio > 0.9 and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_size{job="ipam-operator"}) >= 64 and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 1 and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_available{job="ipam-operator"}) > 0
     for: 15m
@@ -47,7 +47,7 @@ groups:
   - alert: IPAMPoolFullSoon
     annotations:
       description: If the number of available addresses keeps falling as in the last six hours, new pods that use pool {{ $labels.ippool }} get no address. Run `ipamctl top namespaces` to find the workload that creates the pods, or add a pool.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipampoolfullsoon
+      runbook_url: docs/runbooks.md#ipampoolfullsoon
       summary: IP pool {{ $labels.ippool }} will be full within a day{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: predict_linear(ippool:ipam_available:max[6h], 86400) < 0 and deriv(ippool:ipam_available:max[30m]) < 0 and on (cluster, ippool) ippool:ipam_fill:ratio > 0.6 and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 1
     for: 1h
@@ -56,7 +56,7 @@ groups:
   - alert: IPAMCoolingFillsPool
     annotations:
       description: '{{ $value | humanizePercentage }} of the addresses of pool {{ $labels.ippool }} are released, but cannot be assigned before their cooldown ends. Run `ipamctl show --configuration` to see the cooldown. Lower `ipCooldownSeconds`, or add a pool.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamcoolingfillspool
+      runbook_url: docs/runbooks.md#ipamcoolingfillspool
       summary: Addresses in cooldown fill IP pool {{ $labels.ippool }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_allocations_cooling{job="ipam-operator"}) / on (cluster, ippool) group_left () ippool:ipam_usable:max > 0.2 and on (cluster, ippool) ippool:ipam_fill:ratio > 0.9
     for: 15m
@@ -65,7 +65,7 @@ groups:
   - alert: IPAMBlockLimitReached
     annotations:
       description: When the blocks of these nodes are full, new pods there get no address, even if the pool has some. Run `ipamctl top nodes --limit 0` to see the blocks of each node. Raise `maxBlocksPerHost`, or spread the pods over more nodes.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamblocklimitreached
+      runbook_url: docs/runbooks.md#ipamblocklimitreached
       summary: '{{ $value }} nodes have reached the limit of IPv{{ $labels.ip_version }} blocks per node{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: max without (instance, pod, container, endpoint, service) (ipam_nodes_at_block_limit{job="ipam-operator"}) > 0
     for: 15m
@@ -74,7 +74,7 @@ groups:
   - alert: IPAMLeaksNotReclaimed
     annotations:
       description: '{{ $value }} addresses are due for release, but stay allocated, and no pod can use them. Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the reasons.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamleaksnotreclaimed
+      runbook_url: docs/runbooks.md#ipamleaksnotreclaimed
       summary: Leaked addresses of IP pool {{ $labels.ippool }} are not released{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state="due"}) > 0
     for: 1h
@@ -83,7 +83,7 @@ groups:
   - alert: IPAMLeaksHigh
     annotations:
       description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain`.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamleakshigh
+      runbook_url: docs/runbooks.md#ipamleakshigh
       summary: Many of the allocated addresses are leaked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service) (ipam_allocations_in_use{job="ipam-operator"}))
     for: 15m
@@ -92,7 +92,7 @@ groups:
   - alert: IPAMReleasesBraked
     annotations:
       description: 'More addresses of pods and virtual machines are due for release, or were released recently, than `brake.maxShare` permits. This may indicate a mistake. Examine some of them with `ipamctl explain`. If their release is correct, permit it: `ipamctl status` shows the numbers and the necessary `brake.allow`.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamreleasesbraked
+      runbook_url: docs/runbooks.md#ipamreleasesbraked
       summary: The circuit breaker stops the release of leaked addresses{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="BrakeEngaged"}) == 1 and on (cluster) max without (instance, pod, container, endpoint, service) (ipam_operator_mode{job="ipam-operator", mode="enforce"}) == 1
     for: 5m
@@ -101,7 +101,7 @@ groups:
   - alert: IPAMHandlesHeld
     annotations:
       description: The addresses of a handle are released together or not at all, and another address of these handles is or may be in use. Run `ipamctl check --only leaked` to list the addresses.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamhandlesheld
+      runbook_url: docs/runbooks.md#ipamhandlesheld
       summary: '{{ $value }} IPAM handles with leaked addresses are kept ({{ $labels.reason }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: max without (instance, pod, container, endpoint, service) (ipam_gc_held_handles{job="ipam-operator", reason!~"opted[-_]out"}) > 0
     for: 24h
@@ -110,7 +110,7 @@ groups:
   - alert: IPAMDepartedNodesStuck
     annotations:
       description: These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to find the nodes, and `ipamctl explain node/NAME` for the reason.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamdepartednodesstuck
+      runbook_url: docs/runbooks.md#ipamdepartednodesstuck
       summary: '{{ $value }} deleted nodes still have blocks or addresses ({{ $labels.state }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: max without (instance, pod, container, endpoint, service) (ipam_departed_nodes{job="ipam-operator", state=~"due|in[-_]use|unknown|cooling"}) > 0
     for: 2h
@@ -119,7 +119,7 @@ groups:
   - alert: IPAMFindings
     annotations:
       description: IPAM objects contradict each other, or the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl check` to list the inconsistencies.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamfindings
+      runbook_url: docs/runbooks.md#ipamfindings
       summary: Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice"}) > 0
     for: 3h
@@ -128,7 +128,7 @@ groups:
   - alert: IPAMOperatorAbsent
     annotations:
       description: Prometheus cannot scrape any replica. Running pods are not affected, but leaked addresses are not released while the operator is down. Run `kubectl get pods -A -l app.kubernetes.io/name=ipam-operator`. If the pods run, check the scrape configuration.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorabsent
+      runbook_url: docs/runbooks.md#ipamoperatorabsent
       summary: ipam-operator is down or cannot be scraped{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: absent(up{job="ipam-operator"} == 1)
     for: 15m
@@ -137,7 +137,7 @@ groups:
   - alert: IPAMOperatorReplicaDown
     annotations:
       description: Prometheus does not reach {{ $labels.instance }}, so no standby may be ready if the leader fails. Run `kubectl describe pods -A -l app.kubernetes.io/name=ipam-operator` to find the cause.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorreplicadown
+      runbook_url: docs/runbooks.md#ipamoperatorreplicadown
       summary: A replica of ipam-operator is down or cannot be scraped{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: up{job="ipam-operator"} == 0
     for: 30m
@@ -146,7 +146,7 @@ groups:
   - alert: IPAMOperatorLeaderless
     annotations:
       description: Leaked addresses are not released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'leader election'` to see the reason.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorleaderless
+      runbook_url: docs/runbooks.md#ipamoperatorleaderless
       summary: No replica of ipam-operator is the leader{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (instance, pod, container, endpoint, service) (ipam_operator_leader{job="ipam-operator"}) == 0
     for: 5m
@@ -155,7 +155,7 @@ groups:
   - alert: IPAMOperatorTwoLeaders
     annotations:
       description: No address is released wrongly, but metrics and events are duplicated. Run `ipamctl status` to see whether ipam-operator is installed in several namespaces.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatortwoleaders
+      runbook_url: docs/runbooks.md#ipamoperatortwoleaders
       summary: '{{ $value }} replicas of ipam-operator are active at the same time{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: sum without (instance, pod, container, endpoint, service) (ipam_operator_leader{job="ipam-operator"}) > 1
     for: 5m
@@ -164,7 +164,7 @@ groups:
   - alert: IPAMOperatorNoClusterSeries
     annotations:
       description: Either its caches have not synced since it started, no replica is the leader, or the cluster has no IP pool. Leaked addresses are not released. Run `ipamctl status` to see the reason.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatornoclusterseries
+      runbook_url: docs/runbooks.md#ipamoperatornoclusterseries
       summary: ipam-operator runs but exports no metrics about the cluster{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max by (cluster) (up{job="ipam-operator"}) == 1 unless on (cluster) ipam_ippool_size{job="ipam-operator"}
     for: 15m
@@ -173,7 +173,7 @@ groups:
   - alert: IPAMOperatorStale
     annotations:
       description: At least one action has failed in every pass for {{ $value | humanizeDuration }}, so some leaked addresses may not be released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'action failed'` to see the cause.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorstale
+      runbook_url: docs/runbooks.md#ipamoperatorstale
       summary: ipam-operator has not completed a pass without failures for half an hour{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: time() - max without (instance, pod, container, endpoint, service) (ipam_operator_last_successful_pass_timestamp_seconds{job="ipam-operator"}) > 1800 and on (cluster) min without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="Synced"}) == 1 and on (cluster) min without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="DatastoreReady"}) == 1
     for: 10m
@@ -182,7 +182,7 @@ groups:
   - alert: IPAMOperatorNotSynced
     annotations:
       description: '{{ $labels.instance }} releases no addresses until the list is complete. Run `ipamctl status` to see the reason, for example a missing permission.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatornotsynced
+      runbook_url: docs/runbooks.md#ipamoperatornotsynced
       summary: ipam-operator has no complete list of objects of kind {{ $labels.kind }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: ipam_operator_watch_synced{job="ipam-operator"} == 0
     for: 15m
@@ -191,7 +191,7 @@ groups:
   - alert: IPAMMassDeparture
     annotations:
       description: 'The addresses of these nodes are released when the leak grace period ends, even if this alert has resolved before. Run `kubectl get nodes`. If the nodes are missing by mistake, set `paused: true` in the configuration of ipam-operator before the period ends.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipammassdeparture
+      runbook_url: docs/runbooks.md#ipammassdeparture
       summary: Many nodes have disappeared at once{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="MassDeparture"}) == 1
     for: 2m
@@ -200,7 +200,7 @@ groups:
   - alert: IPAMOperatorClusterCheckFailed
     annotations:
       description: '{{ $labels.instance }} releases no addresses, because the GUID of the cluster is not the configured one, or the operator''s own pod, node or address is missing. Run `ipamctl status` to see the reason.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorclustercheckfailed
+      runbook_url: docs/runbooks.md#ipamoperatorclustercheckfailed
       summary: ipam-operator may be connected to the wrong cluster ({{ $labels.condition }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: ipam_operator_condition{job="ipam-operator", condition=~"ClusterMatches|SelfCheck"} == 0 and ignoring (condition) ipam_operator_condition{job="ipam-operator", condition="Synced"} == 1
     for: 10m
@@ -209,7 +209,7 @@ groups:
   - alert: IPAMOperatorListEmpty
     annotations:
       description: ipam-operator keeps all of these addresses, including leaked ones. Run `ipamctl status` to see which list is empty, and compare it with `kubectl get pods -A` or `kubectl get nodes`.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorlistempty
+      runbook_url: docs/runbooks.md#ipamoperatorlistempty
       summary: The list of pods or nodes is empty, although addresses are allocated to them{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="EmptyKind"}) == 1
     for: 15m
@@ -218,7 +218,7 @@ groups:
   - alert: IPAMOperatorAPIGroupUnstable
     annotations:
       description: After each change, {{ $labels.instance }} reads all objects again and releases no addresses meanwhile. Run `kubectl get apiservices` to check the groups of projectcalico.org. To use a fixed group, set `datastore.apiGroup`.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorapigroupunstable
+      runbook_url: docs/runbooks.md#ipamoperatorapigroupunstable
       summary: The API group of Calico's objects changes repeatedly{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: changes(ipam_operator_condition{job="ipam-operator", condition="APIGroupStable"}[1h]) > 4
     for: 5m
@@ -227,7 +227,7 @@ groups:
   - alert: IPAMOperatorDependencySilent
     annotations:
       description: '{{ $labels.instance }} has waited for {{ $value | humanizeDuration }} for a response from dependency {{ $labels.dependency }}, longer than its deadline. Leaked addresses may not be released. Run `kubectl get --raw ''/readyz?verbose''` to check the API server, then check the network of the replica.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatordependencysilent
+      runbook_url: docs/runbooks.md#ipamoperatordependencysilent
       summary: ipam-operator gets no response from the API server ({{ $labels.dependency }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: ipam_operator_dependency_silence_seconds{job="ipam-operator"} > ipam_operator_dependency_deadline_seconds{job="ipam-operator"}
     for: 1m
@@ -236,7 +236,7 @@ groups:
   - alert: IPAMOperatorWritesForbidden
     annotations:
       description: The API server rejects writes with status 403, so leaked addresses may not be released. Run `ipamctl status` to see the missing permission.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorwritesforbidden
+      runbook_url: docs/runbooks.md#ipamoperatorwritesforbidden
       summary: ipam-operator lacks a permission to write{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: min without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="WritesPermitted"}) == 0 and on (cluster) max without (instance, pod, container, endpoint, service) (ipam_operator_mode{job="ipam-operator", mode="enforce"}) == 1
     for: 15m
@@ -245,7 +245,7 @@ groups:
   - alert: IPAMOperatorReleasesFailing
     annotations:
       description: The affected addresses and blocks are not released. ipam-operator retries at increasing intervals. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'action failed'` to see the cause.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorreleasesfailing
+      runbook_url: docs/runbooks.md#ipamoperatorreleasesfailing
       summary: Actions of ipam-operator fail repeatedly ({{ $labels.class }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (action, instance, pod, container, endpoint, service) (increase(ipam_gc_failures_total{job="ipam-operator", class!="forbidden", action!="audit"}[15m])) > 0
     for: 30m
@@ -254,7 +254,7 @@ groups:
   - alert: IPAMOperatorAuditsFailing
     annotations:
       description: IPAM objects cannot be read completely or in time, so the reported inconsistencies are as old as the last successful audit. Leaked addresses are still released. Run `ipamctl check` to see whether the objects can be read.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorauditsfailing
+      runbook_url: docs/runbooks.md#ipamoperatorauditsfailing
       summary: Audits of ipam-operator fail{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (class, instance, pod, container, endpoint, service) (increase(ipam_gc_failures_total{job="ipam-operator", action="audit"}[1h])) > 0
     for: 90m
@@ -263,7 +263,7 @@ groups:
   - alert: IPAMOperatorConfigRejected
     annotations:
       description: '{{ $labels.instance }} keeps its previous configuration, releases nothing because of a mistake in its opt-outs, or ignores an invalid `leakGracePeriod` of KubeControllersConfiguration. Run `ipamctl status` to see which.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorconfigrejected
+      runbook_url: docs/runbooks.md#ipamoperatorconfigrejected
       summary: The configuration of ipam-operator is invalid{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: ipam_operator_condition{job="ipam-operator", condition="ConfigAccepted"} == 0
     for: 15m
@@ -272,7 +272,7 @@ groups:
   - alert: IPAMConfigInvalid
     annotations:
       description: Leaked addresses are not released, and Calico may refuse to assign addresses to new pods. Run `ipamctl status` to see which rule the configuration violates.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamconfiginvalid
+      runbook_url: docs/runbooks.md#ipamconfiginvalid
       summary: The IPAM configuration of the cluster is invalid{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: min without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="IPAMConfigValid"}) == 0
     for: 10m
@@ -281,7 +281,7 @@ groups:
   - alert: IPAMDatastoreLocked
     annotations:
       description: 'ClusterInformation has `datastoreReady: false`, does not exist or cannot be decoded, so no address is released and new pods may get none. Run `ipamctl status` to see which. After a datastore migration, run `calicoctl datastore migrate unlock`.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamdatastorelocked
+      runbook_url: docs/runbooks.md#ipamdatastorelocked
       summary: The Calico datastore is locked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: min without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="DatastoreReady"}) == 0
     for: 1h
@@ -290,7 +290,7 @@ groups:
   - alert: IPAMOperatorPaused
     annotations:
       description: 'Leaked addresses are not released during the pause, and pools may fill up. Run `ipamctl check --only leaked` to see which addresses wait, then remove `paused: true` from the configuration of ipam-operator.'
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorpaused
+      runbook_url: docs/runbooks.md#ipamoperatorpaused
       summary: ipam-operator is still paused{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="Paused"}) == 1
     for: 24h
@@ -299,7 +299,7 @@ groups:
   - alert: IPAMOperatorRestarting
     annotations:
       description: Every restart resets all grace periods. If the restarts are more frequent than the grace period, no leaked address is released. Run `kubectl -n ipam-operator logs deploy/ipam-operator --previous` to find the cause.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorrestarting
+      runbook_url: docs/runbooks.md#ipamoperatorrestarting
       summary: ipam-operator restarts repeatedly{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: changes(process_start_time_seconds{job="ipam-operator"}[1h]) > 3
     for: 5m
@@ -308,7 +308,7 @@ groups:
   - alert: IPAMOperatorClockSkew
     annotations:
       description: Released addresses whose cooldown has ended cannot be assigned to pods until the clocks agree. Run `timedatectl` on the node of {{ $labels.instance }} and on the control plane.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamoperatorclockskew
+      runbook_url: docs/runbooks.md#ipamoperatorclockskew
       summary: The clocks of ipam-operator and the API server differ by {{ $value | humanizeDuration }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: abs(ipam_operator_clock_skew_seconds{job="ipam-operator"}) > 30
     for: 10m
@@ -317,7 +317,7 @@ groups:
   - alert: IPAMOtherCollectorActive
     annotations:
       description: kube-controllers ignores the audit mode, pause, circuit breaker and opt-outs of ipam-operator. Run `kubectl get deploy -A -l k8s-app=calico-kube-controllers` to find it, and disable its garbage collection.
-      runbook_url: https://github.com/ipam-operator/ipam-operator/blob/main/docs/runbooks.md#ipamothercollectoractive
+      runbook_url: docs/runbooks.md#ipamothercollectoractive
       summary: Calico's kube-controllers also releases leaked addresses{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"}) == 1 and on (cluster) max without (instance, pod, container, endpoint, service) (ipam_operator_mode{job="ipam-operator", mode="enforce"}) == 1
     for: 1h

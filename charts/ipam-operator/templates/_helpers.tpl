@@ -49,6 +49,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- end }}
 
+{{/* The URL of the runbooks, if one is known. release/build sets the annotation. */}}
+{{- define "ipam-operator.runbookUrl" -}}
+{{- default (index .Chart.Annotations "ipam-operator/runbooks") .Values.prometheusRule.runbookUrl }}
+{{- end }}
+
 {{/* Where the pods of the chart may run, and with which image pull secrets. */}}
 {{- define "ipam-operator.placement" -}}
 {{- $secrets := .Values.imagePullSecrets -}}

@@ -19,8 +19,10 @@ metadata:
 data:
   {{ base $path }}: |
     {{- $dashboard := $.Files.Get $path }}
-    {{- with $.Values.prometheusRule.runbookUrl }}
-    {{- $dashboard = regexReplaceAllLiteral `"[^"]*/docs/runbooks\.md"` $dashboard (toJson .) }}
+    {{- with include "ipam-operator.runbookUrl" $ }}
+    {{- $link := dict "type" "link" "title" "Runbooks" "url" . "icon" "doc" "targetBlank" true }}
+    {{- $parsed := mustFromJson $dashboard }}
+    {{- $dashboard = set $parsed "links" (append $parsed.links $link) | toPrettyJson }}
     {{- end }}
     {{- $dashboard | nindent 4 }}
 {{- end }}

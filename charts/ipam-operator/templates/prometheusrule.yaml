@@ -27,7 +27,7 @@ spec:
         {{- end }}
         {{- $_ := set $rule.annotations "description" (include "ipam-operator.withNames" (list $ $rule.annotations.description)) }}
         {{- $_ := set $rule "for" (get (default dict $of.durations) $rule.alert | default $rule.for) }}
-        {{- with $of.runbookUrl }}
+        {{- with include "ipam-operator.runbookUrl" $ }}
         {{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" . (lower $rule.alert)) }}
         {{- end }}
         {{- with $of.grafanaUrl }}

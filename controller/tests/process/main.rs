@@ -13,6 +13,7 @@ mod live;
 mod monitoring;
 mod objects;
 mod opt_outs;
+mod packaging;
 mod page;
 mod ports;
 mod release;

@@ -135,8 +135,7 @@ fn alert_annotations_are_expanded() {
                 "summary": "IP pool p is 95% full in cluster c",
                 "description": "When pool p is full, new pods that use it get no address. Add a \
                     pool, or run `ipamctl check` to see why leaked addresses are not released.",
-                "runbook_url": "https://github.com/ipam-operator/ipam-operator/blob/main/docs/\
-                                runbooks.md#ipampoolnearlyfull",
+                "runbook_url": "docs/runbooks.md#ipampoolnearlyfull",
             },
         }] }],
     })]);
@@ -294,6 +293,34 @@ fn dashboards_have_a_valid_layout() {
                     .is_some_and(|l| l.iter().any(|v| v["name"] == name)),
                 "{name}"
             );
+        }
+    }
+}
+
+/// Conventions that Grafana's dashboard-linter asks for; `.lint` in the chart names the exclusions.
+#[test]
+fn dashboards_follow_the_conventions_of_grafana() {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    for dashboard in dashboards::all() {
+        let json = dashboard.json();
+        assert_eq!(json["editable"], false, "{}", dashboard.uid);
+        for variable in list(&json["templating"]["list"]) {
+            // 2 reloads the values when the time range changes.
+            let reloads = variable["type"] != "query" || variable["refresh"] == 2;
+            assert!(reloads, "{variable}");
+        }
+        for panel in list(&json["panels"]).iter().filter(|p| p["type"] != "row") {
+            let title = &panel["title"];
+            assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
+            assert_ne!(panel["fieldConfig"]["defaults"]["unit"], "", "{title}");
+            assert!(!list(&panel["targets"]).is_empty(), "{title}");
+            for target in list(&panel["targets"]) {
+                let query = target["expr"].as_str().expect("a query");
+                let count = |part: &str| query.matches(part).count();
+                assert_eq!(count("{job=~\"$job\""), series(query).len(), "{query}");
+                assert_eq!(count("rate("), count("[$__rate_interval]"), "{query}");
+                assert!(count("_total{") <= count("rate("), "{query}");
+            }
         }
     }
 }

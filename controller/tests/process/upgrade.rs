@@ -25,7 +25,8 @@ fn next_chart(folder: &Path) -> String {
         std::fs::write(chart.join(name), change(text)).expect("written");
     };
     edit("Chart.yaml", &|text| {
-        text.replace("ersion: 0.1.0", "ersion: 0.2.0")
+        let version = concat!("ersion: ", env!("CARGO_PKG_VERSION"));
+        text.replace(version, "ersion: 99.0.0")
     });
     edit("values.schema.json", &|text| {
         let mut schema: Value = serde_json::from_str(&text).expect("JSON");
@@ -119,7 +120,7 @@ async fn upgrade_and_rollback_keep_the_operator_running() {
         .await;
     assert_eq!(
         role["metadata"]["labels"]["helm.sh/chart"],
-        "ipam-operator-0.1.0"
+        concat!("ipam-operator-", env!("CARGO_PKG_VERSION"))
     );
     old.stop("-TERM");
 }

@@ -45,9 +45,16 @@ fn brake(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
         @if let Some(state) = state { ul { @for ((pool, reason), n) in state.braked() { li {
             (n) " in pool " (pool) ": " (reason) } } } }
         "Examine some of the " a href="/leaks" { "leaks" } ". If their release is correct, permit "
-        "it in the configuration of the operator ("
-        a href={ (RUNBOOKS) "#ipamreleasesbraked" } { "runbook" } "):"
+        "it in the configuration of the operator (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
         @if let Some((due, now)) = due.zip(now) { pre { (brake_allowance(due, now)) } }
+    }
+}
+
+/// Links to a section of the runbooks, or names it if their page has no URL.
+fn runbook(page: &str, anchor: &str) -> Markup {
+    html! {
+        @if page.contains("://") { a href={ (page) "#" (anchor) } { "runbook" } }
+        @else { "see " code { (page) "#" (anchor) } }
     }
 }
 
@@ -56,7 +63,19 @@ mod tests {
     use ipam_accounting::Time;
     use serde_json::json;
 
-    use super::{ConditionType, PassSummary, banners};
+    use super::{ConditionType, PassSummary, banners, runbook};
+
+    #[test]
+    fn only_a_url_of_the_runbooks_becomes_a_link() {
+        assert_eq!(
+            runbook("https://git.example/runbooks.md", "full").into_string(),
+            r#"<a href="https://git.example/runbooks.md#full">runbook</a>"#
+        );
+        assert_eq!(
+            runbook("docs/runbooks.md", "full").into_string(),
+            "see <code>docs/runbooks.md#full</code>"
+        );
+    }
 
     #[test]
     fn banners_are_complete_without_the_main_loop() {
