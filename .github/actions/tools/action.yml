@@ -1,0 +1,20 @@
+name: Tools
+description: Adds to a container with Debian and Rust what tests/tools/install needs, and keeps its programs.
+
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        git config --global --add safe.directory "$GITHUB_WORKSPACE"
+        apt-get update -qq
+        apt-get install -y -qq --no-install-recommends npm python3-pip
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: tests/tools/go.mod
+        cache: false
+    - uses: actions/cache@v4
+      with:
+        path: ~/.cache/ipam-tools/programs
+        key: tools-${{ hashFiles('tests/tools/install', 'tests/tools/go.*') }}
+        restore-keys: tools-
