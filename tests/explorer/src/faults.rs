@@ -67,7 +67,8 @@ struct Change {
 /// # Panics
 /// The file is not valid.
 pub fn all() -> Vec<Fault> {
-    yaml_serde::from_str(include_str!("../../faults.yaml")).expect("tests/faults.yaml is valid")
+    let text = fs::read_to_string(ipam_tests::repo("tests/faults.yaml")).expect("found");
+    yaml_serde::from_str(&text).expect("tests/faults.yaml is valid")
 }
 
 impl Schedules {
