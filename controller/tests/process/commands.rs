@@ -105,7 +105,7 @@ impl Shell {
                 ipamctl.display()
             ),
         );
-        for name in ["examples", "charts"] {
+        for name in ["examples", "charts", "release", "Cargo.toml"] {
             symlink(
                 repo(name).canonicalize().expect("found"),
                 shell.folder.path().join(name),
