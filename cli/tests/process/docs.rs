@@ -78,6 +78,9 @@ fn every_option_is_documented_once() {
 #[test]
 fn inline_commands_of_the_page_are_valid() {
     let text = std::fs::read_to_string(repo(PAGE)).expect("found");
+    // The generated tables name options without their values.
+    let parts = text.split("<!-- ");
+    let text: String = parts.filter(|part| !part.starts_with("table")).collect();
     let prose: String = text.split("\n```").step_by(2).collect();
     let spans = prose.split('`').skip(1).step_by(2);
     for span in spans.filter(|span| span.starts_with("ipamctl ")) {
