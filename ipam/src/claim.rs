@@ -243,7 +243,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 
     /// Recreates the missing affinity of a block that belongs to `owner`. The block itself is never
-    /// created: if it no longer exists, the affinity is deleted again.
+    /// created: if it no longer exists, the affinity is deleted again. The steps are those of a
+    /// claim, so a client that releases the block on the basis of the earlier state fails.
     pub(crate) async fn restore_affinity(
         &self,
         owner: &Owner,
