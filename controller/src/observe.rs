@@ -74,6 +74,8 @@ pub struct Observer {
     totals: Totals,
     /// When a gate closed, and whether an event was sent for it; `None` while all gates are open.
     closed: Option<(Time, bool)>,
+    /// Kind of the last logged reason for a closed gate.
+    closed_by: Option<std::mem::Discriminant<crate::state::view::NotReady>>,
     /// Whether all gates have been open before.
     was_ready: bool,
     transitions: TransitionTracker,
@@ -110,6 +112,7 @@ impl Observer {
             cluster: Samples::default(),
             totals: Totals::default(),
             closed: None,
+            closed_by: None,
             was_ready: false,
             transitions: TransitionTracker::default(),
             opt_outs: OptOutReporter::default(),

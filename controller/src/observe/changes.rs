@@ -185,8 +185,23 @@ impl Observer {
         }
     }
 
+    /// Logs why a gate is closed, whenever the kind of the reason changes. Returns whether it has.
+    fn log_gate(&mut self, not_ready: Option<&NotReady>) -> bool {
+        let kind = not_ready.map(std::mem::discriminant);
+        let changed = std::mem::replace(&mut self.closed_by, kind) != kind;
+        match not_ready.filter(|_| changed) {
+            Some(why @ NotReady::DatastoreLocked) => {
+                tracing::warn!(%why, "datastore locked, skipping pass");
+            }
+            Some(why) => tracing::warn!(%why, "not ready, skipping pass"),
+            None => {}
+        }
+        changed
+    }
+
     /// Logs a closed gate at once, and sends an event only if the gate stays closed.
     fn report_gate(&mut self, pass: &PassReport, now: Now) {
+        let changed = self.log_gate(pass.not_ready.as_ref());
         match (&pass.not_ready, self.closed) {
             (None, closed) => {
                 if closed.is_some() || !self.was_ready {
@@ -202,16 +217,17 @@ impl Observer {
                 }
                 (self.closed, self.was_ready) = (None, true);
             }
-            (Some(why), None) => {
-                tracing::warn!(%why, "not ready, skipping pass");
-                self.closed = Some((now.steady, false));
-            }
-            (Some(why), Some((since, false))) if now.steady - since >= CLOSED_GATE_EVENT => {
+            (Some(_), None) => self.closed = Some((now.steady, false)),
+            (Some(why), Some((since, told)))
+                if (changed || !told) && now.steady - since >= CLOSED_GATE_EVENT =>
+            {
                 self.closed = Some((since, true));
                 let since = to_rfc3339(now.wall(since));
                 let text = format!("Not ready since {since}, nothing is released: {why}");
-                self.events
-                    .say(Regarding::Own, EventReason::GateClosed, true, text.clone());
+                if !told {
+                    self.events
+                        .say(Regarding::Own, EventReason::GateClosed, true, text.clone());
+                }
                 match why {
                     NotReady::DatastoreLocked => self.events.say(
                         Regarding::Cluster,

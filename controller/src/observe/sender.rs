@@ -5,10 +5,15 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ipam::{Clock as _, SystemClock};
 use ipam_datastore::live::{Connection, Dependency, uid as uid_at};
 use ipam_datastore::{ApiGroup, KubeStore};
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube_runtime::events::{Event, EventType, Recorder, Reporter};
+use k8s_openapi::api::events::v1::Event;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::PostParams;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -42,6 +47,12 @@ impl Identity {
         !self.namespace.is_empty() && !self.name.is_empty()
     }
 }
+
+const REPORTER: &str = "ipam-operator";
+/// Maximum length of `reportingInstance`.
+const LONGEST_INSTANCE: usize = 128;
+/// Maximum length of the name of an event, without the dot and the 16 digits of its time.
+const LONGEST_PREFIX: usize = 253 - 17;
 
 /// Timeouts for looking up the UID of an event's object, and for sending the event. If the look-up
 /// times out, the event is sent without UID; if sending times out, the event is dropped.
@@ -110,30 +121,44 @@ async fn publish(
     note: &PendingEvent,
     about: &ObjectReference,
 ) -> kube::Result<()> {
-    let reporter = Reporter {
-        controller: "ipam-operator".into(),
-        instance: Some(if me.name.is_empty() {
-            "ipam-operator".into()
-        } else {
-            me.name.clone()
-        }),
+    let now = Timestamp::from_microsecond(SystemClock.now().timestamp_micros()).unwrap_or_default();
+    let instance = if me.name.is_empty() {
+        REPORTER
+    } else {
+        &me.name
     };
     let event = Event {
-        type_: if note.warning {
-            EventType::Warning
-        } else {
-            EventType::Normal
+        metadata: ObjectMeta {
+            name: Some(event_name(about.name.as_deref().unwrap_or_default(), now)),
+            ..ObjectMeta::default()
         },
-        reason: note.reason.as_str().into(),
+        event_time: Some(MicroTime(now)),
+        type_: Some(if note.warning { "Warning" } else { "Normal" }.into()),
+        reason: Some(note.reason.as_str().into()),
         note: Some(note.text.clone()),
-        action: note.action.map_or("Observe", ActionKind::as_str).into(),
-        secondary: None,
+        action: Some(note.action.map_or("Observe", ActionKind::as_str).into()),
+        regarding: Some(about.clone()),
+        reporting_controller: Some(REPORTER.into()),
+        reporting_instance: Some(instance.chars().take(LONGEST_INSTANCE).collect()),
+        ..Event::default()
     };
-    // A new recorder for each event disables the aggregation of the recorder: occurrences are
-    // already aggregated in the note.
-    Recorder::new(connection.client(), reporter)
-        .publish(&event, about)
-        .await
+    // Events about cluster-scoped objects are stored in the namespace `default`.
+    let namespace = about.namespace.as_deref().unwrap_or("default");
+    let events = Api::<Event>::namespaced(connection.client(), namespace);
+    events.create(&PostParams::default(), &event).await?;
+    Ok(())
+}
+
+/// Returns a valid name for an event about an object of any name. The recorder of kube-runtime
+/// appends to the whole name, and the API server refuses the result if it is too long.
+fn event_name(object: &str, now: Timestamp) -> String {
+    let valid = |c: char| match c {
+        'a'..='z' | '0'..='9' => c,
+        _ => '-',
+    };
+    let start: String = object.chars().take(LONGEST_PREFIX).map(valid).collect();
+    let start = Some(start.trim_matches('-')).filter(|start| !start.is_empty());
+    format!("{}.{:x}", start.unwrap_or(REPORTER), now.as_nanosecond())
 }
 
 /// Returns the UID of the object at a path; `None` if the look-up fails or times out.
@@ -158,12 +183,8 @@ async fn reference(
             api_version: Some(version.into()),
             kind: Some(kind.into()),
             name: Some(name.into()),
-            // Events about cluster-scoped objects are stored in the `default` namespace.
-            namespace: Some(if namespace.is_empty() {
-                "default".into()
-            } else {
-                namespace.into()
-            }),
+            // `kubectl describe` finds the events of a cluster-scoped object only without one.
+            namespace: Some(namespace.to_owned()).filter(|name| !name.is_empty()),
             uid,
             ..ObjectReference::default()
         }

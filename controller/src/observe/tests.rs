@@ -385,6 +385,34 @@ async fn changes_of_readiness_are_logged_once() {
     }
 }
 
+/// After a start, the first reason is always that the caches are not synced.
+#[tokio::test]
+async fn a_locked_datastore_is_logged_after_another_reason() {
+    let log = Log::default();
+    let _installed = log.install();
+    let mut test = Loop::new(QUIET, |_| {});
+    let locked = ipam::Row {
+        key: (),
+        value: ipam::model::ClusterInfo {
+            guid: "g".into(),
+            ready: Some(false),
+        },
+        revision: ipam::store::Revision("1".into()),
+        uid: ipam::store::Uid("u".into()),
+        extra: ipam::store::Extra::NONE,
+    };
+    let locked = Update::Cluster(Ok(ipam::store::RowEvent::Put(locked)));
+    test.operator.view.apply(&locked);
+    let listing = SyncState::NotSynced("listing".into());
+    for (sync, lines) in [(listing, 0), (SyncState::Full, 1), (SyncState::Full, 1)] {
+        let sync = Update::Sync(ResourceKind::Pod, sync);
+        test.operator.view.apply(&sync);
+        test.pass().await;
+        let found = log.lines("datastore locked, skipping pass");
+        assert_eq!(found.len(), lines, "{}", log.text());
+    }
+}
+
 #[test]
 fn a_missing_permission_is_reported_until_the_same_action_succeeds() {
     let now = ipam::Clock::now(&SystemClock);

@@ -6,6 +6,7 @@ mod commands;
 mod compat;
 mod disruptions;
 mod dump;
+mod events;
 mod exposure;
 mod gate;
 mod image;
