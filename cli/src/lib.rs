@@ -30,6 +30,7 @@ mod commands;
 pub mod compat;
 mod error;
 mod files;
+mod leading;
 pub mod opt_outs;
 pub mod output;
 pub mod progress;

@@ -4,6 +4,7 @@ use clap::error::ErrorKind;
 use clap::{Command as Parser, FromArgMatches as _};
 
 use crate::command::{Cli, Command};
+use crate::leading::command_line;
 
 /// Parses the command line of the process with `parser`, the parser of [`Cli`].
 ///
@@ -16,7 +17,7 @@ pub fn parse(mut parser: Parser) -> Result<Cli, clap::Error> {
             *command = command.clone().mut_arg("from", |from| from.num_args(1..));
         }
     }
-    match parser.clone().try_get_matches() {
+    match parser.clone().try_get_matches_from(command_line()) {
         Err(e) if e.kind() == ErrorKind::MissingRequiredArgument => {
             target_after_files(parser).ok_or(e)
         }
@@ -30,7 +31,7 @@ fn target_after_files(parser: Parser) -> Option<Cli> {
         explain.mut_arg("target", |target| target.required(false).default_value(""))
     };
     let parser = parser.mut_subcommand("explain", optional);
-    let matches = parser.try_get_matches().ok()?;
+    let matches = parser.try_get_matches_from(command_line()).ok()?;
     let (mut files, mut target) = (0, None);
     let explain = matches.subcommand_matches("explain")?;
     for values in explain.get_raw_occurrences("from")? {

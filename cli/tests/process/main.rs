@@ -1,5 +1,6 @@
 //! Tests the output and exit status of the built program.
 
+mod clients;
 mod compat;
 mod docs;
 mod dumps;

@@ -14,16 +14,24 @@ use http_body_util::BodyExt as _;
 use ipam::MonotonicClock;
 use ipam::error::chain;
 use ipam::mem::Verb;
+use kube::Client;
 use kube::client::Body;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-use kube::{Client, Config};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use self::client::{NewClient, client};
+use self::credentials::Reuse;
 use super::liveness::{Dependency, Liveness};
 use super::response::{ApiResponse, Purpose};
 use super::traffic::Traffic;
+
+mod client;
+mod credentials;
+mod kubeconfig;
+mod oidc;
+mod plugin;
+mod proxy;
 
 /// Timeout of a write and of a read of one object.
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,54 +80,6 @@ impl ConnectError {
     }
 }
 
-fn wrong(e: &dyn std::error::Error) -> ConnectError {
-    ConnectError::new(chain(e))
-}
-
-/// Reads a kubeconfig. Also returns the selected context.
-async fn from_kubeconfig(access: &Access) -> Result<(Config, Option<String>), KubeconfigError> {
-    let file = match &access.kubeconfig {
-        Some(path) => Kubeconfig::read_from(path)?,
-        None => Kubeconfig::read()?,
-    };
-    let context = access
-        .context
-        .clone()
-        .or_else(|| file.current_context.clone());
-    let options = KubeConfigOptions {
-        context: context.clone(),
-        ..KubeConfigOptions::default()
-    };
-    let config = Config::from_custom_kubeconfig(file, &options).await?;
-    Ok((config, context))
-}
-
-/// A client with the names of its server, or the reason why there is none.
-type NewClient = Result<(Client, Endpoint), ConnectError>;
-
-async fn client(access: &Access) -> NewClient {
-    let inferred = *access == Access::default();
-    let (mut config, context) = match from_kubeconfig(access).await {
-        // A pod has a service account instead.
-        Err(e) if inferred => {
-            let in_pod = Config::incluster().map_err(|pod| {
-                let (file, pod) = (chain(&e), chain(&pod));
-                ConnectError::new(format!("no kubeconfig: {file}; no service account: {pod}"))
-            });
-            (in_pod?, None)
-        }
-        read => read.map_err(|e| wrong(&e))?,
-    };
-    config.default_retry = false;
-    config.read_timeout = None;
-    config.connect_timeout = Some(Duration::from_secs(5));
-    let endpoint = Endpoint {
-        context: context.unwrap_or_default(),
-        url: config.cluster_url.to_string(),
-    };
-    Ok((Client::try_from(config).map_err(|e| wrong(&e))?, endpoint))
-}
-
 /// Receiver for a client that is being created.
 type PendingClient = oneshot::Receiver<NewClient>;
 
@@ -155,17 +115,19 @@ impl Renewal {
     }
 }
 
-/// Creates a client on a thread of its own, because a credential plugin blocks its thread for an
+/// Runs `work` on a thread of its own, because a credential plugin blocks its thread for an
 /// unlimited time.
 #[expect(
     clippy::disallowed_methods,
     reason = "the runtime waits for its blocking tasks when it shuts down, but not for a thread \
               that never ends"
 )]
-fn spawn_client(access: &Access) -> Result<PendingClient, ConnectError> {
+fn on_own_thread<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<oneshot::Receiver<T>, ConnectError> {
     let (made, pending) = oneshot::channel();
-    let (access, runtime) = (access.clone(), Handle::current());
-    let work = move || drop(made.send(runtime.block_on(client(&access))));
+    let runtime = Handle::current();
+    let work = move || drop(made.send(runtime.block_on(work)));
     let thread = std::thread::Builder::new()
         .name("credentials".into())
         .spawn(work);
@@ -182,8 +144,9 @@ async fn first_client(access: &Access) -> NewClient {
             FIRST_CLIENT_TIMEOUT.as_secs()
         ))
     };
+    let pending = on_own_thread(client(access.clone(), Reuse::UntilExpiry))?;
     made(
-        timeout(FIRST_CLIENT_TIMEOUT, spawn_client(access)?)
+        timeout(FIRST_CLIENT_TIMEOUT, pending)
             .await
             .map_err(|_| late())?,
     )
@@ -237,8 +200,10 @@ impl Connection {
     ///
     /// # Errors
     /// There is no usable configuration, or a credential plugin takes longer than a minute.
-    pub async fn new(access: Access) -> Result<Self, ConnectError> {
+    pub async fn new(mut access: Access) -> Result<Self, ConnectError> {
         let (client, endpoint) = first_client(&access).await?;
+        // A renewal must not follow a change of the current context to another cluster.
+        access.context = Some(endpoint.context.clone()).filter(|name| !name.is_empty());
         Ok(Self {
             endpoint: Arc::new(endpoint),
             ..Self::over(client, access)
@@ -561,7 +526,7 @@ impl Connection {
                 // Another task renewed the client a moment ago.
                 return true;
             }
-            match spawn_client(&self.access) {
+            match on_own_thread(client(self.access.clone(), Reuse::Never)) {
                 Ok(pending) => renewal.pending = Some((now, pending)),
                 Err(e) => tracing::warn!(error = %e, "failed to renew credentials"),
             }

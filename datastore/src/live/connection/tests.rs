@@ -258,12 +258,26 @@ async fn requested_context_overrides_the_current_context() {
 }
 
 #[tokio::test]
+async fn renewal_keeps_the_context_of_the_start() {
+    let (file, other) = renewable(&Server::new());
+    let connection = Connection::new(other.access).await.expect("a client");
+    let switched = CONFIG.replace("current-context: one", "current-context: other");
+    std::fs::write(file.path(), switched).expect("written");
+    assert!(connection.renew().await);
+    assert_eq!(connection.client().default_namespace(), "one");
+}
+
+#[tokio::test]
 async fn nothing_replaces_a_kubeconfig_that_was_named() {
     let access = Access {
         kubeconfig: Some("/no/such/file".into()),
         context: None,
     };
-    let failed = client(&access).await.err().expect("no file").to_string();
+    let failed = client(access, Reuse::Never)
+        .await
+        .err()
+        .expect("no file")
+        .to_string();
     assert!(failed.contains("/no/such/file"), "{failed}");
     assert!(!failed.contains("service account"), "{failed}");
 }

@@ -1,0 +1,385 @@
+//! How the program reaches a server: proxies, credential plugins and OIDC. All servers are mocks on
+//! loopback.
+
+use std::path::PathBuf;
+
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::Request;
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use http::StatusCode;
+use ipam_datastore::live::{Access, Connection};
+use ipam_operator::http::ports::{PortLimits, serve};
+use ipam_operator::http::tls::Certificate;
+use ipam_tests::control_plane::{ControlPlane, get};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use crate::shell::{ipamctl, result};
+
+const REFUSAL: &str = "refused by the mock";
+const FUTURE: &str = "2999-01-01T00:00:00Z";
+
+/// A request that a mock has received.
+#[derive(Clone, Debug)]
+struct Seen {
+    /// Method and target.
+    what: String,
+    headers: http::HeaderMap,
+    body: String,
+}
+
+impl Seen {
+    fn header(&self, name: &str) -> &str {
+        let value = self.headers.get(name);
+        value.map_or("", |value| value.to_str().expect("text"))
+    }
+}
+
+struct Mock {
+    /// Host and port.
+    address: String,
+    /// Certificate of the server, in base64.
+    authority: String,
+    seen: Arc<Mutex<Vec<Seen>>>,
+    folder: TempDir,
+    _task: JoinSet<()>,
+}
+
+impl Mock {
+    async fn start(tls: bool, answer: fn(&Seen) -> (StatusCode, Value)) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a pair");
+        let files = (folder.path().join("cert"), folder.path().join("key"));
+        std::fs::write(&files.0, pair.cert.pem()).expect("written");
+        std::fs::write(&files.1, pair.signing_key.serialize_pem()).expect("written");
+        let tls = tls.then(|| Certificate::new(files).followed().expect("valid").0);
+        let seen = Arc::<Mutex<Vec<Seen>>>::default();
+        let all = seen.clone();
+        let app = Router::new().fallback(move |request: Request| async move {
+            let (head, body) = request.into_parts();
+            let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
+            let request = Seen {
+                what: format!("{} {}", head.method, head.uri),
+                headers: head.headers,
+                body: String::from_utf8_lossy(&body).into_owned(),
+            };
+            let (status, body) = answer(&request);
+            all.lock().expect("not poisoned").push(request);
+            (status, body.to_string())
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let mut task = JoinSet::new();
+        task.spawn(async { match serve(listener, app, tls, PortLimits::default()).await {} });
+        Self {
+            address,
+            authority: BASE64.encode(pair.cert.pem().as_bytes()),
+            seen,
+            folder,
+            _task: task,
+        }
+    }
+
+    /// Starts an API server or, without TLS, a proxy. Both refuse every request.
+    async fn refusing(tls: bool) -> Self {
+        let refuse = |_: &Seen| {
+            let status = json!({ "kind": "Status", "code": 403, "message": REFUSAL });
+            (StatusCode::FORBIDDEN, status)
+        };
+        Self::start(tls, refuse).await
+    }
+
+    /// Returns the requests since the previous call.
+    fn seen(&self) -> Vec<Seen> {
+        std::mem::take(&mut self.seen.lock().expect("not poisoned"))
+    }
+
+    /// Returns a header of the requests since the previous call, without repetitions.
+    fn headers(&self, name: &str) -> Vec<String> {
+        let mut all: Vec<String> = self.seen().iter().map(|r| r.header(name).into()).collect();
+        all.dedup();
+        all
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.file(name)).expect("readable")
+    }
+
+    /// Writes a kubeconfig with a user of this server.
+    fn configure(&self, user: Value) {
+        let cluster = json!({ "server": format!("https://{}", self.address),
+            "certificate-authority-data": self.authority });
+        let config = json!({ "apiVersion": "v1", "kind": "Config", "current-context": "c",
+            "clusters": [{ "name": "c", "cluster": cluster }],
+            "contexts": [{ "name": "c", "context": { "cluster": "c", "user": "u" } }],
+            "users": [{ "name": "u", "user": user }] });
+        std::fs::write(self.file("kubeconfig"), format!("# mine\n{config}\n")).expect("written");
+    }
+
+    /// Runs `ipamctl check` with the kubeconfig, and returns its error.
+    fn check(&self, variables: &[(&str, &str)]) -> String {
+        let mut command = ipamctl(&["check", "--kubeconfig"]);
+        for name in ["HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"] {
+            command.env_remove(name);
+        }
+        command.arg(self.file("kubeconfig"));
+        let (_, error, status) = result(&command.envs(variables.to_vec()).output().expect("runs"));
+        assert_eq!(status, Some(1), "{error}");
+        error
+    }
+
+    #[track_caller]
+    fn assert_reached(&self, variables: &[(&str, &str)]) {
+        let error = self.check(variables);
+        assert!(error.contains(REFUSAL), "{variables:?}: {error}");
+    }
+
+    /// Returns a user whose plugin notes each run in the file `runs`, and prints the file `status`.
+    fn plugin(&self, status: Value) -> Value {
+        self.set_status(status);
+        let script = r#"echo "$KUBERNETES_EXEC_INFO" >> "$1/runs"; cat "$1/$FILE""#;
+        json!({ "exec": { "apiVersion": "client.authentication.k8s.io/v1", "command": "sh",
+            "args": ["-c", script, "sh", self.folder.path()], "provideClusterInfo": true,
+            "env": [{ "name": "FILE", "value": "status" }] } })
+    }
+
+    fn set_status(&self, status: Value) {
+        let credential = json!({ "kind": "ExecCredential", "status": status });
+        std::fs::write(self.file("status"), credential.to_string()).expect("written");
+    }
+
+    async fn connection(&self) -> Connection {
+        let access = Access {
+            kubeconfig: Some(self.file("kubeconfig")),
+            context: None,
+        };
+        Connection::new(access).await.expect("a client")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn options_of_the_cluster_may_precede_the_command() {
+    let server = Mock::refusing(true).await;
+    server.configure(json!({}));
+    let mut command = ipamctl(&["--context=c", "--kubeconfig"]);
+    let done = command.arg(server.file("kubeconfig")).arg("check").output();
+    let (_, error, _) = result(&done.expect("runs"));
+    assert!(error.contains(REFUSAL), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_name_the_program_and_its_version() {
+    let server = Mock::refusing(true).await;
+    server.configure(json!({}));
+    server.assert_reached(&[]);
+    let (agents, want) = (server.headers("user-agent"), env!("CARGO_PKG_VERSION"));
+    assert!(
+        matches!(&agents[..], [one] if one.starts_with(&format!("ipamctl/{want} ("))),
+        "{agents:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_in_no_proxy_is_reached_directly() {
+    let (server, proxy) = (Mock::refusing(true).await, Mock::refusing(false).await);
+    server.configure(json!({}));
+    let url = format!("http://localhost:{}", &proxy.address["127.0.0.1:".len()..]);
+    for exceptions in ["127.0.0.1", "127.0.0.1,"] {
+        server.assert_reached(&[("HTTPS_PROXY", &url), ("NO_PROXY", exceptions)]);
+    }
+    assert_eq!(proxy.seen().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_server_is_reached_through_the_proxy_which_errors_name() {
+    let (server, proxy) = (Mock::refusing(true).await, Mock::refusing(false).await);
+    server.configure(json!({}));
+    // Only the proxy sees this name. A server on loopback would not be reached through it.
+    let renamed = (server.read("kubeconfig")).replace(&server.address, "api.invalid:6443");
+    std::fs::write(server.file("kubeconfig"), renamed).expect("written");
+    let without_scheme = format!("me:secret@{}", proxy.address);
+    let error = server.check(&[("HTTPS_PROXY", &without_scheme), ("NO_PROXY", "other,")]);
+    assert!(
+        error.contains(&format!("through the proxy {}", proxy.address))
+            && !error.contains("secret"),
+        "{error}"
+    );
+    let first = &proxy.seen()[0];
+    assert_eq!(
+        (first.what.as_str(), first.header("proxy-authorization")),
+        ("CONNECT api.invalid:6443", "Basic bWU6c2VjcmV0")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_credential_plugin_runs_once() {
+    let server = Mock::refusing(true).await;
+    server.configure(server.plugin(json!({ "token": "t", "expirationTimestamp": FUTURE })));
+    server.assert_reached(&[]);
+    assert_eq!(server.headers("authorization"), ["Bearer t"]);
+    let runs = server.read("runs");
+    assert_eq!(runs.lines().count(), 1);
+    let info: Value = serde_json::from_str(&runs).expect("JSON");
+    let url = format!("https://{}", server.address);
+    assert_eq!(info["spec"]["cluster"]["server"], url.as_str());
+    assert_eq!(info["spec"]["interactive"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_credential_plugin_runs_again_only_for_an_expired_or_rejected_token() {
+    let server = Mock::refusing(true).await;
+    let expired = json!({ "token": "old", "expirationTimestamp": "2001-01-01T00:00:00Z" });
+    server.configure(server.plugin(expired));
+    let connection = server.connection().await;
+    let ask = async |connection: &Connection| {
+        let answer = connection.client().request_text(get("/")).await;
+        assert!(answer.is_err_and(|e| e.to_string().contains(REFUSAL)));
+        let tokens = server.headers("authorization").concat();
+        (tokens, server.read("runs").lines().count())
+    };
+    assert_eq!(ask(&connection).await, ("Bearer old".into(), 1));
+    server.set_status(json!({ "token": "new", "expirationTimestamp": FUTURE }));
+    assert_eq!(ask(&connection).await, ("Bearer new".into(), 2));
+    server.set_status(json!({ "token": "last" }));
+    assert_eq!(ask(&connection).await, ("Bearer new".into(), 2));
+    let other = connection.separate().await.expect("a client");
+    assert_eq!(ask(&other).await, ("Bearer new".into(), 2));
+    assert!(connection.renew().await);
+    assert_eq!(ask(&connection).await, ("Bearer last".into(), 3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_failure_of_a_credential_plugin_is_explained() {
+    let server = Mock::refusing(true).await;
+    let missing = json!({ "command": server.file("none"), "installHint": "Ask the admins." });
+    let script = |text: &str| json!({ "command": "sh", "args": ["-c", text] });
+    for (exec, want) in [
+        (missing, "Ask the admins."),
+        (script("echo no login >&2; exit 3"), "no login\n"),
+        (script("exit 3"), "plugin sh failed with exit status: 3"),
+        (script("echo secret"), "plugin sh printed no ExecCredential"),
+        (script("echo 'status: {}'"), "neither a token nor"),
+    ] {
+        server.configure(json!({ "exec": exec }));
+        let error = server.check(&[]);
+        assert!(error.contains(want) && !error.contains("secret"), "{error}");
+    }
+    assert_eq!(server.seen().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn an_api_server_accepts_the_certificate_of_a_plugin_and_records_the_writer() {
+    let files = Mock::refusing(true).await;
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut params = rcgen::CertificateParams::default();
+    let subject = &mut params.distinguished_name;
+    subject.push(rcgen::DnType::OrganizationName, "system:masters");
+    let certificate = params.self_signed(&key).expect("a certificate").pem();
+    std::fs::write(files.file("users"), &certificate).expect("written");
+    let trusted = format!("--client-ca-file={}", files.file("users").display());
+    let plane = ControlPlane::start_with(ipam_datastore::ApiGroup::V1, &[&trusted]).await;
+    let text = std::fs::read_to_string(plane.file("kubeconfig")).expect("readable");
+    let mut config: Value = serde_json::from_str(&text).expect("JSON");
+    config["users"][0]["user"] = files.plugin(
+        json!({ "clientCertificateData": certificate, "clientKeyData": key.serialize_pem() }),
+    );
+    std::fs::write(files.file("kubeconfig"), config.to_string()).expect("written");
+
+    let mut command = ipamctl(&["configure", "--strictaffinity", "true", "--kubeconfig"]);
+    let (_, error, status) = result(
+        &command
+            .arg(files.file("kubeconfig"))
+            .output()
+            .expect("runs"),
+    );
+    assert_eq!(status, Some(0), "{error}");
+    assert_eq!(files.read("runs").lines().count(), 1);
+    let path = "/apis/crd.projectcalico.org/v1/ipamconfigs/default";
+    let stored: Value = plane
+        .client()
+        .await
+        .request(get(path))
+        .await
+        .expect("found");
+    assert_eq!(stored["metadata"]["managedFields"][0]["manager"], "ipamctl");
+}
+
+/// Returns an ID token that expires in about this year.
+fn id_token(year: i64) -> String {
+    let claims = json!({ "exp": (year - 1970) * 365 * 86_400 }).to_string();
+    format!("head.{}.sign", BASE64URL_NOPAD.encode(claims.as_bytes()))
+}
+
+/// An issuer that exchanges the refresh token `refresh-1` for `refresh-2`.
+fn issue(request: &Seen) -> (StatusCode, Value) {
+    match request.what.as_str() {
+        "GET /realm/.well-known/openid-configuration" => {
+            let url = format!("https://{}/token", request.header("host"));
+            (StatusCode::OK, json!({ "token_endpoint": url }))
+        }
+        "POST /token" if request.body.contains("refresh_token=refresh-1") => {
+            let tokens = json!({ "id_token": id_token(2999), "refresh_token": "refresh-2" });
+            (StatusCode::OK, tokens)
+        }
+        _ => (StatusCode::BAD_REQUEST, json!({ "error": "invalid_grant" })),
+    }
+}
+
+fn oidc_user(issuer: &Mock, refresh_token: &str, secret: &str) -> Value {
+    json!({ "auth-provider": { "name": "oidc", "config": {
+        "idp-issuer-url": format!("https://{}/realm/", issuer.address),
+        "idp-certificate-authority-data": issuer.authority,
+        "client-id": "cli", "client-secret": secret,
+        "id-token": id_token(2001), "refresh-token": refresh_token } } })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_oidc_token_is_refreshed_once_and_stored() {
+    let (server, issuer) = (Mock::refusing(true).await, Mock::start(true, issue).await);
+    let form = "grant_type=refresh_token&refresh_token=refresh-1";
+    for (secret, body, authorization) in [
+        ("", format!("{form}&client_id=cli"), ""),
+        ("s", form.into(), "Basic Y2xpOnM="),
+    ] {
+        server.configure(oidc_user(&issuer, "refresh-1", secret));
+        let before = server.read("kubeconfig");
+        server.assert_reached(&[]);
+        server.assert_reached(&[]);
+        let new = id_token(2999);
+        assert_eq!(server.headers("authorization"), [format!("Bearer {new}")]);
+        let seen = issuer.seen();
+        assert_eq!(seen.len(), 2, "{seen:?}");
+        assert_eq!(
+            (&seen[1].body, seen[1].header("authorization")),
+            (&body, authorization)
+        );
+        let want = before.replace(&id_token(2001), &new);
+        let want = want.replace("refresh-1", "refresh-2");
+        assert_eq!(server.read("kubeconfig"), want);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_oidc_refresh_is_explained_and_changes_nothing() {
+    let (server, issuer) = (Mock::refusing(true).await, Mock::start(true, issue).await);
+    for (token, want) in [
+        ("revoked", "invalid_grant"),
+        ("", "the kubeconfig has no refresh-token"),
+    ] {
+        server.configure(oidc_user(&issuer, token, ""));
+        let before = server.read("kubeconfig");
+        let error = server.check(&[]);
+        assert!(error.contains(want), "{error}");
+        assert_eq!(server.read("kubeconfig"), before);
+    }
+}

@@ -1,0 +1,82 @@
+//! Creates a client from a kubeconfig or from the service account of the pod.
+
+use std::env::consts::{ARCH, OS};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderValue, Request, header};
+use ipam::error::chain;
+use kube::client::Body;
+use kube::{Client, Config};
+use tower::{BoxError, service_fn};
+
+use super::credentials::{Reuse, Tokens};
+use super::{Access, ConnectError, Endpoint, kubeconfig, proxy};
+
+/// A client with the names of its server, or the reason why there is none.
+pub(super) type NewClient = Result<(Client, Endpoint), ConnectError>;
+
+/// Creates a client. Blocks the thread while a credential plugin runs.
+pub(super) async fn client(access: Access, reuse: Reuse) -> NewClient {
+    create(access, reuse).await.map_err(ConnectError::new)
+}
+
+async fn create(mut access: Access, reuse: Reuse) -> Result<(Client, Endpoint), String> {
+    let mut config = match kubeconfig::select(&access) {
+        Ok(mut selected) => {
+            let (server, named) = (&selected.config.cluster_url, selected.proxy.as_deref());
+            selected.config.proxy_url = proxy::select(server, named)?;
+            access.context = Some(selected.context);
+            selected.config
+        }
+        // A pod has a service account instead.
+        Err(file) if access == Access::default() => Config::incluster()
+            .map_err(|pod| format!("no kubeconfig: {file}; no service account: {}", chain(&pod)))?,
+        Err(e) => return Err(e),
+    };
+    let endpoint = Endpoint {
+        context: access.context.clone().unwrap_or_default(),
+        url: config.cluster_url.to_string(),
+    };
+    let tokens = Tokens::take_from(&mut config, access, reuse).await?;
+    Ok((build(config, tokens)?, endpoint))
+}
+
+/// Builds a client that never repeats a request, and whose errors name the proxy.
+pub(super) fn build(mut config: Config, tokens: Option<Arc<Tokens>>) -> Result<Client, String> {
+    config.default_retry = false;
+    config.read_timeout = None;
+    config.connect_timeout = Some(Duration::from_secs(5));
+    config.headers.push((header::USER_AGENT, user_agent()));
+    let proxy = config.proxy_url.as_ref().map(proxy::name);
+    let namespace = config.default_namespace.clone();
+    let plain = Client::try_from(config).map_err(|e| chain(&e))?;
+    if tokens.is_none() && proxy.is_none() {
+        return Ok(plain);
+    }
+    let send = move |mut request: Request<Body>| {
+        let (plain, tokens, proxy) = (plain.clone(), tokens.clone(), proxy.clone());
+        async move {
+            if let Some(tokens) = tokens {
+                let bearer = tokens.header().await?;
+                request.headers_mut().insert(header::AUTHORIZATION, bearer);
+            }
+            plain.send(request).await.map_err(|e| match proxy {
+                Some(proxy) => BoxError::from(format!("through the proxy {proxy}: {}", chain(&e))),
+                None => BoxError::from(e),
+            })
+        }
+    };
+    Ok(Client::new(service_fn(send), namespace))
+}
+
+/// Returns the name and version of the program. The API server records the name as the field
+/// manager of each write.
+fn user_agent() -> HeaderValue {
+    let program = std::env::args_os().next().unwrap_or_default();
+    let name = Path::new(&program).file_stem().unwrap_or_default();
+    let version = env!("CARGO_PKG_VERSION");
+    HeaderValue::try_from(format!("{}/{version} ({OS}/{ARCH})", name.display()))
+        .unwrap_or(HeaderValue::from_static(env!("CARGO_PKG_NAME")))
+}
