@@ -53,7 +53,8 @@ impl Timing {
             renew_deadline,
             retry,
             poll: retry / 2,
-            step: Duration::from_secs(3).min(renew_deadline / 3),
+            // Grows with the Lease, so that a longer one helps against a slow server.
+            step: Duration::from_secs(10).min(renew_deadline / 3),
         }
     }
 }

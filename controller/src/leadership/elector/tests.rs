@@ -52,10 +52,16 @@ fn timing_is_derived_from_duration_and_grace() {
         assert!(
             t.renew_deadline < t.duration
                 && t.retry + t.step < t.renew_deadline
-                && t.step <= at(3.0),
+                && t.step <= at(10.0),
             "{t:?}"
         );
     }
+}
+
+#[test]
+fn a_longer_lease_gives_a_slow_server_more_time() {
+    let step = |duration| Timing::new(at(duration), at(4.0)).step;
+    assert_eq!([10.0, 19.0, 60.0].map(step), [2.0, 5.0, 10.0].map(at));
 }
 
 #[test]
