@@ -26,7 +26,8 @@ replicaCount: 2
 # -- Number of old ReplicaSets to keep for rollbacks.
 revisionHistoryLimit: 10
 # -- Update strategy of the Deployment. By default, an update creates no additional pod, because
-# this pod would need an address, and the pool may be full.
+# this pod would need an address, and the pool may be full. With one replica, this default becomes
+# `Recreate`, so that `helm --wait` waits for the pod.
 strategy:
   type: RollingUpdate
   rollingUpdate:
@@ -79,8 +80,8 @@ rbac:
   # -- API groups of Calico's objects to grant access to. Restrict the list to the API group that
   # your cluster uses.
   apiGroups: [crd.projectcalico.org, projectcalico.org]
-  # -- Grant read access to KubeVirt's virtual machines. Without this access, addresses of virtual
-  # machines are never released; also set `config.gc.kubevirt` to `off` in that case.
+  # -- Grant read access to KubeVirt's virtual machines. Without this access,
+  # `config.gc.kubevirt` defaults to `off`, and addresses of virtual machines are never released.
   kubevirt: true
   # -- Additional rules for the ClusterRole.
   extraRules: []
@@ -141,13 +142,16 @@ resources:
     memory: 1Gi
 
 # -- Fields to override in the startup probe. By default, the probe requests `/healthz` every 2
-# seconds, and the container is restarted after 30 consecutive failures.
+# seconds, and the container is restarted after 30 consecutive failures. `exec`, `grpc` or
+# `tcpSocket` replaces the request.
 startupProbe: {}
 # -- Fields to override in the liveness probe. By default, the probe requests `/healthz` every 10
-# seconds, and the container is restarted after 3 consecutive failures.
+# seconds, and the container is restarted after 3 consecutive failures. `exec`, `grpc` or
+# `tcpSocket` replaces the request.
 livenessProbe: {}
 # -- Fields to override in the readiness probe. By default, the probe requests `/readyz` every 5
-# seconds, and the pod counts as not ready after 2 consecutive failures.
+# seconds, and the pod counts as not ready after 2 consecutive failures. `exec`, `grpc` or
+# `tcpSocket` replaces the request.
 readinessProbe: {}
 
 # -- Node selector of the pods.

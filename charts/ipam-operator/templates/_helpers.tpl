@@ -87,6 +87,16 @@ tolerations:
 {{- end }}
 {{- end }}
 
+{{/* A probe, which may have only one handler. Arguments: (list defaults values). */}}
+{{- define "ipam-operator.probe" -}}
+{{- $defaults := index . 0 -}}
+{{- $values := default dict (index . 1) -}}
+{{- if or $values.exec $values.grpc $values.tcpSocket -}}
+{{- $defaults = omit $defaults "httpGet" -}}
+{{- end -}}
+{{- toYaml (mergeOverwrite $defaults $values) -}}
+{{- end }}
+
 {{- define "ipam-operator.port" -}}
 {{- $config := include "ipam-operator.settings" . | fromYaml -}}
 {{- regexFind "[0-9]+$" $config.server.listen }}
@@ -144,6 +154,15 @@ requests to the cluster.
 {{- /* An empty `config:` removes the defaults of the chart, and the operator's own do not suit a pod. */ -}}
 {{- if not (dig "server" "listen" "" $config) -}}
 {{- $config = merge $config (dict "log" (dict "format" "json") "server" (dict "listen" "[::]:9094")) -}}
+{{- end -}}
+{{- /* Helm reads an unquoted `off` as false. */ -}}
+{{- range $key := list "indexRepair" "kubevirt" -}}
+{{- if eq (dig "gc" $key "" $config | toString) "false" }}{{ $_ := set $config.gc $key "off" }}{{ end -}}
+{{- end -}}
+{{- /* Without the permission, the operator would wait for the virtual machines for ever. */ -}}
+{{- $rbac := .Values.rbac -}}
+{{- if and $rbac.create (not $rbac.kubevirt) (not (contains `"kubevirt.io"` (toJson $rbac.extraRules))) -}}
+{{- $config = merge $config (dict "gc" (dict "kubevirt" "off")) -}}
 {{- end -}}
 {{- $server := dict -}}
 {{- if .Values.metrics.tls.secretName -}}

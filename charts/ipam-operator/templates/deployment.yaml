@@ -22,6 +22,10 @@ spec:
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   strategy:
     {{- $strategy := .Values.strategy }}
+    {{- /* For one replica, both replace the pod; but Helm 3 does not wait for a pod that may be unavailable. */}}
+    {{- if and (eq (int .Values.replicaCount) 1) (eq (toJson $strategy.rollingUpdate) `{"maxSurge":0,"maxUnavailable":1}`) }}
+    {{- $strategy = dict "type" "Recreate" }}
+    {{- end }}
     {{- if eq $strategy.type "Recreate" }}
     {{- $strategy = omit $strategy "rollingUpdate" }}
     {{- end }}
@@ -114,11 +118,11 @@ spec:
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
           startupProbe:
-            {{- toYaml (mergeOverwrite $startup .Values.startupProbe) | nindent 12 }}
+            {{- include "ipam-operator.probe" (list $startup .Values.startupProbe) | nindent 12 }}
           livenessProbe:
-            {{- toYaml (mergeOverwrite $liveness .Values.livenessProbe) | nindent 12 }}
+            {{- include "ipam-operator.probe" (list $liveness .Values.livenessProbe) | nindent 12 }}
           readinessProbe:
-            {{- toYaml (mergeOverwrite $readiness .Values.readinessProbe) | nindent 12 }}
+            {{- include "ipam-operator.probe" (list $readiness .Values.readinessProbe) | nindent 12 }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:

@@ -2,6 +2,7 @@
 //! gracefully.
 
 use std::convert::Infallible;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,9 +41,26 @@ struct Ports {
     admin: Option<(std::net::TcpListener, SocketAddr)>,
 }
 
+/// Binds an address. `[::]` means all addresses, so it falls back to those of IPv4 on a kernel
+/// without IPv6.
+fn bind_any<T>(address: &str, bind: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {
+    bind(address).or_else(|e| {
+        // The error of an unsupported address family has no kind of its own.
+        let of_port = matches!(e.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied);
+        match address.strip_prefix("[::]:") {
+            Some(port) if !of_port => {
+                tracing::warn!(error = %e, "IPv6 is not available, listening on IPv4 only");
+                bind(&format!("0.0.0.0:{port}"))
+            }
+            _ => Err(e),
+        }
+    })
+}
+
 fn listen(address: &str, what: &str) -> Result<(std::net::TcpListener, SocketAddr), ServeError> {
     let error = |e| ServeError::Address(address.into(), e);
-    let listener = std::net::TcpListener::bind(address).map_err(error)?;
+    let listener =
+        bind_any(address, |address| std::net::TcpListener::bind(address)).map_err(error)?;
     listener.set_nonblocking(true).map_err(error)?;
     let address = listener.local_addr().map_err(error)?;
     tracing::info!(%address, "serving {what}");
@@ -192,6 +210,22 @@ mod tests {
     use crate::clocks::RealClocks;
     use crate::config::file::FollowedConfig;
     use crate::leadership::Leadership;
+
+    #[test]
+    fn all_addresses_are_those_of_ipv4_on_a_kernel_without_ipv6() {
+        // EAFNOSUPPORT of Linux.
+        let unsupported = || io::Error::from_raw_os_error(97);
+        let bound = |address, error: fn() -> io::Error| {
+            let bind = |address: &str| match address.starts_with('[') {
+                true => Err(error()),
+                false => Ok(address.to_owned()),
+            };
+            bind_any(address, bind).ok()
+        };
+        assert_eq!(bound("[::]:9094", unsupported), Some("0.0.0.0:9094".into()));
+        assert_eq!(bound("[::1]:9095", unsupported), None);
+        assert_eq!(bound("[::]:9094", || ErrorKind::AddrInUse.into()), None);
+    }
 
     /// The Lease may be released once the work is reported as ended, so abandoned work must not be
     /// reported as ended.

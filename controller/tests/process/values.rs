@@ -17,6 +17,7 @@ use super::objects::{Objects, changes, collection, objects};
 use super::repo;
 use table::{required_values, values};
 
+mod derived;
 mod table;
 
 const CHART: &str = "charts/ipam-operator";

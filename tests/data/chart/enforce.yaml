@@ -186,10 +186,7 @@ spec:
   replicas: 1
   revisionHistoryLimit: 10
   strategy:
-    rollingUpdate:
-      maxSurge: 0
-      maxUnavailable: 1
-    type: RollingUpdate
+    type: Recreate
   selector:
     matchLabels:
       app.kubernetes.io/name: ipam-operator

@@ -126,6 +126,11 @@ fn values_schema_contains_the_configuration_schema() {
     config["type"] = json!(["object", "null"]);
     let modes = config["properties"]["mode"]["enum"].as_array_mut();
     modes.expect("modes").extend([json!(""), Value::Null]);
+    // Helm reads an unquoted `off` as false.
+    for key in ["indexRepair", "kubevirt"] {
+        let words = config["properties"]["gc"]["properties"][key]["enum"].as_array_mut();
+        words.expect("words").push(json!(false));
+    }
     schema["properties"]["config"] = config;
     ipam_tests::golden::golden([(path, format!("{schema:#}\n"))]);
 }
