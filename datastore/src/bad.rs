@@ -154,6 +154,7 @@ pub(crate) fn holds<'a>(
                 }
                 hold_nodes(&mut holds, item.nodes.as_ref());
             }
+            "IPPool" => holds.unknown_pools = true,
             "IPAMHandle" => match &item.what.handle {
                 Some(handle) => holds.hold_handle(handle),
                 None => holds.all_handles = true,

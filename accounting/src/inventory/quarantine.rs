@@ -25,6 +25,8 @@ pub struct Quarantine {
     pub all_blocks: bool,
     /// Blocks that must not be changed.
     pub blocks: BTreeSet<IpNet>,
+    /// Whether a pool may be missing, so that a block outside the known pools may have one.
+    pub unknown_pools: bool,
 }
 
 impl Quarantine {

@@ -52,7 +52,8 @@ impl Planner<'_> {
 
     /// Plans to release the spare empty blocks of an existing node. A block must have been empty
     /// for a grace period at an unchanged sequence number. Blocks are released in ascending order,
-    /// and the last one is kept, unless its release was started and interrupted.
+    /// and the last one is kept, unless its release was started and interrupted. A block outside
+    /// every pool is of no use to the node, so it is always spare and never counts as the last.
     pub(super) fn empty_blocks(&mut self, name: &str, node: NodeId) {
         let view = self.view;
         let owned: Vec<(IpNet, BlockId)> = view.cache.owned_blocks(node).collect();
@@ -67,7 +68,8 @@ impl Planner<'_> {
         };
         let confirmed = |cidr: IpNet| state(cidr) == Some(RowState::Confirmed);
         let interrupted = |cidr: IpNet| state(cidr) == Some(RowState::PendingDeletion);
-        let spare = owned.len() > 1 || owned.iter().any(|(cidr, _)| interrupted(*cidr));
+        let useless = |cidr: IpNet| interrupted(cidr) || view.is_outside_pools(cidr);
+        let spare = owned.len() > 1 || owned.iter().any(|(cidr, _)| useless(*cidr));
         if !spare || !steady {
             for (cidr, _) in &owned {
                 self.ledger.empties.remove(cidr);
@@ -79,7 +81,7 @@ impl Planner<'_> {
             // A block that was released may still be in the cache for a while, but no longer
             // counts.
             let going = view.cache.block(*id).is_some_and(|b| b.is_empty()) && self.settling(*id);
-            kept += usize::from(confirmed(*cidr) && !going);
+            kept += usize::from(confirmed(*cidr) && !useless(*cidr) && !going);
         }
         for (cidr, id) in owned {
             let Some(block) = view.cache.block(id) else {
@@ -110,8 +112,8 @@ impl Planner<'_> {
             };
             if due > self.now {
                 self.wake_block(cidr, due);
-            } else if (kept > 1 || interrupted(cidr)) && !self.settling(id) {
-                kept -= usize::from(confirmed(cidr));
+            } else if (kept > 1 || useless(cidr)) && !self.settling(id) {
+                kept -= usize::from(!useless(cidr));
                 self.release_block(name, cidr, Observed::EmptyBlock { seq: block.seq }, false);
             }
         }

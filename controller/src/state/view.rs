@@ -6,11 +6,13 @@ use ipam::model::{ClusterInfo, Config, PoolKind};
 use ipam::store::{Kind, Row, RowEvent};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
+use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Verdict, judge};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::opt_out::OptOut;
 use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_datastore::{ApiGroup, Update};
+use ipnet::IpNet;
 
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
 
@@ -201,6 +203,7 @@ impl View {
                 self.cache.mark_all();
             }
             Update::Pool(event) => {
+                let before: Vec<_> = self.pools().map(|row| row.value.cidr.clone()).collect();
                 match event {
                     RowEvent::Put(row) => {
                         // The opt-out of the pool may now cover other blocks.
@@ -216,6 +219,10 @@ impl View {
                     }
                     RowEvent::Gone(name) => drop(self.pools.remove(name)),
                     RowEvent::Synced => {}
+                }
+                // A node keeps its last block only while a pool contains the block.
+                if !self.pools().map(|row| &row.value.cidr).eq(&before) {
+                    self.cache.mark_all();
                 }
                 // The last CIDR of a deleted pool is kept while the pool has blocks: the
                 // configuration may opt the pool out.
@@ -280,6 +287,16 @@ impl View {
     /// Returns the pools, sorted by name.
     pub fn pools(&self) -> impl Iterator<Item = &Row<PoolKind>> {
         self.pools.values()
+    }
+
+    /// Returns whether it is certain that no pool has an address of a block. An empty list of pools
+    /// is probably wrong, and proves nothing.
+    pub(crate) fn is_outside_pools(&self, block: IpNet) -> bool {
+        let is_apart = |row: &Row<PoolKind>| {
+            let cidr = row.value.cidr.as_ref();
+            cidr.is_ok_and(|cidr| !overlap(*cidr, block))
+        };
+        !self.pools.is_empty() && !self.cache.holds.unknown_pools && self.pools().all(is_apart)
     }
 
     /// Returns the sync state of a kind, or `None` if nothing is known yet.

@@ -420,6 +420,7 @@ impl Loader<'_> {
         let mut holds = holds(&self.bad, (!handles.is_empty()).then_some(&handles));
         // A departed node may have addresses in use in a block that the dump lacks.
         holds.all_nodes |= self.partial.contains("IPAMBlock");
+        holds.unknown_pools |= self.partial.contains("IPPool");
         (self.sink)(Update::Completeness(completeness.clone()));
         (self.sink)(Update::Quarantine(holds.clone()));
         if self.copies > 0 {

@@ -370,6 +370,7 @@ impl World {
                 let mut holds = self.operator.view.cache.holds.clone();
                 match *what {
                     "handle" => holds.hold_handle(which),
+                    "pool" => holds.unknown_pools = true,
                     "node" => drop(holds.nodes.insert((*which).into())),
                     "block" => drop(holds.blocks.insert(cidr(which)?.net())),
                     other => return Err(bad(other)),
