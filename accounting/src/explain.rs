@@ -68,7 +68,7 @@ pub struct ExplainedAllocation {
     pub handle: Option<String>,
     /// Sequence number of the allocation.
     pub seq: i64,
-    /// Owner as `namespace/pod`, `vm:namespace/name` or a tunnel type.
+    /// Owner as `namespace/pod`, `vm:namespace/name`, `service:namespace/name` or a tunnel type.
     pub owner: Option<String>,
     /// Node that the owner attributes name.
     pub node: Option<String>,
@@ -152,7 +152,12 @@ impl Explanation {
             wait: verdict
                 .leak()
                 .map(|_| cache.member(block, slot, crate::Time::UNIX_EPOCH).wait),
-            evidence: evidence(cache, slot.class(), slot.node(), &explanation.reported_by),
+            evidence: match cache.service_state(ip, slot) {
+                Some((service, state)) if explanation.reported_by.is_empty() => {
+                    vec![format!("Service {service} {}", state.describe(service))]
+                }
+                _ => evidence(cache, slot.class(), slot.node(), &explanation.reported_by),
+            },
             others,
             sandbox,
         });
@@ -278,6 +283,7 @@ impl Verdict {
                 InUse::VmExists => "vm-exists",
                 InUse::VmiExists => "vmi-exists",
                 InUse::NotReportedYet => "pod-without-address",
+                InUse::ServiceExists => "service-exists",
             },
             Verdict::Leaked(leak) => leak.rule(),
             Verdict::Unknown(why) => match why {
@@ -307,6 +313,7 @@ impl Verdict {
                 InUse::TunnelOfLiveNode => "its node is deleted",
                 InUse::VmExists | InUse::VmiExists => "its VM and VM instance are deleted",
                 InUse::NotReportedYet => "its pod reports other addresses or ends",
+                InUse::ServiceExists => "its Service is deleted or reports another address",
             },
             Verdict::Leaked(leak) => match leak {
                 Leak::PodGone | Leak::VmGone | Leak::NodeGone => {

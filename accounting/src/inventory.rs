@@ -14,6 +14,7 @@ mod quarantine;
 mod release;
 mod reports;
 mod sandboxes;
+mod services;
 mod sums;
 
 pub use blocks::{BlockFacts, BlockOwner, EntryFacts};
@@ -21,6 +22,7 @@ pub use completeness::{Completeness, EmptyKinds, Trust};
 pub use quarantine::Quarantine;
 pub use reports::Reporter;
 pub use sandboxes::Handles;
+pub use services::{ServiceFacts, ServiceState, Services};
 pub use sums::{NO_AFFINITY, NO_POOL, Sum, UNKNOWN_NODE};
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -249,6 +251,8 @@ pub struct Inventory {
     pods: Names,
     nodes: Names,
     vms: Names,
+    service_names: Names,
+    services: Services,
     handle_members: Vec<SmallVec<[AllocRef; 2]>>,
     pod_slots: Vec<PodSlot>,
     node_slots: Vec<NodeSlot>,
@@ -532,19 +536,6 @@ impl Inventory {
                     .filter(move |s| s.node == node.0)
                     .map(move |s| (id, block, s))
             })
-    }
-
-    /// Returns the owner of an allocation for display: `namespace/pod`, `vm:namespace/name` or the
-    /// type of a tunnel; `None` for every other kind of owner.
-    pub fn owner_text(&self, slot: &Slot) -> Option<String> {
-        match slot.class() {
-            OwnerClass::Pod(pod) => Some(self.pod_text(pod).into()),
-            OwnerClass::Vm(vm) => vm.map(|vm| format!("vm:{}", self.vm_text(vm))),
-            OwnerClass::Tunnel => crate::facts::TUNNEL_TYPES
-                .get(slot.subject as usize)
-                .map(|t| (*t).into()),
-            OwnerClass::Windows | OwnerClass::Unowned | OwnerClass::Other => None,
-        }
     }
 
     /// Converts an allocation to the input of [`judge`](crate::judge()).

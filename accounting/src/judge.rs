@@ -44,6 +44,10 @@ pub trait Evidence {
     fn reporter(&self, ip: IpAddr, owner: Option<PodId>) -> Option<PodId>;
     /// Returns an existing node that reports `ip` as a tunnel address, preferably `of`.
     fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId>;
+    /// Returns whether `ip` is allocated to a load balancer, and a Service is known to use it.
+    fn service_uses(&self, _ip: IpAddr) -> bool {
+        false
+    }
     /// Returns how the allocation of `ip` to `pod` relates to the current sandbox of that pod.
     fn sandbox_relation(&self, _ip: IpAddr, _pod: PodId, _facts: &PodFacts) -> SandboxRelation {
         SandboxRelation::Undetermined
@@ -81,11 +85,13 @@ pub enum InUse {
     VmiExists,
     /// The pod exists but has not reported its addresses yet.
     NotReportedYet,
+    /// The address belongs to the load balancer of an existing Service.
+    ServiceExists,
 }
 
 impl InUse {
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::HostReserved,
         Self::ReportedByPod,
         Self::ReportedByOther,
@@ -94,6 +100,7 @@ impl InUse {
         Self::VmExists,
         Self::VmiExists,
         Self::NotReportedYet,
+        Self::ServiceExists,
     ];
 }
 
@@ -242,6 +249,7 @@ impl Verdict {
                 InUse::VmExists => "its VM exists",
                 InUse::VmiExists => "its VM instance exists",
                 InUse::NotReportedYet => "its pod has not reported its addresses yet",
+                InUse::ServiceExists => "load-balancer address of an existing Service",
             },
             Verdict::Leaked(leak) => leak.reason(),
             Verdict::Unknown(why) => match why {
@@ -363,6 +371,7 @@ pub fn judge(allocation: &Allocation, evidence: &impl Evidence) -> Verdict {
         });
     }
     match class {
+        OwnerClass::Other if evidence.service_uses(ip) => Verdict::InUse(InUse::ServiceExists),
         OwnerClass::Windows | OwnerClass::Unowned | OwnerClass::Other => {
             Verdict::Unknown(Unknown::NoOwner)
         }

@@ -260,7 +260,8 @@ impl Reading {
         update.apply(&mut self.cache);
     }
 
-    fn finish(self, dump: Dump, cluster: Option<ClusterClient>) -> Loaded {
+    fn finish(mut self, dump: Dump, cluster: Option<ClusterClient>) -> Loaded {
+        self.cache.set_services(dump.services.clone());
         for text in dump.notes.iter().chain(&self.notes) {
             note(format_args!("note: {text}"));
         }

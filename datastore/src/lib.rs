@@ -45,6 +45,7 @@ pub mod names;
 pub mod opt_outs;
 pub mod pseudonyms;
 pub mod requests;
+mod services;
 pub mod text;
 pub mod update;
 pub mod wire;

@@ -44,12 +44,13 @@ impl Pseudonyms {
         format!("{kind}-{:016x}", self.0.hash_one((kind, name)))
     }
 
-    /// Replaces the names in a pod, node, namespace, VM or VM instance.
+    /// Replaces the names in a pod, node, namespace, Service, VM or VM instance.
     pub fn core(&self, mut object: Value) -> Value {
         let own = match object["kind"].as_str() {
             Some("Node") => "node",
             Some("Namespace") => "namespace",
             Some("Pod") => "pod",
+            Some("Service") => "service",
             _ => "vm",
         };
         let old = object["metadata"]["name"]

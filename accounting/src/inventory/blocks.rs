@@ -74,6 +74,12 @@ fn tunnel_type(e: &EntryFacts<'_>) -> u32 {
     at.map_or(NONE, |at| at as u32)
 }
 
+/// Returns the Service, as `namespace/name`, to whose load balancer an address is allocated.
+fn service(e: &EntryFacts<'_>) -> Option<String> {
+    let (namespace, name) = (e.active.get("namespace")?, e.active.get("service")?);
+    Some(format!("{namespace}/{name}"))
+}
+
 struct Entry {
     tag: Tag,
     subject: u32,
@@ -261,7 +267,10 @@ impl Inventory {
             OwnerClass::Tunnel => (Tag::Tunnel, tunnel_type(e)),
             OwnerClass::Windows => (Tag::Windows, NONE),
             OwnerClass::Unowned => (Tag::Unowned, NONE),
-            OwnerClass::Other => (Tag::Other, NONE),
+            OwnerClass::Other => {
+                let service = service(e).map(|key| self.service_names.acquire(&key));
+                (Tag::Other, service.unwrap_or(NONE))
+            }
         };
         // If the handle names a VM, the address belongs to the VM, which outlives its pods. The age
         // of the allocation compared with a pod is then meaningless.
@@ -320,6 +329,7 @@ impl Inventory {
         match e.tag {
             Tag::Pod => self.pods.share(e.subject),
             Tag::Vm if e.subject != NONE => self.vms.share(e.subject),
+            Tag::Other if e.subject != NONE => self.service_names.share(e.subject),
             _ => {}
         }
     }
@@ -332,6 +342,7 @@ impl Inventory {
         match tag {
             Tag::Pod => self.release_pod(subject),
             Tag::Vm if subject != NONE => self.release_vm(subject),
+            Tag::Other if subject != NONE => drop(self.service_names.release(subject)),
             _ => {}
         }
         if node != NONE {

@@ -64,6 +64,12 @@ impl Evidence for Inventory {
             .or_else(|| nodes.first().copied())
     }
 
+    fn service_uses(&self, ip: IpAddr) -> bool {
+        let slots = self.allocations_at(ip);
+        let mut states = slots.filter_map(|(_, _, slot)| self.service_state(ip, slot));
+        states.any(|(_, state)| state.is_in_use())
+    }
+
     fn sandbox_relation(&self, ip: IpAddr, pod: PodId, facts: &PodFacts) -> SandboxRelation {
         self.relation(ip, pod, facts)
             .unwrap_or(SandboxRelation::Undetermined)

@@ -4,8 +4,10 @@ use std::net::IpAddr;
 
 use smallvec::SmallVec;
 
-use super::{AllocRef, Inventory, Known, NodeSlot, PodSlot, VmSlot, grow};
-use crate::facts::{Lookup, NodeFacts, NodeId, PodFacts, PodId, VmId, VmiFacts};
+use super::{AllocRef, Inventory, Known, NodeSlot, PodSlot, Slot, VmSlot, grow};
+use crate::facts::{
+    Lookup, NodeFacts, NodeId, OwnerClass, PodFacts, PodId, TUNNEL_TYPES, VmId, VmiFacts,
+};
 use crate::set::number;
 
 /// Returns the key `namespace/name`.
@@ -160,6 +162,18 @@ impl Inventory {
     /// Returns the namespace and the name of a VM.
     pub fn vm_name(&self, vm: VmId) -> (&str, &str) {
         parts(self.vm_text(vm))
+    }
+
+    /// Returns the owner of an allocation for display: `namespace/pod`, `vm:namespace/name`,
+    /// `service:namespace/name` or the type of a tunnel; `None` for every other kind of owner.
+    pub fn owner_text(&self, slot: &Slot) -> Option<String> {
+        match slot.class() {
+            OwnerClass::Pod(pod) => Some(self.pod_text(pod).into()),
+            OwnerClass::Vm(vm) => vm.map(|vm| format!("vm:{}", self.vm_text(vm))),
+            OwnerClass::Tunnel => TUNNEL_TYPES.get(slot.tunnel()?).map(|t| (*t).into()),
+            OwnerClass::Other => Some(format!("service:{}", self.service_text(slot)?)),
+            OwnerClass::Windows | OwnerClass::Unowned => None,
+        }
     }
 
     /// Returns the interned id of a pod, if any cached object mentions the pod.

@@ -96,7 +96,8 @@ pub struct CheckedAllocation {
     /// Handle id as stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handle: Option<String>,
-    /// Owner: `namespace/pod`, `vm:namespace/name`, or the value of the attribute `type`.
+    /// Owner: `namespace/pod`, `vm:namespace/name`, `service:namespace/name`, or the value of the
+    /// attribute `type`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// Attributes of the active owner as stored.

@@ -60,6 +60,7 @@ impl Session {
             },
             progress,
         )?;
+        view.cache.set_services(dump.services.clone());
         let feed = MemFeed::of(&dump);
         Ok(Self {
             dump,

@@ -5,6 +5,7 @@ mod coverage;
 mod decode;
 mod outline;
 mod owners;
+mod services;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -16,8 +17,8 @@ use ipam::model::{HandleKind, Node, NodeKind};
 use ipam::selector::Labels;
 use ipam::store::{Extra, Revision, Row, Uid};
 use ipam_accounting::facts::Lookup;
-use ipam_accounting::inventory::Completeness;
 use ipam_accounting::plural::quantity;
+use ipam_accounting::inventory::{Completeness, Services};
 use serde_json::{Map, Value};
 
 use self::coverage::Coverage;
@@ -148,6 +149,9 @@ pub(crate) struct Loader<'a> {
     /// Labels of the namespaces.
     labels: BTreeMap<String, Labels>,
     requests: PodRequests,
+    services: Services,
+    /// Whether a block that was listed from a cluster has an address of a Service.
+    pub(crate) needs_services: bool,
     /// Kinds with an object that could not be decoded and has no readable name.
     nameless: BTreeSet<String>,
     /// Blocks and handles that stay in the files.
@@ -176,6 +180,8 @@ impl<'a> Loader<'a> {
             gaps: BTreeSet::new(),
             labels: BTreeMap::new(),
             requests: PodRequests::default(),
+            services: Services::default(),
+            needs_services: false,
             nameless: BTreeSet::new(),
             left: None,
             seen: HashMap::new(),
@@ -274,6 +280,7 @@ impl Loader<'_> {
         group: ApiGroup,
         object: Map<String, Value>,
     ) -> Result<(), DumpError> {
+        self.needs_services |= crate::services::names_service(&object);
         let decoded = decode_row(kind, group, object.clone(), None);
         self.apply(decoded, &|| kind.to_owned(), &|| object.clone())
     }
@@ -438,8 +445,10 @@ impl Loader<'_> {
             self.notes
                 .push(format!("ignored objects: {}", unused.join(", ")));
         }
+        let services = self.take_services();
         self.counts.extend(self.unused);
         Dump {
+            services,
             store: self.store,
             group: self.groups.group(),
             bad: self.bad.into_iter().map(|b| b.what).collect(),

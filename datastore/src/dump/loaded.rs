@@ -7,7 +7,7 @@ use ipam::audit::MissingKinds;
 use ipam::model::ClusterKind;
 use ipam::selector::Labels;
 use ipam::{MemStore, UndecodableObject};
-use ipam_accounting::inventory::{Completeness, Quarantine};
+use ipam_accounting::inventory::{Completeness, Quarantine, Services};
 
 use super::input::Input;
 use super::mark::Mark;
@@ -41,6 +41,8 @@ pub struct Dump {
     pub namespaces: BTreeMap<String, Labels>,
     /// The pods that wait for an address, and what they request.
     pub requests: PodRequests,
+    /// The Services, against which a cache can judge the addresses of load balancers.
+    pub services: Services,
     /// Messages for the user, one line each.
     pub notes: Vec<String>,
     /// Number of objects by kind, including kinds that are not used.

@@ -17,10 +17,11 @@ const KEY: &str = "ipam-operator/objects";
 const PARTIAL: &str = "partial";
 
 /// Kinds for which the absence of an object has consequences.
-const KINDS: [&str; 9] = [
+const KINDS: [&str; 10] = [
     "Pod",
     "Node",
     "Namespace",
+    "Service",
     "VirtualMachine",
     "VirtualMachineInstance",
     "IPAMBlock",

@@ -5,10 +5,12 @@ use ipam::store::Freshness;
 use serde_json::{Map, Value};
 
 use super::kinds::place;
+use super::sandboxes::permitted_services;
 use super::store::KubeStore;
 use crate::dump::Mark;
 use crate::facts::pruned;
 use crate::pseudonyms::Pseudonyms;
+use crate::services;
 use crate::update::ResourceKind;
 use crate::wire::stored_kinds;
 
@@ -48,6 +50,7 @@ pub async fn collect_list(
     each: &mut (dyn FnMut(Value) + Send),
 ) -> Result<Value, StoreError> {
     let (group, mut mark) = (store.group(), Mark::default());
+    let mut needs_services = false;
     for (kind, plural) in stored_kinds(group) {
         let path = format!("/apis/{}/{plural}", group.api_version());
         let mut objects = 0;
@@ -56,6 +59,7 @@ pub async fn collect_list(
             each(object);
         };
         let mut take = |mut object: Map<String, Value>| {
+            needs_services |= services::names_service(&object);
             object.insert("apiVersion".into(), group.api_version().into());
             object.insert("kind".into(), kind.into());
             if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
@@ -96,7 +100,29 @@ pub async fn collect_list(
             mark.complete(kind, objects);
         }
     }
+    if needs_services && let Some(objects) = read_services(store, pseudonyms, each).await? {
+        mark.complete(services::KIND, objects);
+    }
     Ok(mark.metadata())
+}
+
+/// Passes every Service to `each`. Returns their number, unless the user may not list them.
+async fn read_services(
+    store: &KubeStore,
+    pseudonyms: Option<&Pseudonyms>,
+    each: &mut (dyn FnMut(Value) + Send),
+) -> Result<Option<u64>, StoreError> {
+    let mut objects = 0;
+    let mut take = |service: Value| {
+        objects += 1;
+        let service = services::pruned(&service);
+        each(match pseudonyms {
+            None => service,
+            Some(names) => names.core(service),
+        });
+    };
+    let listed = permitted_services(store, &mut take).await?;
+    Ok(listed.then_some(objects))
 }
 
 /// Lists a kind. Returns whether the server serves the kind.

@@ -7,9 +7,11 @@ use std::net::IpAddr;
 use chrono::{DateTime, Utc};
 use ipam::StoreError;
 use ipam::store::Freshness;
+use ipam_accounting::inventory::Services;
 use serde_json::Value;
 
 use super::store::KubeStore;
+use crate::services;
 
 /// The last failure to create the sandbox of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,25 +53,29 @@ pub async fn sandbox_failures(store: &KubeStore) -> Result<Vec<SandboxFailure>, 
 /// # Errors
 /// The Services cannot be listed.
 pub async fn service_addresses(store: &KubeStore) -> Result<BTreeMap<IpAddr, String>, StoreError> {
-    let mut found = BTreeMap::new();
+    let mut found = Services::default();
     let mut take = |service: Value| {
-        let metadata = &service["metadata"];
-        let name = [&metadata["namespace"], &metadata["name"]];
-        let name = name.map(|text| text.as_str().unwrap_or_default()).join("/");
-        let ingress = service["status"]["loadBalancer"]["ingress"].as_array();
-        let ingress = ingress.into_iter().flatten().map(|entry| &entry["ip"]);
-        let external = service["spec"]["externalIPs"].as_array();
-        let addresses = ingress
-            .chain(external.into_iter().flatten())
-            .chain([&service["spec"]["loadBalancerIP"]]);
-        let addresses = addresses.filter_map(|ip| crate::facts::address(ip.as_str()?));
-        found.extend(addresses.map(|ip: IpAddr| (ip, name.clone())));
+        let (key, facts) = services::facts(&service);
+        found.insert(key, facts);
     };
-    let path = "/api/v1/services";
+    let (kind, path) = (services::KIND, services::PATH);
     store
-        .each("Service", path, "", Freshness::Latest, &mut take)
+        .each(kind, path, "", Freshness::Latest, &mut take)
         .await?;
-    Ok(found)
+    Ok(found.into_addresses())
+}
+
+/// Passes every Service to `each`. Returns `false` if the user may not list Services, which only
+/// leaves the addresses of load balancers unknown.
+pub(super) async fn permitted_services(
+    store: &KubeStore,
+    each: &mut (dyn FnMut(Value) + Send),
+) -> Result<bool, StoreError> {
+    let (kind, path) = (services::KIND, services::PATH);
+    match store.each(kind, path, "", Freshness::Latest, each).await {
+        Err(StoreError::Forbidden(_)) => Ok(false),
+        done => done.map(|_| true),
+    }
 }
 
 fn failure(event: &Value) -> Option<SandboxFailure> {

@@ -6,6 +6,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::kinds::place;
+use super::sandboxes::permitted_services;
 use super::store::KubeStore;
 use crate::dump::{CompleteKind, Dump, DumpError, Loader};
 use crate::facts::CoreObject;
@@ -85,6 +86,10 @@ pub async fn snapshot(
             Err(StoreError::NotServed(_)) if watched.optional() => {}
             Err(e) => return Err(DumpError::new(kind, e.to_string())),
         }
+    }
+    if loader.needs_services {
+        let listed = permitted_services(store, &mut |service| loader.service(&service)).await;
+        loader.services_listed(listed.map_err(|e| DumpError::new("Service", e.to_string()))?);
     }
     Ok(loader.finish(Vec::new(), &complete))
 }

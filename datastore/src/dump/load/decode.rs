@@ -25,6 +25,7 @@ use crate::group::ApiGroup;
 use crate::live::of_kind;
 use crate::opt_out::{OptOut, StrayKey};
 use crate::requests::Requester;
+use crate::services;
 use crate::update::{ControllerSettings, ResourceKind, Update};
 use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from};
 
@@ -155,7 +156,8 @@ fn core_object(
     }
     let is_row = ApiGroup::of(core.api_version.as_deref()?).is_some();
     let is_list = core.kind.as_deref()?.ends_with("List");
-    (!is_row && !is_list).then_some(core)
+    let is_service = core.kind.as_deref() == Some(services::KIND);
+    (!is_row && !is_list && !is_service).then_some(core)
 }
 
 fn decode_object(
@@ -168,6 +170,9 @@ fn decode_object(
     };
     Ok(match ApiGroup::of(&version) {
         Some(group) => decode_row(&kind, group, object, leave),
+        None if version == "v1" && kind == services::KIND => {
+            DecodedObject::other(move |loader| loader.service(&object.into()))
+        }
         None if !CORE.contains(&(version.as_str(), kind.as_str())) => {
             DecodedObject::other(move |loader| loader.not_used(&kind, &version))
         }
