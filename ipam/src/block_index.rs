@@ -125,7 +125,7 @@ impl BlockIndex {
     }
 
     /// Returns the blocks that name an owner.
-    fn blocks_of(&self, owner: &Owner) -> &[BlockCidr] {
+    pub(crate) fn blocks_of(&self, owner: &Owner) -> &[BlockCidr] {
         let by_owner = self.by_owner.get_or_init(|| {
             let mut by_owner = BTreeMap::<_, Vec<_>>::new();
             for row in self.rows() {

@@ -49,6 +49,7 @@
 //! | [`pools`], [`selector`], [`order`] | Which pools and blocks a request may use |
 //! | [`assign`], [`release`], [`owners`], [`promote`], [`cold`] | Operations on addresses |
 //! | [`affinity`], [`queries`], [`config`] | Operations on blocks, lookups, configuration |
+//! | [`capacity`] | Whether a node can get an address, and why not |
 //! | [`audit`](mod@audit), [`repair`] | Consistency checks of a whole datastore, and repairs |
 
 pub use chrono::TimeDelta;
@@ -58,6 +59,7 @@ pub mod assign;
 pub mod audit;
 pub mod block;
 mod block_index;
+pub mod capacity;
 mod claim;
 pub mod clock;
 pub mod cold;
@@ -130,6 +132,7 @@ pub struct Ipam<S, C> {
     pub(crate) in_flight: usize,
     pub(crate) collects: bool,
     pub(crate) gives_up_blocks: bool,
+    pub(crate) takes_over: bool,
 }
 
 /// Default for the number of blocks or handles that are written concurrently.
@@ -145,6 +148,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight: IN_FLIGHT,
             collects: true,
             gives_up_blocks: true,
+            takes_over: true,
         }
     }
 
@@ -187,6 +191,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight,
             collects,
             gives_up_blocks,
+            takes_over,
             ..
         } = self;
         Ipam {
@@ -196,6 +201,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight: *in_flight,
             collects: *collects,
             gives_up_blocks: *gives_up_blocks,
+            takes_over: *takes_over,
         }
     }
 

@@ -6,6 +6,7 @@ mod ensure;
 mod lists;
 mod own_blocks;
 mod prefetched;
+mod room;
 mod state;
 mod take;
 

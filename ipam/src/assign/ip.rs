@@ -78,7 +78,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 .map_err(Error::Store)?;
             let row = match row {
                 // An empty block without an owner is claimed like a missing one.
-                Some(row) if !self.is_abandoned(&row.value, config) => {
+                Some(row) if !self.takes_over || !self.is_abandoned(&row.value, config) => {
                     match self.routed(&owner, row).await? {
                         Some(row) => row,
                         None => continue,

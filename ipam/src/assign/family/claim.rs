@@ -17,7 +17,6 @@ use crate::ids::BlockCidr;
 use crate::model::{AffinityKind, BlockKind};
 use crate::modify::RETRIES;
 use crate::order::BlockOrder;
-use crate::pools::Family;
 use crate::store::{Datastore, Freshness, Row, StoreError, Table};
 use crate::{Error, Ipam};
 
@@ -32,6 +31,15 @@ const MAX_BLOCKS_PROBED: usize = 1 << 16;
 enum Found {
     Missing(BlockCidr),
     Empty(Box<Row<BlockKind>>),
+}
+
+impl Found {
+    fn cidr(&self) -> BlockCidr {
+        match self {
+            Self::Missing(cidr) => *cidr,
+            Self::Empty(row) => row.key,
+        }
+    }
 }
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
@@ -63,10 +71,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             else {
                 return Ok(None);
             };
-            let cidr = match &found {
-                Found::Missing(cidr) => *cidr,
-                Found::Empty(row) => row.key,
-            };
+            let cidr = found.cidr();
             if let Found::Empty(row) = &found
                 && !self.take_over(row).await?
             {
@@ -101,6 +106,38 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             }
         }
         Err(Error::TooManyRetries)
+    }
+
+    /// Adds the blocks that repeated calls of [`Self::new_block`] would claim to `blocks`, without
+    /// claiming any. The search for new ones ends when there are `most`.
+    ///
+    /// # Errors
+    /// The limit that forbids every new claim.
+    pub(super) fn find_claimable(
+        &self,
+        assignment: &mut Assignment<'_>,
+        most: usize,
+        blocks: &mut Vec<BlockCidr>,
+    ) -> Result<(), Error> {
+        if assignment.index().unplaced().is_some() {
+            return Ok(());
+        }
+        for cidr in interrupted(assignment).iter().map(|row| row.cidr()) {
+            assignment.tried.insert(cidr);
+            match can_finish(assignment, cidr) {
+                true => blocks.push(cidr),
+                false => assignment.forget(cidr),
+            }
+        }
+        let left = check_limits(assignment, Some(assignment.cap()))?;
+        for _ in 0..left.min(most.saturating_sub(blocks.len())) {
+            let Some(found) = self.find(assignment) else {
+                break;
+            };
+            assignment.tried.insert(found.cidr());
+            blocks.push(found.cidr());
+        }
+        Ok(())
     }
 
     /// Updates what is known of the blocks after a lost claim.
@@ -140,11 +177,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ) -> Result<Option<BlockCidr>, Error> {
         for row in interrupted(assignment) {
             let cidr = row.cidr();
-            let fits = |p: &crate::pools::Enabled| {
-                p.cidr.contains(&cidr.net()) && p.pool.block_size == cidr.net().prefix_len()
-            };
-            let overlaps = assignment.index().overlapping(cidr.net()).next().is_some();
-            if assignment.pools.pools.iter().any(fits) && !overlaps {
+            if can_finish(assignment, cidr) {
                 return Ok(Some(cidr));
             }
             assignment.tried.insert(cidr);
@@ -169,7 +202,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .iter()
             .find_map(|pool| missing(assignment, pool, occupied, now));
         missing.map(Found::Missing).or_else(|| {
-            let mut pools = assignment.pools.pools.iter();
+            let mut pools = assignment.pools.pools.iter().filter(|_| self.takes_over);
             let row = pools.find_map(|pool| first_empty(assignment, pool, now))?;
             Some(Found::Empty(Box::new(row.clone())))
         })
@@ -226,22 +259,25 @@ fn interrupted(assignment: &Assignment<'_>) -> Vec<Row<AffinityKind>> {
     rows
 }
 
-/// Checks that the owner may claim another block.
-fn check_limits(assignment: &Assignment<'_>, limit: Option<u32>) -> Result<(), Error> {
-    let counts = |cidr: BlockCidr| {
-        Family::of(cidr.net()) == assignment.family && assignment.pools.may_use(cidr)
+/// Returns whether the block of an interrupted claim can be created.
+fn can_finish(assignment: &Assignment<'_>, cidr: BlockCidr) -> bool {
+    let fits = |p: &crate::pools::Enabled| {
+        p.cidr.contains(&cidr.net()) && p.pool.block_size == cidr.net().prefix_len()
     };
-    let rows = &assignment.snapshot.rows;
-    let own = assignment
-        .index()
-        .count_owned(&assignment.owner, rows, counts);
+    let overlaps = assignment.index().overlapping(cidr.net()).next().is_some();
+    assignment.pools.pools.iter().any(fits) && !overlaps
+}
+
+/// Checks that the owner may claim another block. Returns how many it may claim.
+fn check_limits(assignment: &Assignment<'_>, limit: Option<u32>) -> Result<usize, Error> {
+    let own = assignment.count_owned();
     if let Some(limit) = limit.filter(|limit| own >= *limit as usize) {
         return Err(Error::BlockLimit(limit));
     }
     if !assignment.snapshot.config.auto_allocate_blocks {
         return Err(Error::AutoAllocateDisabled);
     }
-    Ok(())
+    Ok(limit.map_or(usize::MAX, |limit| limit as usize - own))
 }
 
 /// Returns the first block of a pool, in the order of the host, that does not exist and has

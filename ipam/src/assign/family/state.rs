@@ -78,6 +78,14 @@ impl Assignment<'_> {
         self.snapshot.rows.iter().filter(usable).cloned().collect()
     }
 
+    /// Returns the number of blocks that count towards the owner's limit.
+    pub(super) fn count_owned(&self) -> usize {
+        let counts =
+            |cidr: BlockCidr| Family::of(cidr.net()) == self.family && self.pools.may_use(cidr);
+        let rows = &self.snapshot.rows;
+        self.index().count_owned(&self.owner, rows, counts)
+    }
+
     /// Returns the block of an affinity if it was written last and has free addresses. A block that
     /// seems full must be read again, because addresses may have been released since.
     pub(super) fn take_last_block(

@@ -1,0 +1,80 @@
+//! The steps of an assignment without its writes: what each of them would find.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::prefetched::Prefetched;
+use super::state::Assignment;
+use crate::Ipam;
+use crate::assign::{AssignmentSnapshot, AutoAssign, FamilyAssignment};
+use crate::block_index::BlockIndex;
+use crate::capacity::{Room, Shortage};
+use crate::clock::Clock;
+use crate::pools::Family;
+use crate::store::Datastore;
+
+impl<S: Datastore, C: Clock> Ipam<S, C> {
+    /// Returns the room for a request, with about `most` claimable blocks at most. Reads nothing
+    /// from the store, and leaves `blocks` as they are.
+    pub(crate) fn room(
+        &self,
+        args: &AutoAssign,
+        family: Family,
+        snapshot: &Arc<AssignmentSnapshot>,
+        blocks: &mut BlockIndex,
+        most: usize,
+    ) -> Room {
+        let pools = match self.qualified(args, family, snapshot) {
+            Ok(pools) => pools,
+            Err(e) => return Room::refused(e),
+        };
+        let mut assignment = Assignment {
+            args,
+            family,
+            owner: args.owner(),
+            snapshot: snapshot.clone(),
+            blocks: Some(std::mem::take(blocks)),
+            read_period: None,
+            inherited: false,
+            handle: None,
+            prefetched: Prefetched::default(),
+            last_block: None,
+            pools,
+            result: FamilyAssignment::default(),
+            undo: Vec::new(),
+            tried: BTreeSet::new(),
+            lost_claims: 0,
+            collects: self.collects,
+        };
+        let room = self.room_of(&mut assignment, most);
+        *blocks = assignment.blocks.unwrap_or_default();
+        room
+    }
+
+    fn room_of(&self, assignment: &mut Assignment<'_>, most: usize) -> Room {
+        let (now, mut claimable) = (self.clock.now(), Vec::new());
+        let limit = self.find_claimable(assignment, most, &mut claimable).err();
+        let (index, pools) = (assignment.index(), &assignment.pools);
+        let own = index.blocks_of(&assignment.owner).iter();
+        let has_free = own
+            .filter(|cidr| pools.may_use(**cidr))
+            .filter_map(|cidr| index.get(*cidr))
+            .any(|block| assignment.availability(&block.value, now).has_room);
+        let can_borrow = || {
+            let mut blocks = assignment.with_room(now).map(|(block, _)| block.key.net());
+            blocks.any(|block| pools.pools.iter().any(|pool| pool.cidr.contains(&block)))
+        };
+        let shortage = match limit {
+            _ if has_free || !claimable.is_empty() => None,
+            Some(e) => Some(Shortage::Refused(e)),
+            None if !can_borrow() => Some(Shortage::Exhausted),
+            None => assignment.strict().map(|_| Shortage::StrictAffinity),
+        };
+        Room {
+            blocks: assignment.count_owned(),
+            has_free,
+            claimable,
+            shortage,
+        }
+    }
+}
