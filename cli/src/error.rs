@@ -12,6 +12,17 @@ pub enum Error {
          the output of `kubectl get ippools,ipamblocks,ipamhandles,blockaffinities -o yaml`"
     )]
     NoIpam,
+    /// The cluster has neither Calico's API nor its pods.
+    #[error(
+        "Calico is not installed in this cluster, so there are no addresses to check or release"
+    )]
+    NoCalico,
+    /// Calico runs, and its objects are not in the Kubernetes API.
+    #[error(
+        "Calico runs in this cluster without its CRDs, so it probably keeps its data in etcd, \
+         which only calicoctl can read: use `calicoctl ipam check`"
+    )]
+    OtherDatastore,
     /// There is no kubeconfig.
     #[error("no kubeconfig found: name one with --kubeconfig")]
     NoKubeconfig,

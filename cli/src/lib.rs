@@ -50,6 +50,7 @@ pub use crate::commands::{
 };
 pub use crate::error::Error;
 use crate::output::{CommandResult, note, print};
+use crate::snapshot::without_calico;
 
 /// Exit status if the command could not run.
 pub const FAILED: u8 = 1;
@@ -60,7 +61,7 @@ pub const PROBLEMS: u8 = 2;
 fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
     compat::selected()?;
     match &cli.command {
-        Command::Check(args) => compat::check(args),
+        Command::Check(args) => without_calico::<check::Problem>(compat::check(args), &args.output),
         Command::Collect(args) => collect::run(args),
         Command::Completion(args) => Ok(completion::run(args, Cli::command())),
         Command::Configure(args) => configure::run(args),
@@ -73,7 +74,7 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
         Command::Show(args) => show::run(args),
         Command::Split(args) => split::run(args),
         Command::Status(args) => status::run(args),
-        Command::Stuck(args) => stuck::run(args),
+        Command::Stuck(args) => without_calico::<stuck::StuckPod>(stuck::run(args), &args.output),
         Command::Top(args) => top::run(args),
         Command::Unlock(args) => lock::unlock(args),
         Command::Version(args) => version::run(args),

@@ -1,10 +1,12 @@
 //! Loads objects from a cluster or from files into the cache.
 
+mod scope;
+
 use std::fs::File;
 use std::future::Future;
 use std::sync::OnceLock;
 
-use ipam::audit::{AuditSnapshot, Finding, audit};
+use ipam::audit::{AuditSnapshot, Finding, IpamScope};
 use ipam::model::{ClusterKind, Config, ConfigKind, PoolKind};
 use ipam::{Row, RowEvent, StoreError};
 use ipam_accounting::facts::OwnerClass;
@@ -17,9 +19,10 @@ use ipam_datastore::live::discovery::{discover, with_served_schemas};
 use ipam_datastore::live::{Access, Connection, snapshot};
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::wire::ClusterDetails;
-use ipam_datastore::{Dump, KubeStore, Update};
+use ipam_datastore::{Dump, KubeStore, Update, audit_cluster};
 use tokio::runtime::Runtime;
 
+pub(crate) use self::scope::without_calico;
 use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
 use crate::output::note;
@@ -193,7 +196,8 @@ impl Loaded {
             Some(cluster) => cluster.wait(AuditSnapshot::read(&cluster.store, bad, missing)),
             None => futures::executor::block_on(AuditSnapshot::read(&self.rows(), bad, missing)),
         }?;
-        Ok(audit(&snapshot, Some(&self.cache), now))
+        let (calico, config) = (self.capabilities(), self.known_config());
+        Ok(audit_cluster(&snapshot, &self.cache, calico, config, now))
     }
 
     /// Returns the state of a leaked address and what holds it back, as if every leak had first
@@ -321,7 +325,15 @@ pub fn loaded(source: &InputArgs, complete: &[CompleteKind]) -> Result<Loaded, E
     )?;
     drop(progress);
     let kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
-    if !kinds.iter().any(|kind| dump.counts.contains_key(*kind)) {
+    let has = |kind: &str| dump.counts.contains_key(kind);
+    // Calico may be installed, and leave the addresses to another plugin.
+    let is_canal = dump.capabilities().is_canal();
+    let needs_none = || {
+        IpamScope::of(&reading.cache, dump.missing, is_canal)
+            .of_cluster()
+            .is_some()
+    };
+    if !(kinds.into_iter().any(has) || has("ClusterInformation") && needs_none()) {
         return Err(Error::NoIpam);
     }
     Ok(reading.finish(dump, None))
@@ -338,8 +350,9 @@ pub fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
         progress.add();
         reading.take(&update);
     };
-    let dump = cluster.wait(snapshot(&cluster.store, &mut sink))?;
+    let dump = cluster.wait(snapshot(&cluster.store, &mut sink));
     drop(progress);
+    let dump = dump.map_err(|e| scope::unserved(&cluster, e))?;
     Ok(reading.finish(dump, Some(cluster)))
 }
 

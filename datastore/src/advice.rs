@@ -10,6 +10,7 @@ const REPAIR: &str =
     "the operator's index repair corrects this; without the operator, run `ipamctl repair`";
 
 /// Returns what can be done about a finding.
+#[expect(clippy::too_many_lines, reason = "a table with an entry for each kind")]
 pub fn advice(kind: FindingKind) -> &'static str {
     match kind {
         FindingKind::HandleCount
@@ -22,7 +23,10 @@ pub fn advice(kind: FindingKind) -> &'static str {
         | FindingKind::AffinityState
         | FindingKind::BlockWithoutAffinity
         | FindingKind::DuplicateAffinity => REPAIR,
-        FindingKind::BlockUnownedEmpty => "nothing: the next node that needs a block claims it",
+        FindingKind::BlockUnownedEmpty => {
+            "nothing is urgent: the operator's index repair or `ipamctl repair` deletes the block, \
+             and from Calico v3.32 a node that needs a block takes it over"
+        }
         FindingKind::ReservedAllocated => {
             "nothing, if the reservation is newer than the allocation; otherwise restart the pod"
         }
@@ -52,6 +56,32 @@ pub fn advice(kind: FindingKind) -> &'static str {
         FindingKind::NodeNameUnknown => {
             "if the pod was moved from a deleted node, nothing; otherwise drain its node, and set \
              `nodename` in the CNI configuration there to the name of the Node"
+        }
+        FindingKind::OtherIpam => "nothing: those pods need no allocation",
+        FindingKind::UsedUnreserved => {
+            "add the address to an IPReservation, or another pod may receive it; a restart does \
+             not help"
+        }
+        FindingKind::NodeAddressUsed => {
+            "add the network of the nodes to an IPReservation, then restart the pod; for a tunnel, \
+             remove its annotation from the Node and restart calico-node there"
+        }
+        FindingKind::PoolContainsNodes => "add the network of the nodes to an IPReservation",
+        FindingKind::PoolUnusable => {
+            "correct a selector with `kubectl edit`; for another CIDR or block size, create a new \
+             pool and disable this one"
+        }
+        FindingKind::NodeWithoutRoom | FindingKind::TunnelWithoutRoom => {
+            "release leaked addresses, or add a pool that selects the node; at the limit of \
+             blocks, raise it with `ipamctl configure --max-blocks-per-host`"
+        }
+        FindingKind::StrictAffinityRequired => "run `ipamctl configure --strictaffinity=true`",
+        FindingKind::TunnelUnused => {
+            "restart calico-node on the node, which releases the tunnel addresses it does not need"
+        }
+        FindingKind::ServiceGone => {
+            "check that calico-kube-controllers runs its controller `loadbalancer`, which releases \
+             the address; or run `ipamctl release --unowned` with the address"
         }
     }
 }

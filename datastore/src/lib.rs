@@ -30,6 +30,7 @@
 //! | [`files`] | writing of files through a temporary name |
 
 mod advice;
+mod audit;
 mod bad;
 pub mod capabilities;
 mod compat;
@@ -51,6 +52,7 @@ pub mod update;
 pub mod wire;
 
 pub use advice::{advice, brake_allowance};
+pub use audit::audit_cluster;
 pub use compat::group::*;
 pub use dump::{Dump, DumpError, load};
 pub use explained::compat::restore_251a9ad;

@@ -80,7 +80,7 @@ alerts! {
         "Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run \
          `ipamctl show` to see what uses the addresses, then add a pool.";
     IPAMAddressConflict Critical "10m"
-        "M(ipam_findings{kind=~\"used-by-other|used-twice\"}) > 0"
+        "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used\"}) > 0"
         "Several pods or nodes may use the same address"
         "{{ $value }} addresses are used by a pod or node other than their owner, or by several of \
          them (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. \
@@ -154,7 +154,7 @@ alerts! {
         "These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to \
          find the nodes, and `ipamctl explain node/NAME` for the reason.";
     IPAMFindings Warning "3h"
-        "M(ipam_findings{severity=~\"warning|error\", kind!~\"used-by-other|used-twice\"}) > 0"
+        "M(ipam_findings{severity=~\"warning|error\", kind!~\"used-by-other|used-twice|node-address-used\"}) > 0"
         "Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }})"
         "IPAM objects contradict each other, or the addresses that pods and nodes report. Running \
          pods are usually not affected. Run `ipamctl check` to list the inconsistencies.";

@@ -84,3 +84,9 @@
   reason: rust-signature
   probe: finding-object
   page: "`Finding::object` as a `String`"
+
+- release: 0d8f45f
+  reason: corrected-result
+  probe: values ipamctl show --node node-1 --from plain.yaml NOW -o json
+  facts: ["$.items[].claimableV4 = 19", "$.items[].claimableV6 = 20"]
+  page: count the blocks that the pools can give

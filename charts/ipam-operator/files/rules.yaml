@@ -22,7 +22,7 @@ groups:
       description: '{{ $value }} addresses are used by a pod or node other than their owner, or by several of them (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl check` to list them.'
       runbook_url: docs/runbooks.md#ipamaddressconflict
       summary: Several pods or nodes may use the same address{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice"}) > 0
+    expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"}) > 0
     for: 10m
     labels:
       severity: critical
@@ -121,7 +121,7 @@ groups:
       description: IPAM objects contradict each other, or the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl check` to list the inconsistencies.
       runbook_url: docs/runbooks.md#ipamfindings
       summary: Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice"}) > 0
+    expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"}) > 0
     for: 3h
     labels:
       severity: warning

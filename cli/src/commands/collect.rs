@@ -27,8 +27,9 @@ pub struct CollectArgs {
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
 
-    /// Replace the names of nodes, namespaces, pods and virtual machines by pseudonyms. Each name has
-    /// the same pseudonym everywhere in the file. Addresses, labels and names of pools are kept.
+    /// Replace the names of nodes, namespaces, pods, Services and virtual machines by pseudonyms. Each
+    /// name has the same pseudonym everywhere in the file. Addresses, labels and names of pools are
+    /// kept.
     /// Selectors that compare only a part of a name do not match any more.
     #[arg(long)]
     pub pseudonymize: bool,

@@ -67,18 +67,18 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
         .into_iter()
         .map(|ip| ExplainedAddress::new(&loaded, ip, &limits, args.judging.now()))
         .collect();
-    let cache = &loaded.cache;
+    let (cache, now) = (&loaded.cache, args.judging.now());
     let pods: Vec<StuckPod> = match &target {
         ExplainTarget::Pod(pod) => {
-            waiting(&loaded, |name, _, _| name == cache.pod_text(*pod))?.collect()
+            waiting(&loaded, now, |name, _, _| name == cache.pod_text(*pod))?.collect()
         }
         ExplainTarget::Node(node) => {
-            waiting(&loaded, |_, name, _| name == cache.node_text(*node))?.collect()
+            waiting(&loaded, now, |_, name, _| name == cache.node_text(*node))?.collect()
         }
         _ => Vec::new(),
     };
     if let (ExplainTarget::Address(ip), Some(item)) = (&target, items.first_mut()) {
-        item.waiting_pods = waiting_for(&loaded, *ip)?;
+        item.waiting_pods = waiting_for(&loaded, *ip, now)?;
     }
     let text = args.output.render(&items, |screen| {
         objects::text(&loaded, &target, &items, &pods, screen)

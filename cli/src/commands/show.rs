@@ -48,7 +48,7 @@ pub struct ShowArgs {
     #[arg(long, visible_alias = "show-configuration")]
     pub configuration: bool,
 
-    /// Show the blocks of this node, and how many more the node may claim.
+    /// Show the blocks of this node, and how many more the node can claim.
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
 
@@ -129,6 +129,7 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
     watched(&args.watch, || {
         let mut loaded = loaded(&args.source, &args.judging.complete)?;
         loaded.note_unknown(&args.scope);
+        loaded.note_scope();
         loaded.cache.set_time(Some(args.judging.now()));
         Ok(CommandResult::done(match ip {
             Some(ip) => {
@@ -160,7 +161,7 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
         return out.render(&rows, |screen| settings_text(&rows, screen));
     }
     if let Some(name) = &args.node {
-        let node = node::blocks_of(loaded, name)?;
+        let node = node::blocks_of(loaded, name, args.judging.now())?;
         let items = std::slice::from_ref(&node);
         return out.render(items, |screen| {
             node::text(&node, args.judging.now(), screen)

@@ -111,6 +111,8 @@ impl Replica {
         if self.is_leader() && self.bad_conditions().next().is_none() {
             lines.push("All conditions are normal.".into());
         }
+        let note = status["note"].as_str().filter(|_| self.is_leader());
+        lines.extend(note.map(|note| format!("Note: {note}.")));
         let unready = status["unready"].as_str();
         lines.extend(unready.map(|why| format!("{name}: not ready: {why}")));
         lines.extend(self.bad_conditions().map(|condition| {

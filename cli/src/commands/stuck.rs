@@ -3,6 +3,7 @@
 //! The reason is found by assigning an address to the pod in a copy of the IPAM objects, by the
 //! same rules as in a cluster. Nothing is written to the cluster.
 
+mod cause;
 mod trial;
 
 use std::collections::BTreeMap;
@@ -12,15 +13,16 @@ use chrono::TimeDelta;
 use clap::Args;
 use ipam::model::NodeKind;
 use ipam::pools::{Family, PoolRequest, Use, qualify};
-use ipam_accounting::Time;
-use ipam_accounting::facts::{PodFacts, UnixSeconds};
+use ipam_accounting::facts::{Lookup, UnixSeconds};
 use ipam_accounting::inventory::BlockOwner;
-use ipam_datastore::live::address_requests::{AddressRequest, address_requests};
+use ipam_accounting::{Evidence as _, Time};
 use ipam_datastore::live::sandboxes::sandbox_failures;
+use ipam_datastore::requests::PodRequest;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use self::trial::{Shortage, Trial, locked_by, named_pools};
+use self::cause::Cause;
+use self::trial::{Trial, Waiting, locked_by, named_pools};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
 use crate::output::{CommandResult, Item, OutputArgs, Screen};
@@ -55,7 +57,8 @@ pub struct StuckPod {
     pub pod: String,
     /// Node of the pod.
     pub node: String,
-    /// Whether IPAM has no address for the pod. Otherwise, the pod waits for something else.
+    /// Whether IPAM has no address for the pod, or refuses its request. Otherwise, the pod waits
+    /// for something else.
     pub shortage: bool,
     /// What the assignment of an address reports.
     pub reason: String,
@@ -95,102 +98,83 @@ impl StuckPod {
     }
 }
 
-/// Returns whether a pod waits for an address. An annotation may name the address of one of
-/// several failed `attempts`.
-fn waits(facts: &PodFacts, attempts: usize) -> bool {
-    facts.node.is_some()
-        && facts.vouches()
-        && !facts.unclear
-        && (facts.ips.is_empty() || attempts > 1)
-}
-
-/// Returns the reason and the remedy for a pod whose sandbox fails again and again.
-fn failing_sandbox(
-    namespace: &str,
-    pod: &str,
-    attempts: usize,
-    found: Option<Shortage>,
-) -> Shortage {
-    let next = found.map(|found| format!("; the next attempt gets no address: {}", found.reason));
-    Shortage {
+/// Returns the cause for a pod whose sandbox fails again and again. `next` is the cause that the
+/// next attempt would meet.
+fn failing_sandbox(pod: &Waiting<'_>, attempts: usize, next: Cause) -> Cause {
+    let Waiting {
+        namespace, name, ..
+    } = pod;
+    let further = match next.is_shortage {
+        true => format!("; the next attempt gets no address: {}", next.reason),
+        false => String::new(),
+    };
+    Cause {
         reason: format!(
-            "its sandbox fails repeatedly, and {attempts} attempts still hold their addresses{}",
-            next.unwrap_or_default()
+            "its sandbox fails repeatedly, and {attempts} attempts still hold their addresses{further}"
         ),
         remedy: format!(
             "find the cause in the events of the pod with `kubectl describe pod -n {namespace} \
-             {pod}`; `ipamctl explain pod/{namespace}/{pod}` shows which addresses can be released"
+             {name}`; `ipamctl explain pod/{namespace}/{name}` shows which addresses can be released"
         ),
+        ..next
     }
 }
 
-/// Finds the pods that wait for an address, sorted by name, each with the reason. `select` is
-/// called with the name of a pod, as `namespace/name`, its node, and the pools and addresses that
-/// the pod requests. Each reason is found when the iterator reaches the pod.
+/// Finds the pods that wait for an address, sorted by name, each with the reason as of `now`.
+/// `select` is called with the name of a pod, as `namespace/name`, its node, and its request if that
+/// is valid. Each reason is found when the iterator reaches the pod.
 ///
 /// # Errors
-/// The blocks, or the annotations of the pods, cannot be read.
+/// The blocks cannot be read.
 pub fn waiting<'a>(
     loaded: &'a Loaded,
-    select: impl Fn(&str, &str, &AddressRequest) -> bool,
+    now: Time,
+    select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
 ) -> Result<impl Iterator<Item = StuckPod> + 'a, Error> {
-    let cache = &loaded.cache;
-    let mut pods: Vec<(&str, &str, &PodFacts, usize)> = cache
-        .live_pods()
-        .filter_map(|(pod, facts)| {
-            let (node, attempts) = (cache.node_text(facts.node?), cache.start_attempts(pod));
-            waits(facts, attempts).then(|| (cache.pod_text(pod), node, facts, attempts))
+    let (cache, requests) = (&loaded.cache, &loaded.dump.requests);
+    let pods = requests.waiting().filter_map(|(namespace, name)| {
+        let id = cache.pod_id(namespace, name)?;
+        let Lookup::Seen(facts) = cache.pod(id) else {
+            return None;
+        };
+        let (node, request) = (facts.node?, requests.of(namespace, name));
+        let is_selected = select(
+            cache.pod_text(id),
+            cache.node_text(node),
+            request.as_ref().ok(),
+        );
+        is_selected.then_some(Waiting {
+            id,
+            namespace,
+            name,
+            node,
+            facts,
+            request,
         })
-        .collect();
-    let requests = match &loaded.cluster {
-        Some(cluster) if !pods.is_empty() => cluster.wait(address_requests(&cluster.store))?,
-        _ => BTreeMap::new(),
+    });
+    let pods: Vec<Waiting<'a>> = pods.collect();
+    let mut trial = match pods.is_empty() {
+        true => None,
+        false => Some(Trial::new(loaded, now)?),
     };
-    let any = AddressRequest::default();
-    pods.retain(|(pod, node, ..)| select(pod, node, requests.get(*pod).unwrap_or(&any)));
-    pods.sort_by_key(|(name, ..)| *name);
-    let trial = if pods.is_empty() {
-        None
-    } else {
-        Some(Trial::new(loaded)?)
-    };
-    Ok(pods
-        .into_iter()
-        .filter_map(move |(name, node, facts, attempts)| {
-            let (namespace, pod) = name.split_once('/')?;
-            let request = requests.get(name).unwrap_or(&any);
-            let mut found = trial.as_ref()?.shortage(namespace, node, request);
-            let (shortage, leaks) = (found.is_some(), attempts > 1);
-            if leaks {
-                found = Some(failing_sandbox(namespace, pod, attempts, found));
-            }
-            let Shortage { reason, remedy } = found.unwrap_or_else(|| {
-                Shortage {
-            reason: match loaded.cluster {
-                Some(_) => "IPAM has free addresses for the pod, so it waits for something else",
-                None => {
-                    "IPAM has free addresses for the pod, unless an annotation of the pod or its \
-                     namespace restricts it to other pools"
-                }
-            }
-            .into(),
-            remedy: format!(
-                "read the events of the pod with `kubectl describe pod -n {namespace} {pod}`"
-            ),
+    Ok(pods.into_iter().filter_map(move |pod| {
+        let attempts = cache.start_attempts(pod.id);
+        let mut cause = trial.as_mut()?.cause(&pod, attempts);
+        if attempts > 1 {
+            cause = failing_sandbox(&pod, attempts, cause);
         }
-            });
-            Some(StuckPod {
-                namespace: namespace.into(),
-                pod: pod.into(),
-                node: node.into(),
-                shortage,
-                reason,
-                remedy,
-                event: None,
-                created: facts.created,
-                leaks,
-            })
-        }))
+        Some(StuckPod {
+            namespace: pod.namespace.into(),
+            pod: pod.name.into(),
+            node: cache.node_text(pod.node).into(),
+            shortage: cause.is_shortage,
+            reason: cause.reason,
+            remedy: cause.remedy,
+            event: None,
+            created: pod.facts.created,
+            leaks: attempts > 1,
+        })
+    }))
 }
 
 /// Maximum number of pods that are named for an address.
@@ -200,17 +184,22 @@ const NAMED: usize = 10;
 ///
 /// # Errors
 /// The blocks cannot be read.
-pub fn waiting_for(loaded: &Loaded, ip: IpAddr) -> Result<Vec<String>, Error> {
+pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>, Error> {
     if locked_by(loaded).is_some() {
         return Ok(Vec::new());
     }
     let (pools, strict) = (loaded.pools(), loaded.config().strict_affinity);
     let family = Family::of_ip(ip);
-    let could_receive = |pod: &str, node: &str, request: &AddressRequest| {
-        if !request.addresses.is_empty() {
-            return request.addresses.contains(&ip);
-        }
-        let Ok(named) = named_pools(&pools, request, family) else {
+    let could_receive = |pod: &str, node: &str, request: Option<&PodRequest>| {
+        let at = usize::from(ip.is_ipv6());
+        let requested = match request {
+            Some(PodRequest::Fixed(addresses)) => return addresses.contains(&ip),
+            Some(PodRequest::Any { pools, families }) if families.is_none_or(|f| f[at]) => {
+                &pools[at]
+            }
+            _ => return false,
+        };
+        let Ok(named) = named_pools(&pools, requested) else {
             return false;
         };
         let (namespace, _) = pod.split_once('/').unwrap_or_default();
@@ -237,7 +226,7 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr) -> Result<Vec<String>, Error> {
                 .blocks_with(ip)
                 .all(|(_, block)| may_use(block.owner))
     };
-    let pods = waiting(loaded, could_receive)?.filter(|pod| pod.shortage);
+    let pods = waiting(loaded, now, could_receive)?.filter(|pod| pod.shortage);
     Ok(pods.take(NAMED).map(|pod| pod.full_name()).collect())
 }
 
@@ -289,7 +278,8 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
         })
         .collect();
     loaded.note_unknown(&args.scope);
-    let pods: Vec<StuckPod> = waiting(&loaded, |_, _, _| true)?
+    loaded.note_scope();
+    let pods: Vec<StuckPod> = waiting(&loaded, now, |_, _, _| true)?
         .map(|pod| StuckPod {
             event: events.remove(&pod.full_name()),
             ..pod

@@ -293,6 +293,7 @@ pub fn run(args: &TopArgs) -> Result<CommandResult, Error> {
         let mut loaded = loaded(&args.source, &args.judging.complete)?;
         loaded.cache.set_time(Some(args.judging.now()));
         loaded.note_unknown(&args.scope);
+        loaded.note_scope();
         let all = usage(&loaded, args.by, &args.scope);
         let shown = match args.limit {
             0 => all.len(),

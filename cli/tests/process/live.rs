@@ -16,7 +16,7 @@ use crate::kubelet;
 use crate::pools::{
     splits_pools, splits_pools_despite_lost_responses, undoes_a_split_that_fails_halfway,
 };
-use crate::shell::{GROUPS, LATER, NOW, folder, golden, ipamctl, name, result, run, session};
+use crate::shell::{GROUPS, LATER, NOW, dump, folder, golden, ipamctl, name, result, run, session};
 
 /// A server with the objects of the example.
 pub struct Lab {
@@ -89,11 +89,23 @@ impl Lab {
 }
 
 fn reads(lab: &Lab) {
-    for (name, commands) in [("show", &SHOW[..]), ("check", &CHECK), ("top", &TOP)] {
-        let now = if name == "show" { LATER } else { NOW };
-        let further = ["--kubeconfig", &lab.kubeconfig, "--now", now];
-        golden(&format!("{name}.txt"), session(commands, &further, None));
-    }
+    let live = |commands: &[&str], now| {
+        session(
+            commands,
+            &["--kubeconfig", &lab.kubeconfig, "--now", now],
+            None,
+        )
+    };
+    golden("show.txt", live(&SHOW, LATER));
+    golden("top.txt", live(&TOP, NOW));
+    // Unlike the example, a server shows that the Service of the load balancer does not exist.
+    let service = json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"namespace": "shop", "name": "other"}});
+    let services = dump(&[service]);
+    let files = ["--from", GROUPS[0], "--from", name(&services), "--now", NOW];
+    let checked = live(&CHECK, NOW);
+    assert!(checked.contains("Service shop/front, which does not exist"));
+    assert_eq!(checked, session(&CHECK, &files, None));
 }
 
 async fn releases_only_what_is_leaked(lab: &Lab) {
@@ -468,7 +480,7 @@ fn status_shows_the_state_that_the_operator_reports() {
     let n = stream.read(&mut request).expect("a request");
     assert!(request[..n].starts_with(b"GET /status "));
     let body = json!({
-        "mode": "enforce", "paused": false, "leader": true,
+        "mode": "enforce", "paused": false, "leader": true, "note": "pods get their addresses elsewhere",
         "lastPass": "2026-11-30T11:59:58Z", "nextDue": "2026-11-30T12:00:00Z",
         "brake": {"state": "Engaged", "due": 812, "total": 9000},
         "conditions": [

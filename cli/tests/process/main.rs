@@ -1,16 +1,20 @@
 //! Tests the output and exit status of the built program.
 
 mod clients;
+mod cluster;
 mod compat;
 mod docs;
 mod dumps;
 mod files;
 mod habits;
+mod hazards;
 mod kubelet;
 mod live;
 mod opt_outs;
+mod other_ipam;
 mod permissions;
 mod pools;
 mod problems;
 mod runbooks;
 mod shell;
+mod waiting;

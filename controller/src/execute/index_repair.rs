@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chrono::TimeDelta;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ipam::audit::{AuditSnapshot, Finding, FindingKind, audit};
+use ipam::audit::{AuditSnapshot, Finding, FindingKind};
 use ipam::repair::Repaired;
 use ipam::{Clock, Datastore, Error, Ipam, StoreError};
 use ipam_accounting::Time;
@@ -98,7 +98,7 @@ impl IndexRepair {
         now: Now,
     ) -> BTreeSet<FindingKind> {
         let before: BTreeSet<FindingKind> = self.findings.keys().map(|f| f.kind).collect();
-        let found = audit(snapshot, Some(&view.cache), now.wall);
+        let found = view.findings(snapshot, now.wall);
         let known = std::mem::take(&mut self.findings);
         let since = |f: &Finding| known.get(f).copied().unwrap_or(now.steady);
         self.findings = found

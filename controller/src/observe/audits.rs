@@ -22,7 +22,12 @@ impl Observer {
         self.counters.forbidden.remove(&ActionKind::Audit);
         for kind in new.iter().copied() {
             let found: Vec<&Finding> = index_repair.findings().filter(|f| f.kind == kind).collect();
-            log::found(kind, &found);
+            match (kind, found.first()) {
+                (FindingKind::OtherIpam, Some(f)) => {
+                    tracing::info!(detail = f.message, "found pods outside of Calico's IPAM");
+                }
+                _ => log::found(kind, &found),
+            }
         }
         // A standby sends no events about the cluster. A replica that becomes the leader sends
         // events for all findings that exist at that time.
@@ -34,7 +39,12 @@ impl Observer {
     /// Sends events about the findings of these kinds.
     pub(super) fn announce(&mut self, index_repair: &IndexRepair, kinds: &BTreeSet<FindingKind>) {
         let mut counts = Vec::new();
-        for kind in kinds.iter().copied() {
+        // Another IPAM is no inconsistency.
+        for kind in kinds
+            .iter()
+            .copied()
+            .filter(|k| *k != FindingKind::OtherIpam)
+        {
             let found: Vec<&Finding> = index_repair.findings().filter(|f| f.kind == kind).collect();
             self.conflicts(kind, &found);
             counts.push(format!("{} {}", found.len(), kind.name()));
@@ -50,8 +60,12 @@ impl Observer {
     /// many events are created as the event budget allows.
     fn conflicts(&mut self, kind: FindingKind, found: &[&Finding]) {
         let reason = match kind {
-            FindingKind::UsedByOther | FindingKind::UsedTwice => EventReason::AddressConflict,
-            FindingKind::UsedUnallocated => EventReason::AddressNotAllocated,
+            FindingKind::UsedByOther | FindingKind::UsedTwice | FindingKind::NodeAddressUsed => {
+                EventReason::AddressConflict
+            }
+            FindingKind::UsedUnallocated | FindingKind::UsedUnreserved => {
+                EventReason::AddressNotAllocated
+            }
             _ => return,
         };
         for f in found.iter().take(events::AT_ONCE) {

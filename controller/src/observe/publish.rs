@@ -1,5 +1,6 @@
 //! Publishes metrics and status after a pass.
 
+use ipam::audit::FindingKind;
 use ipam_accounting::judge::Leak;
 use ipam_datastore::text::to_rfc3339;
 use ipam_datastore::update::{ResourceKind, SyncState};
@@ -109,7 +110,10 @@ impl Observer {
             Some(SyncState::NotServed) if kind.optional() => None,
             _ => view.lacks(*kind),
         };
+        let mut findings = state.index_repair.findings();
+        let other_ipam = findings.find(|f| f.kind == FindingKind::OtherIpam);
         self.status.set(PassSummary {
+            note: other_ipam.map(|finding| finding.message.clone()),
             mode: Some(policy.mode),
             simulated: !view.is_live(),
             paused: policy.paused,

@@ -56,6 +56,8 @@ pub struct PassSummary {
     pub gates: Vec<(ConditionType, Option<String>)>,
     /// Reason why this process is not ready; `None` if it is.
     pub unready: Option<String>,
+    /// Which pods do not get their addresses from Calico's IPAM, according to the last audit.
+    pub note: Option<String>,
     /// State of the circuit breaker.
     pub brake: Value,
     /// Time at which the next action is due.
@@ -291,6 +293,7 @@ impl Status {
             "clusterGUID": report.guid,
             "lastPass": report.finished.map(seconds),
             "conditions": self.conditions(&report).all().map(condition).collect::<Vec<_>>(),
+            "note": report.note,
             "brake": report.brake,
             "nextDue": report.next_due.map(seconds),
             "queue": { "depth": report.queue.0, "capacity": report.queue.1 },

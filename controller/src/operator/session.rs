@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
-use ipam::audit::{AuditSnapshot, Finding, audit, count};
+use ipam::audit::{AuditSnapshot, Finding, count};
 use ipam::{Clock, Ipam};
 use ipam_accounting::Time;
 use ipam_accounting::{VerdictKind, judge};
@@ -77,7 +77,7 @@ impl Session {
             self.dump.missing,
         ))
         .expect("an in-memory store can be read");
-        audit(&snapshot, Some(&self.operator.view.cache), now)
+        self.operator.view.findings(&snapshot, now)
     }
 
     /// Returns the leaked addresses that are kept, sorted by address.

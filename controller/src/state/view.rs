@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipam::audit::{AuditSnapshot, Finding};
 use ipam::model::{ClusterInfo, Config, PoolKind};
 use ipam::store::{Kind, Row, RowEvent};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
-use ipam_accounting::{Evidence as _, Inventory, Verdict, judge};
+use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::opt_out::OptOut;
 use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
-use ipam_datastore::{ApiGroup, Update};
+use ipam_datastore::{ApiGroup, Update, audit_cluster};
 use ipnet::IpNet;
 
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
@@ -299,6 +300,15 @@ impl View {
         !self.pools.is_empty() && !self.cache.holds.unknown_pools && self.pools().all(is_apart)
     }
 
+    /// Returns the findings of an audit. A dump without the IPAM configuration may have left it out.
+    pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<Finding> {
+        let config = match &self.config {
+            Some(config) => config.clone().ok(),
+            None => self.live.then(Config::default),
+        };
+        audit_cluster(snapshot, &self.cache, &self.capabilities, config, now)
+    }
+
     /// Returns the sync state of a kind, or `None` if nothing is known yet.
     pub fn sync(&self, watched: ResourceKind) -> Option<&SyncState> {
         self.sync.get(&watched)
@@ -391,7 +401,8 @@ impl View {
                 let served = |w: &ResourceKind| self.sync.get(w) != Some(&SyncState::NotServed);
                 if self.live && !self.sync.is_empty() && !IPAM.iter().any(served) {
                     return Err(NotReady::NotSynced(
-                        "the API server serves no IPAM objects of Calico".into(),
+                        "the API server serves no IPAM objects of Calico: Calico is not installed or \
+                         keeps its data in etcd, so the operator can release nothing".into(),
                     ));
                 }
                 let lacking: Vec<String> = self

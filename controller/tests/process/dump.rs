@@ -407,3 +407,44 @@ async fn tls_certificate_is_reloaded() {
     running.wait_for("reloaded TLS certificate");
     running.stop("-TERM");
 }
+
+#[test]
+fn a_canal_cluster_is_named_in_the_status_and_raises_no_alert() {
+    let dump = tempfile::NamedTempFile::new().expect("a file");
+    let objects = "\
+kind: List
+items:
+- {apiVersion: crd.projectcalico.org/v1, kind: ClusterInformation, metadata: {name: default},
+   spec: {clusterType: 'k8s,canal,kdd', datastoreReady: true}}
+- {apiVersion: crd.projectcalico.org/v1, kind: IPPool, metadata: {name: p}, spec: {cidr: 10.0.0.0/16}}
+- {apiVersion: v1, kind: Node, metadata: {name: a}}
+- {apiVersion: v1, kind: Pod, metadata: {namespace: ns, name: p}, spec: {nodeName: a},
+   status: {phase: Running, podIP: 10.0.0.2}}
+metadata: {annotations: {ipam-operator/objects: 'IPAMBlock=0'}}
+";
+    std::fs::write(&dump, objects).expect("written");
+    let path = dump.path().to_str().expect("text");
+    let mut running = Running::start(&mut operator(&[
+        "run",
+        "--load",
+        path,
+        "--listen",
+        "127.0.0.1:0",
+    ]));
+    let (address, admin) = (running.address(), running.address());
+    running.wait_for("found pods outside of Calico's IPAM");
+    let with = |address: &str, path: &str, part: &str| {
+        let mut bodies = (0..100_000).filter_map(|_| Some(get(address, path)?.1));
+        bodies.find(|body| body.contains(part)).expect(part)
+    };
+    with(&admin, "/status", "this is a Canal cluster");
+    let metrics = with(&address, "/metrics", "ipam_findings{");
+    let found = metrics
+        .lines()
+        .filter(|line| line.starts_with("ipam_findings{") && !line.ends_with(" 0"));
+    assert_eq!(
+        found.collect::<Vec<_>>(),
+        ["ipam_findings{kind=\"other-ipam\",severity=\"info\"} 1"]
+    );
+    running.stop("-TERM");
+}

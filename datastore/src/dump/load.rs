@@ -17,8 +17,8 @@ use ipam::model::{HandleKind, Node, NodeKind};
 use ipam::selector::Labels;
 use ipam::store::{Extra, Revision, Row, Uid};
 use ipam_accounting::facts::Lookup;
-use ipam_accounting::plural::quantity;
 use ipam_accounting::inventory::{Completeness, Services};
+use ipam_accounting::plural::quantity;
 use serde_json::{Map, Value};
 
 use self::coverage::Coverage;

@@ -17,7 +17,8 @@
 //! | [`traffic`] | request counters and clock skew |
 //! | [`admin`], [`sandboxes`], [`times`] | the operator's admin port, pods without a network, and times of objects, for `ipamctl` |
 //! | [`installed`] | the configuration files of installed operators, for `ipamctl` |
-//! | [`address_requests`] | pools and addresses that pods request in annotations, for `ipamctl` |
+//! | [`address_requests`] | pools and addresses that pending pods request in annotations |
+//! | [`presence`] | why a server has no IPAM objects, for `ipamctl` |
 //! | [`recheck`] | the last reading of owners and nodes before a release |
 //! | [`collect`](mod@collect) | a cluster read once, as the objects of a dump |
 //! | [`snapshot`](mod@snapshot) | a cluster read once, as a dump |
@@ -37,6 +38,7 @@ pub mod liveness;
 pub mod lookup;
 pub mod object;
 mod page;
+pub mod presence;
 mod quarantine;
 pub mod recheck;
 pub mod response;

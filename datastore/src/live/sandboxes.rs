@@ -99,7 +99,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::live::fake::{Server, page};
+    use crate::live::fake::{ReceivedRequest, Server, empty_block, page, refusal, row};
 
     #[tokio::test(start_paused = true)]
     async fn last_failure_of_each_pod_is_returned() {
@@ -120,6 +120,32 @@ mod tests {
         let found = found.expect("listed").into_iter();
         let found = found.map(|f| format!("{}/{}: {}", f.namespace, f.pod, f.message));
         assert_eq!(found.collect::<Vec<_>>(), ["ns/a: new", "ns/b: only"]);
+    }
+
+    /// A user who could run `ipamctl` without the permission to list Services still can.
+    #[tokio::test(start_paused = true)]
+    async fn services_are_listed_only_if_needed_and_permitted() {
+        for (owner, code, is_known) in [
+            ("pod", 200, false),
+            ("service", 200, true),
+            ("service", 403, false),
+        ] {
+            let mut server = Server::new();
+            let store = server.store();
+            let mut block = empty_block();
+            block["attributes"] = json!([{"secondary": {"namespace": "ns", owner: "a"}}]);
+            let answer = |request: &ReceivedRequest| match &request.what {
+                what if what.contains("/services?") && code != 200 => refusal(code),
+                what if what.contains("/ipamblocks?") => {
+                    (200, page("1", "", &[row("10-0-0-0-30", &block)]))
+                }
+                _ => (200, page("1", "", &[])),
+            };
+            let sink = &mut |_| {};
+            let dump = server.during(crate::live::snapshot(&store, sink), answer);
+            let dump = dump.await.expect("read");
+            assert_eq!(dump.is_complete("Service"), is_known, "{owner} {code}");
+        }
     }
 
     /// Addresses without an owner are released on request, except those that a Service uses.

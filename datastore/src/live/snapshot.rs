@@ -89,7 +89,9 @@ pub async fn snapshot(
     }
     if loader.needs_services {
         let listed = permitted_services(store, &mut |service| loader.service(&service)).await;
-        loader.services_listed(listed.map_err(|e| DumpError::new("Service", e.to_string()))?);
+        if listed.map_err(|e| DumpError::new("Service", e.to_string()))? {
+            loader.listed("Service");
+        }
     }
     Ok(loader.finish(Vec::new(), &complete))
 }

@@ -13,7 +13,7 @@ use crate::store::{Kind as _, Revision, UndecodableObject};
 pub enum Severity {
     /// A normal condition that is worth knowing.
     Info,
-    /// An index is wrong; the blocks are right.
+    /// An index is wrong, or addresses cannot be assigned; no address is in danger.
     Warning,
     /// Addresses may be lost or assigned twice.
     Error,
@@ -102,6 +102,26 @@ kinds! {
     SandboxesLeft = "sandboxes-left", Warning;
     /// Allocations name a node that does not exist, although their pods run on one that does.
     NodeNameUnknown = "node-name-unknown", Warning;
+    /// Calico's IPAM does not assign the addresses of the cluster's pods, or of those on some nodes.
+    OtherIpam = "other-ipam", Info;
+    /// A pod that bypasses IPAM uses an address of an enabled pool that is not reserved.
+    UsedUnreserved = "used-unreserved", Error;
+    /// A pod or a tunnel uses the address of a node.
+    NodeAddressUsed = "node-address-used", Error;
+    /// An enabled pool contains addresses of nodes that are not reserved.
+    PoolContainsNodes = "pool-contains-nodes", Warning;
+    /// A pool cannot assign addresses, for example because it is smaller than a block.
+    PoolUnusable = "pool-unusable", Warning;
+    /// The next pod on a node gets no address.
+    NodeWithoutRoom = "node-without-room", Warning;
+    /// A Windows node gets no address, because strict affinity is disabled.
+    StrictAffinityRequired = "strict-affinity-required", Warning;
+    /// A node needs a tunnel address, and cannot get one.
+    TunnelWithoutRoom = "tunnel-without-room", Warning;
+    /// A node has the address of a kind of tunnel that it no longer uses.
+    TunnelUnused = "tunnel-unused", Warning;
+    /// An address is allocated to a Service that does not exist or no longer uses it.
+    ServiceGone = "service-gone", Warning;
 }
 
 /// Name of the object or address that a finding is about. Displayed as `Kind/name`.

@@ -6,19 +6,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam_accounting::set::Ranges;
-use ipnet::IpNet;
+use ipam_accounting::set::{AddrSet, Ranges};
 
 use super::confirm;
 use super::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity, SubjectRow};
 use super::handles::HandleTable;
 use super::rows::{AffinityTable, BlockTable};
 use super::unclear::{MissingKinds, Unclear};
+use crate::capacity::{AssignmentRows, Capacity, without_owners};
 use crate::clock::Time;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{AffinityKind, BlockKind, HandleKind, PoolKind, ReservationKind};
 use crate::store::Datastore;
-use crate::store::{Kind, Revision, Row, Scanned, StoreError, Table, UndecodableObject};
+use crate::store::{Extra, Kind, Revision, Row, Scanned, StoreError, Table, UndecodableObject};
 
 /// Maximum number of findings that are confirmed by a second read, the most severe first. A larger
 /// number is not caused by races, and each confirmation costs at least two reads.
@@ -38,6 +38,8 @@ pub struct AuditSnapshot {
     pub bad: Vec<UndecodableObject>,
     /// Kinds of objects that the source does not contain.
     pub missing: MissingKinds,
+    /// What assignments read.
+    pub(super) capacity: Capacity,
 }
 
 impl AuditSnapshot {
@@ -144,27 +146,14 @@ async fn read<S: Datastore>(
     };
     reading.bad(bad);
 
-    let (affinities, half_affinities) = affinities(store, &mut reading).await?;
+    let mut rows = AssignmentRows::default();
+    let (affinities, half_affinities) = affinities(store, &mut reading, &mut rows).await?;
     let handles = handles(store, &mut reading).await?;
     missing.handles |= handles.is_none();
-    let (handles, half_handles) = handles.unwrap_or_default();
-    let reserved = reserved(store, &mut reading).await?;
-    let mut tables = (BlockTable::default(), handles);
-    let restart = |(blocks, handles): &mut (BlockTable, HandleTable)| {
-        *blocks = BlockTable::default();
-        handles.forget_blocks();
-    };
-    let row = |(blocks, handles): &mut (BlockTable, HandleTable), row: Row<BlockKind>| {
-        blocks.row(&row, &reserved);
-        if !missing.handles {
-            handles.block(&row);
-        }
-    };
-    let rest = scan(store, &mut tables, restart, row).await?;
-    reading.rest::<BlockKind>(rest, |key| {
-        (ObjectName::of_block(*key), SubjectRow::Block(*key))
-    });
-    let (mut blocks, handles) = tables;
+    let (mut handles, half_handles) = handles.unwrap_or_default();
+    rows.reservations = reservations(store, &mut reading).await?;
+    let counted = (!missing.handles).then_some(&mut handles);
+    let mut blocks = blocks(store, &mut reading, &mut rows, counted).await?;
 
     let mut pools: Vec<Row<PoolKind>> = Vec::new();
     let rest = scan(store, &mut pools, Vec::clear, Vec::push).await?;
@@ -185,7 +174,9 @@ async fn read<S: Datastore>(
         affinities.findings(&blocks, &unclear, &half_affinities, &mut findings);
     }
     check_again(store, &mut findings).await;
+    rows.pools.clone_from(&pools);
     Ok(AuditSnapshot {
+        capacity: Capacity::new(rows, bad.clone()),
         findings: findings.into_iter().collect(),
         released: blocks.released,
         pools,
@@ -194,14 +185,21 @@ async fn read<S: Datastore>(
     })
 }
 
-/// Returns all affinities, and the keys of the half-deleted ones.
+/// Returns all affinities, and the keys of the half-deleted ones. Adds the former to `rows`.
 async fn affinities<S: Datastore>(
     store: &S,
     reading: &mut Reading,
+    rows: &mut AssignmentRows,
 ) -> Result<(AffinityTable, BTreeSet<(Owner, BlockCidr)>), StoreError> {
     let mut affinities = AffinityTable::default();
-    let restart = |all: &mut AffinityTable| *all = AffinityTable::default();
-    let rest = scan(store, &mut affinities, restart, AffinityTable::row).await?;
+    let keep = |all: &mut Vec<Row<AffinityKind>>, row: Row<AffinityKind>| {
+        let extra = Extra::NONE;
+        all.push(Row { extra, ..row });
+    };
+    let rest = scan(store, &mut rows.affinities, Vec::clear, keep).await?;
+    for row in &rows.affinities {
+        affinities.row(row.clone());
+    }
     let half = reading.rest::<AffinityKind>(rest, |key| {
         let row = SubjectRow::Affinity(key.0.clone(), key.1);
         (ObjectName::of_affinity(key), row)
@@ -229,17 +227,51 @@ async fn handles<S: Datastore>(
     Ok(Some((handles, half)))
 }
 
-/// Returns the reserved addresses; none if the store does not serve reservations.
-async fn reserved<S: Datastore>(store: &S, reading: &mut Reading) -> Result<Ranges, StoreError> {
-    let mut nets: Vec<IpNet> = Vec::new();
-    let row =
-        |nets: &mut Vec<IpNet>, row: Row<ReservationKind>| nets.extend(row.value.set().nets());
-    match scan(store, &mut nets, Vec::clear, row).await {
+/// Returns the reservations; none if the store does not serve them.
+async fn reservations<S: Datastore>(
+    store: &S,
+    reading: &mut Reading,
+) -> Result<Vec<Row<ReservationKind>>, StoreError> {
+    let mut rows: Vec<Row<ReservationKind>> = Vec::new();
+    match scan(store, &mut rows, Vec::clear, Vec::push).await {
         Ok(rest) => reading.bad(rest.bad),
         Err(StoreError::NotServed(_)) => {}
         Err(e) => return Err(e),
     }
-    Ok(nets.into_iter().collect())
+    Ok(rows)
+}
+
+/// Returns all blocks, adds them to `rows`, and counts their addresses in `handles`.
+async fn blocks<S: Datastore>(
+    store: &S,
+    reading: &mut Reading,
+    rows: &mut AssignmentRows,
+    handles: Option<&mut HandleTable>,
+) -> Result<BlockTable, StoreError> {
+    type Tables<'a> = (BlockTable, Vec<Row<BlockKind>>, Option<&'a mut HandleTable>);
+    let sets: Vec<AddrSet> = rows.reservations.iter().map(|r| r.value.set()).collect();
+    let reserved: Ranges = sets.iter().flat_map(AddrSet::nets).collect();
+    let mut tables = (BlockTable::default(), Vec::new(), handles);
+    let restart = |(blocks, kept, handles): &mut Tables<'_>| {
+        *blocks = BlockTable::default();
+        kept.clear();
+        if let Some(handles) = handles {
+            handles.forget_blocks();
+        }
+    };
+    let row = |(blocks, kept, handles): &mut Tables<'_>, row: Row<BlockKind>| {
+        blocks.row(&row, &reserved);
+        if let Some(handles) = handles {
+            handles.block(&row);
+        }
+        kept.push(without_owners(row));
+    };
+    let rest = scan(store, &mut tables, restart, row).await?;
+    reading.rest::<BlockKind>(rest, |key| {
+        (ObjectName::of_block(*key), SubjectRow::Block(*key))
+    });
+    rows.blocks = tables.1;
+    Ok(tables.0)
 }
 
 /// Removes findings that no longer hold when their rows are read once more.

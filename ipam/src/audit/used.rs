@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId, TUNNEL_TYPES};
-use ipam_accounting::inventory::{Reporter, Slot};
+use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, TUNNEL_TYPES};
+use ipam_accounting::inventory::{Reporter, ServiceState, Slot};
 use ipam_accounting::judge::InUse;
 use ipam_accounting::set::Ranges;
 use ipam_accounting::{Evidence as _, Inventory, Verdict, judge};
 
 use super::finding::{Finding, FindingKind};
 use super::read::AuditSnapshot;
+use super::scope::{IpamScope, bypasses_ipam, primary};
 use crate::ids::BlockCidr;
 use crate::model::{BlockKind, PoolKind};
 use crate::store::Kind as _;
@@ -22,14 +23,17 @@ const LAUNCHER: &str = "virt-launcher-";
 pub(super) fn used(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
+    scope: &IpamScope,
     findings: &mut BTreeSet<Finding>,
 ) {
     let used = Used {
         snapshot,
         cluster,
+        scope,
         space: Space::of(snapshot),
     };
     used.allocations(findings);
+    used.node_addresses(findings);
     for (ip, _) in cluster.reported() {
         used.reported(ip, findings);
     }
@@ -90,6 +94,7 @@ impl Space {
 struct Used<'a> {
     snapshot: &'a AuditSnapshot,
     cluster: &'a Inventory,
+    scope: &'a IpamScope,
     space: Space,
 }
 
@@ -108,8 +113,8 @@ impl Used<'_> {
                 // An address with several reporters has a finding of its own.
                 if foreign && let [reporter] = self.cluster.reporter_names(allocation.ip).as_slice()
                 {
-                    let message =
-                        format!("reported by {reporter}, allocated to {}", self.owner(slot));
+                    let (owner, hint) = (self.owner(slot), self.fixed_hint(allocation.ip));
+                    let message = format!("reported by {reporter}, allocated to {owner}{hint}");
                     findings.insert(
                         Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
                             .by(self.pods(allocation.ip)),
@@ -120,8 +125,81 @@ impl Used<'_> {
                 {
                     self.tunnel(allocation.ip, node, slot, findings);
                 }
+                findings.extend(self.load_balancer(allocation.ip, slot));
             }
         }
+    }
+
+    /// Reports an address whose Service is known not to use it.
+    fn load_balancer(&self, ip: IpAddr, slot: &Slot) -> Option<Finding> {
+        let (service, state) = self.cluster.service_state(ip, slot)?;
+        let is_unused = !state.is_in_use() && state != ServiceState::Unknown;
+        is_unused.then(|| {
+            let state = state.describe(service);
+            let message = format!("allocated to Service {service}, which {state}");
+            Finding::of_address(FindingKind::ServiceGone, ip, message)
+        })
+    }
+
+    /// Reports the addresses of nodes that a pod, or the tunnel of another node, uses as well.
+    fn node_addresses(&self, findings: &mut BTreeSet<Finding>) {
+        let cluster = self.cluster;
+        // A virtual node has the address of the pod that represents it.
+        for node in cluster.live_nodes().filter(|n| !self.scope.is_virtual(*n)) {
+            let facts = cluster.node_facts(node).into_iter();
+            for &ip in facts.flat_map(|facts| &facts.host.addresses) {
+                let name = cluster.node_text(node);
+                let mut users = cluster.reporter_names(ip);
+                // The kubelet may take the node's own tunnel address for that of the node.
+                users.retain(|user| !matches!(user, Reporter::Node(own) if own == name));
+                let is_ours = self.space.pools.contains(ip) || cluster.blocks_with(ip).count() > 0;
+                if is_ours && !users.is_empty() {
+                    let users = Reporter::join(&users, " and ");
+                    let message = format!("is the address of node {name}, and reported by {users}");
+                    let finding = Finding::of_address(FindingKind::NodeAddressUsed, ip, message);
+                    findings.insert(finding.by(self.pods(ip)));
+                }
+            }
+        }
+    }
+
+    /// Returns the facts of the pods that report an address.
+    fn users(&self, ip: IpAddr) -> impl Iterator<Item = (PodId, &PodFacts)> {
+        let pods = self.cluster.reporters(ip);
+        pods.filter_map(|pod| match self.cluster.pod(pod) {
+            Lookup::Seen(facts) => Some((pod, facts)),
+            _ => None,
+        })
+    }
+
+    /// Returns the end of a message about a conflict that a restart of one of its pods cannot end.
+    fn fixed_hint(&self, ip: IpAddr) -> String {
+        let fixed = self.users(ip).filter(|(_, facts)| bypasses_ipam(facts));
+        let fixed = fixed.map(|(pod, _)| self.cluster.pod_text(pod)).min();
+        fixed.map_or_else(String::new, |pod| {
+            format!(
+                "; the annotation ipAddrsNoIpam gives pod {pod} the same address after a restart, \
+                 so change the annotation, or reserve the address and restart the other user"
+            )
+        })
+    }
+
+    /// Returns whether only pods report an address, as a primary one, and all of them pass a test.
+    fn all_pods(&self, ip: IpAddr, test: impl Fn(&PodFacts) -> bool) -> bool {
+        let passes = |(_, pod): &(PodId, &PodFacts)| primary(pod).contains(&ip) && test(pod);
+        self.cluster.node_reporters(ip).is_empty()
+            && self.users(ip).filter(passes).count() == self.cluster.reporters(ip).count()
+    }
+
+    /// Returns whether an address needs no allocation, because another IPAM has assigned it. With
+    /// host-local, a node may take its tunnel address from its pod CIDR, too.
+    fn is_foreign(&self, ip: IpAddr) -> bool {
+        let foreign = |node| self.scope.is_foreign(self.cluster, node, ip);
+        let of_pod = |(_, pod): (PodId, &PodFacts)| primary(pod).contains(&ip) && foreign(pod.node);
+        let mut nodes = self.cluster.node_reporters(ip).iter();
+        self.scope.of_cluster().is_some()
+            && self.users(ip).all(of_pod)
+            && nodes.all(|node| foreign(Some(*node)))
     }
 
     /// Returns whether an allocation that only nodes report belongs to another owner. A tunnel
@@ -188,18 +266,38 @@ impl Used<'_> {
                 || "not allocated".into(),
                 |slot| format!("allocated to {}", self.owner(slot)),
             );
-            let message = format!("reported by {}, {owner}", reporters());
+            let message = format!(
+                "reported by {}, {owner}{}",
+                reporters(),
+                self.fixed_hint(ip)
+            );
             findings.insert(Finding::of_address(kind, ip, message).by(self.pods(ip)));
         }
+        if !self.is_foreign(ip) {
+            self.placed(ip, allocated.is_some(), findings);
+        }
+    }
+
+    /// Checks that a reported address lies in an enabled pool, and cannot be assigned again.
+    fn placed(&self, ip: IpAddr, is_allocated: bool, findings: &mut BTreeSet<Finding>) {
+        let reporters = || Reporter::join(&self.cluster.reporter_names(ip), " and ");
+        let is_exempt = || self.all_pods(ip, |pod| self.scope.is_exempt(pod));
         if self.space.enabled.contains(ip) {
-            if allocated.is_none() && !self.space.unclear(ip) && !self.is_ending(ip) {
-                let message = format!("reported by {}, not allocated", reporters());
-                findings.insert(
-                    Finding::of_address(FindingKind::UsedUnallocated, ip, message)
-                        .by(self.pods(ip)),
-                );
+            if is_allocated || self.space.unclear(ip) || self.is_ending(ip) {
+                return;
             }
+            let (kind, state) = match is_exempt() {
+                false => (FindingKind::UsedUnallocated, "not allocated"),
+                true if self.snapshot.capacity.reserved().contains(ip) => return,
+                true => (
+                    FindingKind::UsedUnreserved,
+                    "which bypasses IPAM, and not reserved",
+                ),
+            };
+            let message = format!("reported by {}, {state}", reporters());
+            findings.insert(Finding::of_address(kind, ip, message).by(self.pods(ip)));
         } else if self.space.complete
+            && !is_exempt()
             && self
                 .cluster
                 .reporters(ip)
@@ -251,11 +349,7 @@ impl Used<'_> {
         let Lookup::Seen(facts) = self.cluster.pod(pod) else {
             return false;
         };
-        facts
-            .ips
-            .iter()
-            .take(facts.primary.into())
-            .any(|own| *own == ip)
+        primary(facts).contains(&ip)
     }
 
     /// Returns the namespaces and names of the pods that report an address, sorted.
@@ -272,6 +366,9 @@ impl Used<'_> {
 
     /// Describes the owner of an allocation.
     fn owner(&self, slot: &Slot) -> String {
+        if let Some(service) = self.cluster.service_text(slot) {
+            return format!("Service {service}");
+        }
         match slot.class() {
             OwnerClass::Pod(pod) => format!("pod {}", self.cluster.pod_text(pod)),
             OwnerClass::Vm(Some(vm)) => format!("VM {}", self.cluster.vm_text(vm)),

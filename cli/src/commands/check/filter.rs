@@ -122,11 +122,12 @@ impl FilterArgs {
             Some(SubjectRow::Affinity(owner, _)) => fits(&self.node, Some(owner.name())),
             _ => false,
         };
+        let object = &finding.object;
+        let is = |kind: &str, wanted| object.kind == kind && fits(wanted, Some(&object.name));
+        let pool = |cidr| Some(loaded.cache.pool_text(cidr).into());
         namespace
-            && (affinity || any(&self.node, &|cidr| owner(loaded, cidr)))
-            && any(&self.pool, &|cidr| {
-                Some(loaded.cache.pool_text(cidr).into())
-            })
+            && (affinity || is("Node", &self.node) || any(&self.node, &|cidr| owner(loaded, cidr)))
+            && (is("IPPool", &self.pool) || any(&self.pool, &pool))
     }
 }
 

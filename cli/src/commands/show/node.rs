@@ -1,9 +1,10 @@
 //! Blocks of a node.
 
-use ipam::Owner;
 use ipam::assign::DEFAULT_MAX_BLOCKS;
-use ipam::model::AffinityKind;
+use ipam::capacity::{Room, pod_request};
+use ipam::{Family, Owner};
 use ipam_accounting::Time;
+use ipam_accounting::plural::quantity;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -12,7 +13,11 @@ use crate::Error;
 use crate::output::{Item, Screen, TextTable, number, text as column};
 use crate::snapshot::Loaded;
 
-/// Blocks of a node, and how many more the node may claim.
+/// Number of claimable blocks at which counting ends. The limit may be as high as the number of
+/// blocks in an IPv6 pool.
+const MOST_COUNTED: usize = 4096;
+
+/// Blocks of a node, and how many more the node can claim.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeBlocks {
@@ -22,10 +27,13 @@ pub struct NodeBlocks {
     pub exists: bool,
     /// Maximum number of blocks per address family.
     pub limit: u32,
-    /// Number of IPv4 blocks that the node may still claim.
+    /// Number of IPv4 blocks that the node can still claim from its pools, counted up to 4096.
     pub claimable_v4: u32,
-    /// Number of IPv6 blocks that the node may still claim.
+    /// Number of IPv6 blocks that the node can still claim from its pools, counted up to 4096.
     pub claimable_v6: u32,
+    /// Which addresses the next pod on the node would not get, and why.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shortages: Vec<String>,
     /// Blocks of the node.
     pub blocks: Vec<BlockRow>,
 }
@@ -42,7 +50,7 @@ impl Item for NodeBlocks {
 ///
 /// # Errors
 /// Neither a node nor a block has this name.
-pub(super) fn blocks_of(loaded: &Loaded, name: &str) -> Result<NodeBlocks, Error> {
+pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBlocks, Error> {
     let owner = Owner::Host(name.into());
     let text = owner.to_string();
     let blocks: Vec<BlockRow> = utilization(loaded)
@@ -54,30 +62,41 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str) -> Result<NodeBlocks, Error
     if !exists && blocks.is_empty() {
         return Err(Error::NotFound(format!("node {name}")));
     }
-    // Every affinity counts towards the limit, whatever its state.
-    let affinities = loaded.dump.store.rows::<AffinityKind>();
-    let claimed = |v6: bool| {
-        let mine = affinities.iter().filter(|row| row.key.0 == owner);
-        mine.filter(|row| row.key.1.net().network().is_ipv6() == v6)
-            .count() as u32
-    };
-    let config = loaded.config();
-    let limit = match config.max_blocks_per_host {
+    let limit = match loaded.config().max_blocks_per_host {
         0 => DEFAULT_MAX_BLOCKS,
         limit => limit,
     };
-    let claimable = |v6: bool| match exists && config.auto_allocate_blocks {
-        true => limit.saturating_sub(claimed(v6)),
-        false => 0,
-    };
+    let [v4, v6] = rooms(loaded, name, now)?;
+    let usual = loaded.dump.requests.default_families();
+    let shortages = [(4, &v4), (6, &v6)].into_iter();
+    let shortages = shortages
+        .zip(usual.unwrap_or([true, false]))
+        .filter(|(_, is_usual)| *is_usual)
+        .filter_map(|((n, room), _)| {
+            Some(format!("no IPv{n} address: {}", room.shortage.as_ref()?))
+        });
     Ok(NodeBlocks {
         node: name.into(),
         exists,
         limit,
-        claimable_v4: claimable(false),
-        claimable_v6: claimable(true),
+        claimable_v4: v4.claimable.len() as u32,
+        claimable_v6: v6.claimable.len() as u32,
+        shortages: shortages.collect(),
         blocks,
     })
+}
+
+/// Returns the room of a node for IPv4 and for IPv6; none if Calico's IPAM does not serve the node.
+fn rooms(loaded: &Loaded, name: &str, now: Time) -> Result<[Room; 2], Error> {
+    let node = loaded.cache.node_id(name);
+    let node = node.filter(|node| loaded.scope().of_node(*node).is_none());
+    let Some(facts) = node.and_then(|node| loaded.cache.node_facts(node)) else {
+        return Ok(Default::default());
+    };
+    let mut capacity = loaded.capacity()?.for_any_namespace();
+    let request = pod_request(name, facts.host.windows);
+    let room = |family| capacity.room(&request, family, facts.host.labels(), MOST_COUNTED, now);
+    Ok([Family::V4, Family::V6].map(room))
 }
 
 /// Formats the blocks of a node.
@@ -108,9 +127,15 @@ pub(super) fn text(node: &NodeBlocks, now: Time, screen: &Screen) -> String {
     } else {
         " (the Node object does not exist)"
     };
-    let claims = format!(
-        "Node {}{state} may claim {} more IPv4 blocks and {} more IPv6 blocks (limit: {} each).",
-        node.node, node.claimable_v4, node.claimable_v6, node.limit
+    let mut claims = format!(
+        "Node {}{state} can claim {} and {} (limit: {} each).",
+        node.node,
+        quantity(node.claimable_v4, "more IPv4 block", "more IPv4 blocks"),
+        quantity(node.claimable_v6, "more IPv6 block", "more IPv6 blocks"),
+        node.limit
     );
+    for shortage in &node.shortages {
+        claims += &format!(" The next pod gets {shortage}.");
+    }
     format!("{}\n{}", screen.fold(&claims, 0), table.render(screen))
 }

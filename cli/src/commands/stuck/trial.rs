@@ -1,57 +1,55 @@
 //! Assignments in a copy of the IPAM objects, which show why a pod has no address.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use futures::executor::block_on;
-use ipam::assign::AutoAssign;
-use ipam::block::{Attribute, Block};
+use ipam::assign::{AssignIp, AutoAssign};
+use ipam::audit::{IpamScope, OtherIpam};
+use ipam::block::BlockError;
+use ipam::capacity::{Capacity, TrialClock, pod_request};
 use ipam::error::chain;
-use ipam::mem::StoredKind;
-use ipam::model::{AffinityKind, BlockKind, ConfigKind, NodeKind, PoolKind, ReservationKind};
-use ipam::pools::{Family, PoolError, Use, enabled};
-use ipam::store::Scanned;
-use ipam::{Error as IpamError, Ipam, MemStore, Row, StoreError, SystemClock, Table};
-use ipam_accounting::facts::is_windows_handle;
+use ipam::model::PoolKind;
+use ipam::pools::{Family, PoolError, PoolState, enabled};
+use ipam::selector::Labels;
+use ipam::{BlockCidr, Error as IpamError, Ipam, MemStore, Row, StoreError, Time};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::inventory::BlockOwner;
 use ipam_datastore::ApiGroup;
-use ipam_datastore::live::address_requests::{AddressRequest, POOLS};
-use ipam_datastore::wire::{ClusterDetails, Wire as _};
+use ipam_datastore::capabilities::Feature;
+use ipam_datastore::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
+use ipam_datastore::wire::ClusterDetails;
 use ipnet::IpNet;
 
+use super::cause::{Cause, remedy};
 use crate::commands::lock::origin;
 use crate::snapshot::Loaded;
 
-/// Why IPAM has no address for a pod, and what can be done.
-pub(super) struct Shortage {
-    pub reason: String,
-    pub remedy: String,
-}
+const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
+/// Maximum number of empty blocks that are named.
+const NAMED: usize = 3;
 
-impl Shortage {
-    fn locked(origin: &str) -> Self {
-        Self {
-            reason: format!("the datastore is locked ({origin}), so Calico assigns no addresses"),
-            remedy: "run `ipamctl unlock` when the datastore need not be locked any more".into(),
-        }
-    }
-
-    fn no_pool(name: &str) -> Self {
-        let [v4, v6] = POOLS;
-        Self {
-            reason: format!("the pod requests pool {name}, which does not exist"),
-            remedy: format!("correct the annotation {v4} or {v6} of the pod or its namespace"),
-        }
-    }
+/// A pod for which the kubelet tries to set up a sandbox.
+pub(super) struct Waiting<'a> {
+    pub id: PodId,
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub node: NodeId,
+    pub facts: &'a PodFacts,
+    pub request: Result<PodRequest, InvalidAnnotation>,
 }
 
 /// Assigns addresses to waiting pods in a copy of the IPAM objects, by the same rules as in a
 /// cluster. The addresses stay assigned, so that several pods compete as they do in a cluster.
 pub(super) struct Trial<'a> {
     loaded: &'a Loaded,
-    ipam: Ipam<MemStore, SystemClock>,
-    /// Number of addresses that a pod needs of each family.
-    v4: usize,
-    v6: usize,
+    scope: IpamScope,
+    pools: Vec<Row<PoolKind>>,
+    /// The objects before the first assignment.
+    capacity: Capacity,
+    ipam: Ipam<MemStore, TrialClock>,
+    /// Whether a pod needs IPv4, and IPv6, unless an annotation chooses.
+    families: [bool; 2],
+    now: Time,
 }
 
 impl<'a> Trial<'a> {
@@ -59,116 +57,280 @@ impl<'a> Trial<'a> {
     ///
     /// # Errors
     /// The blocks cannot be read.
-    pub fn new(loaded: &'a Loaded) -> Result<Self, StoreError> {
-        fn copy<K: StoredKind>(from: &MemStore, to: &MemStore) {
-            from.rows::<K>()
-                .into_iter()
-                .for_each(|row| to.put(row, false));
-        }
-        let (from, store) = (&loaded.dump.store, MemStore::new());
-        copy::<AffinityKind>(from, &store);
-        copy::<ConfigKind>(from, &store);
-        copy::<NodeKind>(from, &store);
-        copy::<PoolKind>(from, &store);
-        copy::<ReservationKind>(from, &store);
-        let each = &mut |scanned: Scanned<BlockKind>| {
-            if let Scanned::Row(row) = scanned {
-                let value = without_owners(row.value);
-                store.put::<BlockKind>(Row { value, ..row }, false);
-            }
-        };
-        block_on(Table::<BlockKind>::scan(&loaded.rows(), each))?;
-
+    pub fn new(loaded: &'a Loaded, now: Time) -> Result<Self, StoreError> {
+        let (capacity, pools) = (loaded.capacity()?, loaded.pools());
         // A cluster may have pools of a family that its pods do not use.
-        let pools = loaded.pools();
-        let pods = loaded
-            .cache
-            .live_pods()
-            .filter(|(_, pod)| !pod.host_network);
-        let (mut v4, mut v6) = (false, false);
-        for ip in pods.flat_map(|(_, pod)| &pod.ips) {
-            v4 |= ip.is_ipv4();
-            v6 |= ip.is_ipv6();
-        }
-        if !v4 && !v6 {
-            v6 = !enabled(&pools, Family::V6).is_empty();
-            v4 = !v6 || !enabled(&pools, Family::V4).is_empty();
-        }
+        let families = loaded.dump.requests.default_families().unwrap_or_else(|| {
+            let [v4, v6] = FAMILIES.map(|family| !enabled(&pools, family).is_empty());
+            [v4 || !v6, v6]
+        });
         Ok(Self {
             loaded,
-            ipam: Ipam::new(store, SystemClock),
-            v4: v4.into(),
-            v6: v6.into(),
+            scope: loaded.scope(),
+            ipam: capacity.trial(loaded.dump.store.rows(), now),
+            pools,
+            capacity,
+            families,
+            now,
         })
     }
 
-    /// Assigns addresses to a pod. Returns why that fails, or `None` if there are enough addresses.
-    pub fn shortage(
-        &self,
-        namespace: &str,
-        node: &str,
-        request: &AddressRequest,
-    ) -> Option<Shortage> {
-        if let Some(origin) = locked_by(self.loaded) {
-            return Some(Shortage::locked(&origin));
+    /// Returns why a pod waits, after `attempts` sandboxes that still hold addresses.
+    pub fn cause(&mut self, pod: &Waiting<'_>, attempts: usize) -> Cause {
+        let other = self.scope.of_node(pod.node);
+        let is_calico = matches!(other, None | Some(OtherIpam::HostLocal));
+        if let Some(origin) = locked_by(self.loaded).filter(|_| is_calico) {
+            return Cause::locked(&origin);
         }
-        if !request.addresses.is_empty() {
-            return request.addresses.iter().find_map(|ip| self.taken(*ip));
+        if let Some(other) = other {
+            return of_other_ipam(pod, other);
         }
-        let pools = self.loaded.pools();
-        let named = |family| named_pools(&pools, request, family);
-        let (v4, v6) = match (named(Family::V4), named(Family::V6)) {
-            (Ok(v4), Ok(v6)) => (v4, v6),
-            (Err(name), _) | (_, Err(name)) => return Some(Shortage::no_pool(&name)),
+        let request = match &pod.request {
+            Ok(request) => request,
+            Err(annotation) => return Cause::invalid(pod, annotation),
         };
-        let labels = self.loaded.dump.namespaces.get(namespace).cloned();
-        let request = AutoAssign::new(node, Use::Workload)
-            .v4(self.v4)
-            .v6(self.v6)
-            .pools(Family::V4, &v4)
-            .pools(Family::V6, &v6)
-            .namespace(labels.unwrap_or_default());
-        let (reason, error) = match block_on(self.ipam.auto_assign(&request)) {
-            Err(e) => (chain(&e), Some(e)),
-            Ok(assigned) => {
-                let families = [(assigned.v4, Family::V4), (assigned.v6, Family::V6)];
-                families.into_iter().find_map(|(got, family)| {
-                    let got = got?;
-                    Some((got.shortfall(family)?, got.stopped))
-                })?
+        if let Some(ip) = self.held(pod).filter(|_| attempts <= 1) {
+            let reason =
+                format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs");
+            return Cause::other(pod, reason);
+        }
+        let found = match request {
+            PodRequest::Unallocated(_) => Some(Cause::other(
+                pod,
+                format!(
+                    "the pod bypasses IPAM with the annotation {NO_IPAM}, which works only if the \
+                     CNI configuration enables feature_control.ip_addrs_no_ipam"
+                ),
+            )),
+            _ if self.loaded.dump.missing.pools => Some(unknown(pod, "IPPool")),
+            _ if self.lacks_node(pod) => Some(unknown(pod, "Node")),
+            PodRequest::Fixed(ips) => ips.iter().find_map(|ip| self.fixed(pod, *ip)),
+            PodRequest::Any { pools, families } => {
+                self.any(pod, pools, families.unwrap_or(self.families))
             }
         };
+        found.unwrap_or_else(|| self.enough(pod))
+    }
+
+    /// Returns whether a dump has left out the node of a pod.
+    fn lacks_node(&self, pod: &Waiting<'_>) -> bool {
+        let Loaded {
+            dump,
+            cache,
+            cluster,
+            ..
+        } = self.loaded;
+        cluster.is_none() && !dump.completeness.nodes && cache.node_facts(pod.node).is_none()
+    }
+
+    /// Returns an address that the plugin has recorded on a pod, and that is still allocated to it.
+    fn held(&self, pod: &Waiting<'_>) -> Option<IpAddr> {
+        pod.facts.ips.iter().copied().find(|ip| {
+            let mut slots = self.loaded.cache.allocations_at(*ip);
+            slots.any(|(_, _, slot)| slot.class() == OwnerClass::Pod(pod.id))
+        })
+    }
+
+    /// Returns the cause for a pod that has got its addresses in the trial.
+    fn enough(&self, pod: &Waiting<'_>) -> Cause {
+        let dump = &self.loaded.dump;
+        if dump.missing.blocks {
+            return unknown(pod, "IPAMBlock");
+        }
+        let reason = match dump.namespaces.contains_key(pod.namespace) {
+            true => "IPAM has free addresses for the pod, so it waits for something else",
+            false => {
+                "IPAM has free addresses for the pod, unless a label or an annotation of its \
+                 namespace, which is unknown, restricts it to other pools"
+            }
+        };
+        Cause::other(pod, reason.into())
+    }
+
+    /// Returns the name of the node of a pod, its labels, and whether it runs Windows.
+    fn node(&self, pod: &Waiting<'_>) -> (&'a str, Labels, bool) {
+        let cache = &self.loaded.cache;
+        let host = cache.node_facts(pod.node).map(|facts| &facts.host);
+        let labels = host.map(|host| host.labels()).unwrap_or_default();
+        (
+            cache.node_text(pod.node),
+            labels,
+            host.is_some_and(|host| host.windows),
+        )
+    }
+
+    fn refused(&self, e: &IpamError, node: &str) -> Cause {
         let group = self.loaded.dump.group.unwrap_or(ApiGroup::V1);
-        let remedy = match error {
-            Some(e) => remedy(&e, node, group),
-            None if self.loaded.config().strict_affinity => {
+        Cause::shortage(chain(e), remedy(e, node, group))
+    }
+
+    /// Assigns the address that a pod requests. Returns why that fails.
+    fn fixed(&self, pod: &Waiting<'_>, ip: IpAddr) -> Option<Cause> {
+        let (cache, (node, ..)) = (&self.loaded.cache, self.node(pod));
+        let request = AssignIp::new(ip, node);
+        let error = block_on(self.ipam.assign_ip(&request)).err()?;
+        let explain =
+            format!("run `ipamctl explain {ip}` to see whether the address can be released");
+        let correct = format!("correct the annotation {ADDRESSES} of the pod");
+        let (why, remedy) = match (cache.allocations_at(ip).next(), &error) {
+            (Some((_, _, slot)), _) => {
+                let owner = cache.owner_text(slot);
+                let owner = owner.unwrap_or_else(|| "an unknown owner".into());
+                (format!("is allocated to {owner}"), explain)
+            }
+            (_, IpamError::AlreadyAssigned(_)) => (
+                "is in its cooldown, or goes to another waiting pod".into(),
+                format!("run `ipamctl explain {ip}` to see the cooldown and the waiting pods"),
+            ),
+            (_, IpamError::Pool(PoolError::NotInPool(_))) => {
+                ("lies in no enabled pool".into(), correct)
+            }
+            (_, IpamError::Block(BlockError::NotOwner(block, _))) => (
+                format!(
+                    "lies in block {}, and strict affinity keeps it from node {node}",
+                    self.block(*block)
+                ),
+                format!("run the pod on the node of the block, or {correct}"),
+            ),
+            _ => return Some(self.refused(&error, node)),
+        };
+        Some(Cause::shortage(
+            format!("the pod requests address {ip}, which {why}"),
+            remedy,
+        ))
+    }
+
+    /// Returns the CIDR of a block with its owner.
+    fn block(&self, cidr: BlockCidr) -> String {
+        let cache = &self.loaded.cache;
+        match cache.block_of(cidr.net()).map(|(_, block)| block.owner) {
+            Some(BlockOwner::Host(node)) => format!("{cidr} of node {}", cache.node_text(node)),
+            _ => cidr.to_string(),
+        }
+    }
+
+    /// Assigns any address of each family to a pod. Returns why that fails.
+    fn any(
+        &mut self,
+        pod: &Waiting<'_>,
+        named: &[Vec<String>; 2],
+        families: [bool; 2],
+    ) -> Option<Cause> {
+        let (node, labels, windows) = self.node(pod);
+        let namespace = self.loaded.dump.namespaces.get(pod.namespace).cloned();
+        let mut request = pod_request(node, windows)
+            .v4(families[0].into())
+            .v6(families[1].into())
+            .namespace(namespace.unwrap_or_default());
+        // The plugin resolves the pools of both families, whichever it assigns.
+        for (family, named) in FAMILIES.into_iter().zip(named) {
+            match named_pools(&self.pools, named) {
+                Ok(pools) => request = request.pools(family, &pools),
+                Err(name) => return Some(Cause::of_pool(name, "does not exist")),
+            }
+        }
+        let assigned = match block_on(self.ipam.auto_assign(&request)) {
+            Ok(assigned) => assigned,
+            Err(e) => return Some(self.of_pool(&e).unwrap_or_else(|| self.refused(&e, node))),
+        };
+        for (family, got) in FAMILIES.into_iter().zip([assigned.v4, assigned.v6]) {
+            let Some((reason, got)) = got.and_then(|got| Some((got.shortfall(family)?, got)))
+            else {
+                continue;
+            };
+            return Some(match got.stopped {
+                Some(e) => self.of_pool(&e).unwrap_or_else(|| self.refused(&e, node)),
+                None => self.exhausted(reason, &request, family, labels),
+            });
+        }
+        if !windows {
+            return None;
+        }
+        let room = self
+            .capacity
+            .room(&request, Family::V4, labels, 1, self.now);
+        (room.blocks > 0 && !room.has_free).then(|| {
+            let reason = "the blocks of the Windows node are full, and it claims no other if its \
+                          CNI configuration sets windows_use_single_network";
+            Cause::other(pod, reason.into())
+        })
+    }
+
+    /// Returns the cause if an error is about a pool that the pod requests.
+    fn of_pool(&self, e: &IpamError) -> Option<Cause> {
+        let IpamError::Pool(PoolError::Unknown(cidr) | PoolError::WrongFamily(cidr, _)) = e else {
+            return None;
+        };
+        let Some(pool) = self.pools.iter().find(|row| row.value.cidr == Ok(*cidr)) else {
+            return Some(Cause::of_pool(
+                &cidr.to_string(),
+                "is not the CIDR of any pool",
+            ));
+        };
+        let why = match (e, PoolState::of(&self.pools, &pool.key)) {
+            (IpamError::Pool(PoolError::WrongFamily(_, n)), _) => format!("is not an IPv{n} pool"),
+            (_, PoolState::Enabled) => "has blocks that are too small for a Windows node".into(),
+            (_, state) => format!("is {}", state.as_str()),
+        };
+        Some(Cause::of_pool(&pool.key, &why))
+    }
+
+    /// Returns the cause for a request that has found no free address.
+    fn exhausted(
+        &mut self,
+        reason: String,
+        request: &AutoAssign,
+        family: Family,
+        labels: Labels,
+    ) -> Cause {
+        if !self.loaded.config().strict_affinity {
+            let remedy = "run `ipamctl check --only leaked` to find addresses that can be released, \
+                          or add a pool";
+            return Cause::shortage(reason, remedy.into());
+        }
+        let empty = self
+            .capacity
+            .withheld(request, family, labels, NAMED, self.now);
+        let empty: Vec<String> = empty.into_iter().map(|cidr| self.block(cidr)).collect();
+        match self.loaded.capabilities().requirement(Feature::EmptyBlockTakeOver) {
+            Some(needs) if !empty.is_empty() => Cause::shortage(
+                format!("{reason}; taking over an empty block ({}) {needs}", empty.join(", ")),
+                "add a pool, or upgrade Calico: a node keeps its last block even if it is empty".into(),
+            ),
+            _ => Cause::shortage(
+                reason,
                 "run `ipamctl top nodes` to see which nodes have free addresses that only they can \
                  use, or add a pool"
-                    .into()
-            }
-            None => {
-                "run `ipamctl check --only leaked` to find addresses that can be released, or add \
-                 a pool"
-                    .into()
-            }
-        };
-        Some(Shortage { reason, remedy })
+                    .into(),
+            ),
+        }
     }
 }
 
-impl Trial<'_> {
-    /// Returns why a pod cannot get this address, if it is allocated.
-    fn taken(&self, ip: IpAddr) -> Option<Shortage> {
-        let cache = &self.loaded.cache;
-        let (_, _, slot) = cache.allocations_at(ip).next()?;
-        let owner = cache.owner_text(slot);
-        let owner = owner.unwrap_or_else(|| "an unknown owner".into());
-        Some(Shortage {
-            reason: format!("the pod requests address {ip}, which is allocated to {owner}"),
-            remedy: format!(
-                "run `ipamctl explain {ip}` to see whether the address can be released"
-            ),
-        })
+/// Returns the cause for a pod about which a dump says too little.
+fn unknown(pod: &Waiting<'_>, kind: &str) -> Cause {
+    let reason =
+        format!("it is unknown whether IPAM has an address: the dump lacks objects of kind {kind}");
+    Cause::other(pod, reason)
+}
+
+/// Returns the cause for a pod that does not get its address from Calico's IPAM.
+fn of_other_ipam(pod: &Waiting<'_>, other: OtherIpam) -> Cause {
+    let source = format!(
+        "the pod gets its address from {}, not from Calico's IPAM",
+        other.name()
+    );
+    let key = match pod.request {
+        Ok(PodRequest::Fixed(_)) => Some(ADDRESSES),
+        Ok(PodRequest::Unallocated(_)) => Some(NO_IPAM),
+        _ => None,
+    };
+    match key.filter(|_| other == OtherIpam::HostLocal) {
+        Some(key) => Cause::shortage(
+            format!("{source}, so Calico's plugin rejects the annotation {key}"),
+            "remove the annotation from the pod".into(),
+        ),
+        None => Cause::other(pod, source),
     }
 }
 
@@ -179,142 +341,18 @@ pub(super) fn locked_by(loaded: &Loaded) -> Option<String> {
     is_locked.then(|| origin(&ClusterDetails::of(&information).lock_reason))
 }
 
-/// Returns the pools of a family that a pod requests by name or CIDR.
+/// Returns the pools that a pod requests by CIDR or name.
 ///
 /// # Errors
 /// The name of a pool that does not exist.
-pub(super) fn named_pools(
+pub(super) fn named_pools<'a>(
     pools: &[Row<PoolKind>],
-    request: &AddressRequest,
-    family: Family,
-) -> Result<Vec<IpNet>, String> {
-    let cidr = |text: &String| {
+    requested: &'a [String],
+) -> Result<Vec<IpNet>, &'a str> {
+    let cidr = |text: &'a String| {
         let pool = pools.iter().find(|row| row.key == *text);
         let named = pool.and_then(|row| row.value.cidr.clone().ok());
-        named
-            .or_else(|| text.parse().ok())
-            .ok_or_else(|| text.clone())
+        named.or_else(|| text.parse().ok()).ok_or(text.as_str())
     };
-    let requested = &request.pools[usize::from(family == Family::V6)];
     requested.iter().map(cidr).collect()
-}
-
-/// Returns a block in which allocations name neither handle nor owner: an assignment needs neither,
-/// and the blocks of a large cluster have a million of them. Reservations of Windows hosts and
-/// cooldowns are kept.
-fn without_owners(mut block: Block) -> Block {
-    let mut entries: Vec<Attribute> = Vec::new();
-    for index in block.allocations.iter_mut().flatten() {
-        let Some(old) = block.attributes.get(*index as usize) else {
-            continue;
-        };
-        let entry = Attribute {
-            handle: old
-                .handle
-                .clone()
-                .filter(|handle| is_windows_handle(handle)),
-            released_at: old.released_at,
-            ..Attribute::default()
-        };
-        let known = entries.iter().position(|known| *known == entry);
-        *index = known.unwrap_or_else(|| {
-            entries.push(entry);
-            entries.len() - 1
-        }) as u32;
-    }
-    Block {
-        attributes: entries,
-        seqs: BTreeMap::new(),
-        ..block
-    }
-}
-
-/// Returns what can be done about an error.
-fn remedy(e: &IpamError, node: &str, group: ApiGroup) -> String {
-    let suffix = group.api_version().split('/').next().unwrap_or_default();
-    match e {
-        IpamError::BlockLimit(_) => format!(
-            "run `ipamctl check --only leaked --node {node}` to find addresses that can be \
-             released, or raise the limit with `ipamctl configure --max-blocks-per-host`, which \
-             requires strict affinity"
-        ),
-        IpamError::AutoAllocateDisabled => format!(
-            "permit new blocks with `kubectl patch {}.{suffix} default --type merge -p \
-             '{{\"spec\":{{\"autoAllocateBlocks\":true}}}}'`",
-            ConfigKind::plural(group)
-        ),
-        IpamError::Pool(PoolError::NoneForNode(_)) => format!(
-            "compare the labels of the node (`kubectl get node {node} --show-labels`) with the \
-             selectors of the pools (`kubectl get ippools.{suffix} -o yaml`)"
-        ),
-        IpamError::Pool(PoolError::BadSelector(pool, _)) => {
-            format!("correct the selector with `kubectl edit ippools.{suffix} {pool}`")
-        }
-        IpamError::Pool(_) => "run `ipamctl show` to see which pools are enabled".into(),
-        IpamError::InvalidConfig(_) => {
-            "correct the IPAM configuration with `ipamctl configure`".into()
-        }
-        IpamError::NodeNotFound(_) => format!(
-            "run `kubectl get node {node}`; if the node does not return, delete the pod, so that \
-             it is scheduled again"
-        ),
-        _ => "run `ipamctl check --only findings` to see which IPAM objects are damaged".into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_remedy_names_a_command() {
-        for error in [
-            IpamError::BlockLimit(20),
-            IpamError::AutoAllocateDisabled,
-            IpamError::Pool(PoolError::NoneForNode("n".into())),
-            IpamError::Pool(PoolError::BadSelector("p".into(), "x".into())),
-            IpamError::Pool(PoolError::NoQualifiedPool("x".into())),
-            IpamError::InvalidConfig("x".into()),
-            IpamError::NodeNotFound("n".into()),
-            IpamError::UnplacedBlock("IPAMBlock/x".into()),
-        ] {
-            for group in [ApiGroup::V1, ApiGroup::V3] {
-                let text = remedy(&error, "node-1", group);
-                let command = text.split('`').nth(1).unwrap_or_default();
-                let program = command.split(' ').next();
-                assert!(matches!(program, Some("kubectl" | "ipamctl")), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn blocks_without_owners_have_the_same_free_addresses() {
-        let cidr = "10.0.0.0/29".parse().expect("a block");
-        let mut block = Block::new(cidr, None, 1).expect("fits");
-        let of = |handle: &str, released_at| Attribute {
-            handle: Some(handle.into()),
-            released_at,
-            ..Attribute::default()
-        };
-        let released = Some(chrono::DateTime::UNIX_EPOCH);
-        block.attributes = vec![
-            of("a", None),
-            of("windows-reserved-ipam-handle", None),
-            of("b", None),
-            of("c", released),
-        ];
-        block.allocations[..5].copy_from_slice(&[Some(0), Some(2), Some(3), Some(1), Some(2)]);
-        block.unallocated = vec![5, 6, 7];
-        let less = without_owners(block.clone());
-        assert_eq!(less.attributes.len(), 3);
-        let state = |block: &Block| -> Vec<_> {
-            let entries = block.allocated().map(|(ordinal, entry)| {
-                let is_windows = entry.handle.as_deref().is_some_and(is_windows_handle);
-                (ordinal, entry.released_at, is_windows)
-            });
-            entries.collect()
-        };
-        assert_eq!(state(&less), state(&block));
-        assert_eq!(less.unallocated, block.unallocated);
-    }
 }

@@ -12,6 +12,7 @@ use crate::state::policy::Mode;
 /// Renders the banners. `state` is `None` if the main loop was not asked.
 pub fn banners(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
     html! {
+        @if let Some(note) = &report.note { p.banner { "Note: " (note) "." } }
         @if report.simulated { p.banner {
             "Simulation: no cluster is changed." } }
         @if report.mode == Some(Mode::Audit) { p.banner {
@@ -82,6 +83,7 @@ mod tests {
         let mut report = PassSummary {
             simulated: true,
             leader: "ipam-0".into(),
+            note: Some("this is a Canal cluster".into()),
             finished: Some(Time::UNIX_EPOCH),
             brake: json!({ "due": 7 }),
             config: json!([{ "key": "server.adminListen", "value": "[::]:8080" }]),
@@ -92,6 +94,7 @@ mod tests {
         let html = banners(None, &report).into_string();
         for part in [
             "Simulation: no cluster is changed",
+            "Note: this is a Canal cluster.",
             "port-forward pod/ipam-0 8080",
             "#ipamreleasesbraked",
             "upTo: 7, until: &quot;1970-01-01T01:00:00Z",

@@ -113,7 +113,10 @@ fn closed_gates_name_their_reason() {
         ),
         (
             not_served(&IPAM),
-            Some("the API server serves no IPAM objects of Calico"),
+            Some(
+                "the API server serves no IPAM objects of Calico: Calico is not installed or \
+                         keeps its data in etcd, so the operator can release nothing",
+            ),
         ),
         (
             vec![Update::Sync(

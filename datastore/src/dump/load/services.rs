@@ -16,15 +16,6 @@ impl Loader<'_> {
         self.services.insert(key, facts);
     }
 
-    /// Records whether the Services of a cluster could be listed.
-    pub(crate) fn services_listed(&mut self, permitted: bool) {
-        if permitted {
-            return self.listed(KIND);
-        }
-        let note = "listing Services is not permitted, so load-balancer addresses are unknown";
-        self.notes.push(note.into());
-    }
-
     /// Returns the Services. If all are in one namespace, the others were probably not listed.
     pub(super) fn take_services(&mut self) -> Services {
         let mut services = std::mem::take(&mut self.services);

@@ -1,0 +1,135 @@
+//! Reasons for which a pod waits, each with its remedy.
+
+use ipam::Error as IpamError;
+use ipam::audit::FindingKind;
+use ipam::model::ConfigKind;
+use ipam::pools::PoolError;
+use ipam_datastore::requests::{InvalidAnnotation, POOLS};
+use ipam_datastore::wire::Wire as _;
+use ipam_datastore::{ApiGroup, advice};
+
+use super::trial::Waiting;
+
+/// Why a pod waits, and what can be done.
+pub(super) struct Cause {
+    /// Whether IPAM has no address for the pod, or refuses its request.
+    pub is_shortage: bool,
+    pub reason: String,
+    pub remedy: String,
+}
+
+impl Cause {
+    pub fn shortage(reason: String, remedy: String) -> Self {
+        Self {
+            is_shortage: true,
+            reason,
+            remedy,
+        }
+    }
+
+    /// Returns a cause that lies outside of IPAM, or is unknown.
+    pub fn other(pod: &Waiting<'_>, reason: String) -> Self {
+        let Waiting {
+            namespace, name, ..
+        } = pod;
+        Self {
+            is_shortage: false,
+            reason,
+            remedy: format!(
+                "read the events of the pod with `kubectl describe pod -n {namespace} {name}`"
+            ),
+        }
+    }
+
+    pub fn locked(origin: &str) -> Self {
+        Self {
+            is_shortage: true,
+            reason: format!("the datastore is locked ({origin}), so Calico assigns no addresses"),
+            remedy: "run `ipamctl unlock` when the datastore need not be locked any more".into(),
+        }
+    }
+
+    pub fn invalid(pod: &Waiting<'_>, annotation: &InvalidAnnotation) -> Self {
+        let remedy = match annotation.of_namespace {
+            true => format!(
+                "correct the annotation with `kubectl edit namespace {}`",
+                pod.namespace
+            ),
+            false => {
+                "correct the annotation of the pod, and of the template from which it was made"
+                    .into()
+            }
+        };
+        Self::shortage(annotation.to_string(), remedy)
+    }
+
+    /// Returns the cause for a requested pool that cannot be used.
+    pub fn of_pool(name: &str, why: &str) -> Self {
+        let [v4, v6] = POOLS;
+        Self::shortage(
+            format!("the pod requests pool {name}, which {why}"),
+            format!("correct the annotation {v4} or {v6} of the pod or its namespace"),
+        )
+    }
+}
+
+/// Returns what can be done about an error.
+pub(super) fn remedy(e: &IpamError, node: &str, group: ApiGroup) -> String {
+    let suffix = group.api_version().split('/').next().unwrap_or_default();
+    match e {
+        IpamError::BlockLimit(_) => format!(
+            "run `ipamctl check --only leaked --node {node}` to find addresses that can be \
+             released, or raise the limit with `ipamctl configure --max-blocks-per-host`, which \
+             requires strict affinity"
+        ),
+        IpamError::AutoAllocateDisabled => format!(
+            "permit new blocks with `kubectl patch {}.{suffix} default --type merge -p \
+             '{{\"spec\":{{\"autoAllocateBlocks\":true}}}}'`",
+            ConfigKind::plural(group)
+        ),
+        IpamError::Pool(PoolError::NoneForNode(_)) => format!(
+            "compare the labels of the node (`kubectl get node {node} --show-labels`) with the \
+             selectors of the pools (`kubectl get ippools.{suffix} -o yaml`)"
+        ),
+        IpamError::Pool(PoolError::BadSelector(pool, _)) => {
+            format!("correct the selector with `kubectl edit ippools.{suffix} {pool}`")
+        }
+        IpamError::StrictAffinityRequired => advice(FindingKind::StrictAffinityRequired).into(),
+        IpamError::Pool(_) => "run `ipamctl show` to see which pools are enabled".into(),
+        IpamError::InvalidConfig(_) => {
+            "correct the IPAM configuration with `ipamctl configure`".into()
+        }
+        IpamError::NodeNotFound(_) => format!(
+            "run `kubectl get node {node}`; if the node does not return, delete the pod, so that \
+             it is scheduled again"
+        ),
+        _ => "run `ipamctl check --only findings` to see which IPAM objects are damaged".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_remedy_names_a_command() {
+        for error in [
+            IpamError::BlockLimit(20),
+            IpamError::AutoAllocateDisabled,
+            IpamError::StrictAffinityRequired,
+            IpamError::Pool(PoolError::NoneForNode("n".into())),
+            IpamError::Pool(PoolError::BadSelector("p".into(), "x".into())),
+            IpamError::Pool(PoolError::NoQualifiedPool("x".into())),
+            IpamError::InvalidConfig("x".into()),
+            IpamError::NodeNotFound("n".into()),
+            IpamError::UnplacedBlock("IPAMBlock/x".into()),
+        ] {
+            for group in [ApiGroup::V1, ApiGroup::V3] {
+                let text = remedy(&error, "node-1", group);
+                let command = text.split('`').nth(1).unwrap_or_default();
+                let program = command.split(' ').next();
+                assert!(matches!(program, Some("kubectl" | "ipamctl")), "{text}");
+            }
+        }
+    }
+}

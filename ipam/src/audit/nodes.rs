@@ -1,0 +1,275 @@
+//! Finds nodes that can get no address for a pod or a tunnel, and tunnel addresses that their nodes
+//! no longer need.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::{NodeFacts, NodeId, TUNNEL_TYPES};
+use ipnet::IpNet;
+
+use super::finding::{Finding, FindingKind, ObjectName};
+use super::read::AuditSnapshot;
+use super::scope::{IpamScope, is_workload, primary};
+use crate::Error;
+use crate::assign::AutoAssign;
+use crate::capacity::{Capacity, Shortage, pod_request};
+use crate::clock::Time;
+use crate::model::{BlockKind, Config, NodeKind, PoolKind, ReservationKind};
+use crate::pools::{Enabled, Family, PoolError, Use, deselects, enabled};
+use crate::selector::Labels;
+use crate::store::Kind as _;
+
+/// What an audit needs to know about an installation of Calico.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Installation {
+    /// The IPAM configuration; `None` if it is unknown.
+    pub config: Option<Config>,
+    /// Whether Calico was installed as Canal.
+    pub is_canal: bool,
+    /// Whether a node that finds no unclaimed block takes over an empty one.
+    pub takes_over: bool,
+    /// The pools that need tunnels; `None` if they are unknown.
+    pub tunnel_pools: Option<TunnelPools>,
+}
+
+/// Names of the pools by their encapsulation.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct TunnelPools {
+    /// Pools with IP in IP.
+    pub ipip: BTreeSet<String>,
+    /// Pools with VXLAN.
+    pub vxlan: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Ipip,
+    Vxlan,
+    Wireguard,
+}
+
+/// Mode and family of each of the [`TUNNEL_TYPES`].
+const TUNNELS: [(Mode, Family); 5] = [
+    (Mode::Ipip, Family::V4),
+    (Mode::Vxlan, Family::V4),
+    (Mode::Vxlan, Family::V6),
+    (Mode::Wireguard, Family::V4),
+    (Mode::Wireguard, Family::V6),
+];
+
+/// Adds the findings about nodes.
+pub(super) fn nodes(
+    snapshot: &AuditSnapshot,
+    cluster: &Inventory,
+    scope: &IpamScope,
+    installation: &Installation,
+    now: Time,
+    findings: &mut BTreeSet<Finding>,
+) {
+    // What cannot be decoded has a finding of its own, and may be what a node needs.
+    let read = [BlockKind::NAME, PoolKind::NAME, ReservationKind::NAME];
+    let is_unclear = snapshot.bad.iter().any(|b| read.contains(&b.kind.as_str()));
+    if is_unclear || snapshot.missing.blocks || snapshot.missing.pools {
+        return;
+    }
+    let capacity = snapshot.capacity.clone().for_any_namespace();
+    let mut check = NodeCheck {
+        cluster,
+        installation,
+        capacity: capacity
+            .with_config(installation.config.clone().unwrap_or_default())
+            .with_take_over(installation.takes_over),
+        pools: [Family::V4, Family::V6].map(|family| enabled(&snapshot.pools, family)),
+        now,
+        findings,
+    };
+    let families = usual_families(cluster, &check.pools);
+    for id in cluster.live_nodes().filter(|id| !scope.is_virtual(*id)) {
+        let Some(facts) = cluster.node_facts(id) else {
+            continue;
+        };
+        let (name, labels) = (cluster.node_text(id), facts.host.labels());
+        let node = Node {
+            id,
+            name,
+            facts,
+            labels,
+        };
+        if scope.of_cluster().is_none() && !snapshot.pools.is_empty() {
+            families
+                .iter()
+                .for_each(|family| check.pods(&node, *family));
+        }
+        // A Windows node takes its tunnel address from the addresses that it keeps in its block.
+        if let Some(modes) = &installation.tunnel_pools
+            && !facts.host.windows
+            && !facts.unclear
+        {
+            (0..TUNNELS.len()).for_each(|tunnel| check.tunnel(&node, tunnel, modes));
+        }
+    }
+}
+
+/// Returns the families that most pods have: a cluster may have pools of another one. Without pods,
+/// returns IPv6 if only that has pools.
+fn usual_families(cluster: &Inventory, [v4, v6]: &[Vec<Enabled>; 2]) -> Vec<Family> {
+    let (mut all, mut with) = (0usize, [0usize; 2]);
+    for (_, pod) in cluster.live_pods().filter(|(_, pod)| pod.vouches()) {
+        let ips = primary(pod);
+        all += usize::from(!ips.is_empty());
+        with[0] += usize::from(ips.iter().any(IpAddr::is_ipv4));
+        with[1] += usize::from(ips.iter().any(IpAddr::is_ipv6));
+    }
+    let families = [Family::V4, Family::V6].into_iter().zip(with);
+    match all {
+        0 if v4.is_empty() && !v6.is_empty() => vec![Family::V6],
+        0 => vec![Family::V4],
+        _ => Vec::from_iter(families.filter(|(_, n)| 2 * n > all).map(|(f, _)| f)),
+    }
+}
+
+struct Node<'a> {
+    id: NodeId,
+    name: &'a str,
+    facts: &'a NodeFacts,
+    labels: Labels,
+}
+
+struct NodeCheck<'a> {
+    cluster: &'a Inventory,
+    installation: &'a Installation,
+    capacity: Capacity,
+    /// Enabled pools of IPv4, and of IPv6.
+    pools: [Vec<Enabled>; 2],
+    now: Time,
+    findings: &'a mut BTreeSet<Finding>,
+}
+
+impl NodeCheck<'_> {
+    fn pools(&self, family: Family) -> &[Enabled] {
+        &self.pools[usize::from(family == Family::V6)]
+    }
+
+    fn add(&mut self, kind: FindingKind, node: &Node<'_>, message: String) {
+        let object = ObjectName::new(NodeKind::NAME, node.name);
+        self.findings.insert(Finding::new(kind, object, message));
+    }
+
+    fn shortage(&mut self, node: &Node<'_>, request: &AutoAssign, of: Family) -> Option<Shortage> {
+        let labels = node.labels.clone();
+        self.capacity
+            .room(request, of, labels, 1, self.now)
+            .shortage
+    }
+
+    /// Returns a shortage as text, with an empty block that this Calico does not take over.
+    fn reason(
+        &mut self,
+        node: &Node<'_>,
+        request: &AutoAssign,
+        of: Family,
+        why: &Shortage,
+    ) -> String {
+        let labels = node.labels.clone();
+        match self
+            .capacity
+            .withheld(request, of, labels, 1, self.now)
+            .first()
+        {
+            Some(block) => {
+                format!("{why}; block {block} is empty, but this version of Calico takes over none")
+            }
+            None => why.to_string(),
+        }
+    }
+
+    /// Checks that the next pod on a node gets an address of a family.
+    fn pods(&mut self, node: &Node<'_>, family: Family) {
+        // An unknown configuration may have strict affinity.
+        let windows = node.facts.host.windows && self.installation.config.is_some();
+        let request = pod_request(node.name, windows);
+        match self.shortage(node, &request, family) {
+            None => {}
+            Some(Shortage::Refused(Error::StrictAffinityRequired)) => {
+                let message = "runs Windows, and gets no address while strictAffinity is false";
+                self.add(FindingKind::StrictAffinityRequired, node, message.into());
+            }
+            // These are not the fault of the node, and are reported once.
+            Some(Shortage::Refused(
+                Error::InvalidConfig(_) | Error::Pool(PoolError::BadSelector(..)),
+            )) => {}
+            Some(Shortage::Refused(Error::Pool(_))) if self.names_pools(node, family) => {}
+            Some(why) => {
+                let why = self.reason(node, &request, family, &why);
+                let message = format!("the next pod gets no IPv{} address: {why}", family.number());
+                self.add(FindingKind::NodeWithoutRoom, node, message);
+            }
+        }
+    }
+
+    /// Returns whether pods on a node that no pool selects have addresses of an enabled pool. They
+    /// probably name the pool in an annotation, and need no other.
+    fn names_pools(&self, node: &Node<'_>, family: Family) -> bool {
+        let slots = self.cluster.allocations_of(node.id);
+        let mut blocks = slots.filter(|(_, _, slot)| is_workload(slot.class()));
+        blocks.any(|(_, block, _)| {
+            let mut pools = self.pools(family).iter();
+            pools.any(|pool| pool.cidr.contains(&block.cidr))
+        })
+    }
+
+    /// Returns the pools from which calico-node takes the address of a tunnel; none if the node
+    /// does not need the tunnel.
+    fn tunnel_pools(&self, node: &Node<'_>, tunnel: usize, modes: &TunnelPools) -> Vec<IpNet> {
+        let (mode, family) = TUNNELS[tunnel];
+        let needs = |pool: &&Enabled| match mode {
+            Mode::Ipip => modes.ipip.contains(&pool.name),
+            Mode::Vxlan => modes.vxlan.contains(&pool.name),
+            Mode::Wireguard => node.facts.host.wireguard[usize::from(family == Family::V6)],
+        };
+        let pools = self.pools(family).iter().filter(needs);
+        let pools = pools.filter(|pool| !deselects(pool, &node.labels));
+        pools.map(|pool| pool.cidr).collect()
+    }
+
+    /// Checks that a node has or can get the address of a tunnel that it needs, and has none of a
+    /// tunnel that it does not need.
+    fn tunnel(&mut self, node: &Node<'_>, tunnel: usize, modes: &TunnelPools) {
+        let (cluster, (mode, family)) = (self.cluster, TUNNELS[tunnel]);
+        let mut reported = node.facts.tunnels.iter();
+        let is_reported = reported.any(|t| usize::from(t.tunnel) == tunnel);
+        let pools = self.tunnel_pools(node, tunnel, modes);
+        // A node may go on reporting an address after all pools have changed to the other mode.
+        let is_replaced = match mode {
+            Mode::Ipip => modes.ipip.is_empty() && !modes.vxlan.is_empty(),
+            Mode::Vxlan => modes.vxlan.is_empty() && !modes.ipip.is_empty(),
+            Mode::Wireguard => false,
+        };
+        if is_reported && !is_replaced {
+            return;
+        }
+        let slots = cluster.allocations_of(node.id);
+        let slots = slots.filter(|(_, _, slot)| slot.tunnel() == Some(tunnel));
+        let allocated: Vec<IpAddr> = slots.map(|(_, block, slot)| block.ip(slot)).collect();
+        let (name, kind) = (node.name, TUNNEL_TYPES[tunnel]);
+        if pools.is_empty() {
+            let message = format!("allocated to node {name} as {kind}, which it no longer needs");
+            let unused = |ip| Finding::of_address(FindingKind::TunnelUnused, ip, message.clone());
+            self.findings.extend(allocated.into_iter().map(unused));
+        } else if allocated.is_empty() {
+            let request = AutoAssign::new(name, Use::Tunnel).pools(family, &pools);
+            match self.shortage(node, &request, family) {
+                // A node takes no tunnel address if no pool allows that use.
+                None | Some(Shortage::Refused(Error::InvalidConfig(_) | Error::Pool(_))) => {}
+                Some(why) => {
+                    let why = self.reason(node, &request, family, &why);
+                    let message = format!("needs an address as {kind}, and gets none: {why}");
+                    self.add(FindingKind::TunnelWithoutRoom, node, message);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Which pods get their addresses from Calico's IPAM.
+//!
+//! The CNI configuration decides that, and is a file on each node, so it is inferred from the
+//! addresses of the pods. A cluster that has lost its blocks must not pass for one that never had
+//! any: addresses in a pool count as Calico's unless something shows another source.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::set::Ranges;
+
+use super::some_names;
+use super::unclear::MissingKinds;
+
+/// What assigns the addresses of pods instead of Calico's IPAM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OtherIpam {
+    /// The plugin host-local, from the pod CIDR of each node, as in Canal.
+    HostLocal,
+    /// Another network plugin, from ranges outside of all pools.
+    Plugin,
+    /// The provider of a virtual node.
+    VirtualNode,
+}
+
+impl OtherIpam {
+    /// Returns the source of the addresses as a noun phrase.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::HostLocal => "host-local (the podCIDR of each node)",
+            Self::Plugin => "another network plugin",
+            Self::VirtualNode => "the provider of a virtual node",
+        }
+    }
+}
+
+/// The pods that get their addresses from Calico's IPAM. By default, all do.
+#[derive(Clone, Debug, Default)]
+pub struct IpamScope {
+    /// What assigns the addresses on all other nodes, if Calico's IPAM does not.
+    other: Option<OtherIpam>,
+    virtual_nodes: BTreeSet<NodeId>,
+    is_canal: bool,
+    /// Addresses of all pools; `None` if some may be unknown.
+    pools: Option<Ranges>,
+}
+
+/// Returns the addresses of a pod's primary interface.
+pub(super) fn primary(pod: &PodFacts) -> &[IpAddr] {
+    &pod.ips[..pod.ips.len().min(pod.primary.into())]
+}
+
+/// Returns whether an annotation gives a pod its addresses without an allocation.
+pub(super) fn bypasses_ipam(pod: &PodFacts) -> bool {
+    pod.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam)
+}
+
+/// Returns whether an allocation is that of a pod or VM.
+pub(super) fn is_workload(class: OwnerClass) -> bool {
+    matches!(class, OwnerClass::Pod(_) | OwnerClass::Vm(_))
+}
+
+/// Returns whether Calico's IPAM has given a pod one of its primary addresses.
+fn is_served(cluster: &Inventory, (pod, facts): (PodId, &PodFacts)) -> bool {
+    let ips = primary(facts).iter();
+    let mut slots = ips.flat_map(|ip| cluster.allocations_at(*ip));
+    slots.any(|(_, _, slot)| match slot.class() {
+        OwnerClass::Pod(owner) => owner == pod,
+        class => matches!(class, OwnerClass::Vm(_) | OwnerClass::Unowned),
+    })
+}
+
+impl IpamScope {
+    /// Infers the scope. `missing` are the kinds that the cache may lack, and `is_canal` says
+    /// whether Calico was installed as Canal.
+    pub fn of(cluster: &Inventory, missing: MissingKinds, is_canal: bool) -> Self {
+        let is_virtual = |node: &NodeId| {
+            let mut slots = cluster.allocations_of(*node);
+            cluster.node_facts(*node).is_some_and(|f| f.host.is_virtual)
+                && !slots.any(|(_, _, slot)| is_workload(slot.class()))
+        };
+        let pools = cluster.tracker.pools().map(|(_, _, cidr)| cidr);
+        let pools: Option<Ranges> = pools.collect();
+        let mut scope = Self {
+            other: None,
+            virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
+            is_canal,
+            pools: pools.filter(|_| !missing.pools && !cluster.holds.unknown_pools),
+        };
+        scope.other = scope.infer(cluster);
+        scope
+    }
+
+    /// Returns what has given most pods their addresses, if no pod has one from Calico's IPAM.
+    fn infer(&self, cluster: &Inventory) -> Option<OtherIpam> {
+        let running = || cluster.live_pods().filter(|(_, pod)| pod.vouches());
+        let may_be_served = cluster.holds.all_blocks || !cluster.holds.blocks.is_empty();
+        if may_be_served || running().any(|pod| is_served(cluster, pod)) {
+            return None;
+        }
+        let (mut all, mut host_local, mut plugin) = (0, 0, 0);
+        for (_, pod) in running().filter(|(_, pod)| !self.is_exempt(pod)) {
+            let Some(ip) = primary(pod).first() else {
+                continue;
+            };
+            all += 1;
+            match self.source(cluster, pod.node, *ip) {
+                Some(OtherIpam::HostLocal) => host_local += 1,
+                Some(_) => plugin += 1,
+                None => {}
+            }
+        }
+        match all {
+            0 => self.is_canal.then_some(OtherIpam::HostLocal),
+            _ if 2 * (host_local + plugin) <= all => None,
+            _ if host_local >= plugin => Some(OtherIpam::HostLocal),
+            _ => Some(OtherIpam::Plugin),
+        }
+    }
+
+    /// Returns the other source to which an address on a node points.
+    fn source(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> Option<OtherIpam> {
+        let facts = node.and_then(|node| cluster.node_facts(node));
+        let cidrs = facts.map_or(&[][..], |facts| &facts.host.pod_cidrs);
+        if cidrs.iter().any(|cidr| cidr.contains(&ip)) || cidrs.is_empty() && self.is_canal {
+            return Some(OtherIpam::HostLocal);
+        }
+        let is_outside = self.pools.as_ref().is_some_and(|pools| !pools.contains(ip));
+        is_outside.then_some(OtherIpam::Plugin)
+    }
+
+    /// Returns whether an address on a node has come from the other source of the cluster.
+    pub(super) fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
+        self.other.is_some() && self.source(cluster, node, ip).is_some()
+    }
+
+    /// Returns whether a pod has its addresses without an allocation in any cluster: by an
+    /// annotation, or on a virtual node.
+    pub(super) fn is_exempt(&self, pod: &PodFacts) -> bool {
+        bypasses_ipam(pod) || pod.node.is_some_and(|node| self.is_virtual(node))
+    }
+
+    /// Returns whether a provider runs the pods of a node somewhere else.
+    pub(super) fn is_virtual(&self, node: NodeId) -> bool {
+        self.virtual_nodes.contains(&node)
+    }
+
+    /// Returns what assigns the addresses of the cluster's pods, if Calico's IPAM does not.
+    pub fn of_cluster(&self) -> Option<OtherIpam> {
+        self.other
+    }
+
+    /// Returns what assigns the addresses of the pods on a node, if Calico's IPAM does not.
+    pub fn of_node(&self, node: NodeId) -> Option<OtherIpam> {
+        let is_virtual = self.is_virtual(node);
+        is_virtual.then_some(OtherIpam::VirtualNode).or(self.other)
+    }
+
+    /// Returns one sentence that says which pods are outside the scope and what follows from that;
+    /// `None` if there are none.
+    pub fn describe(&self, cluster: &Inventory) -> Option<String> {
+        if let Some(other) = self.other {
+            let cluster = match other {
+                OtherIpam::HostLocal if self.is_canal => "this is a Canal cluster: ",
+                _ => "",
+            };
+            return Some(format!(
+                "{cluster}pods get their addresses from {}, not from Calico's IPAM, so only \
+                 collisions and what Calico allocates itself, such as tunnel addresses, can be \
+                 checked and released",
+                other.name()
+            ));
+        }
+        let nodes = self.virtual_nodes.iter();
+        let mut names: Vec<String> = nodes.map(|node| cluster.node_text(*node).into()).collect();
+        names.sort_unstable();
+        let noun = if names.len() == 1 { "node" } else { "nodes" };
+        (!names.is_empty()).then(|| {
+            format!(
+                "pods on the virtual {noun} {} get their addresses from a provider, not from \
+                 Calico's IPAM, so they are only checked for collisions",
+                some_names(&names)
+            )
+        })
+    }
+}
