@@ -9,7 +9,24 @@ permissions:
   contents: read
 
 jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        working-directory: tests/long
+        run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
+
   long:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     container:
@@ -21,4 +38,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - run: tests/run long
+      - run: tests/run long "$PART"
+        env:
+          PART: ${{ matrix.part }}

@@ -82,8 +82,8 @@ alerts! {
     IPAMAddressConflict Critical "10m"
         "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used\"}) > 0"
         "Several pods or nodes may use the same address"
-        "{{ $value }} addresses are used by a pod or node other than their owner, or by several of \
-         them (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. \
+        "Addresses that are used by a pod or node other than their owner, or by several of \
+         them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. \
          Run `ipamctl check` to list them.";
     IPAMPoolFull Warning "10m"
         "M(ipam_ippool_available) == 0 and on (cluster, ippool) M(ipam_ippool_allocatable) == 1"
@@ -115,14 +115,14 @@ alerts! {
          --configuration` to see the cooldown. Lower `ipCooldownSeconds`, or add a pool.";
     IPAMBlockLimitReached Warning "15m"
         "M(ipam_nodes_at_block_limit) > 0"
-        "{{ $value }} nodes have reached the limit of IPv{{ $labels.ip_version }} blocks per node"
+        "Nodes at the limit of IPv{{ $labels.ip_version }} blocks per node: {{ $value }}"
         "When the blocks of these nodes are full, new pods there get no address, even if the pool \
          has some. Run `ipamctl top nodes --limit 0` to see the blocks of each node. Raise \
          `maxBlocksPerHost`, or spread the pods over more nodes.";
     IPAMLeaksNotReclaimed Warning "1h"
         "M(ipam_gc_leaks{state=\"due\"}) > 0"
         "Leaked addresses of IP pool {{ $labels.ippool }} are not released"
-        "{{ $value }} addresses are due for release, but stay allocated, and no pod can use them. \
+        "Addresses that are due for release, but stay allocated and unusable: {{ $value }}. \
          Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the \
          reasons.";
     IPAMLeaksHigh Warning "15m"
@@ -150,7 +150,7 @@ alerts! {
          addresses.";
     IPAMDepartedNodesStuck Warning "2h"
         "M(ipam_departed_nodes{state=~\"due|in[-_]use|unknown|cooling\"}) > 0"
-        "{{ $value }} deleted nodes still have blocks or addresses ({{ $labels.state }})"
+        "Deleted nodes that still have blocks or addresses: {{ $value }} ({{ $labels.state }})"
         "These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to \
          find the nodes, and `ipamctl explain node/NAME` for the reason.";
     IPAMFindings Warning "3h"

@@ -8,7 +8,10 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
-        apt-get install -y -qq --no-install-recommends npm python3-pip
+        apt-get install -y -qq --no-install-recommends npm python3-pip python3-venv
+        # Without this, rust-toolchain.toml would replace the container's version by the newest.
+        echo "RUSTUP_TOOLCHAIN=$RUST_VERSION" >> "$GITHUB_ENV"
+        rustup component add --toolchain "$RUST_VERSION" clippy rustfmt
     - uses: actions/setup-go@v6
       with:
         go-version-file: tests/tools/go.mod

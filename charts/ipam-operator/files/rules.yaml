@@ -19,7 +19,7 @@ groups:
       severity: critical
   - alert: IPAMAddressConflict
     annotations:
-      description: '{{ $value }} addresses are used by a pod or node other than their owner, or by several of them (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl check` to list them.'
+      description: 'Addresses that are used by a pod or node other than their owner, or by several of them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl check` to list them.'
       runbook_url: docs/runbooks.md#ipamaddressconflict
       summary: Several pods or nodes may use the same address{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"}) > 0
@@ -66,14 +66,14 @@ groups:
     annotations:
       description: When the blocks of these nodes are full, new pods there get no address, even if the pool has some. Run `ipamctl top nodes --limit 0` to see the blocks of each node. Raise `maxBlocksPerHost`, or spread the pods over more nodes.
       runbook_url: docs/runbooks.md#ipamblocklimitreached
-      summary: '{{ $value }} nodes have reached the limit of IPv{{ $labels.ip_version }} blocks per node{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
+      summary: 'Nodes at the limit of IPv{{ $labels.ip_version }} blocks per node: {{ $value }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: max without (instance, pod, container, endpoint, service) (ipam_nodes_at_block_limit{job="ipam-operator"}) > 0
     for: 15m
     labels:
       severity: warning
   - alert: IPAMLeaksNotReclaimed
     annotations:
-      description: '{{ $value }} addresses are due for release, but stay allocated, and no pod can use them. Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the reasons.'
+      description: 'Addresses that are due for release, but stay allocated and unusable: {{ $value }}. Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the reasons.'
       runbook_url: docs/runbooks.md#ipamleaksnotreclaimed
       summary: Leaked addresses of IP pool {{ $labels.ippool }} are not released{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state="due"}) > 0
@@ -111,7 +111,7 @@ groups:
     annotations:
       description: These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to find the nodes, and `ipamctl explain node/NAME` for the reason.
       runbook_url: docs/runbooks.md#ipamdepartednodesstuck
-      summary: '{{ $value }} deleted nodes still have blocks or addresses ({{ $labels.state }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
+      summary: 'Deleted nodes that still have blocks or addresses: {{ $value }} ({{ $labels.state }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: max without (instance, pod, container, endpoint, service) (ipam_departed_nodes{job="ipam-operator", state=~"due|in[-_]use|unknown|cooling"}) > 0
     for: 2h
     labels:

@@ -147,7 +147,7 @@ keys! {
     "brake.allow" ValueKind::Allow, "null", live, None,
         "Number of addresses that may be released although the circuit breaker is engaged, and the \
          end of this permission, at most 24h ahead. Example: {upTo: 812, until: \
-         2026-11-30T12:00:00Z}.";
+         YYYY-MM-DDThh:mm:ssZ}.";
     "brake.departed.maxShare" ValueKind::Share(0.01, 1.0), "0.5", live, None,
         "Share of nodes that may disappear within `brake.departed.window`. Above it, addresses of \
          the missing nodes wait for the leak grace period.";

@@ -104,8 +104,8 @@ impl Running {
     }
 
     fn stop(&mut self, signal: &str) {
-        let done = Command::new("kill")
-            .args([signal, &self.child.id().to_string()])
+        let done = Command::new("sh")
+            .args(["-c", &format!("kill {signal} {}", self.child.id())])
             .status()
             .expect("runs");
         assert!(

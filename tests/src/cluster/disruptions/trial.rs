@@ -147,7 +147,7 @@ async fn last(
     let planned = Duration::from_secs(seconds);
     while clock.elapsed() < planned || !missing.is_empty() {
         missing.retain(|(reaction, before)| count(cluster, *reaction) <= *before);
-        let in_time = clock.elapsed() < planned.max(REACTION) || missing.is_empty();
+        let in_time = clock.elapsed() < planned.max(speed::limit(REACTION)) || missing.is_empty();
         assert!(
             in_time,
             "{name}: no {missing:?}\n{}",

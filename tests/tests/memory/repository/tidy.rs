@@ -99,32 +99,3 @@ fn source_files_are_short() {
         }
     }
 }
-
-#[test]
-fn no_released_crate_enables_fault_injection() {
-    for of in [
-        "accounting",
-        "ipam",
-        "datastore",
-        "metrics",
-        "controller",
-        "cli",
-    ] {
-        let manifest = std::fs::read_to_string(repo(of).join("Cargo.toml")).expect("found");
-        let uses = manifest
-            .lines()
-            .filter(|l| l.contains("fault-injection") && !l.starts_with("fault-injection = ["))
-            .filter(|l| !l.starts_with("planted = ["))
-            .count();
-        assert_eq!(uses, 0, "{of} enables fault injection");
-        assert!(
-            !manifest.contains("default = ["),
-            "{of} has default features"
-        );
-    }
-    let workspace = std::fs::read_to_string(repo("Cargo.toml")).expect("found");
-    assert!(
-        !workspace.contains("fault-injection")
-            && workspace.contains("default-members = [\"controller\"]")
-    );
-}

@@ -153,7 +153,7 @@ fn an_undecodable_block_quarantines_its_handles_and_its_node() {
             &[("[0, 1, null, null]", "[0, 1, null, null, null]")],
             "5 entries",
         ),
-        (&[("[0, 1, null, null]", "[0]")], "1 entries"),
+        (&[("[0, 1, null, null]", "[0]")], "1 entry"),
         (&[("cidr: 10.0.0.0/30", "cidr: rubbish")], "spec.cidr"),
         (
             &[("sequenceNumber: 9\n", "sequenceNumber: -9\n")],
