@@ -104,6 +104,7 @@ impl Running {
     }
 
     fn stop(&mut self, signal: &str) {
+        // Every shell has `kill`, but not every system has the program.
         let done = Command::new("sh")
             .args(["-c", &format!("kill {signal} {}", self.child.id())])
             .status()

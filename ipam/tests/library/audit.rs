@@ -434,9 +434,9 @@ fn plain(store: &MemStore) -> BTreeSet<Compared> {
             let [counted, there] =
                 [&row.value.blocks, &truth].map(|counts| counts.get(block).copied().unwrap_or(0));
             if counted != there {
-                let message = format!(
-                    "counts {counted} addresses in block {block}, but the block has {there}"
-                );
+                let noun = if counted == 1 { "address" } else { "addresses" };
+                let message =
+                    format!("counts {counted} {noun} in block {block}, but the block has {there}");
                 found.insert((
                     FindingKind::HandleCount,
                     name.clone(),
