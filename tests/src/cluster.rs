@@ -5,7 +5,7 @@
 //! and inject its [`faults`]. The Helm chart is installed, and [`operators`] runs the operator's
 //! program for each pod of its Deployment. Meanwhile, [`checker`] checks every write to etcd.
 //!
-//! [`scenario`] runs the texts below `tests/cluster`.
+//! [`scenario`] runs the texts below `controller/tests/cluster/scenarios`.
 
 pub mod agents;
 pub mod checker;

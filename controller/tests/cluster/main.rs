@@ -1,4 +1,4 @@
-//! Runs the scenarios below `tests/cluster` on a cluster with real controllers.
+//! Runs the texts in the folder `scenarios` on a cluster with real controllers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -68,7 +68,7 @@ async fn run(group: ApiGroup) {
     let _alone = ALONE.lock().await;
     let cluster = start(group, limits()).await;
     let only = std::env::var("SCENARIO").unwrap_or_default();
-    let scenarios: Vec<_> = files("tests/cluster", &["txt"])
+    let scenarios: Vec<_> = files("controller/tests/cluster/scenarios", &["txt"])
         .into_iter()
         .map(|(path, text)| {
             let name = path.file_stem().expect("a name").display().to_string();

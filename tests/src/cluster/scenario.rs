@@ -1,4 +1,5 @@
-//! Scenarios as texts: one step per line, explained in `tests/cluster/README.md`.
+//! Scenarios as texts: one step per line, explained in
+//! `controller/tests/cluster/scenarios/README.md`.
 //!
 //! Each scenario has its own namespace and nodes, so that all of them can run at the same time.
 
