@@ -1,4 +1,4 @@
-//! The texts in the folder `scenarios`, in memory and on a real API server, in both API groups.
+//! The scenarios of `tests/scenarios`, in memory and on a real API server, in both API groups.
 
 use ipam_datastore::ApiGroup;
 use ipam_tests::control_plane::ControlPlane;
@@ -7,9 +7,7 @@ use ipam_tests::script;
 /// Returns the name and the text of every scenario. `SCENARIOS` selects another folder, such as
 /// `tests/cases` or `tests/cases/leaks`.
 fn scenarios() -> Vec<(String, String)> {
-    script::cases(
-        &std::env::var("SCENARIOS").unwrap_or_else(|_| "tests/tests/server/scenarios".into()),
-    )
+    script::cases(&std::env::var("SCENARIOS").unwrap_or_else(|_| "tests/scenarios".into()))
 }
 
 /// Returns whether a scenario needs an API server.
