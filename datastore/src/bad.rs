@@ -193,6 +193,13 @@ mod tests {
         holds([&QuarantinedObject::new(kind, &object, &error)], rows)
     }
 
+    /// The empty blocks of such a pool would otherwise count as those of a deleted one.
+    #[test]
+    fn a_pool_makes_the_list_of_pools_incomplete() {
+        assert!(quarantined("IPPool", json!({}), None).unknown_pools);
+        assert!(!quarantined("IPReservation", json!({}), None).unknown_pools);
+    }
+
     #[test]
     fn an_affinity_quarantines_its_block_and_its_node() {
         let held = quarantined(
