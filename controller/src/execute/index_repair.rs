@@ -69,6 +69,11 @@ impl IndexRepair {
         }
     }
 
+    /// Lets the first audit wait until `until`, unless a time is already set.
+    pub(crate) fn delay_first(&mut self, until: Time) {
+        self.next.get_or_insert(until);
+    }
+
     /// Schedules a retry at `until`, because an audit or a repair has failed.
     pub fn postpone(&mut self, until: Time) {
         (self.next, self.is_retry) = (Some(until), true);

@@ -24,6 +24,10 @@ use crate::threads::{self, ThreadError};
 /// Delay before an audit that could not be read is retried.
 const AUDIT_RETRY: TimeDelta = TimeDelta::minutes(5);
 
+/// The first audit of a standby waits for this fraction of the interval: a minute by default.
+/// Replicas start together, and their audits would otherwise always coincide.
+const STANDBY_DELAY_DIVISOR: i32 = 60;
+
 /// Deadline for reading the objects of an audit.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
@@ -86,6 +90,10 @@ impl Operator {
     ) -> bool {
         let now = context.clocks.both();
         let wanted = self.config.index_repair != IndexRepairMode::Off;
+        if !self.active {
+            let delay = self.config.audit_interval / STANDBY_DELAY_DIVISOR;
+            self.index_repair.delay_first(now.steady + delay);
+        }
         if wanted && self.audit.is_none() && self.index_repair.due(now.steady) {
             // Reading all blocks, handles and affinities of a large cluster takes much processor
             // time.

@@ -306,6 +306,20 @@ async fn audit_starts_if_enabled_and_due_and_wakes_the_loop_at_its_end() {
 }
 
 #[tokio::test]
+async fn standby_audits_a_minute_later_than_a_leader() {
+    let mut test = Loop::new(QUIET, |config| {
+        config.index_repair = IndexRepairMode::Report;
+    });
+    test.operator.set_active(false);
+    for (seconds, begins) in [(0, false), (30, false), (30, true)] {
+        test.later(TimeDelta::seconds(seconds));
+        test.keep_up().await;
+        assert_eq!(test.operator.audit.is_some(), begins);
+    }
+    test.audited().await;
+}
+
+#[tokio::test]
 async fn failed_audit_is_retried_after_five_minutes() {
     let mut test = Loop::new(QUIET, |_| {});
     test.operator.audited(

@@ -13,7 +13,10 @@ async fn standby_takes_over_in_time() {
     let installed = Installed::new(
         ApiGroup::V3,
         "examples/leaky-cluster.v3.yaml",
-        &["--set", "config.gc.leakGracePeriod=1h"],
+        &[
+            "--set",
+            "config.gc.leakGracePeriod=1h,config.gc.auditInterval=5m",
+        ],
     )
     .await;
     for name in ["ipam-0", "ipam-1"] {
@@ -51,7 +54,7 @@ async fn standby_takes_over_in_time() {
     let (_, active) = get(&one, "/metrics").expect("answers");
     assert!(of_the_cluster.iter().all(|name| active.contains(name)));
 
-    // A standby runs audits, too: nothing else lists handles.
+    // A standby runs audits, too, after a delay: nothing else lists handles.
     let audits =
         "ipam_operator_api_requests_total{verb=\"list\",resource=\"ipamhandles\",code=\"2xx\"}";
     until("the second replica has run an audit", async || {
