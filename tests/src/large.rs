@@ -1,7 +1,8 @@
 //! The operator as a process, on a real API server with 100 000 pods.
 //!
-//! [`run`] compares its time and CPU usage with those of a plain reader of the same streams on the
-//! same server, and prints a table of checks. `tests/large` builds and runs it.
+//! [`run`] compares its time and CPU usage with those of a plain reader of the same kinds on the
+//! same server, and with those of an earlier release, and prints a table of checks.
+//! `tests/large` builds and runs it.
 
 mod fill;
 mod fixture;
@@ -14,4 +15,4 @@ pub mod reader;
 pub(crate) mod report;
 mod run;
 
-pub use run::{LargeOptions, Variant, run};
+pub use run::{LargeOptions, run};

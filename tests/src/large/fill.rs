@@ -1,23 +1,26 @@
-//! Writes the objects of the large cluster to an API server.
+//! Writes the objects of the large cluster. Pods and handles are written straight into etcd, which
+//! takes a fraction of the time.
 
+use data_encoding::BASE64;
 use futures::{StreamExt as _, stream};
 use ipam::MonotonicClock;
 use ipam::model::{
     AffinityKind, BlockKind, ClusterInfo, ClusterKind, Config, ConfigKind, HandleKind,
 };
-use ipam::store::Table;
+use ipam::store::{Row, Table};
 use ipam_datastore::KubeStore;
+use ipam_datastore::wire::encode;
 use kube::Client;
 use serde_json::{Value, json};
 
 use super::objects;
-use crate::control_plane::{ControlPlane, create, create_namespace, replace};
+use crate::control_plane::{ControlPlane, create, create_namespace, get, replace};
 use crate::say;
 
 /// Requests that are in flight at once.
 const WRITERS: usize = 6;
-/// How many objects are written between two lines about progress.
-const PROGRESS: usize = 20_000;
+/// Number of objects in one transaction of etcd.
+const BATCH: usize = 100;
 
 async fn each<T, F: Future<Output = ()>>(
     what: &str,
@@ -29,12 +32,6 @@ async fn each<T, F: Future<Output = ()>>(
     let mut writes = stream::iter(items.map(write)).buffer_unordered(WRITERS);
     while writes.next().await.is_some() {
         done += 1;
-        if done % PROGRESS == 0 {
-            say(format!(
-                "  {done} {what} after {} s",
-                clock.elapsed().as_secs()
-            ));
-        }
     }
     say(format!(
         "  {done} {what} written in {} s",
@@ -43,8 +40,7 @@ async fn each<T, F: Future<Output = ()>>(
 }
 
 /// Creates an object and then its status, which the API server does not accept together. Then
-/// removes the managed fields: they are nearly as large as the rest, and the measurements assume
-/// pods of 2.7 kB.
+/// removes the managed fields, which the pods lack, too.
 async fn with_status(client: &Client, path: &str, mut object: Value) {
     let status = object
         .as_object_mut()
@@ -61,8 +57,8 @@ async fn with_status(client: &Client, path: &str, mut object: Value) {
     replace(client, &own, &stored).await;
 }
 
-/// Writes all objects.
-pub async fn fill(plane: &ControlPlane) {
+/// Writes the objects of a cluster with this number of nodes, and stops the API server.
+pub async fn fill(plane: &mut ControlPlane, nodes: u32) {
     let (client, store) = (
         &plane.client().await,
         &KubeStore::new(plane.connection().await, plane.group),
@@ -99,11 +95,11 @@ pub async fn fill(plane: &ControlPlane) {
         create_namespace(client, &objects::namespace(number)).await;
     })
     .await;
-    each("nodes", 0..objects::NODES, |node| {
+    each("nodes", 0..nodes, |node| {
         with_status(client, "/api/v1/nodes", objects::node(node))
     })
     .await;
-    each("blocks", 0..objects::NODES, async |node| {
+    each("blocks", 0..nodes, async |node| {
         let (key, block) = objects::block(node);
         Table::<BlockKind>::create(store, &key, block)
             .await
@@ -114,19 +110,50 @@ pub async fn fill(plane: &ControlPlane) {
             .expect("an affinity is created");
     })
     .await;
-    each("handles", objects::handles(), async |(key, handle)| {
-        Table::<HandleKind>::create(store, &key, handle)
-            .await
-            .expect("a handle is created");
-    })
-    .await;
-    each("pods", objects::places(), async |place| {
-        let pod = objects::pod(place);
-        let path = format!(
-            "/api/v1/namespaces/{}/pods",
-            pod["metadata"]["namespace"].as_str().expect("a namespace")
-        );
-        with_status(client, &path, pod).await;
+    pods_and_handles(plane, store, nodes).await;
+}
+
+async fn pods_and_handles(plane: &mut ControlPlane, store: &KubeStore, nodes: u32) {
+    // The first handle shows what the API server adds to an object.
+    let (group, mut handles) = (plane.group, objects::handles(nodes));
+    let (key, value) = handles.next().expect("a handle");
+    let first = Table::<HandleKind>::create(store, &key, value).await;
+    let first = first.expect("a handle is created");
+    let path = format!("/apis/{}/ipamhandles", group.api_version());
+    let list: Value = (plane.client().await.request(get(&path)).await).expect("listed");
+    let added = &list["items"][0]["metadata"];
+    plane.stop_server();
+    let name = group.api_version().split('/').next().expect("a group");
+    let handles = handles.map(|(key, value)| {
+        let row = Row::<HandleKind> {
+            key,
+            value,
+            extra: ipam::store::Extra::NONE,
+            ..first.clone()
+        };
+        let mut handle = Value::Object(encode(&row, group));
+        for field in ["generation", "managedFields"] {
+            handle["metadata"][field] = added[field].clone();
+        }
+        (format!("{name}/ipamhandles"), handle)
+    });
+    let pods = objects::places(nodes).map(objects::pod).map(|pod| {
+        let namespace = pod["metadata"]["namespace"].as_str().expect("a namespace");
+        (format!("pods/{namespace}"), pod)
+    });
+    let mut puts = (handles.chain(pods).zip(0..)).map(|((folder, mut object), number)| {
+        let metadata = &mut object["metadata"];
+        metadata["uid"] = objects::uid(number).into();
+        metadata["creationTimestamp"] = added["creationTimestamp"].clone();
+        let name = metadata["name"].as_str().expect("a name");
+        let key = BASE64.encode(format!("/registry/{folder}/{name}").as_bytes());
+        let value = BASE64.encode(object.to_string().as_bytes());
+        json!({ "requestPut": { "key": key, "value": value } })
+    });
+    let batch = || Some(Vec::from_iter(puts.by_ref().take(BATCH))).filter(|b| !b.is_empty());
+    let (etcd, batches) = (&plane.etcd_client(), std::iter::from_fn(batch));
+    each("batches of pods and handles", batches, async |batch| {
+        create(etcd, "/v3/kv/txn", &json!({ "success": batch })).await;
     })
     .await;
 }

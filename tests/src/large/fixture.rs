@@ -9,14 +9,14 @@ use super::fill::fill;
 use crate::control_plane::{ControlPlane, snapshot};
 use crate::say;
 
-/// Returns the folder with the data. The first use creates the data, which takes minutes.
-pub async fn fixture(group: ApiGroup) -> PathBuf {
+/// Returns the folder with the data. The first use creates the data.
+pub async fn fixture(group: ApiGroup, nodes: u32) -> PathBuf {
     let sources = [include_str!("objects.rs"), include_str!("fill.rs")];
     let create = async {
         say("filling a cluster for the first time");
-        let plane = ControlPlane::start(group).await;
-        fill(&plane).await;
+        let mut plane = ControlPlane::start(group).await;
+        fill(&mut plane, nodes).await;
         plane
     };
-    snapshot("large", group, &sources, create).await
+    snapshot(&format!("large-{nodes}"), group, &sources, create).await
 }

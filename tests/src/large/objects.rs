@@ -58,7 +58,7 @@ pub fn namespace(number: u32) -> String {
 
 /// Returns the number of the first pod of a node, or the number of all pods for the node after the
 /// last.
-fn first_pod(node: u32) -> u32 {
+pub fn first_pod(node: u32) -> u32 {
     node * (PODS / NODES) + node / 2
 }
 
@@ -72,9 +72,9 @@ pub struct NodePlace {
     ordinal: u32,
 }
 
-/// Returns every pod, node by node.
-pub fn places() -> impl Iterator<Item = NodePlace> {
-    (0..NODES).flat_map(|node| {
+/// Returns every pod of the first `nodes` nodes, node by node.
+pub fn places(nodes: u32) -> impl Iterator<Item = NodePlace> {
+    (0..nodes).flat_map(|node| {
         let first = first_pod(node);
         (first..first_pod(node + 1)).map(move |pod| NodePlace {
             pod,
@@ -277,7 +277,8 @@ fn pod_status(place: NodePlace) -> Value {
     })
 }
 
-fn uid(seed: u64) -> String {
+/// Returns a UID that depends on `seed` only.
+pub fn uid(seed: u64) -> String {
     let digits = hex(seed, 32);
     format!(
         "{}-{}-{}-{}-{}",
@@ -366,11 +367,11 @@ pub fn block(node: u32) -> (BlockCidr, Block) {
     (cidr, block)
 }
 
-/// Returns every handle: of pods, of tunnels, of leaks, and of nothing.
-pub fn handles() -> impl Iterator<Item = (HandleId, Handle)> {
-    let pods = places().map(|place| (handle_id(place.pod), place.node));
-    let tunnels = (0..NODES).map(|node| (tunnel_handle(node), node));
-    let leaks = (0..NODES)
+/// Returns every handle of the first `nodes` nodes: of pods, of tunnels, of leaks, and of nothing.
+pub fn handles(nodes: u32) -> impl Iterator<Item = (HandleId, Handle)> {
+    let pods = places(nodes).map(|place| (handle_id(place.pod), place.node));
+    let tunnels = (0..nodes).map(|node| (tunnel_handle(node), node));
+    let leaks = (0..nodes)
         .filter(|node| leaks(*node))
         .map(|node| (handle_id(PODS + node / 2), node));
     let orphans = (0..ORPHANS).map(|n| (handle_id(PODS + LEAKS + n), n));

@@ -11,6 +11,7 @@ use tokio::time::{interval, timeout};
 
 use super::probe::{Health, ask, watch_health};
 use super::process::{Memory, cpu_seconds, limit_memory, memory, signal};
+use crate::control_plane::ControlPlane;
 use crate::say;
 
 /// Maximum time until the operator is ready, and from then until the end of its first audit.
@@ -27,6 +28,42 @@ pub struct Spent {
     pub seconds: f64,
     /// CPU seconds, in user and kernel mode.
     pub cpu: f64,
+    /// CPU seconds of the API server in this time.
+    pub server: f64,
+    /// CPU seconds of etcd in this time.
+    pub etcd: f64,
+}
+
+/// The start of a measurement.
+#[derive(Clone, Debug)]
+pub struct Start {
+    pub clock: MonotonicClock,
+    /// Process ids of the API server and of etcd, each with its CPU seconds.
+    servers: [(String, f64); 2],
+}
+
+impl Start {
+    pub fn now(plane: &ControlPlane) -> Self {
+        let servers = ["server.pid", "etcd.pid"].map(|file| {
+            let pid = std::fs::read_to_string(plane.file(file)).expect("a process id");
+            let cpu = cpu_seconds(pid.trim()).expect("the process runs");
+            (pid.trim().to_owned(), cpu)
+        });
+        let clock = MonotonicClock::start();
+        Self { clock, servers }
+    }
+
+    /// Returns what was spent since the start, with these CPU seconds of the client.
+    pub fn spent(&self, cpu: f64) -> Spent {
+        let since = |(pid, before): &(String, f64)| cpu_seconds(pid).expect("runs") - before;
+        let [server, etcd] = self.servers.each_ref().map(since);
+        Spent {
+            seconds: self.clock.elapsed().as_secs_f64(),
+            cpu,
+            server,
+            etcd,
+        }
+    }
 }
 
 /// Measurements of an operator; stages that the operator did not reach are `None` or empty.
@@ -58,12 +95,17 @@ impl Measured {
         let at = |spent: Option<Spent>| {
             spent.map_or_else(
                 || "never".into(),
-                |s| format!("{:.2} s, {:.2} s of CPU", s.seconds, s.cpu),
+                |s| {
+                    format!(
+                        "{:.2} s, CPU {:.2} s, server {:.2} s",
+                        s.seconds, s.cpu, s.server
+                    )
+                },
             )
         };
         let (took, when) = self.health.longest;
         format!(
-            "operator: ready {}; first audit {}; peak until ready {:.0} MiB, in total {:.0} MiB; \
+            "ready {}; first audit {}; peak until ready {:.0} MiB, in total {:.0} MiB; \
              {} threads; {} probes of /healthz, longest {} ms (at {:.1} s)",
             at(self.ready),
             at(self.audited),
@@ -77,8 +119,8 @@ impl Measured {
     }
 }
 
-/// Observes an operator that was started together with `clock`, and stops it. The operator is
-/// killed if more than `limit` MiB are resident.
+/// Observes an operator that was started at `start`, and stops it after its first audit, or with
+/// `settle` a minute later. The operator is killed if more than `limit` MiB are resident.
 #[expect(
     clippy::disallowed_methods,
     reason = "measurements have threads of their own"
@@ -87,17 +129,23 @@ pub fn observe(
     runtime: &Runtime,
     mut child: Child,
     port: u16,
-    clock: MonotonicClock,
+    start: &Start,
     limit: f64,
+    settle: bool,
 ) -> Measured {
-    let pid = child.id();
+    let (pid, clock) = (child.id(), start.clock);
     let mut measured = Measured::default();
     std::thread::scope(|scope| {
         let ((stop_health, health_stops), (stop_memory, memory_stops)) =
             (mpsc::channel(), mpsc::channel());
         let health = scope.spawn(move || watch_health(port, clock, &health_stops));
         let limited = scope.spawn(move || limit_memory(pid, limit, clock, &memory_stops));
-        runtime.block_on(stages(&mut child, port, clock, &mut measured));
+        runtime.block_on(async {
+            stages(&mut child, port, start, &mut measured).await;
+            if settle && timeout(SETTLE, ended(&mut child)).await.is_err() {
+                measured.settled = memory(pid);
+            }
+        });
         drop::<mpsc::Sender<()>>(stop_health);
         measured.health = health.join().expect("the probes end");
         drop::<mpsc::Sender<()>>(stop_memory);
@@ -145,15 +193,10 @@ async fn wait<T>(
     None
 }
 
-/// Waits until the operator is ready, has audited, and has settled.
-async fn stages(child: &mut Child, port: u16, clock: MonotonicClock, measured: &mut Measured) {
+/// Waits until the operator is ready and has audited.
+async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Measured) {
     let (id, pid) = (child.id(), child.id().to_string());
-    let spent = || {
-        Some(Spent {
-            seconds: clock.elapsed().as_secs_f64(),
-            cpu: cpu_seconds(&pid)?,
-        })
-    };
+    let spent = || Some(start.spent(cpu_seconds(&pid)?));
     let ready = || matches!(ask(port, "/readyz"), Ok((200, _))).then_some(());
     if wait(
         "/readyz to answer 200",
@@ -177,7 +220,7 @@ async fn stages(child: &mut Child, port: u16, clock: MonotonicClock, measured: &
     let Some(page) = wait(
         "the metrics of the first audit",
         child,
-        Duration::from_millis(500),
+        Duration::from_millis(250),
         audited,
     )
     .await
@@ -185,12 +228,6 @@ async fn stages(child: &mut Child, port: u16, clock: MonotonicClock, measured: &
         return;
     };
     (measured.audited, measured.metrics) = (spent(), page);
-    match timeout(SETTLE, ended(child)).await {
-        Ok(status) => say(format!(
-            "the operator ended by itself after its first audit, with {status}"
-        )),
-        Err(_) => measured.settled = memory(id),
-    }
 }
 
 /// Returns the sum of all series of a name; labels that a series must have follow the name, as

@@ -1,14 +1,13 @@
 //! A plain reader of the objects that the operator reads. Its time and CPU usage are the reference
 //! for the limits of the operator.
 //!
-//! It opens the same watches and lists with the same client (TLS, HTTP, credentials), with a
-//! concurrent task for each kind. It splits watches into lines and reads the pages of lists as
-//! bytes, and discards both without decoding them: the end of an initial set is recognised by the
-//! start of its line, and the next page by the text after `"continue":`.
+//! It lists the same kinds with the same client (TLS, HTTP, credentials), with a concurrent task
+//! for each kind. Each list is one consistent response in the cheapest encoding, and is discarded
+//! without being decoded.
 
 use std::process::Command;
 
-use futures::{AsyncBufReadExt as _, TryFutureExt as _};
+use futures::TryFutureExt as _;
 use ipam::MonotonicClock;
 use ipam_datastore::ApiGroup;
 use ipam_datastore::live::{Access, Connection};
@@ -20,14 +19,11 @@ use tokio::task::JoinSet;
 use super::process::cpu_seconds;
 use crate::control_plane::get;
 
-/// Number of objects per page, as in the requests of the operator.
-const PAGE: usize = 500;
+const ACCEPT: &str = "application/vnd.kubernetes.protobuf, application/json";
 
 /// Amount of data read, with the time and CPU time used.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Read {
-    /// Number of objects; only watches count them.
-    pub objects: u64,
     /// Size of the responses in bytes.
     pub bytes: u64,
     /// Seconds from the start of the process.
@@ -74,66 +70,21 @@ fn audited(group: ApiGroup) -> Vec<String> {
 /// Error of a reader.
 pub type ReaderFailure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Reads the complete initial set of a watch, or the pages of a list if the server does not support
-/// such watches.
-async fn set(client: Client, path: String) -> Result<Read, ReaderFailure> {
-    let query = "watch=1&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=";
-    let lines = match client.request_stream(get(&format!("{path}?{query}"))).await {
-        Err(kube::Error::Api(status)) if status.code == 422 => return pages(client, path).await,
-        answer => answer?,
-    };
-    let (mut lines, mut line, mut read) = (std::pin::pin!(lines), Vec::new(), Read::default());
-    loop {
-        line.clear();
-        let n = lines.read_until(b'\n', &mut line).await?;
-        if n == 0 {
-            return Err(format!("{path}: the watch ended before its initial set").into());
-        }
-        read.bytes += n as u64;
-        if line.starts_with(br#"{"type":"BOOKMARK""#) {
-            return Ok(read);
-        }
-        read.objects += 1;
-    }
+/// Reads a list, and returns its size.
+async fn list(client: Client, path: String) -> Result<u64, ReaderFailure> {
+    let mut request = get(&path);
+    (request.headers_mut()).insert(http::header::ACCEPT, ACCEPT.parse()?);
+    let body = client.request_stream(request).await?;
+    Ok(futures::io::copy_buf(body, &mut futures::io::sink()).await?)
 }
 
-/// Reads a list page by page.
-async fn pages(client: Client, path: String) -> Result<Read, ReaderFailure> {
-    let (mut read, mut query) = (Read::default(), format!("limit={PAGE}"));
-    loop {
-        let page = client.request_text(get(&format!("{path}?{query}"))).await?;
-        read.bytes += page.len() as u64;
-        match next(&page) {
-            Some(token) => query = format!("limit={PAGE}&continue={token}"),
-            None => return Ok(read),
-        }
-    }
-}
-
-/// Returns the token of the next page from the metadata of a list, which precedes or follows the
-/// items.
-fn next(page: &str) -> Option<&str> {
-    let key = r#""continue":""#;
-    let (before, after) = (page.find(r#""items":"#)?, page.rfind(']')?);
-    let token = [&page[..before], &page[after..]]
-        .into_iter()
-        .find_map(|part| part.split_once(key))?
-        .1;
-    token.split('"').next().filter(|token| !token.is_empty())
-}
-
-async fn all<F: Future<Output = Result<Read, ReaderFailure>> + Send + 'static>(
-    client: &Client,
-    paths: Vec<String>,
-    read: impl Fn(Client, String) -> F,
-) -> Result<Read, ReaderFailure> {
+async fn all(client: &Client, paths: Vec<String>) -> Result<Read, ReaderFailure> {
     let (mut tasks, mut sum) = (JoinSet::new(), Read::default());
     for path in paths {
-        tasks.spawn(read(client.clone(), path.clone()).map_err(move |e| format!("{path}: {e}")));
+        tasks.spawn(list(client.clone(), path.clone()).map_err(move |e| format!("{path}: {e}")));
     }
     while let Some(done) = tasks.join_next().await {
-        let read = done.expect("a reader does not panic")?;
-        (sum.objects, sum.bytes) = (sum.objects + read.objects, sum.bytes + read.bytes);
+        sum.bytes += done.expect("a reader does not panic")?;
     }
     Ok(sum)
 }
@@ -153,12 +104,11 @@ pub async fn read(
         cpu: cpu_seconds("self").expect("counted"),
         ..read
     };
-    let sets = taken(all(&client, followed(group), set).await?);
-    let lists = all(&client, audited(group), pages).await?;
+    let sets = taken(all(&client, followed(group)).await?);
+    let lists = all(&client, audited(group)).await?;
     Ok(ReaderReport {
         sets,
         with_lists: taken(Read {
-            objects: sets.objects,
             bytes: sets.bytes + lists.bytes,
             ..Read::default()
         }),
@@ -183,26 +133,4 @@ pub fn start(access: &Access, group: ApiGroup) -> Result<ReaderReport, String> {
         return Err(String::from_utf8_lossy(&done.stderr).trim().to_owned());
     }
     serde_json::from_slice(&done.stdout).map_err(|e| e.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::next;
-
-    #[test]
-    fn the_next_page_is_found_before_and_after_the_items() {
-        assert_eq!(
-            next(r#"{"metadata":{"continue":"abc","x":1},"items":[{"continue":"no"}]}"#),
-            Some("abc")
-        );
-        assert_eq!(
-            next(r#"{"items":[{"continue":"no"}],"kind":"L","metadata":{"continue":"abc"}}"#),
-            Some("abc")
-        );
-        assert_eq!(
-            next(r#"{"items":[{"continue":"no"}],"metadata":{"continue":""}}"#),
-            None
-        );
-        assert_eq!(next(r#"{"metadata":{},"items":[]}"#), None);
-    }
 }

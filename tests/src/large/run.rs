@@ -1,9 +1,9 @@
-//! Runs the variants of the measurement and checks the results.
+//! Runs the measurement and checks the results.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use ipam::MonotonicClock;
+use clap::Parser;
 use ipam_datastore::ApiGroup;
 use ipam_metrics::further::{FINDINGS, LEADER, LEAKS, RECLAIMED};
 use tokio::runtime::Runtime;
@@ -12,125 +12,101 @@ use tokio::time::interval;
 use super::fixture::fixture;
 use super::install::LargeRelease;
 use super::objects;
-use super::observe::{Measured, observe, sum};
+use super::observe::{Measured, Spent, Start, observe, sum};
 use super::reader::{self, ReaderReport};
 use super::report::Checks;
 use crate::control_plane::{ControlPlane, free_ports};
 use crate::say;
 
 /// Maximum time of the operator as a multiple of the plain reader's, plus [`MORE_SECONDS`].
-const TIMES_SECONDS: f64 = 1.5;
+const TIMES_SECONDS: f64 = 1.3;
 const MORE_SECONDS: f64 = 1.0;
-/// Maximum CPU time of the operator as a multiple of the plain reader's.
-const TIMES_CPU: f64 = 3.0;
+/// Maximum CPU time of the API server as a share of that for the compared operator.
+const SERVER_SHARE: f64 = 1.0 / 3.0;
 /// Maximum number of attempts of the first reader while the API server fills its caches.
-const READERS: usize = 60;
-const PEAK_MIB: f64 = 200.0;
+const READERS: usize = 180;
+const PEAK_MIB: f64 = 120.0;
 const SETTLED_MIB: f64 = 110.0;
 const HEALTH_MS: f64 = 200.0;
 
-/// Way in which the API server sends initial sets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Variant {
-    /// As a stream of events of a watch.
-    Streaming,
-    /// Only as pages of a list: the server refuses `sendInitialEvents` with 422.
-    Paged,
-}
-
-impl Variant {
-    /// Both variants.
-    pub const ALL: [Self; 2] = [Self::Streaming, Self::Paged];
-
-    /// Returns the name of a variant on the command line and in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Streaming => "streaming",
-            Self::Paged => "paged",
-        }
-    }
-
-    fn server_arguments(self) -> &'static [&'static str] {
-        match self {
-            Self::Streaming => &[],
-            Self::Paged => &["--feature-gates=WatchList=false"],
-        }
-    }
-}
-
-/// Options of a run.
-#[derive(Clone, Debug)]
+/// Measures the operator on a real API server with 100 000 pods.
+#[derive(Clone, Debug, Parser)]
 pub struct LargeOptions {
     /// Path of the operator's binary.
-    pub operator: PathBuf,
-    /// The API group of the cluster.
-    pub group: ApiGroup,
-    /// Variants to run.
-    pub variants: Vec<Variant>,
-    /// Resident memory in MiB above which the operator is killed.
-    pub limit_mib: f64,
+    operator: PathBuf,
+    /// API group of the cluster.
+    #[arg(default_value = "v1", value_parser = ["v1", "v3"])]
+    group: String,
+    /// Binary of release 0d8f45f, to which the limits on CPU time are relative.
+    #[arg(long)]
+    compare: Option<PathBuf>,
+    /// Number of nodes, each with 62 or 63 pods.
+    #[arg(long, default_value_t = objects::NODES, value_parser = clap::value_parser!(u32)
+        .range(i64::from(objects::ORPHANS)..=i64::from(objects::NODES)))]
+    nodes: u32,
+    /// Number of measurements of each program, of which the median counts.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Resident memory in MiB above which an operator is killed.
+    #[arg(long, default_value_t = 400.0)]
+    limit_mib: f64,
 }
 
-/// Runs every variant and prints its table; returns the numbers of passed and failed checks.
+/// One measurement of each program.
+struct Round {
+    /// Until the plain reader had the watched kinds, and until it had those of an audit, too.
+    reader: (f64, Spent),
+    operator: Measured,
+    compared: Option<Measured>,
+}
+
+/// Runs the measurement and prints its tables; returns the numbers of passed and failed checks.
 pub fn run(options: &LargeOptions) -> (usize, usize) {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime");
-    let data = runtime.block_on(fixture(options.group));
-    let mut counts = (0, 0);
-    for variant in &options.variants {
-        let checks = measured(&runtime, options, *variant, &data);
-        checks.print();
-        let (passed, failed) = checks.count();
-        counts = (counts.0 + passed, counts.1 + failed);
-    }
-    counts
-}
-
-fn measured(runtime: &Runtime, options: &LargeOptions, variant: Variant, data: &Path) -> Checks {
-    let name = variant.name();
-    say(format!("\n== {name}, {}", options.group));
-    let plane = runtime.block_on(ControlPlane::over(
-        options.group,
-        data,
-        variant.server_arguments(),
-    ));
+    let runtime = Runtime::new().expect("a runtime");
+    let group = if options.group == "v1" {
+        ApiGroup::V1
+    } else {
+        ApiGroup::V3
+    };
+    let data = runtime.block_on(fixture(group, options.nodes));
+    let plane = runtime.block_on(ControlPlane::over(group, &data, &[]));
     let installed = runtime.block_on(LargeRelease::new(&plane));
     // The API server is slower the first time, so the first reader is not used for comparison.
     let mut failures = Vec::new();
-    let first = runtime.block_on(first_reader(&installed, options.group, &mut failures));
-    print_reader(
-        "first reader",
-        &first.unwrap_or_else(|| panic!("the plain reader failed: {failures:#?}")),
-    );
-    let plain = reader::start(&installed.access, options.group)
-        .unwrap_or_else(|e| panic!("the plain reader failed: {e}"));
-    print_reader("plain reader", &plain);
-    let (port, log) = (
-        free_ports()[0],
-        options.operator.with_file_name(format!("large-{name}.log")),
-    );
-    let clock = MonotonicClock::start();
-    let operator = observe(
-        runtime,
-        installed.start(&options.operator, port, &log),
-        port,
-        clock,
-        options.limit_mib,
-    );
-    say(operator.brief());
-    say(format!("log of the operator: {}", log.display()));
-    let mut checks = Checks::new(format!("{name} lists, {}", options.group));
-    costs(&mut checks, &plain, &operator);
-    outcome(&mut checks, &operator, options);
-    let refused = plane
-        .audited()
-        .iter()
-        .filter(|(_, _, _, code)| *code == 403)
-        .count();
-    checks.is("requests refused with status 403", refused.to_string(), "0");
-    checks
+    let first = runtime.block_on(first_reader(&installed, group, &mut failures));
+    assert!(first.is_some(), "the plain reader failed: {failures:#?}");
+    let measure = |name: &str, program: &PathBuf, settle: bool| {
+        let log = options.operator.with_file_name(format!("large-{name}.log"));
+        let (port, start) = (free_ports()[0], Start::now(&plane));
+        let child = installed.start(program, port, &log);
+        let measured = observe(&runtime, child, port, &start, options.limit_mib, settle);
+        say(format!("{name}: {}; {}", measured.brief(), log.display()));
+        measured
+    };
+    let round = |number| {
+        let start = Start::now(&plane);
+        let plain = reader::start(&installed.access, group).expect("the plain reader succeeds");
+        let reader = (plain.sets.seconds, start.spent(plain.with_lists.cpu));
+        print_reader(&plain);
+        Round {
+            reader,
+            operator: measure("operator", &options.operator, number == options.rounds),
+            compared: (options.compare.as_ref()).map(|other| measure("compared", other, false)),
+        }
+    };
+    let rounds: Vec<Round> = (1..=options.rounds).map(round).collect();
+    print_medians(&rounds);
+    let pods = objects::first_pod(options.nodes);
+    let mut checks = Checks::new(format!("{pods} pods, {group}"));
+    costs(&mut checks, &rounds);
+    let last = &rounds.last().expect("a round").operator;
+    resources(&mut checks, last);
+    outcome(&mut checks, last, options);
+    let refused = plane.audited().into_iter().filter(|entry| entry.3 == 403);
+    let refused = refused.count().to_string();
+    checks.is("requests refused with status 403", refused, "0");
+    checks.print();
+    checks.count()
 }
 
 /// Runs readers until one succeeds, which requires that the API server has filled its caches.
@@ -150,45 +126,72 @@ async fn first_reader(
     None
 }
 
-fn print_reader(who: &str, report: &ReaderReport) {
-    let ReaderReport { sets, with_lists } = report;
+fn print_reader(ReaderReport { sets, with_lists }: &ReaderReport) {
     say(format!(
-        "{who}: initial sets {:.0} MB in {:.2} s with {:.2} s of CPU ({} events); then the lists \
-         of an audit, {:.0} MB in {:.2} s with {:.2} s of CPU",
+        "plain reader: {:.0} MB in {:.2} s; then the lists of an audit, {:.0} MB in {:.2} s",
         sets.bytes as f64 / 1e6,
         sets.seconds,
-        sets.cpu,
-        sets.objects,
         (with_lists.bytes - sets.bytes) as f64 / 1e6,
         with_lists.seconds - sets.seconds,
-        with_lists.cpu - sets.cpu,
     ));
 }
 
-/// Checks the time, CPU and memory of the operator.
-fn costs(checks: &mut Checks, plain: &ReaderReport, operator: &Measured) {
-    let ReaderReport { sets, with_lists } = plain;
-    let most = TIMES_SECONDS * sets.seconds + MORE_SECONDS;
-    checks.at_most(
-        "time until ready",
-        operator.ready.map(|s| s.seconds),
-        most,
-        "s",
+/// Returns the median of a figure; `None` if a round lacks it.
+fn median(rounds: &[Round], figure: impl Fn(&Round) -> Option<f64>) -> Option<f64> {
+    let mut all: Vec<f64> = rounds.iter().map(figure).collect::<Option<_>>()?;
+    all.sort_by(f64::total_cmp);
+    all.get(all.len() / 2).copied()
+}
+
+/// Returns the figures of a program in the order of the columns of [`print_medians`].
+fn figures(ready: f64, all: Spent, peak: Option<f64>) -> [Option<f64>; 6] {
+    let [a, b, c, d, e] = [ready, all.seconds, all.cpu, all.server, all.etcd].map(Some);
+    [a, b, c, d, e, peak]
+}
+
+fn print_medians(rounds: &[Round]) {
+    say(
+        "\n| | ready, s | audited, s | own CPU, s | CPU of the API server, s | CPU of etcd, s | \
+         peak memory, MiB |\n|---|---|---|---|---|---|---|",
     );
-    checks.at_most(
-        "CPU until ready",
-        operator.ready.map(|s| s.cpu),
-        TIMES_CPU * sets.cpu,
-        "s",
-    );
-    checks.at_most(
-        "CPU until the first audit ended",
-        operator.audited.map(|s| s.cpu),
-        TIMES_CPU * with_lists.cpu,
-        "s",
-    );
-    let peak = operator.audited.map(|_| operator.memory.peak);
+    let of = |m: &Measured| Some(figures(m.ready?.seconds, m.audited?, Some(m.memory.peak)));
+    for name in ["plain reader", "operator", "compared"] {
+        let row = |round: &Round| match name {
+            "operator" => of(&round.operator),
+            "compared" => of(round.compared.as_ref()?),
+            _ => Some(figures(round.reader.0, round.reader.1, None)),
+        };
+        let cells = (0..6).map(|column| median(rounds, |round| row(round)?[column]));
+        let cells = cells.map(|cell| cell.map_or("–".into(), |n| format!("{n:.1}")));
+        let cells = Vec::from_iter(cells).join(" | ");
+        say(format!("| {name} | {cells} |"));
+    }
+}
+
+/// Checks the time and the CPU time of the operator against those of the other programs.
+fn costs(checks: &mut Checks, rounds: &[Round]) {
+    let reader = median(rounds, |round| Some(round.reader.0)).expect("a round");
+    let ready = median(rounds, |round| Some(round.operator.ready?.seconds));
+    let most = TIMES_SECONDS * reader + MORE_SECONDS;
+    checks.at_most("time until ready", ready, most, "s");
+    let mut compare = |what, share: f64, figure: fn(Spent) -> f64| {
+        if rounds.iter().any(|round| round.compared.is_some()) {
+            let own = median(rounds, |round| round.operator.audited.map(figure));
+            let other = median(rounds, |round| round.compared.as_ref()?.audited.map(figure));
+            checks.at_most(what, own, share * other.unwrap_or_default(), "s");
+        }
+    };
+    compare("CPU until the first audit ended", 1.0, |spent| spent.cpu);
+    compare("CPU of the API server until then", SERVER_SHARE, |spent| {
+        spent.server
+    });
+    let peaks = rounds.iter().map(|round| round.operator.memory.peak);
+    let peak = peaks.reduce(f64::max);
     checks.at_most("peak resident memory", peak, PEAK_MIB, "MiB");
+}
+
+/// Checks the memory and the probes of an operator that has settled.
+fn resources(checks: &mut Checks, operator: &Measured) {
     checks.at_most(
         "resident memory a minute after the first audit",
         operator.settled.map(|m| m.resident),
@@ -223,7 +226,7 @@ fn outcome(checks: &mut Checks, operator: &Measured, options: &LargeOptions) {
     );
     checks.is("killed because of the memory limit", killed, "no");
     let number = |series: &str| sum(&operator.metrics, series).to_string();
-    let allocations = objects::PODS + objects::NODES + objects::LEAKS;
+    let allocations = objects::first_pod(options.nodes) + options.nodes + objects::LEAKS;
     checks.is("leader", number(LEADER.name), "1");
     checks.is(
         "allocations in the metrics",

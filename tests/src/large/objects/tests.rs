@@ -24,7 +24,7 @@ fn every_pod_has_one_address_and_one_handle_and_blocks_agree() {
     }
     assert_eq!(allocated.len() as u32, PODS + NODES + LEAKS);
     let mut names = BTreeSet::new();
-    for place in places() {
+    for place in places(NODES) {
         assert_eq!(
             allocated.get(&handle_id(place.pod)),
             Some(&address(place.node, place.ordinal))
@@ -35,14 +35,14 @@ fn every_pod_has_one_address_and_one_handle_and_blocks_agree() {
         );
     }
     assert_eq!(names.len() as u32, PODS);
-    let with_row: BTreeSet<String> = handles().map(|(_, handle)| handle.id).collect();
+    let with_row: BTreeSet<String> = handles(NODES).map(|(_, handle)| handle.id).collect();
     assert_eq!(with_row.len() as u32, PODS + NODES + LEAKS + ORPHANS);
     assert!(allocated.keys().all(|id| with_row.contains(id)));
 }
 
 #[test]
 fn a_pod_reports_the_address_that_its_block_has() {
-    let place = places().nth(77_777).expect("there are more");
+    let place = places(NODES).nth(77_777).expect("there are more");
     let facts = CoreObject::deserialize(pod(place)).expect("a pod").pod();
     assert_eq!(
         facts.ips.as_slice(),
