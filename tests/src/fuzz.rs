@@ -6,6 +6,7 @@
 mod cluster;
 mod mutate;
 pub mod objects;
+mod protobuf;
 mod requests;
 mod texts;
 
@@ -57,9 +58,10 @@ const fn target(name: &'static str, check: fn(&Input<'_>), share: u64) -> Target
 }
 
 /// All targets.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 10] = [
     target("object", objects::check, 4000),
     target("cluster", cluster::check, 100),
+    target("protobuf", protobuf::check, 1000),
     target("selector", texts::selector, 2000),
     target("name", texts::name, 2000),
     target("dump", texts::dump, 200),

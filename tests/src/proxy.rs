@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::{AbortHandle, JoinSet};
 
-use self::altered::{earlier, is_resumed, with_invalid_objects};
+use self::altered::{earlier, with_invalid_objects};
 use crate::control_plane::ControlPlane;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -364,7 +364,7 @@ fn broken(start: &[u8]) -> Body {
 async fn pass(State(shared): State<Shared>, mut request: Request) -> Response {
     let text = request.uri().to_string();
     let how = match shared.fault(&request, &text) {
-        Some(Spoil::InvalidObjects) if is_resumed(&text) => Some(Spoil::Event(410)),
+        Some(Spoil::InvalidObjects) if text.contains("watch=1") => Some(Spoil::Event(410)),
         other => other,
     };
     match how {

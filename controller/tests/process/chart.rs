@@ -409,19 +409,6 @@ async fn check_permissions(group: ApiGroup, file: &str) {
         ("repair", &["--set", "config.gc.indexRepair=repair"]),
     ] {
         installed.upgrade(&[&QUICK[..], values].concat());
-        // If the server does not support streaming lists, the operator falls back to ordinary
-        // lists.
-        let proxy = installed.proxy().await;
-        (0..16).for_each(|_| proxy.spoil(Method::GET, "sendInitialEvents", Spoil::Answer(422)));
-        let mut listing = installed.start("ipam-0", Some(&proxy)).await;
-        let address = listing.address();
-        until("ready with ordinary lists", async || {
-            get(&address, "/readyz").is_some_and(|(_, text)| text.starts_with("ok"))
-        })
-        .await;
-        listing.stop("-TERM");
-        assert!(proxy.withdraw() < 16, "no streaming list was refused");
-
         let mut running = installed.start("ipam-0", None).await;
         let address = running.address();
         let wanted = match mode {

@@ -1,7 +1,6 @@
 //! Reads the objects of a cluster in the form that dumps have.
 
 use ipam::StoreError;
-use ipam::store::Freshness;
 use serde_json::{Map, Value};
 
 use super::kinds::place;
@@ -132,7 +131,7 @@ async fn read(
     path: &str,
     take: &mut (dyn FnMut(Map<String, Value>) + Send),
 ) -> Result<bool, StoreError> {
-    match store.each(kind, path, "", Freshness::Latest, take).await {
+    match store.each_trimmed(kind, path, take).await {
         Err(StoreError::NotServed(_)) => Ok(false),
         done => done.map(|_| true),
     }

@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use self::client::{NewClient, client};
 use self::credentials::Reuse;
+pub(super) use self::streams::Target;
 use super::liveness::{Dependency, Liveness};
 use super::response::{ApiResponse, Purpose};
 use super::traffic::Traffic;
@@ -32,6 +33,7 @@ mod kubeconfig;
 mod oidc;
 mod plugin;
 mod proxy;
+mod streams;
 
 /// Timeout of a write and of a read of one object.
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -311,13 +313,13 @@ impl Connection {
         kind: &'static str,
         path: &str,
     ) -> ApiResponse {
-        self.read_for(dependency(purpose, kind), purpose, kind, path)
+        self.read_for(dependency(purpose, kind), purpose, kind, path.into())
             .await
     }
 
     /// Reads an object immediately before a release. The recheck is a dependency of its own.
     pub(super) async fn recheck(&self, kind: &'static str, path: &str) -> ApiResponse {
-        self.read_for(Dependency::Recheck(kind), Purpose::Get, kind, path)
+        self.read_for(Dependency::Recheck(kind), Purpose::Get, kind, path.into())
             .await
     }
 
@@ -326,7 +328,7 @@ impl Connection {
         of: Dependency,
         purpose: Purpose,
         kind: &'static str,
-        path: &str,
+        path: Target<'_>,
     ) -> ApiResponse {
         let once = || async {
             self.count(purpose, kind);
@@ -389,7 +391,7 @@ impl Connection {
                 dependency(purpose, kind),
                 purpose,
                 kind,
-                self.send(method, path, body, OBJECT_TIMEOUT),
+                self.send(method, path.into(), body, OBJECT_TIMEOUT),
             )
             .await;
         if answer.unauthorized() {
@@ -433,7 +435,7 @@ impl Connection {
     async fn send(
         &self,
         method: Method,
-        path: &str,
+        path: Target<'_>,
         body: Vec<u8>,
         limit: Duration,
     ) -> ApiResponse {
@@ -462,12 +464,13 @@ impl Connection {
     pub(super) async fn begin(
         &self,
         method: Method,
-        path: &str,
+        Target { path, accept }: Target<'_>,
         body: Vec<u8>,
     ) -> Result<Response<Body>, String> {
         let request = Request::builder()
             .method(method)
             .uri(path)
+            .header(header::ACCEPT, accept.unwrap_or("application/json"))
             .header(header::CONTENT_TYPE, "application/json");
         let request = request.body(Body::from(body)).map_err(|e| e.to_string())?;
         let answer = match self.client().send(request).await {

@@ -27,6 +27,8 @@ type Answered = Response<Channel<Bytes, io::Error>>;
 pub(super) struct ReceivedRequest {
     /// Method, path and query.
     pub what: String,
+    /// The `Accept` header.
+    pub accept: String,
     /// Body of the request.
     pub body: String,
     /// Time of arrival.
@@ -67,6 +69,7 @@ impl Server {
             async move {
                 let (answer, answered) = oneshot::channel();
                 let what = format!("{} {}", request.method(), request.uri());
+                let accept = format!("{:?}", request.headers().get(http::header::ACCEPT));
                 let body = request
                     .into_body()
                     .collect()
@@ -76,6 +79,7 @@ impl Server {
                 let body = String::from_utf8(body.into()).expect("text");
                 drop(sender.send(ReceivedRequest {
                     what,
+                    accept,
                     body,
                     at: now().await,
                     answer,
@@ -168,13 +172,6 @@ pub(super) fn empty_block() -> Value {
 /// Returns a page of a list.
 pub(super) fn page(revision: &str, next: &str, items: &[Value]) -> String {
     json!({"metadata": {"resourceVersion": revision, "continue": next}, "items": items}).to_string()
-}
-
-/// Returns the bookmark that ends an initial set.
-pub(super) fn end(revision: u64) -> String {
-    let annotations = json!({"k8s.io/initial-events-end": "true"});
-    let metadata = json!({"resourceVersion": revision.to_string(), "annotations": annotations});
-    json!({"type": "BOOKMARK", "object": {"metadata": metadata}}).to_string() + "\n"
 }
 
 /// Returns the response for an object that does not exist.

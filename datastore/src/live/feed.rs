@@ -1,50 +1,56 @@
 //! List and watch of one kind.
 //!
-//! A [`KindWatcher`] reads the initial set as a stream of events (or as a paged list if the server
-//! does not support streaming lists), then follows every change, with bookmarks. Only a full set
-//! proves that an object is absent: between [`FeedEvent::NotSynced`] and [`FeedEvent::Synced`]
-//! nothing may be concluded from a missing object.
+//! A [`KindWatcher`] runs the watcher of kube-runtime, which reads a consistent list and then
+//! follows every change. It adds what depends on time and on earlier lists: when the kind counts as
+//! synced, pauses after failures, and deletions that only a list shows. Everything that concerns
+//! single requests is in the `layers` beneath that watcher.
+//!
+//! Only a full set proves that an object is absent: between [`FeedEvent::NotSynced`] and
+//! [`FeedEvent::Synced`] nothing may be concluded from a missing object.
 //!
 //! Failed requests are retried with exponential backoff and jitter, and never earlier than the
-//! server asks for. A watch resumes from its last revision after any number of failures that say
-//! nothing about the revision (no connection, a busy or failing server, rejected credentials), so
-//! that a short outage does not make every replica relist every kind. A relist happens when the
-//! revision has expired, after five consecutive errors that the revision may have caused, and after
-//! three minutes without an event or bookmark, even if connections were accepted in the meantime.
-//!
-//! The watcher of kube-runtime is not sufficient: it hides bookmarks and so cannot distinguish a
-//! stalled watch from a quiet one, measures idle time per connection, has no deadline for the start
-//! of a watch, and skips objects that cannot be decoded.
+//! server asks for. A kind whose watch keeps failing is not synced after 15 s, but the watch still
+//! resumes from its last revision, so that an outage does not make every replica relist every kind.
+//! A relist happens when the revision has expired, after five consecutive errors that the revision
+//! may have caused, and after three minutes without a sign of life.
 
+mod adapter;
+mod deadlines;
+mod known;
+mod layers;
+mod revisions;
+mod source;
 mod timings;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
-use futures::{Stream, stream};
-use http::StatusCode;
-use ipam::{Clock as _, StoreError, SystemClock};
-use serde_json::value::RawValue;
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _, stream};
+use ipam::{Clock as _, SystemClock};
+use kube::Client;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::time::{Interval, interval};
 
+use self::adapter::Step;
+use self::known::Known;
+use self::layers::{Cause, Failure, Link, Signal};
 pub use self::timings::Timings;
 use super::liveness::Dependency;
 #[doc(hidden)]
 pub use super::object::Name;
 use super::object::{Content, ListedObject, Shape};
 use super::store::KubeStore;
-use super::traffic::{Relist, Traffic};
-use super::watch::{Broken, Event, Events, Rejected, open};
+use super::traffic::Relist;
 pub use crate::compat::feed::*;
 
 /// Number of consecutive errors, possibly caused by the revision, after which the kind is relisted.
 const ERRORS: u32 = 5;
 /// Maximum pause before a request, even if the server asks for a longer one.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-
-const EXPIRED: &str = "the resource version has expired";
-const WENT_BACK: &str = "the resource version of the API server has decreased";
 
 /// An event of a watched kind.
 #[derive(Debug)]
@@ -66,71 +72,43 @@ pub enum FeedEvent {
     WentBack,
 }
 
-/// Current activity of a watcher.
-enum State {
-    /// No request is active; the next one waits for its time.
-    Idle,
-    /// A watch. Without a revision to resume from, it delivers the initial set.
-    Watch(Events),
-    /// A paged list, with the continue token of the next page.
-    List(Option<String>),
+/// What a watcher has last reported about its kind.
+#[derive(PartialEq, Eq)]
+enum Reported {
+    Nothing,
+    Synced,
+    NotSynced(String),
+    NotServed,
 }
 
 /// Lists and watches one kind.
 pub struct KindWatcher {
-    store: KubeStore,
-    kind: &'static str,
-    path: String,
-    shape: Shape,
-    timings: Timings,
-    /// Ticks when the next request may be sent.
-    pace: Interval,
-    /// Ticks when nothing was received for too long.
-    silence: Interval,
-    pauses: ExponentialBackoff,
-    state: State,
-    /// Revision from which a watch resumes; `None` if a relist is needed.
-    revision: Option<String>,
-    /// Known objects as `namespace/name`, each with the number of the full set in which, or after
-    /// which, it was last delivered.
-    known: BTreeMap<Box<str>, u32>,
-    /// Number of the full set that is being read or was read last.
-    set: u32,
+    link: Arc<Link>,
+    client: Client,
+    steps: BoxStream<'static, Result<Step, Failure>>,
+    signals: UnboundedReceiver<Signal>,
+    known: Known,
+    out: VecDeque<FeedEvent>,
+    reported: Reported,
+    /// Reason for the list that is being read or comes next; `None` while the kind is watched.
+    relist: Option<Relist>,
+    /// Whether that list has an older revision than one seen before.
+    went_back: bool,
+    /// Last failure since the last sign of life of a watch.
+    failure: Option<String>,
     /// Number of consecutive errors that the revision may have caused.
     errors: u32,
-    /// Whether the server was unreachable since the last full set. Its data store may have been
-    /// replaced in the meantime.
-    was_unreachable: bool,
-    /// Whether the server has returned from an outage, and no relist was scheduled since.
-    returned: bool,
-    /// Whether the current watch has delivered an event.
-    delivered: bool,
-    /// Whether the next full set is read as a paged list.
-    paged: bool,
-    /// Highest revision seen.
-    highest: u64,
-    out: VecDeque<FeedEvent>,
-    /// Reason that was last reported as [`FeedEvent::NotSynced`]; `None` if the state has changed
-    /// since.
-    unsynced: Option<String>,
-    unserved: bool,
-    /// Reason for the next relist.
-    relist: Relist,
-}
-
-fn key((namespace, name): &Name) -> String {
-    format!("{namespace}/{name}")
-}
-
-/// Splits a key. Names contain no slash.
-fn name(key: &str) -> Name {
-    key.split_once('/')
-        .map(|(namespace, name)| (namespace.into(), name.into()))
-        .unwrap_or_default()
-}
-
-fn unanswered(what: &str, timings: Timings) -> String {
-    format!("no response to {what} within {} s", timings.start.as_secs())
+    /// Whether the pauses have grown because the server was unavailable.
+    outage: bool,
+    pauses: ExponentialBackoff,
+    /// Ticks at the end of a pause; `None` if the watcher does not pause.
+    pause: Option<Interval>,
+    /// Ticks when the last list is long enough ago for another one.
+    after_list: Option<Interval>,
+    /// Ticks when a failing watch no longer counts as synced.
+    patience: Interval,
+    /// Ticks when there was no sign of life for too long.
+    silence: Interval,
 }
 
 fn pauses(timings: Timings) -> ExponentialBackoff {
@@ -140,14 +118,11 @@ fn pauses(timings: Timings) -> ExponentialBackoff {
     pauses.without_max_times().with_jitter().build()
 }
 
-/// Awaits `work`, or returns `None` if nothing was received for too long. A result that is ready
-/// takes precedence.
-async fn unless_silent<T>(silence: &mut Interval, work: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        _ = silence.tick() => None,
-    }
+/// Returns a timer that ticks after `time`.
+fn timer(time: Duration) -> Interval {
+    let mut timer = interval(time.max(Duration::from_millis(1)));
+    timer.reset();
+    timer
 }
 
 impl KindWatcher {
@@ -164,429 +139,285 @@ impl KindWatcher {
         shape: Shape,
         timings: Timings,
     ) -> Self {
-        let (mut pace, mut silence) = (interval(timings.pace), interval(timings.silence));
-        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        silence.reset();
-        Self {
-            store,
+        let (sender, signals) = unbounded_channel();
+        let link = Arc::new(Link {
+            connection: store.connection().clone(),
             kind,
             path: path.into(),
             shape,
             timings,
-            pace,
-            silence,
-            pauses: pauses(timings),
-            state: State::Idle,
-            revision: None,
-            known: BTreeMap::new(),
-            set: 0,
-            errors: 0,
-            was_unreachable: false,
-            returned: false,
-            delivered: false,
-            paged: false,
-            highest: 0,
+            signals: sender,
+            highest: 0.into(),
+            doubted: false.into(),
+        });
+        let client = layers::client(&link);
+        Self {
+            steps: adapter::steps(client.clone(), shape, timings.watch_seconds()),
+            link,
+            client,
+            signals,
+            known: Known::default(),
             out: VecDeque::new(),
-            unsynced: None,
-            unserved: false,
-            relist: Relist::Start,
+            reported: Reported::Nothing,
+            relist: Some(Relist::Start),
+            went_back: false,
+            failure: None,
+            errors: 0,
+            outage: false,
+            pauses: pauses(timings),
+            pause: None,
+            after_list: None,
+            patience: timer(timings.patience()),
+            silence: timer(timings.silence),
         }
     }
 
     /// Returns the events of the kind as a stream that never ends.
     pub fn events(self) -> impl Stream<Item = FeedEvent> + Send {
-        stream::unfold(self, |mut watcher| async move {
+        stream::unfold(Box::new(self), |mut watcher| async move {
             loop {
                 if let Some(event) = watcher.out.pop_front() {
                     return Some((event, watcher));
                 }
-                watcher.step().await;
+                watcher.advance().await;
             }
         })
     }
 
-    fn traffic(&self) -> &Traffic {
-        self.store.connection().traffic()
-    }
-
-    async fn step(&mut self) {
-        match &mut self.state {
-            State::Idle => self.start().await,
-            State::List(_) => self.page().await,
-            State::Watch(events) => match unless_silent(&mut self.silence, events.next()).await {
-                Some(Some(Ok(event))) => self.event(event),
-                Some(Some(Err(Broken::NotAnEvent(why)))) => {
-                    self.schedule_relist(&why, Relist::Errors)
+    /// Waits for the next thing that happens. What has arrived takes precedence over the timers.
+    async fn advance(&mut self) {
+        let (pause, steps) = (&mut self.pause, &mut self.steps);
+        let step = async {
+            if let Some(timer) = pause {
+                timer.tick().await;
+                *pause = None;
+            }
+            steps.next().await
+        };
+        let is_failing = self.failure.is_some() && self.reported == Reported::Synced;
+        tokio::select! {
+            biased;
+            Some(step) = step => {
+                while let Ok(signal) = self.signals.try_recv() {
+                    self.signalled(&signal);
                 }
-                Some(Some(Err(Broken::Connection(why)))) => self.unreachable(&why, None),
-                Some(None) => self.ended(),
-                None => self.silent(),
-            },
-        }
-    }
-
-    /// Starts a watch or a list as soon as the next request may be sent.
-    async fn start(&mut self) {
-        if unless_silent(&mut self.silence, self.pace.tick())
-            .await
-            .is_none()
-        {
-            return self.silent();
-        }
-        self.store
-            .connection()
-            .liveness()
-            .expect(Dependency::Watch(self.kind));
-        let query = match &self.revision {
-            Some(revision) => {
-                let query = format!("resourceVersion={revision}");
-                if self.was_unreachable && !self.same_store().await {
-                    return;
+                match step {
+                    Ok(step) => self.step(step),
+                    Err(failure) => self.failed(failure),
                 }
-                query
             }
-            None => {
-                self.set += 1;
-                if self.paged {
-                    self.state = State::List(None);
-                    return;
+            Some(signal) = self.signals.recv() => self.signalled(&signal),
+            _ = self.patience.tick(), if is_failing => self.interrupted(),
+            _ = self.silence.tick(), if self.reported != Reported::NotServed => self.silent(),
+        }
+    }
+
+    fn signalled(&mut self, signal: &Signal) {
+        match signal {
+            Signal::Alive => self.alive(),
+            Signal::WentBack => self.went_back = true,
+        }
+    }
+
+    fn step(&mut self, step: Step) {
+        match step {
+            Step::Listing => {
+                self.known.begin_list();
+                self.link.connection.liveness().expect(self.dependency());
+            }
+            Step::Listed(object) => {
+                self.heard();
+                if self.known.put(&object) {
+                    self.missed_a_change();
                 }
-                "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=".into()
+                self.put(object);
             }
-        };
-        let path = format!("{}?watch=1&allowWatchBookmarks=true&{query}", self.path);
-        let opened = timeout(
-            self.timings.start,
-            open(self.store.connection(), &path, self.shape),
-        );
-        let Some(answer) = unless_silent(&mut self.silence, opened).await else {
-            return self.silent();
-        };
-        let late = || Rejected {
-            code: None,
-            after: None,
-            why: unanswered("a watch", self.timings),
-        };
-        let answer = answer.unwrap_or_else(|_| Err(late()));
-        let code = match &answer {
-            Ok(_) => Some(StatusCode::OK),
-            Err(rejected) => rejected.code,
-        };
-        self.traffic().request("watch", self.kind, code, None);
-        match answer {
-            Ok(events) => (self.state, self.delivered) = (State::Watch(events), false),
-            Err(rejected) => self.rejected(rejected).await,
-        }
-    }
-
-    async fn rejected(&mut self, Rejected { code, after, why }: Rejected) {
-        match code.map(|code| code.as_u16()) {
-            Some(404) => self.not_served(),
-            Some(410) => self.expired(),
-            // The server does not support streaming lists.
-            Some(400 | 422) if self.revision.is_none() => self.state = State::List(None),
-            Some(401) => {
-                if unless_silent(&mut self.silence, self.store.connection().renew())
-                    .await
-                    .is_none()
-                {
-                    return self.silent();
-                }
-                self.failed(&why);
-                self.pause(None);
-            }
-            Some(429) => self.unreachable(&why, after),
-            Some(400..500) => self.suspect(&why),
-            _ => self.unreachable(&why, after),
-        }
-    }
-
-    /// Queries the current revision of the server before a watch resumes after an outage. A data
-    /// store that was replaced may never reach the revision from which the watch would resume.
-    /// Returns whether the watch may resume.
-    async fn same_store(&mut self) -> bool {
-        let (store, path) = (self.store.clone(), format!("{}?limit=1", self.path));
-        let ignore: &mut (dyn FnMut(&RawValue) + Send) = &mut |_| {};
-        let list = timeout(self.timings.start, store.page(self.kind, &path, ignore));
-        match unless_silent(&mut self.silence, list).await {
-            None => self.silent(),
-            Some(Err(_)) => self.unreachable(&unanswered("a list", self.timings), None),
-            Some(Ok(Err(StoreError::NotServed(_)))) => self.not_served(),
-            Some(Ok(Err(e))) => self.busy(&e),
-            Some(Ok(Ok(list))) if self.went_back(&list.resource_version) => {
-                self.returned = true;
-                self.schedule_relist(WENT_BACK, Relist::RevisionBack);
-            }
-            Some(Ok(Ok(_))) => {
-                (self.was_unreachable, self.returned) = (false, true);
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Reads the next page of the full set. Objects are reported as they arrive, deletions at the
-    /// end.
-    async fn page(&mut self) {
-        let State::List(next) = &self.state else {
-            return;
-        };
-        let (mut objects, shape) = (Vec::new(), self.shape);
-        let take = &mut |text: &_| objects.push(ListedObject::read(text, shape));
-        let page = self
-            .store
-            .page_after(self.kind, &self.path, next.as_deref(), take);
-        let page = unless_silent(&mut self.silence, page).await;
-        let objects = objects.into_iter().collect::<Result<Vec<_>, _>>();
-        match (page, objects) {
-            (None, _) => self.silent(),
-            (Some(Err(StoreError::NotServed(_))), _) => self.not_served(),
-            // The continue token has expired: the list restarts, and its objects are reported
-            // again.
-            (Some(Err(StoreError::Conflict)), _) => self.schedule_relist(EXPIRED, Relist::Expired),
-            (Some(Err(e)), _) => self.busy(&e),
-            (_, Err(why)) => self.schedule_relist(&why, Relist::Errors),
-            (Some(Ok(page)), Ok(objects)) => {
+            Step::Complete => self.complete(),
+            Step::Changed(object) => {
+                self.known.put(&object);
+                self.link.reached(&object.revision);
+                self.put(object);
                 self.alive();
-                objects.into_iter().for_each(|object| self.put(object));
-                match page.next {
-                    Some(next) => self.state = State::List(Some(next)),
-                    None => {
-                        self.state = State::Idle;
-                        self.complete(page.resource_version);
-                    }
-                }
             }
-        }
-    }
-
-    /// Records a sign of life of the watch.
-    fn alive(&mut self) {
-        self.silence.reset();
-        self.traffic().event(self.kind, SystemClock.now());
-        self.store
-            .connection()
-            .liveness()
-            .answered(Dependency::Watch(self.kind));
-    }
-
-    fn event(&mut self, event: Event) {
-        if let Event::Error(code, message) = event {
-            return if code == 410 {
-                self.expired()
-            } else {
-                self.suspect(&format!("{code}: {message}"))
-            };
-        }
-        self.alive();
-        (self.errors, self.delivered) = (0, true);
-        if self.revision.is_some() {
-            self.pauses = pauses(self.timings);
-        }
-        match event {
-            Event::Put(object) => self.put(object),
-            Event::Gone(object) => {
-                self.seen(&object.revision);
-                self.known.remove(key(&object.name).as_str());
+            Step::Deleted(object) => {
+                self.known.remove(&object.name);
+                self.link.reached(&object.revision);
                 self.out.push_back(FeedEvent::Gone(object.name));
+                self.alive();
             }
-            Event::Bookmark {
-                revision,
-                initial_end: true,
-            } if self.revision.is_none() => self.complete(revision),
-            // The server ignored the request for a streaming list.
-            Event::Bookmark { .. } if self.revision.is_none() => self.state = State::List(None),
-            // The watch would never deliver events up to the revision from which it resumed.
-            Event::Bookmark { revision, .. } if self.went_back(&revision) => {
-                self.schedule_relist(WENT_BACK, Relist::RevisionBack);
-            }
-            Event::Bookmark { revision, .. } => self.seen(&revision),
-            Event::Error(..) => {}
         }
     }
 
     fn put(&mut self, object: ListedObject) {
-        self.seen(&object.revision);
-        match self.known.get_mut(key(&object.name).as_str()) {
-            Some(set) => *set = self.set,
-            None => drop(self.known.insert(key(&object.name).into(), self.set)),
-        }
-        self.out
-            .push_back(FeedEvent::Put(object.name, object.content));
+        let event = FeedEvent::Put(object.name, object.content);
+        self.out.push_back(event);
     }
 
-    /// Advances the revision from which a watch resumes. Has no effect before the full set is
-    /// known.
-    fn seen(&mut self, revision: &str) {
-        if let Some(current) = &mut self.revision
-            && !revision.is_empty()
-        {
-            revision.clone_into(current);
-            self.reached(revision);
-        }
+    fn dependency(&self) -> Dependency {
+        Dependency::Watch(self.link.kind)
     }
 
-    fn reached(&mut self, revision: &str) {
-        self.highest = self.highest.max(revision.parse().unwrap_or(0));
-    }
-
-    /// Returns whether a revision is older than the highest one seen.
-    fn went_back(&self, revision: &str) -> bool {
-        revision
-            .parse()
-            .is_ok_and(|revision: u64| revision < self.highest)
-    }
-
-    /// Completes a full set: known objects that are not in it are reported as gone.
-    fn complete(&mut self, revision: String) {
-        let (set, out) = (self.set, &mut self.out);
-        self.known.retain(|key, last| {
-            let stays = *last == set;
-            if !stays {
-                out.push_back(FeedEvent::Gone(name(key)));
-            }
-            stays
-        });
-        let back = self.went_back(&revision);
-        self.reached(&revision);
-        let relist = std::mem::replace(&mut self.relist, Relist::Errors);
-        self.traffic()
-            .relist(self.kind, if back { Relist::RevisionBack } else { relist });
-        (self.revision, self.errors, self.unsynced) = (Some(revision), 0, None);
-        (self.unserved, self.was_unreachable, self.paged) = (false, false, false);
-        self.out.push_back(if back {
-            FeedEvent::WentBack
-        } else {
-            FeedEvent::Synced
-        });
-    }
-
-    /// Handles the end of a watch. Servers end every watch from time to time. After a watch that
-    /// delivered nothing, the next one is delayed.
-    fn ended(&mut self) {
-        self.state = State::Idle;
-        if self.revision.is_none() {
-            self.unreachable("the watch ended before the initial list was complete", None);
-        } else if !self.delivered {
-            self.pause(None);
-        }
-    }
-
-    /// Handles the absence of events and bookmarks for too long.
-    fn silent(&mut self) {
-        // A server without streaming lists may accept the request for one and never deliver it.
-        self.paged = self.revision.is_none() && matches!(self.state, State::Watch(_));
+    /// Records that the server has delivered something.
+    fn heard(&mut self) {
         self.silence.reset();
-        let why = format!(
-            "no event or bookmark received for {} s",
-            self.timings.silence.as_secs()
-        );
-        if matches!(self.state, State::Idle) {
-            // The pause that has already begun is long enough.
-            self.unsynced(&why, Relist::Silent);
-        } else {
-            self.schedule_relist(&why, Relist::Silent);
+        let connection = &self.link.connection;
+        (connection.traffic()).event(self.link.kind, SystemClock.now());
+        connection.liveness().answered(self.dependency());
+    }
+
+    /// Records that a watch works. A list does not reset the pauses: a server that rejects every
+    /// watch would be listed every second.
+    fn alive(&mut self) {
+        self.heard();
+        if self.failure.take().is_some() {
+            (self.errors, self.outage) = (0, false);
+            self.pauses = pauses(self.link.timings);
+        }
+        self.report(Reported::Synced);
+    }
+
+    /// Completes a list: known objects that are not in it are reported as gone.
+    fn complete(&mut self) {
+        self.heard();
+        for name in self.known.end_list() {
+            self.missed_a_change();
+            self.out.push_back(FeedEvent::Gone(name));
+        }
+        let mut reason = self.relist.take().unwrap_or(Relist::Errors);
+        if std::mem::take(&mut self.went_back) {
+            reason = Relist::RevisionBack;
+            self.reported = Reported::Synced;
+            self.out.push_back(FeedEvent::WentBack);
+        } else if reason != Relist::Silent {
+            // After a silence, a watch must first show that it works.
+            self.report(Reported::Synced);
+        }
+        (self.link.connection.traffic()).relist(self.link.kind, reason);
+        self.returned();
+        self.patience.reset();
+        self.after_list = Some(timer(self.link.timings.pace));
+    }
+
+    fn report(&mut self, state: Reported) {
+        if state != self.reported {
+            self.out.extend(match &state {
+                Reported::Nothing => None,
+                Reported::Synced => Some(FeedEvent::Synced),
+                Reported::NotSynced(why) => Some(FeedEvent::NotSynced(why.clone())),
+                Reported::NotServed => Some(FeedEvent::NotServed),
+            });
+            self.reported = state;
         }
     }
 
-    /// Handles a failure that says nothing about the revision.
-    fn unreachable(&mut self, why: &str, after: Option<Duration>) {
-        self.was_unreachable = true;
-        self.failed(why);
-        self.pause(after);
-    }
-
-    /// Handles the failure of a list that says nothing about the revision.
-    fn busy(&mut self, why: &StoreError) {
-        let after = self.store.connection().busy();
-        self.unreachable(&why.to_string(), Some(after));
-    }
-
-    /// Handles an error that the revision may have caused.
-    fn suspect(&mut self, why: &str) {
-        self.errors += 1;
-        self.failed(why);
-        if self.errors >= ERRORS {
-            self.unsynced(why, Relist::Errors);
-        }
-        self.pause(None);
-    }
-
-    fn failed(&mut self, why: &str) {
-        self.state = State::Idle;
-        tracing::warn!(
-            kind = self.kind,
-            error = why,
-            errors = self.errors,
-            "watch failed"
-        );
-        if self.revision.is_none() {
-            self.unsynced(why, self.relist);
+    /// Reports the last failure.
+    fn interrupted(&mut self) {
+        if let Some(why) = self.failure.clone() {
+            self.report(Reported::NotSynced(why));
         }
     }
 
-    /// Schedules a relist because the revision has expired.
-    fn expired(&mut self) {
-        self.schedule_relist(EXPIRED, Relist::Expired);
-    }
-
-    /// Schedules a relist after a pause. An outage often causes one: a restarted server knows no old
-    /// revisions, and the outage counts as silence. The relist then does not wait as long as if the
-    /// outage continued.
-    fn schedule_relist(&mut self, why: &str, relist: Relist) {
-        if std::mem::take(&mut self.returned) {
-            self.pauses = pauses(self.timings);
-        }
-        tracing::warn!(
-            kind = self.kind,
-            error = why,
-            reason = relist.as_str(),
-            "relisting"
-        );
-        self.unsynced(why, relist);
-        self.pause(None);
-    }
-
-    fn unsynced(&mut self, why: &str, relist: Relist) {
-        self.relist = relist;
-        (self.state, self.revision, self.unserved, self.errors) = (State::Idle, None, false, 0);
-        if self.unsynced.as_deref() != Some(why) {
-            self.unsynced = Some(why.into());
-            self.out.push_back(FeedEvent::NotSynced(why.into()));
+    fn missed_a_change(&mut self) {
+        if self.reported == Reported::Synced {
+            self.interrupted();
         }
     }
 
-    /// Delays the next request with exponential backoff and jitter, and at least by the time that
-    /// the server asks for.
-    fn pause(&mut self, after: Option<Duration>) {
-        let pause = self
-            .pauses
-            .next()
-            .unwrap_or(LONGEST_PAUSE)
-            .saturating_add(after.unwrap_or_default());
-        self.pace.reset_after(pause.min(LONGEST_PAUSE));
+    /// Records a failure. Returns whether it is the first since a watch has worked.
+    fn doubt(&mut self, why: &str) -> bool {
+        self.link.doubted.store(true, Relaxed);
+        let is_first = self.failure.replace(why.into()).is_none();
+        if is_first {
+            self.patience.reset();
+        }
+        is_first
+    }
+
+    fn failed(&mut self, Failure { cause, why, after }: Failure) {
+        if cause == Cause::NotServed {
+            return self.not_served();
+        }
+        let (is_first, was_watching) = (self.doubt(&why), self.relist.is_none());
+        self.errors += u32::from(cause == Cause::Refused);
+        self.outage |= cause == Cause::Unavailable;
+        let relist = match cause {
+            Cause::Expired => Some(Relist::Expired),
+            Cause::WentBack => Some(Relist::RevisionBack),
+            Cause::Invalid => Some(Relist::Errors),
+            _ => (self.errors >= ERRORS).then_some(Relist::Errors),
+        };
+        match relist {
+            Some(reason) => self.schedule_relist(&why, self.relist.unwrap_or(reason)),
+            None => tracing::warn!(kind = self.link.kind, error = why, "watch failed"),
+        }
+        // Without a watch cache, the revision of a quiet kind expires whenever etcd is compacted.
+        // The kind is listed at once, and remains synced unless the list shows a change.
+        if cause == Cause::Expired && is_first && was_watching {
+            self.pause = self.after_list.take();
+            return;
+        }
+        match self.reported {
+            // Only a successful list shows that the kind is served.
+            Reported::NotServed => self.forget(),
+            Reported::Synced if self.relist.is_none() => {}
+            _ => self.interrupted(),
+        }
+        let pause = self.pauses.next().unwrap_or(LONGEST_PAUSE);
+        self.pause = Some(timer(pause.saturating_add(after).min(LONGEST_PAUSE)));
+    }
+
+    /// Handles the absence of any sign of life for too long.
+    fn silent(&mut self) {
+        self.silence.reset();
+        let seconds = self.link.timings.silence.as_secs();
+        let why = format!("no event or bookmark received for {seconds} s");
+        self.doubt(&why);
+        self.schedule_relist(&why, Relist::Silent);
+        self.interrupted();
+    }
+
+    fn schedule_relist(&mut self, why: &str, reason: Relist) {
+        let kind = self.link.kind;
+        tracing::warn!(kind, error = why, reason = reason.as_str(), "relisting");
+        if reason != Relist::Silent {
+            self.returned();
+        }
+        self.restart(reason);
+    }
+
+    /// Resets the pauses if the server responds again after an outage. A restarted server knows no
+    /// old revisions, and the relist should not wait as if the outage continued.
+    fn returned(&mut self) {
+        if std::mem::take(&mut self.outage) {
+            self.pauses = pauses(self.link.timings);
+        }
+    }
+
+    /// Replaces the watcher of kube-runtime by one that begins with a list.
+    fn restart(&mut self, reason: Relist) {
+        let seconds = self.link.timings.watch_seconds();
+        self.steps = adapter::steps(self.client.clone(), self.link.shape, seconds);
+        (self.relist, self.errors) = (Some(reason), 0);
     }
 
     fn not_served(&mut self) {
-        (self.state, self.revision, self.unsynced) = (State::Idle, None, None);
-        self.pace.reset_after(self.timings.unserved);
-        self.silence.reset();
-        self.store
-            .connection()
-            .liveness()
-            .forget(Dependency::Watch(self.kind));
-        if !std::mem::replace(&mut self.unserved, true) {
-            self.out.push_back(FeedEvent::NotServed);
-        }
+        let start = self.relist.filter(|reason| *reason == Relist::Start);
+        self.restart(start.unwrap_or(Relist::Errors));
+        self.pauses = pauses(self.link.timings);
+        self.pause = Some(timer(self.link.timings.unserved));
+        self.forget();
+        self.report(Reported::NotServed);
+    }
+
+    /// Removes the deadline of the watch.
+    fn forget(&self) {
+        self.link.connection.liveness().forget(self.dependency());
     }
 }
 
 impl Drop for KindWatcher {
     fn drop(&mut self) {
-        self.store
-            .connection()
-            .liveness()
-            .forget(Dependency::Watch(self.kind));
+        self.forget();
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::time::{interval, timeout};
 
 use super::connection::Connection;
 use super::discovery::served_group;
-use super::feed::{FeedEvent, KindWatcher};
+use super::feed::{FeedEvent, KindWatcher, Timings};
 use super::kinds::{DecodedEvent, Decoder, place, shape};
 use super::object::{ListedObject, Name};
 use super::quarantine::{Answer, QuarantineTracker, answers};
@@ -78,6 +78,16 @@ impl ClusterWatcher {
     /// as not served. The API group of the server is checked every `discovery`; `None` disables the
     /// check.
     pub fn new(store: &KubeStore, discovery: Option<Duration>, kubevirt: bool) -> Self {
+        Self::with_timings(store, discovery, kubevirt, Timings::default())
+    }
+
+    /// Does the same as [`Self::new`], with custom intervals and deadlines.
+    pub fn with_timings(
+        store: &KubeStore,
+        discovery: Option<Duration>,
+        kubevirt: bool,
+        timings: Timings,
+    ) -> Self {
         let (out, messages) = mpsc::channel(CAPACITY);
         let (quarantine, questions) = QuarantineTracker::new();
         let notify = Arc::new(Notify::new());
@@ -87,6 +97,7 @@ impl ClusterWatcher {
                 tasks.spawn(watch_kind(
                     store.clone(),
                     watched,
+                    timings,
                     out.clone(),
                     notify.clone(),
                 ));
@@ -221,13 +232,14 @@ impl ClusterWatcher {
 async fn watch_kind(
     store: KubeStore,
     watched: ResourceKind,
+    timings: Timings,
     out: mpsc::Sender<Message>,
     notify: Arc<Notify>,
 ) {
     let (kind, path) = place(watched, store.group());
     let mut decoder = Decoder::new(watched, store.group());
     let mut batches = std::pin::pin!(
-        KindWatcher::new(store.clone(), kind, &path, shape(watched))
+        KindWatcher::with_timings(store.clone(), kind, &path, shape(watched), timings)
             .events()
             .ready_chunks(WAKE_BATCH)
     );

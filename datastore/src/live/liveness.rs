@@ -20,7 +20,7 @@ const ABANDONED: Duration = Duration::from_secs(600);
 /// A remote dependency of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Dependency {
-    /// The watch of a kind, such as `Pod`. It must deliver events or bookmarks continuously.
+    /// The watch of a kind, such as `Pod`. It must show signs of life continuously.
     Watch(&'static str),
     /// The pages of a list of a kind.
     List(&'static str),
@@ -120,9 +120,9 @@ impl Liveness {
         self.expect_at(dependency, self.clock.elapsed());
     }
 
-    /// Records a sign of life: a response, an event or a bookmark. An error response of the server
-    /// counts as well, except for [`Dependency::Lease`], which needs a successful step of leader
-    /// election.
+    /// Records a sign of life: a response, an event, a bookmark or the timely end of a watch. An
+    /// error response of the server counts as well, except for [`Dependency::Lease`], which needs a
+    /// successful step of leader election.
     pub fn answered(&self, dependency: Dependency) {
         self.answered_at(dependency, self.clock.elapsed());
     }

@@ -6,7 +6,9 @@
 //! | [`response`] | meaning of a response: written, not written, or outcome unknown |
 //! | [`store`] | [`KubeStore`]: rows by name and by list |
 //! | [`discovery`] | detection of the API group that the cluster uses |
-//! | `watch` | one watch request and the events of its response |
+//! | `list`, `page` | one list, read in the cheapest way, and the parser of its responses |
+//! | `watch` | the events of the response to a watch request |
+//! | `protobuf` | pods and nodes in protobuf |
 //! | [`object`] | objects of lists and watches |
 //! | [`feed`] | list and watch of one kind |
 //! | `kinds` | decoding of the events of one kind |
@@ -34,11 +36,13 @@ pub mod feed;
 pub mod follow;
 pub mod installed;
 mod kinds;
+mod list;
 pub mod liveness;
 pub mod lookup;
 pub mod object;
 mod page;
 pub mod presence;
+mod protobuf;
 mod quarantine;
 pub mod recheck;
 pub mod response;

@@ -106,3 +106,20 @@ impl ListedObject {
 pub(super) fn fields(text: &RawValue) -> Result<Map<String, Value>, String> {
     serde_json::from_str(text.get()).map_err(|e| e.to_string())
 }
+
+/// Returns the name of an object as `namespace/name`, if it has one.
+pub(super) fn name_of(text: &RawValue) -> Option<Box<str>> {
+    #[derive(Deserialize)]
+    struct Named {
+        metadata: Names,
+    }
+
+    #[derive(Deserialize)]
+    struct Names {
+        namespace: Option<String>,
+        name: String,
+    }
+
+    let Names { namespace, name } = serde_json::from_str::<Named>(text.get()).ok()?.metadata;
+    Some(format!("{}/{name}", namespace.unwrap_or_default()).into())
+}

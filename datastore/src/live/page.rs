@@ -1,164 +1,255 @@
-//! Streaming parser for a page of a list: items are delivered one by one, so that a page is never
-//! decoded as a whole.
-
-use std::fmt;
-use std::marker::PhantomData;
+//! Parser for the response to a list request, in JSON or protobuf. It returns items as their bytes
+//! arrive, so a long list is never in memory as a whole.
 
 use serde::Deserialize;
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::protobuf::{ListParser, MAGIC, Schema};
+
+/// Maximum length of an item or an event in bytes. The API server stores objects of at most a few
+/// MiB.
+pub(super) const LONGEST: usize = 64 << 20;
 
 /// Metadata of a page.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct PageEnd {
-    /// Continue token of the next page; `None` or empty on the last page.
+    /// Continue token of the next page; `None` on the last page.
     #[serde(rename = "continue")]
     pub next: Option<String>,
     /// Revision of the list.
     pub resource_version: String,
+    /// Number of items after this page; unknown for a list with a selector.
+    pub remaining_item_count: Option<u64>,
 }
 
-/// Parses a page and passes every item to `f`.
-pub(super) fn page<'de, T: Deserialize<'de>>(
-    body: &'de [u8],
-    f: &mut (dyn FnMut(T) + Send),
-) -> Result<PageEnd, serde_json::Error> {
-    let mut reader = serde_json::Deserializer::from_slice(body);
-    let end = Page(Items(f, PhantomData)).deserialize(&mut reader)?;
-    reader.end()?;
-    Ok(end)
+/// What was parsed and not yet returned.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub items: Vec<Box<RawValue>>,
+    pub end: PageEnd,
 }
 
-struct Page<'a, T>(Items<'a, T>);
+/// What comes next in a response.
+#[derive(Debug)]
+enum Expected {
+    Start,
+    Field,
+    FirstItem,
+    Item,
+    AfterField,
+    End,
+    Protobuf(ListParser),
+}
 
-struct Items<'a, T>(&'a mut (dyn FnMut(T) + Send), PhantomData<T>);
+/// Parser of one response.
+#[derive(Debug)]
+pub(super) struct PageParser {
+    schema: Option<Schema>,
+    expected: Expected,
+    /// Bytes that were received and not yet parsed.
+    buffer: Vec<u8>,
+    found: Progress,
+}
 
-impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for Page<'_, T> {
-    type Value = PageEnd;
-    fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<PageEnd, D::Error> {
-        d.deserialize_map(self)
+/// Splits a character from JSON text.
+fn after(character: u8, text: &[u8]) -> Option<&[u8]> {
+    text.trim_ascii_start().strip_prefix(&[character])
+}
+
+/// Splits a value from JSON text. Something must follow it, or a number might be incomplete.
+fn value<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Option<(T, &'a [u8])> {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter();
+    let value = values.next()?.ok()?;
+    let rest = text.get(values.byte_offset()..)?;
+    (!rest.is_empty()).then_some((value, rest))
+}
+
+impl PageParser {
+    /// Creates a parser that also accepts protobuf if there is a schema.
+    pub fn new(schema: Option<Schema>) -> Self {
+        Self {
+            schema,
+            expected: Expected::Start,
+            buffer: Vec::new(),
+            found: Progress::default(),
+        }
     }
-}
 
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Page<'_, T> {
-    type Value = PageEnd;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of objects")
+    /// Adds the next bytes of the response. Returns the number of bytes that wait to be parsed.
+    pub fn receive(&mut self, bytes: &[u8]) -> usize {
+        self.buffer.extend_from_slice(bytes);
+        self.buffer.len()
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<PageEnd, A::Error> {
-        let mut end = PageEnd::default();
-        while let Some(key) = map.next_key::<String>()? {
-            match key.as_str() {
-                "metadata" => end = map.next_value()?,
-                "items" => map.next_value_seed(Items(&mut *self.0.0, PhantomData))?,
-                _ => {
-                    map.next_value::<IgnoredAny>()?;
-                }
-            }
+    /// Returns the items that are complete.
+    pub fn items(&mut self) -> Result<Vec<Box<RawValue>>, String> {
+        let (mut buffer, mut parsed) = (std::mem::take(&mut self.buffer), 0);
+        while let Some(size) = self.step(&buffer[parsed..])? {
+            parsed += size;
+        }
+        buffer.drain(..parsed);
+        if buffer.len() > LONGEST {
+            return Err(format!("no valid item within {LONGEST} bytes"));
+        }
+        self.buffer = buffer;
+        Ok(std::mem::take(&mut self.found.items))
+    }
+
+    /// Returns the remaining items and the metadata, after the last byte of the response.
+    pub fn finish(mut self) -> Result<(Vec<Box<RawValue>>, PageEnd), String> {
+        let items = self.items()?;
+        let is_complete = match &self.expected {
+            Expected::Protobuf(parser) => parser.is_complete() && self.buffer.is_empty(),
+            Expected::End => self.buffer.trim_ascii().is_empty(),
+            _ => false,
+        };
+        if !is_complete {
+            return Err("the response is not a complete list of objects".into());
         }
         // A response without a revision is not from an API server, and its lack of items proves
         // nothing.
+        let mut end = self.found.end;
         if end.resource_version.is_empty() {
-            Err(Error::missing_field("metadata.resourceVersion"))
-        } else {
-            Ok(end)
+            return Err("missing field `metadata.resourceVersion`".into());
+        }
+        end.next = end.next.filter(|next| !next.is_empty());
+        Ok((items, end))
+    }
+
+    /// Parses the next piece. Returns its size, or `None` if `bytes` do not begin with a valid one.
+    fn step(&mut self, bytes: &[u8]) -> Result<Option<usize>, String> {
+        match (&mut self.expected, self.schema) {
+            (Expected::Protobuf(parser), _) => parser.step(bytes, &mut self.found),
+            (Expected::Start, Some(schema)) if bytes.starts_with(MAGIC) => {
+                self.expected = Expected::Protobuf(ListParser::new(schema));
+                Ok(Some(MAGIC.len()))
+            }
+            _ => Ok(self.json(bytes).map(|(expected, rest)| {
+                self.expected = expected;
+                bytes.len() - rest.len()
+            })),
         }
     }
-}
 
-impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for Items<'_, T> {
-    type Value = ();
-    fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<(), D::Error> {
-        d.deserialize_option(self)
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Items<'_, T> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of objects")
-    }
-
-    /// Accepts `null`, as which a typed API may encode an empty list.
-    fn visit_none<E>(self) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_unit<E>(self) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_some<D: Deserializer<'de>>(self, d: D) -> Result<(), D::Error> {
-        d.deserialize_seq(self)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        while let Some(item) = seq.next_element::<T>()? {
-            (self.0)(item);
+    fn json<'a>(&mut self, text: &'a [u8]) -> Option<(Expected, &'a [u8])> {
+        let either = |more: Expected, last: u8, then: Expected, text| {
+            let more = after(b',', text).map(|rest| (more, rest));
+            more.or_else(|| Some((then, after(last, text)?)))
+        };
+        match self.expected {
+            Expected::Start => Some((Expected::Field, after(b'{', text)?)),
+            Expected::Field => self.field(text),
+            Expected::FirstItem => match text.trim_ascii_start() {
+                [] => None,
+                [b']', rest @ ..] => Some((Expected::AfterField, rest)),
+                _ => Some((Expected::Item, text)),
+            },
+            Expected::Item => {
+                let (item, rest) = value::<&RawValue>(text)?;
+                let next = either(Expected::Item, b']', Expected::AfterField, rest)?;
+                self.found.items.push(item.to_owned());
+                Some(next)
+            }
+            Expected::AfterField => either(Expected::Field, b'}', Expected::End, text),
+            Expected::End | Expected::Protobuf(_) => None,
         }
-        Ok(())
+    }
+
+    fn field<'a>(&mut self, text: &'a [u8]) -> Option<(Expected, &'a [u8])> {
+        let (name, rest) = value::<String>(text)?;
+        let rest = after(b':', rest)?;
+        let rest = match name.as_str() {
+            "items" => match after(b'[', rest) {
+                Some(rest) => return Some((Expected::FirstItem, rest)),
+                // A typed API may encode an empty list as `null`.
+                None => value::<()>(rest)?.1,
+            },
+            "metadata" => {
+                let (end, rest) = value(rest)?;
+                self.found.end = end;
+                rest
+            }
+            _ => value::<&RawValue>(rest)?.1,
+        };
+        Some((Expected::AfterField, rest))
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn parsed(body: &str) -> Result<(Vec<u32>, PageEnd), String> {
-        let mut items = Vec::new();
-        page(body.as_bytes(), &mut |item| items.push(item))
-            .map(|end| (items, end))
-            .map_err(|e| e.to_string())
+    /// Parses a response that arrives in pieces of `size` bytes.
+    pub fn parsed(
+        body: &[u8],
+        schema: Option<Schema>,
+        size: usize,
+    ) -> Result<(Vec<String>, PageEnd), String> {
+        let (mut parser, mut items) = (PageParser::new(schema), Vec::new());
+        for piece in body.chunks(size) {
+            parser.receive(piece);
+            items.extend(parser.items()?);
+        }
+        let (rest, end) = parser.finish()?;
+        let items = items.iter().chain(&rest);
+        Ok((items.map(ToString::to_string).collect(), end))
     }
 
     #[test]
-    fn items_and_metadata_come_in_any_order_and_a_revision_is_required() {
-        let end = |next: Option<&str>, revision: &str| PageEnd {
+    fn items_and_metadata_come_in_any_order_and_in_any_pieces() {
+        let end = |next: Option<&str>, revision: &str, remaining_item_count| PageEnd {
             next: next.map(Into::into),
             resource_version: revision.into(),
+            remaining_item_count,
         };
-        for (body, want) in [
+        for (body, items, end) in [
             (
-                r#"{"metadata":{"continue":"c","resourceVersion":"7"},"items":[1,2],"kind":"List"}"#,
-                (vec![1, 2], end(Some("c"), "7")),
+                r#"{"metadata":{"continue":"c","resourceVersion":"7"},"items":[-1.5e3,22],"n":10}"#,
+                &["-1.5e3", "22"][..],
+                end(Some("c"), "7", None),
             ),
             (
-                r#"{"apiVersion":"v1","items":[3],"kind":"List","metadata":{"resourceVersion":"8","remainingItemCount":4}}"#,
-                (vec![3], end(None, "8")),
+                " {\"items\" : [ {\"ä\":\"],\\\"\"}\n,[]\n],\"metadata\":{\"continue\":\"\",
+                \"resourceVersion\":\"8\",\"remainingItemCount\":4} }\n",
+                &["{\"ä\":\"],\\\"\"}", "[]"],
+                end(None, "8", Some(4)),
             ),
             (
                 r#"{"items":null,"metadata":{"resourceVersion":"9"}}"#,
-                (vec![], end(None, "9")),
+                &[],
+                end(None, "9", None),
             ),
             (
-                r#"{"metadata":{"resourceVersion":"9"}}"#,
-                (vec![], end(None, "9")),
+                r#"{"metadata":{"resourceVersion":"9"},"items":[ ]}"#,
+                &[],
+                end(None, "9", None),
             ),
         ] {
-            assert_eq!(parsed(body), Ok(want), "{body}");
+            for size in 1..=body.len() {
+                let found = parsed(body.as_bytes(), Some(Schema::Pod), size).expect(body);
+                assert!(found.0 == items && found.1 == end, "{size}: {found:?}");
+            }
+            for length in 0..body.trim_end().len() {
+                assert!(parsed(&body.as_bytes()[..length], None, 7).is_err());
+            }
         }
+    }
+
+    #[test]
+    fn only_a_valid_response_with_a_revision_is_a_list() {
+        let revision = r#""metadata":{"resourceVersion":"9"}"#;
         for broken in [
-            "",
-            "[]",
-            "{}",
-            r#"{"items":[]}"#,
-            r#"{"metadata":{"resourceVersion":""},"items":[]}"#,
-            r#"{"items":[1,"#,
-            r#"{"items":{}}"#,
-            r#"{"items":["x"]}"#,
-            r#"{"items":[]} {}"#,
+            "[]".into(),
+            "{}".into(),
+            r#"{"items":[]}"#.into(),
+            r#"{"metadata":{"resourceVersion":""},"items":[]}"#.into(),
+            format!(r#"{{{revision},"items":{{}}}}"#),
+            format!(r#"{{{revision},"items":[1,]}}"#),
+            format!(r#"{{{revision},"items":[1 2]}}"#),
+            format!(r#"{{{revision},"items":[]}} {{}}"#),
         ] {
-            assert!(parsed(broken).is_err(), "{broken}");
-        }
-        for (other, what) in [("[]", "sequence"), (r#"{"items":{}}"#, "map")] {
-            let why = parsed(other).expect_err("no list");
-            assert!(
-                why.starts_with(&format!("invalid type: {what}, expected a list of objects")),
-                "{why}"
-            );
+            assert!(parsed(broken.as_bytes(), None, 99).is_err(), "{broken}");
         }
     }
 }

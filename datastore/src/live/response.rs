@@ -59,6 +59,10 @@ impl Purpose {
 
 impl ApiResponse {
     fn status(body: &[u8]) -> Status {
+        let converted = super::protobuf::status(body);
+        let body = converted
+            .as_ref()
+            .map_or(body, |json| json.get().as_bytes());
         serde_json::from_slice(body).unwrap_or_default()
     }
 
@@ -70,14 +74,7 @@ impl ApiResponse {
     ) -> Result<Vec<u8>, StoreError> {
         let (code, body) = match self {
             ApiResponse::Http(code, body) => (code, body),
-            ApiResponse::Later(code, pause) => {
-                return Err(StoreError::Unavailable(format!(
-                    "status {}, retry after {} s",
-                    code.as_u16(),
-                    pause.as_secs()
-                )));
-            }
-            ApiResponse::Nothing(why) => return Err(StoreError::Unavailable(why)),
+            other => return Err(StoreError::Unavailable(other.describe())),
         };
         if code.is_success() {
             return Ok(body);
@@ -138,6 +135,23 @@ impl ApiResponse {
         }
     }
 
+    /// Describes an error response, or the lack of a response.
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Http(code, body) => {
+                format!("{}: {}", code.as_u16(), message(&Self::status(body), body))
+            }
+            Self::Later(code, pause) => {
+                format!(
+                    "status {}, retry after {} s",
+                    code.as_u16(),
+                    pause.as_secs()
+                )
+            }
+            Self::Nothing(why) => why.clone(),
+        }
+    }
+
     /// Returns whether the server rejected the credentials.
     pub(super) fn unauthorized(&self) -> bool {
         matches!(self, ApiResponse::Http(code, _) if *code == StatusCode::UNAUTHORIZED)
@@ -146,19 +160,10 @@ impl ApiResponse {
 
 /// Returns how long a busy server asks clients to wait, from the status and the `Retry-After`
 /// header of its response.
-pub(super) fn retry_after(code: StatusCode, after: Option<&HeaderValue>) -> Option<Duration> {
+fn retry_after(code: StatusCode, after: Option<&HeaderValue>) -> Option<Duration> {
     let busy = code == StatusCode::TOO_MANY_REQUESTS || code == StatusCode::SERVICE_UNAVAILABLE;
     let seconds = after?.to_str().ok()?.parse().ok()?;
     busy.then(|| Duration::from_secs(seconds))
-}
-
-/// Formats the status and message of an error response.
-pub(super) fn describe(code: StatusCode, body: &[u8]) -> String {
-    format!(
-        "{}: {}",
-        code.as_u16(),
-        message(&ApiResponse::status(body), body)
-    )
 }
 
 fn message(status: &Status, body: &[u8]) -> String {

@@ -75,10 +75,7 @@ pub async fn snapshot(
             }
             Err(e) => loader.bad_core(kind, &item, &FieldError::new("object", e.to_string())),
         };
-        match store
-            .each(kind, &path, "", Freshness::Latest, &mut take)
-            .await
-        {
+        match store.each_trimmed(kind, &path, &mut take).await {
             Ok(_) => {
                 loader.listed(kind);
                 complete.extend(proves);

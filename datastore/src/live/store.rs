@@ -1,5 +1,7 @@
 //! Rows of a live API server.
 
+use std::collections::BTreeSet;
+
 use ipam::UndecodableObject;
 use ipam::model::{BlockKind, Node, NodeKind};
 use ipam::store::{
@@ -10,7 +12,8 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::connection::Connection;
-use super::page::{PageEnd, page};
+use super::list::{ListReader, ListRequest};
+use super::object::{Shape, name_of};
 use super::response::{ApiResponse, Purpose, deleted};
 use crate::bad::QuarantinedObject;
 use crate::facts::CoreObject;
@@ -21,7 +24,7 @@ use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_item, en
 const PAGE: usize = 500;
 /// Number of blocks per page where memory matters: a block with 64 allocations takes 20 kB.
 const SMALL_PAGE_OF_BLOCKS: usize = 100;
-/// Maximum number of attempts of a list whose continue token expires.
+/// Maximum number of attempts of a list that has to start again.
 const LISTS: usize = 3;
 
 /// API path of the nodes.
@@ -34,7 +37,7 @@ pub struct KubeStore {
     group: ApiGroup,
 }
 
-fn unreadable(kind: &str, e: &dyn std::fmt::Display) -> StoreError {
+pub(super) fn unreadable(kind: &str, e: &dyn std::fmt::Display) -> StoreError {
     StoreError::Invalid(format!("{kind} cannot be decoded: {e}"))
 }
 
@@ -46,11 +49,27 @@ fn limit(fresh: Freshness) -> Option<usize> {
 
 /// Returns the page size for lists that are processed page by page, whose memory use depends on the
 /// page size.
-fn small_page(kind: &str) -> usize {
+pub(super) fn small_page(kind: &str) -> usize {
     if kind == BlockKind::NAME {
         SMALL_PAGE_OF_BLOCKS
     } else {
         PAGE
+    }
+}
+
+/// Returns a request for objects with all their fields.
+fn request<'a>(
+    kind: &'static str,
+    path: &'a str,
+    selector: &'a str,
+    limit: Option<usize>,
+) -> ListRequest<'a> {
+    ListRequest {
+        kind,
+        path,
+        selector,
+        limit,
+        shape: Shape::Row,
     }
 }
 
@@ -84,31 +103,66 @@ impl KubeStore {
         name.map_or(all.clone(), |name| format!("{all}/{name}"))
     }
 
-    /// Passes every item of a list to `f`, page by page. `None` means that the list restarts
-    /// because its continue token has expired: the caller must discard all previous items.
+    /// Passes every item of a list to `f`, as it arrives. `None` means that the list restarts, for
+    /// example because its continue token has expired: the caller must discard all previous items.
+    /// Returns the revision of the list.
     async fn items(
         &self,
-        kind: &'static str,
-        path: &str,
-        selector: Option<String>,
-        limit: Option<usize>,
+        request: ListRequest<'_>,
         f: &mut (dyn FnMut(Option<&RawValue>) + Send),
-    ) -> Result<(), StoreError> {
-        let selector =
-            selector.map_or(String::new(), |s| format!("&labelSelector={}", escaped(&s)));
-        for _ in 0..LISTS {
-            match self
-                .pages(kind, path, &selector, limit, &mut |item| f(Some(item)))
-                .await
-            {
-                Err(StoreError::Conflict) => f(None),
-                done => return done.map(drop),
+    ) -> Result<String, StoreError> {
+        let (mut reader, mut attempts) = (ListReader::new(&self.connection, request), 1);
+        loop {
+            match reader.next().await {
+                Ok(part) => {
+                    part.items.iter().for_each(|item| f(Some(item)));
+                    if let Some(revision) = part.revision {
+                        return Ok(revision);
+                    }
+                }
+                Err(StoreError::Conflict) if attempts < LISTS => {
+                    attempts += 1;
+                    f(None);
+                }
+                Err(e) => return Err(e),
             }
         }
-        Err(StoreError::Conflict)
     }
 
-    /// Decodes every item of a list, page by page, and passes it to `f`. Returns the revision of
+    /// Passes every item of a list to `f` once, even if the list restarts. An item from before a
+    /// restart was current at some time during the call, which is all that one list shows, too.
+    async fn each_once(
+        &self,
+        request: ListRequest<'_>,
+        f: &mut (dyn FnMut(&RawValue) + Send),
+    ) -> Result<String, StoreError> {
+        let (mut delivered, mut restarted) = (BTreeSet::new(), false);
+        let take = &mut |item: Option<&RawValue>| match item {
+            Some(item) => {
+                if name_of(item).is_none_or(|name| delivered.insert(name)) || !restarted {
+                    f(item);
+                }
+            }
+            None => restarted = true,
+        };
+        self.items(request, take).await
+    }
+
+    async fn each_decoded<T: DeserializeOwned>(
+        &self,
+        request: ListRequest<'_>,
+        f: &mut (dyn FnMut(T) + Send),
+    ) -> Result<String, StoreError> {
+        let mut failed = None;
+        let mut take = |item: &RawValue| match serde_json::from_str(item.get()) {
+            Ok(item) => f(item),
+            Err(e) => drop(failed.get_or_insert(e)),
+        };
+        let revision = self.each_once(request, &mut take).await?;
+        failed.map_or(Ok(revision), |e| Err(unreadable(request.kind, &e)))
+    }
+
+    /// Decodes every item of a list, as it arrives, and passes it to `f`. Returns the revision of
     /// the list.
     pub(super) async fn each<T: DeserializeOwned>(
         &self,
@@ -118,15 +172,23 @@ impl KubeStore {
         fresh: Freshness,
         f: &mut (dyn FnMut(T) + Send),
     ) -> Result<String, StoreError> {
-        let mut failed = None;
-        let mut take = |item: &RawValue| match serde_json::from_str(item.get()) {
-            Ok(item) => f(item),
-            Err(e) => drop(failed.get_or_insert(e)),
+        self.each_decoded(request(kind, path, selector, limit(fresh)), f)
+            .await
+    }
+
+    /// Does the same as [`Self::each`] for a consistent list of all objects. Pods and nodes may
+    /// have only the fields of a [`CoreObject`], which is much cheaper for both sides.
+    pub(super) async fn each_trimmed<T: DeserializeOwned>(
+        &self,
+        kind: &'static str,
+        path: &str,
+        f: &mut (dyn FnMut(T) + Send),
+    ) -> Result<String, StoreError> {
+        let request = ListRequest {
+            shape: Shape::Core,
+            ..request(kind, path, "", Some(PAGE))
         };
-        let revision = self
-            .each_text(kind, path, selector, fresh, &mut take)
-            .await?;
-        failed.map_or(Ok(revision), |e| Err(unreadable(kind, &e)))
+        self.each_decoded(request, f).await
     }
 
     /// Passes every item of a list to `f` as JSON text. Returns the revision of the list.
@@ -138,67 +200,8 @@ impl KubeStore {
         fresh: Freshness,
         f: &mut (dyn FnMut(&RawValue) + Send),
     ) -> Result<String, StoreError> {
-        self.pages(kind, path, selector, limit(fresh), f).await
-    }
-
-    /// Passes every item of a list to `f`, in pages of `limit` objects. `None` reads the list from
-    /// the server's cache in a single response.
-    async fn pages(
-        &self,
-        kind: &'static str,
-        path: &str,
-        selector: &str,
-        limit: Option<usize>,
-        f: &mut (dyn FnMut(&RawValue) + Send),
-    ) -> Result<String, StoreError> {
-        let limited = limit.map(|limit| format!("limit={limit}{selector}"));
-        let mut query = limited
-            .clone()
-            .unwrap_or_else(|| format!("resourceVersion=0{selector}"));
-        loop {
-            let end = self.page(kind, &format!("{path}?{query}"), f).await?;
-            match end.next {
-                Some(next) => {
-                    query = format!(
-                        "{}&continue={}",
-                        limited.as_deref().unwrap_or(selector),
-                        escaped(&next)
-                    )
-                }
-                None => return Ok(end.resource_version),
-            }
-        }
-    }
-
-    /// Reads one page of a consistent list: the first page, or the page of a continue token.
-    pub(super) async fn page_after(
-        &self,
-        kind: &'static str,
-        path: &str,
-        next: Option<&str>,
-        f: &mut (dyn FnMut(&RawValue) + Send),
-    ) -> Result<PageEnd, StoreError> {
-        let next = next.map_or(String::new(), |next| format!("&continue={}", escaped(next)));
-        self.page(kind, &format!("{path}?limit={}{next}", small_page(kind)), f)
+        self.each_once(request(kind, path, selector, limit(fresh)), f)
             .await
-    }
-
-    /// Reads one page of a list and passes its items to `f` as JSON text.
-    pub(super) async fn page(
-        &self,
-        kind: &'static str,
-        path: &str,
-        f: &mut (dyn FnMut(&RawValue) + Send),
-    ) -> Result<PageEnd, StoreError> {
-        let body = self
-            .connection
-            .read(Purpose::List, kind, path)
-            .await
-            .into_result(Purpose::List, kind)?;
-        let mut end =
-            page(&body, &mut |item: &RawValue| f(item)).map_err(|e| unreadable(kind, &e))?;
-        end.next = end.next.filter(|next| !next.is_empty());
-        Ok(end)
     }
 
     /// Reads the object of a key, including a half-deleted one; `None` if there is none.
@@ -230,8 +233,11 @@ impl KubeStore {
         let each = &mut |item: Option<&RawValue>| {
             f(item.map_or(Scanned::Restart, |item| self.read_item(item)))
         };
-        self.items(K::NAME, &self.path::<K>(None), selector, limit, each)
-            .await
+        let selector =
+            selector.map_or(String::new(), |s| format!("&labelSelector={}", escaped(&s)));
+        let path = self.path::<K>(None);
+        let request = request(K::NAME, &path, &selector, limit);
+        self.items(request, each).await.map(drop)
     }
 
     fn read_item<K: Wire>(&self, item: &RawValue) -> Scanned<K> {
@@ -280,7 +286,11 @@ impl KubeStore {
             }
             None => f(Scanned::Restart),
         };
-        self.items(NodeKind::NAME, NODES, None, limit, each).await
+        let request = ListRequest {
+            shape: Shape::Core,
+            ..request(NodeKind::NAME, NODES, "", limit)
+        };
+        self.items(request, each).await.map(drop)
     }
 
     fn stored<K: Wire>(&self, body: &[u8]) -> Result<Decoded<K>, String> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use chrono::TimeDelta;
-use futures::{StreamExt as _, stream};
+use futures::stream;
 use http::{Request, Response, Uri};
 use ipam_accounting::Time;
 use ipam_datastore::live::{Access, ClusterWatcher, Connection};
@@ -24,7 +24,7 @@ use ipam_operator::operator::Operator;
 use ipam_operator::plan::{Action, Plan, plan};
 use ipam_operator::state::view::View;
 use kube::Client;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::timeout;
 use tower::service_fn;
 
@@ -170,7 +170,7 @@ fn from_server(objects: &Objects) -> Option<View> {
     })
 }
 
-/// Responds to a list or a watch. A watch delivers all objects, and never ends.
+/// Responds to a list or a watch. A watch delivers nothing, and never ends.
 fn respond(objects: &Objects, uri: &Uri) -> Response<Body> {
     let path = uri.path();
     let found = objects
@@ -182,10 +182,6 @@ fn respond(objects: &Objects, uri: &Uri) -> Response<Body> {
         let list = format!("{{\"metadata\":{{\"resourceVersion\":\"9999\"}},\"items\":[{items}]}}");
         return Response::new(list.into());
     }
-    let added = found.map(|text| format!("{{\"type\":\"ADDED\",\"object\":{text}}}\n"));
-    let end = json!({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": "9999",
-        "annotations": {"k8s.io/initial-events-end": "true"}}}});
-    let events: String = added.chain([format!("{end}\n")]).collect();
-    let events = stream::iter([Ok::<_, Infallible>(events)]).chain(stream::pending());
-    Response::new(Body::from_stream(events))
+    let nothing = stream::pending::<Result<String, Infallible>>();
+    Response::new(Body::from_stream(nothing))
 }

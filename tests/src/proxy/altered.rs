@@ -7,11 +7,6 @@ use serde_json::{Value, json};
 /// Number of revisions that a watch repeats.
 const REPEATED: u64 = 100;
 
-/// Returns whether a request resumes a watch, without the current objects.
-pub(super) fn is_resumed(uri: &str) -> bool {
-    uri.contains("watch=1") && !uri.contains("sendInitialEvents")
-}
-
 /// Returns the URI of a watch that resumes from an earlier revision.
 pub(super) fn earlier(uri: &str) -> String {
     const KEY: &str = "&resourceVersion=";
@@ -89,8 +84,7 @@ mod tests {
     fn only_watches_from_a_revision_begin_earlier() {
         let watch = "/api/v1/pods?watch=1&allowWatchBookmarks=true&resourceVersion=";
         assert_eq!(earlier(&format!("{watch}250")), format!("{watch}150"));
-        let list = "/api/v1/pods?watch=1&sendInitialEvents=true&resourceVersion=";
+        let list = "/api/v1/pods?limit=500";
         assert_eq!(earlier(list), list);
-        assert!(is_resumed(watch) && !is_resumed(list));
     }
 }

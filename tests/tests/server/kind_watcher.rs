@@ -8,9 +8,14 @@ use http::Method;
 use ipam::model::{Handle, HandleKind};
 use ipam::store::{Row, Table};
 use ipam::{HandleId, StoreError};
+use ipam_datastore::facts::CoreObject;
 use ipam_datastore::live::{Content, FeedEvent, KindWatcher, Shape, Timings};
+use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_tests::control_plane::{ControlPlane, create, get, replace};
 use ipam_tests::lab::cidr;
 use ipam_tests::proxy::{Proxied, Spoil};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 const HANDLES: &str = "/apis/projectcalico.org/v3/ipamhandles";
@@ -103,25 +108,13 @@ async fn reports_all_objects_and_then_every_change() {
         Ok(())
     );
     assert_eq!(words(&mut events, 3).await, ["put b", "put b", "gone b"]);
-    assert!(
-        cluster
-            .proxy
-            .seen()
-            .iter()
-            .any(|r| r.contains("sendInitialEvents=true"))
-    );
 }
 
 #[tokio::test]
 #[ignore = "needs tests/tools"]
-async fn relists_after_an_expired_revision_without_streaming_lists() {
+async fn relists_after_an_expired_revision() {
     let cluster = Proxied::start().await;
-    // No streaming lists: a paged list, then a watch from the revision of the list, which has
-    // expired.
     created(&cluster, "a").await;
-    cluster
-        .proxy
-        .spoil(Method::GET, "sendInitialEvents", Spoil::Answer(422));
     cluster.proxy.spoil(
         Method::GET,
         "watch=1&allowWatchBookmarks=true&resourceVersion=",
@@ -181,9 +174,6 @@ async fn relists_after_five_consecutive_errors() {
     let cluster = Proxied::start().await;
     created(&cluster, "a").await;
     // The watch after the initial list fails each time it is started.
-    cluster
-        .proxy
-        .spoil(Method::GET, "sendInitialEvents", Spoil::Answer(422));
     for _ in 0..5 {
         cluster.proxy.spoil(
             Method::GET,
@@ -204,29 +194,15 @@ async fn relists_after_five_consecutive_errors() {
 async fn relists_after_an_invalid_event() {
     let cluster = Proxied::start().await;
     created(&cluster, "a").await;
-    cluster
-        .proxy
-        .spoil(Method::GET, "sendInitialEvents", Spoil::Rubbish);
-    cluster
-        .proxy
-        .spoil(Method::GET, "sendInitialEvents", Spoil::Answer(422));
     cluster.proxy.spoil(
         Method::GET,
         "watch=1&allowWatchBookmarks=true&resourceVersion=",
         Spoil::Rubbish,
     );
     let mut events = feed(&cluster, HANDLES);
-    // During the initial list and later.
     assert_eq!(
-        words(&mut events, 6).await,
-        [
-            "not synced",
-            "put a",
-            "synced",
-            "not synced",
-            "put a",
-            "synced"
-        ]
+        words(&mut events, 5).await,
+        ["put a", "synced", "not synced", "put a", "synced"]
     );
     assert!(cluster.proxy.done());
 }
@@ -256,4 +232,61 @@ async fn distinguishes_kinds_that_are_not_served_from_forbidden_ones() {
     let nothing: Result<_, StoreError> =
         Table::<HandleKind>::get(&cluster.direct, &HandleId::new("a")).await;
     assert_eq!(nothing, Ok(None));
+}
+
+/// Returns a pod and a node with all fields that are read, each with the path that creates it.
+fn pod_and_node() -> [(&'static str, &'static str, Value); 2] {
+    let metadata = json!({"name": "a", "labels": {"zone": "b"}, "annotations": {"c": "ä\n"},
+        "finalizers": ["example.test/hold"],
+        "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "d", "uid": "e"}]});
+    let status = |name: &str, state: Value| json!({"name": name, "state": state});
+    let (running, waiting) = (json!({"running": {}}), json!({"waiting": {}}));
+    let pod = json!({"metadata": metadata,
+        "spec": {"nodeName": "n", "hostNetwork": true, "containers": [{"name": "x", "image": "x"}]},
+        "status": {"phase": "Running", "podIP": "10.0.0.1",
+            "podIPs": [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}],
+            "containerStatuses": [status("x", running.clone())],
+            "initContainerStatuses": [status("y", waiting.clone())],
+            "ephemeralContainerStatuses": [status("z", waiting), status("zz", running)]}});
+    let node = json!({"metadata": metadata,
+        "spec": {"podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd01::/64"]},
+        "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
+    [
+        ("/api/v1/pods", "/api/v1/namespaces/default/pods", pod),
+        ("/api/v1/nodes", "/api/v1/nodes", node),
+    ]
+}
+
+#[tokio::test]
+#[ignore = "needs tests/tools"]
+async fn protobuf_of_a_real_server_gives_the_same_fields_as_its_json() {
+    let plane = ControlPlane::start(ApiGroup::V3).await;
+    let client = plane.client().await;
+    let store = KubeStore::new(plane.connection().await, ApiGroup::V3);
+    for (all, path, object) in pod_and_node() {
+        let own = format!("{path}/a");
+        let mut stored = create(&client, path, &object).await;
+        stored["status"] = object["status"].clone();
+        replace(&client, &format!("{own}/status"), &stored).await;
+        let watcher = KindWatcher::new(store.clone(), "Object", all, Shape::Core);
+        let mut events: Events = Box::pin(watcher.events());
+        for is_listed in [true, false] {
+            let event = timeout(Duration::from_secs(30), events.next()).await;
+            let Ok(Some(FeedEvent::Put(_, Content::Core(found)))) = event else {
+                panic!("{event:?}")
+            };
+            let json: Value = client.request(get(&own)).await.expect("read");
+            let mut wanted = CoreObject::deserialize(json).expect("decodes");
+            // Only JSON names the kind, and the names are reported separately.
+            (wanted.api_version, wanted.kind) = (None, None);
+            let names = wanted.metadata.as_mut().expect("metadata");
+            (names.name, names.namespace, names.resource_version) = (None, None, None);
+            assert_eq!(format!("{found:#?}"), format!("{wanted:#?}"));
+            if is_listed {
+                assert_eq!(next(&mut events).await, "synced");
+                // The finalizer keeps the object, with a deletion timestamp.
+                ipam_tests::control_plane::remove(&client, &own).await;
+            }
+        }
+    }
 }

@@ -81,7 +81,7 @@ async fn stalls(purpose: Purpose, tries: u32, limit: Duration) {
                     of,
                     purpose,
                     "IPAMBlock",
-                    connection.send(Method::GET, "/b", Vec::new(), OBJECT_TIMEOUT),
+                    connection.send(Method::GET, "/b".into(), Vec::new(), OBJECT_TIMEOUT),
                 )
                 .await
         };

@@ -1,16 +1,19 @@
 //! Watches that stall, fail and recover, against an in-memory API server with paused time.
 
 use futures::StreamExt as _;
-use ipam_accounting::facts::Lookup;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::*;
-use crate::live::fake::{BodySender, ReceivedRequest, Server, end, now, pass, send};
+use crate::live::fake::{BodySender, ReceivedRequest, Server, now, pass, send};
 
 const SILENT: &str = "unsynced no event or bookmark received for 180 s";
+const EXPIRED: &str = "unsynced the resource version has expired";
+const WENT_BACK: &str = "unsynced the resource version of the API server has decreased";
+const LIST: &str = "GET /pods?limit=500";
+const REVISION: &str = "GET /pods?limit=1";
 
 fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
@@ -53,15 +56,12 @@ impl Lab {
     /// Returns a watcher that has delivered `a` at revision 10, and its current watch.
     async fn synced() -> (Self, BodySender) {
         let mut lab = Self::new();
-        let request = lab.server.request().await;
-        assert!(
-            request.what.contains("sendInitialEvents=true"),
-            "{}",
-            request.what
-        );
-        let mut watch = request.begin(200, &[]);
-        send(&mut watch, &(put("a", 5) + &end(10))).await;
+        lab.asked(LIST)
+            .await
+            .page("10", "", &[object("a", 5)])
+            .await;
         assert_eq!(lab.take(2).await, ["put a", "synced"]);
+        let watch = lab.resumed(10).await.begin(200, &[]);
         (lab, watch)
     }
 
@@ -92,6 +92,11 @@ impl Lab {
         self.events.try_recv().ok().map(|(_, event)| event)
     }
 
+    fn has_deadline(&self) -> bool {
+        let silences = self.server.connection.liveness().silences();
+        silences.iter().any(|(of, _)| of.is_continuous())
+    }
+
     fn relists(&self, why: Relist) -> u64 {
         self.server
             .connection
@@ -103,14 +108,35 @@ impl Lab {
             .unwrap_or(0)
     }
 
-    /// Returns the next request, which must be a watch that resumes from `revision`.
-    async fn resumed(&mut self, revision: u64) -> ReceivedRequest {
+    /// Returns the next request, which must be this one.
+    async fn asked(&mut self, what: &str) -> ReceivedRequest {
         let request = self.server.request().await;
-        assert_eq!(
-            request.what,
-            format!("GET /pods?watch=1&allowWatchBookmarks=true&resourceVersion={revision}")
-        );
+        assert_eq!(request.what, what);
         request
+    }
+
+    /// Returns the next request, which must be a watch that resumes from `revision`, after a
+    /// possible request for the current revision.
+    async fn resumed(&mut self, revision: u64) -> ReceivedRequest {
+        let mut request = self.server.request().await;
+        if request.what == REVISION {
+            request.page("999", "", &[]).await;
+            request = self.server.request().await;
+        }
+        let end = format!("&watch=1&allowWatchBookmarks=true&resourceVersion={revision}");
+        assert!(request.what.ends_with(&end), "{}", request.what);
+        request
+    }
+
+    /// Serves a watch from revision 10 without events, which is cut after `idle` seconds at most.
+    /// Returns the duration that the watcher has asked for.
+    async fn quiet_watch(&mut self, idle: u64) -> u64 {
+        let request = self.resumed(10).await;
+        let asked = request.what.split(['=', '&']).nth(1).expect("a parameter");
+        let asked: u64 = asked.parse().expect("timeoutSeconds");
+        let _open = request.begin(200, &[]);
+        pass(seconds(asked.min(idle))).await;
+        asked
     }
 }
 
@@ -146,160 +172,174 @@ fn between(what: &str, from: Instant, to: Instant, least: u64, most: u64) {
     );
 }
 
-/// Checks that the kind is reported as not synced 180 s after its last event, and that its next
-/// relist is counted with the reason `silent`.
-async fn falls_silent(lab: &mut Lab, since: Instant) {
-    let (at, event) = lab.next().await;
-    assert_eq!(event, SILENT);
-    between("silence", since, at, 180, 181);
-    let mut request = lab.server.request().await;
-    while !request.what.contains("sendInitialEvents") {
-        request = lab.server.request().await;
+/// A server may refuse a streaming list inside the stream, so none is requested.
+#[tokio::test(start_paused = true)]
+async fn kind_is_synced_by_a_consistent_list_on_a_server_that_refuses_streaming_lists() {
+    let mut lab = Lab::new();
+    let answer = |request: &ReceivedRequest| match request.what.as_str() {
+        LIST => (200, crate::live::fake::page("10", "", &[object("a", 5)])),
+        what if what.ends_with("resourceVersion=10") => (200, String::new()),
+        _ => (200, error(500)),
+    };
+    let events = async { [lab.events.recv().await, lab.events.recv().await] };
+    let events = lab.server.during(events, answer).await;
+    assert_eq!(events.map(|e| e.expect("an event").1), ["put a", "synced"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quiet_kind_stays_synced_without_bookmarks_and_behind_a_load_balancer() {
+    for (idle, cuts) in [(3600, 0), (50, 0), (20, 2)] {
+        let (mut lab, watch) = Lab::synced().await;
+        pass(seconds(idle.min(30))).await;
+        drop(watch);
+        let mut cut = 0;
+        for _ in 0..250 {
+            cut += u32::from(lab.quiet_watch(idle).await > idle);
+        }
+        assert_eq!((lab.pending(), cut), (None, cuts), "idle timeout {idle}");
+        assert!(lab.has_deadline());
+        lab.task.shutdown().await;
+        assert!(!lab.has_deadline());
     }
-    let mut watch = request.begin(200, &[]);
-    send(&mut watch, &(put("b", 21) + &end(22))).await;
-    assert_eq!(lab.take(3).await, ["put b", "gone a", "synced"]);
-    assert_eq!(lab.relists(Relist::Silent), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn unanswered_watch_requests_count_as_silence() {
-    let (mut lab, watch) = Lab::synced().await;
-    let since = now().await;
-    pass(seconds(30)).await;
+async fn unserved_kind_stays_so_after_failures_and_its_backoff_is_reset() {
+    let mut lab = Lab::new();
+    let mut request = lab.asked(LIST).await;
+    for _ in 0..10 {
+        let at = now().await;
+        request.status(404, &[]).await;
+        request = lab.asked(LIST).await;
+        between("the interval", at, request.at, 30, 30);
+        // A read is sent four times.
+        for _ in 0..3 {
+            request.status(429, &[]).await;
+            request = lab.asked(LIST).await;
+        }
+        let at = now().await;
+        request.status(429, &[]).await;
+        request = lab.asked(LIST).await;
+        between("the pause", at, request.at, 1, 2);
+    }
+    assert_eq!(lab.take(1).await, ["not served"]);
+    assert_eq!(lab.pending(), None);
+    request.page("10", "", &[]).await;
+    assert_eq!(lab.take(1).await, ["synced"]);
+    lab.resumed(10).await.status(404, &[]).await;
+    assert_eq!(lab.take(1).await, ["not served"]);
+    assert!(!lab.has_deadline());
+}
+
+/// Otherwise the time of an outage would count towards grace periods.
+#[tokio::test]
+async fn failing_watch_is_not_synced_after_15_s_and_resumes_without_a_relist() {
+    let (mut lab, watch) = Lab::renewed().await;
     drop(watch);
-    // No request is answered, and each times out after 30 s.
-    let first = lab.resumed(10).await;
-    let second = lab.server.request().await;
-    between("the timeout", first.at, second.at, 31, 32);
-    assert_eq!(second.what, "GET /pods?limit=1");
-    let third = lab.server.request().await;
-    between("the timeout", second.at, third.at, 32, 34);
-    falls_silent(&mut lab, since).await;
+    let since = now().await;
+    // No connection, a failing server, a busy one, a load balancer without a backend, rejected
+    // credentials.
+    for code in [None, Some(500), Some(429), Some(503), Some(401)] {
+        let request = lab.resumed(10).await;
+        if let Some(code) = code {
+            request.status(code, &[]).await;
+        }
+    }
+    let (at, event) = lab.next().await;
+    assert!(event.starts_with("unsynced "), "{event}");
+    between("the patience", since, at, 15, 16);
+    let watch = lab.resumed(10).await.begin(200, &[]);
+    pass(seconds(1)).await;
+    assert!(std::iter::from_fn(|| lab.pending()).all(|event| event != "synced"));
+    drop(watch);
+    assert_eq!(lab.take(1).await, ["synced"]);
+    assert_eq!(lab.quiet_watch(30).await, 30);
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeatedly_closed_watches_count_as_silence() {
+async fn short_outage_is_not_reported_and_success_resets_the_backoff() {
+    let (mut lab, mut watch) = Lab::synced().await;
+    for _ in 0..10 {
+        drop(watch);
+        let since = now().await;
+        lab.resumed(10).await.status(500, &[]).await;
+        assert_eq!(lab.quiet_watch(30).await, 1);
+        let request = lab.resumed(10).await;
+        between("two pauses and a watch", since, request.at, 4, 7);
+        watch = request.begin(200, &[]);
+    }
+    assert_eq!(lab.pending(), None);
+}
+
+/// Answers watches in the same way until the kind is listed again, and returns their number.
+async fn falls_silent(answer: fn(ReceivedRequest) -> Box<dyn Send>) -> usize {
     let (mut lab, watch) = Lab::synced().await;
-    let since = now().await;
+    let (since, mut kept) = (now().await, Vec::new());
     drop(watch);
-    let mut times = 0;
-    let unsynced = loop {
-        tokio::select! {
-            event = lab.events.recv() => break event.expect("the stream never ends"),
-            request = lab.server.request() => {
-                assert!(request.what.ends_with("resourceVersion=10"), "{}", request.what);
-                drop(request.begin(200, &[]));
-                times += 1;
-                assert!(times < 50, "the silence is not detected");
-            }
+    let list = loop {
+        let request = lab.server.request().await;
+        match request.what.as_str() {
+            LIST => break request,
+            REVISION => request.page("10", "", &[]).await,
+            _ => kept.push(answer(request)),
         }
     };
-    assert_eq!(unsynced.1, SILENT);
-    between("silence", since, unsynced.0, 180, 181);
-    assert!(
-        (5..=12).contains(&times),
-        "{times} requests: each pause must be longer than the previous one"
-    );
+    between("the silence", since, list.at, 180, 240);
+    between("the patience", since, lab.next().await.0, 15, 15);
+    let events = Vec::from_iter(std::iter::from_fn(|| lab.pending()));
+    assert_eq!(events.last().map(String::as_str), Some(SILENT));
+    list.page("22", "", &[object("b", 21)]).await;
+    let mut watch = lab.resumed(22).await.begin(200, &[]);
+    assert_eq!(lab.take(2).await, ["put b", "gone a"]);
+    assert_eq!(lab.pending(), None, "no watch has worked yet");
+    send(&mut watch, &bookmark(23)).await;
+    assert_eq!(lab.take(1).await, ["synced"]);
+    assert_eq!(lab.relists(Relist::Silent), 1);
+    kept.len()
 }
 
 #[tokio::test(start_paused = true)]
-async fn watch_without_events_is_replaced_by_a_relist() {
-    let (mut lab, mut watch) = Lab::synced().await;
-    pass(seconds(100)).await;
-    send(&mut watch, &put("a", 12)).await;
-    assert_eq!(lab.take(1).await, ["put a"]);
-    let since = now().await;
-    falls_silent(&mut lab, since).await;
+async fn watches_without_a_response_or_an_end_count_as_silence() {
+    falls_silent(|request| Box::new(request)).await;
+    falls_silent(|request| Box::new(request.begin(200, &[]))).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn partial_events_do_not_reset_the_silence() {
+async fn watches_that_end_early_count_as_silence_and_are_paced() {
+    let times = falls_silent(|request| {
+        drop(request.begin(200, &[]));
+        Box::new(())
+    })
+    .await;
+    assert!((5..=12).contains(&times), "{times} requests");
+}
+
+#[tokio::test(start_paused = true)]
+async fn partial_events_are_no_sign_of_life() {
     let (mut lab, mut watch) = Lab::synced().await;
     let since = now().await;
-    let line = put("c", 12);
-    for part in line.as_bytes().chunks(8).take(4) {
-        pass(seconds(20)).await;
-        send(&mut watch, std::str::from_utf8(part).expect("ASCII")).await;
+    for part in ["{", "\"type\"", ":"] {
+        pass(seconds(10)).await;
+        send(&mut watch, part).await;
     }
-    falls_silent(&mut lab, since).await;
+    let (at, event) = lab.next().await;
+    assert_eq!(event, "unsynced no event or bookmark received for 34 s");
+    between("the deadline and the patience", since, at, 49, 49);
 }
 
 #[tokio::test(start_paused = true)]
-async fn truncated_event_is_delivered_by_the_next_watch() {
+async fn watch_resumes_after_the_last_complete_event_or_bookmark() {
     let (mut lab, mut watch) = Lab::synced().await;
     send(&mut watch, &(put("b", 11) + &put("c", 12)[..30])).await;
     drop(watch);
     let mut watch = lab.resumed(11).await.begin(200, &[]);
-    send(&mut watch, &put("c", 12)).await;
-    assert_eq!(lab.take(2).await, ["put b", "put c"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn stalled_initial_stream_is_replaced_by_a_paged_list() {
-    let mut lab = Lab::new();
-    let mut watch = lab.server.request().await.begin(200, &[]);
-    send(&mut watch, &put("a", 5)).await;
-    assert_eq!(lab.take(1).await, ["put a"]);
+    let events = put("c", 12) + &event("DELETED", "b", 13) + &bookmark(14);
+    send(&mut watch, &events).await;
+    assert_eq!(lab.take(3).await, ["put b", "put c", "gone b"]);
+    watch.abort(std::io::Error::other("unexpected EOF during chunk"));
     let since = now().await;
-    let (at, event) = lab.next().await;
-    assert_eq!(event, SILENT);
-    between("silence", since, at, 180, 181);
-    let request = lab.server.request().await;
-    assert_eq!(request.what, "GET /pods?limit=500");
-    request.page("20", "", &[object("b", 6)]).await;
-    assert_eq!(lab.take(3).await, ["put b", "gone a", "synced"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn bookmarks_keep_a_quiet_kind_synced() {
-    let (mut lab, mut watch) = Lab::synced().await;
-    for minute in 1..=120 {
-        pass(seconds(60)).await;
-        if minute % 30 == 0 {
-            drop(watch);
-            watch = lab.resumed(10 + minute - 1).await.begin(200, &[]);
-        }
-        send(&mut watch, &bookmark(10 + minute)).await;
-    }
-    assert_eq!(lab.pending(), None);
-    assert_eq!(
-        lab.server.connection.liveness().silences().len(),
-        1,
-        "only the watch has a deadline"
-    );
-    lab.task.shutdown().await;
-    assert_eq!(lab.server.connection.liveness().silences(), []);
-}
-
-#[tokio::test]
-async fn short_outage_does_not_cause_a_relist() {
-    let (mut lab, watch) = Lab::renewed().await;
-    drop(watch);
-    let since = now().await;
-    // Temporary failures: no connection, a failing server, a busy one, a load balancer without a
-    // backend, rejected credentials.
-    for code in [None, Some(500), Some(429), Some(503), Some(401)]
-        .into_iter()
-        .cycle()
-    {
-        let request = lab.server.request().await;
-        if request.at - since > seconds(100) {
-            if request.what.contains("limit=1") {
-                request.page("10", "", &[]).await;
-                lab.resumed(10).await.begin(200, &[]);
-            } else {
-                request.begin(200, &[]);
-            }
-            break;
-        }
-        match code {
-            Some(code) => request.status(code, &[]).await,
-            None => drop(request),
-        }
-    }
-    assert_eq!(lab.pending(), None, "the kind remains synced");
-    assert_eq!(lab.relists(Relist::Errors), 0);
+    between("a pause", since, lab.asked(REVISION).await.at, 1, 2);
+    lab.resumed(14).await;
 }
 
 /// Returns a watcher whose pauses have grown during an outage. The server has returned with this
@@ -307,34 +347,27 @@ async fn short_outage_does_not_cause_a_relist() {
 async fn after_an_outage(revision: &str) -> Lab {
     let (mut lab, watch) = Lab::synced().await;
     drop(watch);
-    // A failed watch, and five lists with three retries each.
-    for _ in 0..21 {
+    // Four lists with three retries each.
+    for _ in 0..16 {
         drop(lab.server.request().await);
     }
-    let request = lab.server.request().await;
-    assert_eq!(request.what, "GET /pods?limit=1");
-    request.page(revision, "", &[]).await;
+    lab.asked(REVISION).await.page(revision, "", &[]).await;
     lab
 }
 
-/// The outage counts as silence, so a quiet kind may be listed again soon afterwards.
 #[tokio::test(start_paused = true)]
-async fn relist_of_a_silent_watch_is_not_delayed_by_an_earlier_outage() {
+async fn data_store_replaced_during_an_outage_is_detected_without_delay() {
+    let mut lab = after_an_outage("3").await;
     let since = now().await;
-    let mut lab = after_an_outage("10").await;
-    let _silent = lab.resumed(10).await.begin(200, &[]);
-    let relist = lab.server.request().await;
-    assert!(relist.what.contains("sendInitialEvents"), "{}", relist.what);
-    between("the silence and the pause", since, relist.at, 181, 183);
-}
-
-#[tokio::test(start_paused = true)]
-async fn relist_of_a_restored_store_is_not_delayed_by_the_outage() {
-    let mut lab = after_an_outage("5").await;
-    let since = now().await;
-    let relist = lab.server.request().await;
-    assert!(relist.what.contains("sendInitialEvents"), "{}", relist.what);
-    between("the pause", since, relist.at, 1, 2);
+    let list = lab.asked(LIST).await;
+    between("the pause", since, list.at, 1, 2);
+    assert_eq!(
+        std::iter::from_fn(|| lab.pending()).last(),
+        Some(WENT_BACK.into())
+    );
+    list.page("4", "", &[]).await;
+    assert_eq!(lab.take(2).await, ["gone a", "went back"]);
+    assert_eq!(lab.relists(Relist::RevisionBack), 1);
 }
 
 /// A restarted server does not know the revision from which the watch resumes.
@@ -343,30 +376,57 @@ async fn relist_after_an_outage_is_not_delayed_by_the_outage() {
     let mut lab = after_an_outage("10").await;
     lab.resumed(10).await.status(410, &[]).await;
     let since = now().await;
-    let relist = lab.server.request().await;
-    assert!(relist.what.contains("sendInitialEvents"), "{}", relist.what);
-    between("the pause", since, relist.at, 1, 2);
+    between("the pause", since, lab.asked(LIST).await.at, 1, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn data_store_replaced_between_two_watches_is_detected() {
+    let (mut lab, watch) = Lab::synced().await;
+    pass(seconds(30)).await;
+    drop(watch);
+    for _ in 0..5 {
+        lab.quiet_watch(30).await;
+    }
+    lab.asked(REVISION).await.page("3", "", &[]).await;
+    assert_eq!(lab.take(1).await, [WENT_BACK]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bookmark_with_an_older_revision_triggers_a_relist() {
+    let (mut lab, mut watch) = Lab::synced().await;
+    send(&mut watch, &(bookmark(10) + &put("b", 12))).await;
+    assert_eq!(lab.take(1).await, ["put b"]);
+    send(&mut watch, &bookmark(11)).await;
+    assert_eq!(lab.take(1).await, [WENT_BACK]);
+    lab.asked(LIST).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn backoff_grows_with_jitter_and_respects_retry_after() {
     let mut lab = Lab::new();
-    let mut last = lab.server.request().await;
-    for least in [1, 2, 4, 8, 16, 30, 30] {
-        let at = now().await;
-        last.status(500, &[]).await;
-        last = lab.server.request().await;
-        between("a pause", at, last.at, least, 2 * least);
-    }
+    let mut last = lab.asked(LIST).await;
     let at = now().await;
     last.status(429, &[("retry-after", "25")]).await;
-    last = lab.server.request().await;
-    between("a pause", at, last.at, 25 + 30, 60);
-    for after in ["100000", "18446744073709551615"] {
+    assert_eq!(
+        lab.take(1).await,
+        ["unsynced no definite response from the datastore: status 429, retry after 25 s"]
+    );
+    last = lab.asked(LIST).await;
+    between("a pause", at, last.at, 25, 27);
+    for least in [2, 4, 8, 16, 30, 30] {
         let at = now().await;
-        last.status(503, &[("retry-after", after)]).await;
-        last = lab.server.request().await;
-        between("a pause", at, last.at, 60, 60);
+        last.status(403, &[]).await;
+        last = lab.asked(LIST).await;
+        between("a pause", at, last.at, least, 2 * least);
+    }
+    for (after, least, most) in [("25", 26, 27), ("18446744073709551615", 60, 60)] {
+        let (mut lab, watch) = Lab::synced().await;
+        pass(seconds(30)).await;
+        drop(watch);
+        let request = lab.resumed(10).await;
+        let at = request.at;
+        request.status(503, &[("retry-after", after)]).await;
+        between("a pause", at, lab.server.request().await.at, least, most);
     }
 }
 
@@ -378,127 +438,83 @@ async fn jitter_spreads_the_retries_of_two_watchers() {
 
 #[tokio::test(start_paused = true)]
 async fn five_errors_possibly_caused_by_the_revision_trigger_a_relist() {
-    let (mut lab, watch) = Lab::synced().await;
-    drop(watch);
-    for n in 0..5 {
-        assert_eq!(lab.pending(), None, "after {n} errors");
-        let request = lab.resumed(10).await;
-        if n % 2 == 0 {
-            send(&mut request.begin(200, &[]), &error(500)).await;
-        } else {
-            request.status(403, &[]).await;
-        }
-    }
-    assert_eq!(lab.take(1).await, ["unsynced 500: no"]);
-    assert!(
-        lab.server
-            .request()
-            .await
-            .what
-            .contains("sendInitialEvents")
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn expired_revision_triggers_a_relist_with_backoff() {
-    let (mut lab, watch) = Lab::synced().await;
-    drop(watch);
-    for (n, least) in [1, 2, 4].into_iter().enumerate() {
-        let request = lab.resumed(10).await;
-        let at = now().await;
-        request.status(410, &[]).await;
-        assert_eq!(
-            lab.take(1).await,
-            ["unsynced the resource version has expired"]
-        );
-        // Successful lists do not reset the backoff. Otherwise a server that rejects every watch
-        // would be listed every second.
-        let request = lab.server.request().await;
-        between("a pause", at, request.at, least, 2 * least);
-        request.status(422, &[]).await;
-        lab.server
-            .request()
-            .await
-            .page("10", "", &[object("a", 5)])
-            .await;
-        assert_eq!(lab.take(2).await, ["put a", "synced"]);
-        assert_eq!(lab.relists(Relist::Expired), n as u64 + 1);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn data_store_replaced_during_an_outage_is_detected() {
-    let (mut lab, watch) = Lab::synced().await;
-    drop(watch);
-    drop(lab.resumed(10).await);
-    let request = lab.server.request().await;
-    assert_eq!(request.what, "GET /pods?limit=1");
-    request.page("3", "", &[]).await;
-    assert_eq!(
-        lab.take(1).await,
-        ["unsynced the resource version of the API server has decreased"]
-    );
-    let mut watch = lab.server.request().await.begin(200, &[]);
-    send(&mut watch, &end(4)).await;
-    assert_eq!(lab.take(2).await, ["gone a", "went back"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn bookmark_with_an_older_revision_triggers_a_relist() {
     let (mut lab, mut watch) = Lab::synced().await;
-    send(&mut watch, &bookmark(10)).await;
-    send(&mut watch, &bookmark(9)).await;
-    assert_eq!(
-        lab.take(1).await,
-        ["unsynced the resource version of the API server has decreased"]
-    );
+    send(&mut watch, &error(500)).await;
+    for code in [400, 403, 422] {
+        lab.resumed(10).await.status(code, &[]).await;
+    }
+    send(&mut lab.resumed(10).await.begin(200, &[]), &error(504)).await;
+    lab.asked(LIST).await.page("10", "", &[]).await;
+    lab.resumed(10).await;
+    assert_eq!(lab.relists(Relist::Errors), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn server_without_streaming_lists_is_listed_in_pages() {
-    let mut lab = Lab::new();
-    let mut watch = lab.server.request().await.begin(200, &[]);
-    send(&mut watch, &(put("a", 5) + &bookmark(7))).await;
-    let request = lab.server.request().await;
-    assert_eq!(request.what, "GET /pods?limit=500");
-    request.page("8", "", &[object("a", 5)]).await;
-    assert_eq!(lab.take(3).await, ["put a", "put a", "synced"]);
+async fn invalid_event_triggers_a_relist() {
+    for invalid in [
+        r#"{"type":"ADDED","object":7}"#,
+        r#"{"type":"ADDED","object":{}}"#,
+        r#"{"type":"DELETED","object":{"metadata":{"name":"a"}}}"#,
+        r#"{"type":"ADDED","obj"#,
+    ] {
+        let (mut lab, mut watch) = Lab::synced().await;
+        send(&mut watch, &format!("{invalid}\n{}", put("b", 11))).await;
+        lab.asked(LIST).await;
+        assert!(lab.next().await.1.starts_with("unsynced "), "{invalid}");
+        assert_eq!(lab.pending(), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_revision_interrupts_only_if_a_change_was_missed() {
+    let (a, b) = (object("a", 5), object("b", 11));
+    for (objects, events) in [
+        (vec![a.clone()], &["put a"][..]),
+        (vec![object("a", 11)], &[EXPIRED, "put a", "synced"]),
+        (vec![a, b], &["put a", EXPIRED, "put b", "synced"]),
+        (vec![], &[EXPIRED, "gone a", "synced"]),
+    ] {
+        let (mut lab, mut watch) = Lab::synced().await;
+        send(&mut watch, &error(410)).await;
+        lab.asked(LIST).await.page("20", "", &objects).await;
+        lab.resumed(20).await;
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| lab.pending())), events);
+        assert_eq!(lab.relists(Relist::Expired), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn revisions_that_always_expire_cause_relists_with_backoff() {
+    let (mut lab, mut watch) = Lab::synced().await;
+    send(&mut watch, &error(410)).await;
+    let since = now().await;
+    let mut list = lab.asked(LIST).await;
+    between("the pace", since, list.at, 1, 1);
+    for least in [1, 2, 4] {
+        list.page("10", "", &[object("a", 5)]).await;
+        lab.resumed(10).await.status(410, &[]).await;
+        let at = now().await;
+        list = lab.asked(LIST).await;
+        between("a pause", at, list.at, least, 2 * least);
+        assert_eq!(
+            std::iter::from_fn(|| lab.pending()).last(),
+            Some(EXPIRED.into())
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn list_delivers_objects_page_by_page_and_deletions_at_the_end() {
-    let (mut lab, watch) = Lab::synced().await;
-    drop(watch);
-    lab.resumed(10).await.status(410, &[]).await;
-    lab.take(1).await;
-    lab.server.request().await.status(422, &[]).await;
-    lab.server
-        .request()
-        .await
-        .page("20", "t1", &[object("b", 11)])
-        .await;
-    let second = lab.server.request().await;
-    assert_eq!(second.what, "GET /pods?limit=500&continue=t1");
-    assert_eq!(
-        lab.take(1).await,
-        ["put b"],
-        "delivered before the second page arrives"
-    );
+    let mut lab = Lab::new();
+    let (a, b, c) = (object("a", 5), object("b", 11), object("c", 25));
+    lab.asked(LIST).await.page("20", "t1", &[b]).await;
+    let second = lab.asked("GET /pods?limit=500&continue=t1").await;
+    assert_eq!(lab.take(1).await, ["put b"]);
     // The continue token has expired: the list restarts, and no object was reported as gone.
     second.status(410, &[]).await;
-    let again = lab.server.request().await;
-    assert_eq!(lab.pending(), None);
-    again.status(422, &[]).await;
-    lab.server
-        .request()
-        .await
-        .page("30", "t2", &[object("a", 5)])
-        .await;
-    lab.server
-        .request()
-        .await
-        .page("30", "", &[object("c", 25)])
-        .await;
+    assert_eq!(lab.take(1).await, ["unsynced the list must start again"]);
+    lab.asked(LIST).await.page("30", "t2", &[a]).await;
+    lab.server.request().await.page("30", "", &[c]).await;
     assert_eq!(lab.take(4).await, ["put a", "put c", "gone b", "synced"]);
     lab.resumed(30).await;
 }
@@ -506,13 +522,9 @@ async fn list_delivers_objects_page_by_page_and_deletions_at_the_end() {
 #[tokio::test(start_paused = true)]
 async fn stalled_list_page_counts_as_silence() {
     let mut lab = Lab::new();
-    lab.server.request().await.status(422, &[]).await;
     let since = now().await;
-    lab.server
-        .request()
-        .await
-        .page("20", "t1", &[object("b", 11)])
-        .await;
+    let first = lab.asked(LIST).await;
+    first.page("20", "t1", &[object("b", 11)]).await;
     assert_eq!(lab.take(1).await, ["put b"]);
     // First no headers, then half a body; each attempt times out after a minute.
     let first = lab.server.request().await;
@@ -520,44 +532,11 @@ async fn stalled_list_page_counts_as_silence() {
     between("a page", first.at, second.at, 60, 62);
     let mut half = second.begin(200, &[]);
     send(&mut half, r#"{"metadata":{},"items":["#).await;
-    let third = lab.server.request().await;
+    let _third = lab.server.request().await;
     let (at, event) = lab.next().await;
     assert_eq!(event, SILENT);
     between("silence", since, at, 180, 182);
-    drop((first, third));
-    assert!(
-        lab.server
-            .request()
-            .await
-            .what
-            .contains("sendInitialEvents")
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn unserved_kind_is_requested_periodically_and_has_no_deadline() {
-    let mut lab = Lab::new();
-    let mut request = lab.server.request().await;
-    for n in 0..20 {
-        let at = now().await;
-        request.status(404, &[]).await;
-        assert_eq!(
-            if n == 0 {
-                lab.next().await.1
-            } else {
-                "not served".into()
-            },
-            "not served"
-        );
-        request = lab.server.request().await;
-        between("a pause", at, request.at, 30, 30);
-    }
-    request.status(404, &[]).await;
-    pass(seconds(1)).await;
-    assert_eq!(
-        (lab.pending(), lab.server.connection.liveness().silences()),
-        (None, Vec::new())
-    );
+    lab.asked(LIST).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -573,31 +552,19 @@ async fn every_watch_response_provides_a_clock_sample() {
         send(&mut watch, &bookmark(10)).await;
         pass(seconds(1)).await;
     }
-    assert!(
-        lab.server
-            .connection
-            .traffic()
-            .skew()
-            .is_some_and(|skew| skew < chrono::TimeDelta::days(-365))
-    );
+    let skew = lab.server.connection.traffic().skew();
+    assert!(skew.is_some_and(|skew| skew < chrono::TimeDelta::days(-365)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn undecodable_object_keeps_its_fields() {
-    let server = Server::new();
+    let mut server = Server::new();
     let mut events =
         std::pin::pin!(KindWatcher::new(server.store(), "Pod", "/pods", Shape::Core).events());
-    let (mut server, answer) = (
-        server,
-        json!({"metadata": {"name": "p"}, "spec": {"nodeName": 7}}),
-    );
-    let serve = async {
-        let mut watch = server.request().await.begin(200, &[]);
-        let line = json!({"type": "ADDED", "object": answer}).to_string() + "\n";
-        send(&mut watch, &(line + &put("q", 9))).await;
-        watch
-    };
-    let (first, _watch) = tokio::join!(events.next(), serve);
+    let bad = json!({"metadata": {"name": "p"}, "spec": {"nodeName": 7}});
+    let objects = [bad, object("q", 9)];
+    let serve = async { server.request().await.page("9", "", &objects).await };
+    let (first, ()) = tokio::join!(events.next(), serve);
     let Some(FeedEvent::Put(_, Content::Unclear(fields, why))) = first else {
         panic!("{first:?}")
     };
@@ -608,26 +575,7 @@ async fn undecodable_object_keeps_its_fields() {
     let Some(FeedEvent::Put(name, Content::Core(core))) = events.next().await else {
         panic!("a pod")
     };
-    assert_eq!(
-        (name.1.as_str(), Lookup::Seen(core.pod().reported)),
-        ("q", Lookup::Seen(false))
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn failure_of_the_initial_list_is_reported_with_its_reason() {
-    for (code, why) in [
-        (Some(403), "unsynced 403: no"),
-        (Some(500), "unsynced 500: no"),
-        (None, "unsynced no response to a watch within 30 s"),
-    ] {
-        let mut lab = Lab::new();
-        let mut request = Some(lab.server.request().await);
-        if let Some(code) = code {
-            request.take().expect("a request").status(code, &[]).await;
-        }
-        assert_eq!(lab.take(1).await, [why]);
-    }
+    assert_eq!((name.1.as_str(), core.pod().reported), ("q", false));
 }
 
 #[tokio::test]
@@ -638,51 +586,4 @@ async fn rejected_credentials_do_not_cause_a_relist() {
         lab.resumed(10).await.status(401, &[]).await;
     }
     lab.resumed(10).await;
-    assert_eq!(lab.pending(), None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn single_rejected_watch_does_not_cause_a_relist() {
-    for code in [400, 422] {
-        let (mut lab, watch) = Lab::synced().await;
-        drop(watch);
-        lab.resumed(10).await.status(code, &[]).await;
-        lab.resumed(10).await;
-        assert_eq!(lab.pending(), None, "{code}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn second_end_of_the_initial_set_is_an_ordinary_bookmark() {
-    let (mut lab, mut watch) = Lab::synced().await;
-    send(&mut watch, &(end(12) + &put("b", 13))).await;
-    assert_eq!(
-        lab.take(1).await,
-        ["put b"],
-        "the second end is an ordinary bookmark"
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn busy_server_delays_the_next_list() {
-    let mut lab = Lab::new();
-    lab.server.request().await.status(422, &[]).await;
-    let request = lab.server.request().await;
-    assert_eq!(request.what, "GET /pods?limit=500");
-    let at = now().await;
-    request.status(429, &[("retry-after", "25")]).await;
-    assert_eq!(
-        lab.take(1).await,
-        ["unsynced no definite response from the datastore: status 429, retry after 25 s"]
-    );
-    between("a pause", at, lab.server.request().await.at, 25, 27);
-}
-
-#[tokio::test(start_paused = true)]
-async fn busy_server_delays_the_next_watch() {
-    let mut lab = Lab::new();
-    let request = lab.server.request().await;
-    let at = now().await;
-    request.status(429, &[("retry-after", "25")]).await;
-    between("a pause", at, lab.server.request().await.at, 25, 27);
 }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::bad::QuarantinedObject;
 use crate::live::fake::{
-    ReceivedRequest, Server, empty_block, end, now, page, pass, refusal, row, send,
+    BodySender, ReceivedRequest, Server, empty_block, now, page, pass, refusal, row,
 };
 use crate::wire::FieldError;
 
@@ -194,6 +194,7 @@ fn cluster(request: &ReceivedRequest) -> (u16, String) {
         .next()
         .unwrap_or_default();
     let object = match path {
+        _ if request.what.contains("watch=1") => return (200, String::new()),
         "/apis" => {
             return (
                 200,
@@ -220,29 +221,42 @@ fn cluster(request: &ReceivedRequest) -> (u16, String) {
             row("10-0-0-0-30", &spec)
         }
         "/api/v1/pods" => json!({"metadata": {"name": "p", "namespace": "ns"}}),
-        _ => return (200, end(9)),
+        _ => return (200, page("9", "", &[])),
     };
-    (
-        200,
-        json!({"type": "ADDED", "object": object}).to_string() + "\n" + &end(9),
-    )
+    (200, page("9", "", &[object]))
+}
+
+/// Starts to watch a kind that has one object. Returns the body of the watch, too.
+async fn watching(
+    server: &mut Server,
+    kind: ResourceKind,
+    object: serde_json::Value,
+) -> (mpsc::Receiver<Message>, (JoinSet<()>, BodySender)) {
+    let ((out, messages), mut tasks) = (mpsc::channel(CAPACITY), JoinSet::new());
+    let timings = Timings {
+        silence: Duration::from_secs(1800),
+        ..Timings::default()
+    };
+    tasks.spawn(watch_kind(
+        server.store(),
+        kind,
+        timings,
+        out,
+        Arc::default(),
+    ));
+    server.request().await.page("9", "", &[object]).await;
+    (messages, (tasks, server.request().await.begin(200, &[])))
 }
 
 /// A conversion webhook returns an invalid block and is then repaired, which causes no event.
 #[tokio::test(start_paused = true)]
 async fn undecodable_objects_are_read_again() {
     let mut server = Server::new();
-    let (out, mut messages) = mpsc::channel(CAPACITY);
-    let mut tasks = JoinSet::new();
-    let notify = Arc::default();
-    tasks.spawn(watch_kind(server.store(), ResourceKind::Block, out, notify));
     let mut invalid = empty_block();
     invalid["attributes"] = json!(7);
-    let event = json!({"type": "ADDED", "object": row("10-0-0-0-30", &invalid)});
-    let request = server.request().await;
-    let mut last = request.at;
-    let mut watch = request.begin(200, &[]);
-    send(&mut watch, &format!("{event}\n{}", end(9))).await;
+    let block = row("10-0-0-0-30", &invalid);
+    let (mut messages, _watch) = watching(&mut server, ResourceKind::Block, block).await;
+    let mut last = now().await;
     let mut is_bad = async || loop {
         if let Some(Message::Kind(DecodedEvent::Bad(.., item))) = messages.recv().await {
             return item.is_some();
@@ -275,12 +289,7 @@ async fn settings_without_their_main_field_are_read_again() {
         (ResourceKind::Reservation, json!({"reservedCIDRs": []})),
     ] {
         let mut server = Server::new();
-        let (out, mut messages) = mpsc::channel(CAPACITY);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(watch_kind(server.store(), kind, out, Arc::default()));
-        let event = json!({"type": "ADDED", "object": row("default", &json!({}))});
-        let mut watch = server.request().await.begin(200, &[]);
-        send(&mut watch, &format!("{event}\n{}", end(9))).await;
+        let (mut messages, _watch) = watching(&mut server, kind, row("default", &json!({}))).await;
 
         let request = server.request().await;
         assert!(request.what.ends_with("name%3Ddefault"), "{}", request.what);
@@ -292,7 +301,7 @@ async fn settings_without_their_main_field_are_read_again() {
             Some(Message::Kind(DecodedEvent::Update(_)))
         ));
         let next = server.request().await.what;
-        assert!(next.contains("watch=1"), "not read a third time: {next}");
+        assert!(next.ends_with("?limit=1"), "not read a third time: {next}");
     }
 }
 
