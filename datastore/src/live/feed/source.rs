@@ -58,10 +58,12 @@ async fn handle(
     part.map(Reply::Part).map_err(|e| match e {
         StoreError::NotServed(_) => Cause::NotServed.because(e.to_string()),
         StoreError::Conflict => Cause::Expired.because("the list must start again"),
-        _ => Failure {
-            after: link.connection.busy(),
-            ..Cause::Unavailable.because(e.to_string())
-        },
+        StoreError::Forbidden(why) | StoreError::Invalid(why) | StoreError::Unavailable(why) => {
+            let after = link.connection.busy();
+            let cause = Cause::Unavailable;
+            Failure { cause, why, after }
+        }
+        _ => Cause::Unavailable.because(e.to_string()),
     })
 }
 

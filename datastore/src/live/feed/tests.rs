@@ -407,10 +407,8 @@ async fn backoff_grows_with_jitter_and_respects_retry_after() {
     let mut last = lab.asked(LIST).await;
     let at = now().await;
     last.status(429, &[("retry-after", "25")]).await;
-    assert_eq!(
-        lab.take(1).await,
-        ["unsynced no definite response from the datastore: status 429, retry after 25 s"]
-    );
+    let events = lab.take(1).await;
+    assert_eq!(events, ["unsynced status 429, retry after 25 s"]);
     last = lab.asked(LIST).await;
     between("a pause", at, last.at, 25, 27);
     for least in [2, 4, 8, 16, 30, 30] {
