@@ -5,6 +5,7 @@
 //! | [`connection`] | access to the server, and a client that never repeats a write |
 //! | [`response`] | meaning of a response: written, not written, or outcome unknown |
 //! | [`store`] | [`KubeStore`]: rows by name and by list |
+//! | `strict` | writes with fields that older CRDs would drop |
 //! | [`discovery`] | detection of the API group that the cluster uses |
 //! | `list`, `page` | one list, read in the cheapest way, and the parser of its responses |
 //! | `watch` | the events of the response to a watch request |
@@ -49,6 +50,7 @@ pub mod response;
 pub mod sandboxes;
 pub mod snapshot;
 pub mod store;
+mod strict;
 pub mod times;
 pub mod traffic;
 mod watch;

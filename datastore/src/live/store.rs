@@ -15,6 +15,7 @@ use super::connection::Connection;
 use super::list::{ListReader, ListRequest};
 use super::object::{Shape, name_of};
 use super::response::{ApiResponse, Purpose, deleted};
+use super::strict;
 use crate::bad::QuarantinedObject;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
@@ -314,13 +315,9 @@ impl KubeStore {
     /// # Errors
     /// Those of [`Table::create`].
     pub async fn create_row<K: Wire>(&self, row: &Row<K>) -> Result<Row<K>, StoreError> {
-        let body = Value::Object(encode(row, self.group))
-            .to_string()
-            .into_bytes();
-        let answer = self
-            .connection
-            .write(Purpose::Create, K::NAME, &self.path::<K>(None), body)
-            .await;
+        let body = Value::Object(encode(row, self.group)).to_string();
+        let path = self.path::<K>(None);
+        let answer = strict::write(&self.connection, Purpose::Create, K::NAME, &path, body).await?;
         self.written(&answer.into_result(Purpose::Create, K::NAME)?)
     }
 
@@ -429,15 +426,8 @@ impl<K: Wire> Table<K> for KubeStore {
         metadata.insert("resourceVersion".into(), row.revision.0.clone().into());
         metadata.insert("uid".into(), row.uid.0.clone().into());
         let path = self.path::<K>(Some(&K::object_name(&row.key)));
-        let answer = self
-            .connection
-            .write(
-                Purpose::Update,
-                K::NAME,
-                &path,
-                Value::Object(object.0).to_string().into_bytes(),
-            )
-            .await;
+        let body = Value::Object(object.0).to_string();
+        let answer = strict::write(&self.connection, Purpose::Update, K::NAME, &path, body).await?;
         let body = self.conditional(&row, answer, Purpose::Update).await?;
         self.written(&body)
     }
