@@ -190,6 +190,11 @@ impl Capabilities {
         }
     }
 
+    /// Returns whether Calico may have a migration to CRDs of `projectcalico.org/v3`.
+    pub fn can_migrate(&self) -> bool {
+        self.release.is_none_or(|r| r >= CalicoRelease(3, 32))
+    }
+
     /// Returns whether `clusterType` contains a word, such as `bgp`.
     pub fn is_type(&self, word: &str) -> bool {
         self.cluster_type.iter().any(|other| other == word)

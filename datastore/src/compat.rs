@@ -20,7 +20,8 @@ pub(crate) mod discovery {
     #[doc(hidden)]
     #[deprecated = "use `discover`"]
     pub fn choose<'a>(groups: impl IntoIterator<Item = &'a str>) -> Group {
-        crate::live::discovery::preferred(groups).unwrap_or(Group::V1)
+        let listed = crate::live::discovery::listed(groups);
+        listed.first().copied().unwrap_or(Group::V1)
     }
 }
 

@@ -14,6 +14,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`group`] | the two API groups that store Calico's objects |
+//! | [`migration`] | which group counts while both store objects |
 //! | [`capabilities`] | what the cluster's release of Calico can do |
 //! | [`names`] | object names, labels, handle ids |
 //! | [`wire`] | conversion between stored objects and rows; unknown fields are preserved |
@@ -41,6 +42,7 @@ pub mod facts;
 pub mod files;
 pub mod group;
 pub mod live;
+pub mod migration;
 pub mod names;
 
 pub mod opt_outs;

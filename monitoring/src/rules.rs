@@ -223,8 +223,8 @@ alerts! {
         "changes(ipam_operator_condition{$sel, condition=\"APIGroupStable\"}[1h]) > 4"
         "The API group of Calico's objects changes repeatedly"
         "After each change, {{ $labels.instance }} reads all objects again and releases no \
-         addresses meanwhile. Run `kubectl get apiservices` to check the groups of \
-         projectcalico.org. To use a fixed group, set `datastore.apiGroup`.";
+         addresses meanwhile. Run `ipamctl version` to see the group, and check who changes \
+         Calico's CRDs or `datastoreReady`. To use a fixed group, set `datastore.apiGroup`.";
     IPAMOperatorDependencySilent Warning "1m"
         "ipam_operator_dependency_silence_seconds{$sel} > \
          ipam_operator_dependency_deadline_seconds{$sel}"
@@ -269,7 +269,9 @@ alerts! {
         "The Calico datastore is locked"
         "ClusterInformation has `datastoreReady: false`, does not exist or cannot be decoded, so \
          no address is released and new pods may get none. Run `ipamctl status` to see which. \
-         After a datastore migration, run `calicoctl datastore migrate unlock`.";
+         Find out who has locked the datastore before you unlock it. After Calico's migration to \
+         projectcalico.org/v3, crd.projectcalico.org/v1 must stay locked: remove it from \
+         `datastore.apiGroup` instead.";
     IPAMOperatorPaused Warning "24h"
         "M(ipam_operator_condition{condition=\"Paused\"}) == 1"
         "ipam-operator is still paused"

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ipam::{Ipam, SystemClock};
-use ipam_datastore::live::discovery::served_group;
+use ipam_datastore::live::discovery::initial_group;
 use ipam_datastore::live::{ClusterWatcher, ConnectError, Connection};
 use ipam_datastore::{ApiGroup, KubeStore};
 use tokio::sync::oneshot;
@@ -119,7 +119,7 @@ impl Cluster {
     async fn find_group(&self, fixed: Option<ApiGroup>) -> Result<ApiGroup, DiscoveryError> {
         match fixed {
             Some(group) => Ok(group),
-            None => served_group(&self.connection)
+            None => initial_group(&self.connection)
                 .await?
                 .ok_or(DiscoveryError::NoGroup),
         }

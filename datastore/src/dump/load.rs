@@ -48,7 +48,7 @@ use crate::wire::FieldError;
 /// objects read so far to `progress`.
 ///
 /// # Errors
-/// An input cannot be read, or there are rows of both API groups.
+/// An input cannot be read, or there are blocks of both API groups without a cluster information.
 pub fn load(
     files: &[PathBuf],
     complete: &[CompleteKind],
@@ -86,6 +86,9 @@ fn load_with(
         .iter()
         .map(|f| Input::open(f))
         .collect::<Result<Vec<_>, _>>()?;
+    let (groups, note) = Groups::choose(&inputs)?;
+    loader.groups = groups;
+    loader.notes.extend(note);
     let mut read = 0;
     for (index, input) in inputs.iter().enumerate() {
         let mut apply = |(batch, decoded): (Arc<Batch>, Vec<DecodedText>)| {
@@ -234,11 +237,15 @@ impl Loader<'_> {
         whole: &dyn Fn() -> Map<String, Value>,
     ) -> Result<(), DumpError> {
         if let Some((kind, group)) = &object.row {
-            self.groups.add(kind, *group).map_err(|why| {
+            let is_admitted = self.groups.admits(kind, *group).map_err(|why| {
                 let object = Value::Object(whole());
                 let name = object["metadata"]["name"].as_str().unwrap_or("?");
                 DumpError::new(place(), format!("{kind}/{name} {why}"))
             })?;
+            if !is_admitted {
+                self.not_used(kind, group.api_version());
+                return Ok(());
+            }
             self.count(kind);
         }
         let problem = (object.apply)(self);

@@ -172,7 +172,7 @@ fn fate(dump: &Dump, object: &Map<String, Value>) -> Fate {
             .and_then(Value::as_str)
             .unwrap_or_default()
     };
-    let Some(group) = ApiGroup::of(of("apiVersion")) else {
+    let Some(group) = ApiGroup::of(of("apiVersion")).filter(|g| Some(*g) == dump.group) else {
         return Fate::Keep;
     };
     match of("kind") {

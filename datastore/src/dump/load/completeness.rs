@@ -51,6 +51,11 @@ impl Loader<'_> {
         self.complete.contains(kind)
     }
 
+    /// Returns whether the objects were listed from a cluster.
+    fn is_live(&self) -> bool {
+        !self.listed.is_empty()
+    }
+
     /// Returns whether a kind seems to have been left out of the dump.
     fn lacks(&self, kind: &str) -> bool {
         !self.counts.contains_key(kind) && !self.is_complete(kind)
@@ -78,10 +83,18 @@ impl Loader<'_> {
             vmis: trusted("VirtualMachineInstance"),
             affinities: self.has("BlockAffinity"),
             // For a dump, `has` above requires at least one object of the kind.
-            not_if_empty: !self.listed.is_empty(),
+            not_if_empty: self.is_live(),
         };
         let missing: Vec<&str> = OWNERS.into_iter().filter(|k| self.lacks(k)).collect();
-        if !missing.is_empty() {
+        if self.is_live() {
+            // Most clusters have no KubeVirt, and no address that depends on it.
+            if !missing.is_empty() && !self.owners.named.vms.is_empty() {
+                self.notes.push(format!(
+                    "the cluster serves no {}: allocations that depend on them are kept",
+                    missing.join(", no ")
+                ));
+            }
+        } else if !missing.is_empty() {
             self.notes.push(format!(
                 "the dump has no {}: allocations that depend on them are kept (--complete KIND \
                  states that the cluster has none)",
@@ -106,8 +119,12 @@ impl Loader<'_> {
         let kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
         let names: Vec<&str> = kinds.into_iter().filter(|k| self.lacks(k)).collect();
         if !names.is_empty() {
+            let source = match self.is_live() {
+                true => "the cluster serves",
+                false => "the dump has",
+            };
             self.notes.push(format!(
-                "the dump has no {}: checks that need them are skipped",
+                "{source} no {}: checks that need them are skipped",
                 names.join(", no ")
             ));
         }

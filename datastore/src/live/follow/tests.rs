@@ -391,10 +391,7 @@ async fn confirmed_change_of_the_api_group_invalidates_the_cache() {
         out,
         notify.clone(),
     ));
-    let (old, new) = (
-        &["crd.projectcalico.org", "projectcalico.org"][..],
-        &["projectcalico.org"][..],
-    );
+    let (old, new) = (&["crd.projectcalico.org"][..], &["projectcalico.org"][..]);
     for (groups, expected) in [
         (new, &[][..]),
         (old, &["Some(V1)"]),

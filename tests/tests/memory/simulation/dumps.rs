@@ -70,48 +70,102 @@ fn unused_kinds_do_not_determine_the_api_group() {
     assert_eq!(load(&[&list(&[&other])]).expect("loads").dump.group, None);
 }
 
+fn information(group: &str, ready: bool) -> String {
+    let spec = format!("{{datastoreReady: {ready}}}");
+    row(group, "ClusterInformation", "default", &spec)
+}
+
 #[test]
-fn refuses_mixed_api_groups_and_names_the_command_for_the_right_one() {
-    let reservation = row(V3, "IPReservation", "r", "{reservedCIDRs: []}");
-    let config = row(V3, "IPAMConfiguration", "default", "{}");
-    for (items, command) in [
-        // The blocks determine the API group of the cluster, wherever they are in the dump.
+fn chooses_one_of_two_api_groups_and_borrows_only_what_is_current() {
+    let reservation = |group| row(group, "IPReservation", "r", "{reservedCIDRs: []}");
+    let affinity = "{cidr: 10.0.0.0/30, node: n, state: confirmed}";
+    let affinity = row(V3, "BlockAffinity", "n-10-0-0-0-30", affinity);
+    let both = |v1, v3| {
+        vec![
+            block(V1),
+            block(V3),
+            information(V1, v1),
+            information(V3, v3),
+        ]
+    };
+    for (items, group, kinds) in [
+        // Calico's API server shows these kinds in v3.
         (
-            vec![block(V1), pool(V3)],
-            "crd.projectcalico.org/v1, get the objects with: kubectl get \
-             ippools.crd.projectcalico.org -o yaml",
+            vec![affinity, pool(V3), reservation(V3), block(V1)],
+            V1,
+            "IPAMBlock IPPool IPReservation",
         ),
+        (vec![pool(V1), pool(V3), block(V1)], V1, "IPAMBlock IPPool"),
         (
-            vec![pool(V3), reservation, config.clone(), block(V1)],
-            "crd.projectcalico.org/v1, get the objects with: kubectl get \
-             ippools.crd.projectcalico.org,ipreservations.crd.projectcalico.org,ipamconfigs.crd.projectcalico.org -o yaml",
+            vec![pool(V1), reservation(V1), block(V3)],
+            V3,
+            "IPAMBlock IPPool",
         ),
+        (both(true, true), V1, "ClusterInformation IPAMBlock"),
+        (both(true, false), V1, "ClusterInformation IPAMBlock"),
+        (both(false, false), V3, "ClusterInformation IPAMBlock"),
+        (both(false, true), V3, "ClusterInformation IPAMBlock"),
+        // The blocks of the frozen copy are no substitute.
         (
-            vec![pool(V1), block(V3)],
-            "projectcalico.org/v3, get the objects with: kubectl get ippools.projectcalico.org -o \
-             yaml",
-        ),
-        (
-            vec![block(V3), block(V1)],
-            "projectcalico.org/v3, get the objects with: kubectl get ipamblocks.projectcalico.org -o \
-             yaml",
-        ),
-        (
-            vec![pool(V1), config],
-            "crd.projectcalico.org/v1, get the objects with: kubectl get \
-             ipamconfigs.crd.projectcalico.org -o yaml",
+            vec![block(V1), information(V1, false), information(V3, true)],
+            V3,
+            "ClusterInformation",
         ),
     ] {
-        let items: Vec<&str> = items.iter().map(String::as_str).collect();
-        let error = refused(&[&list(&items)]);
-        assert!(
-            error.ends_with(command) && error.contains("a cluster uses one of the two groups"),
-            "{error}"
-        );
-        // The same objects in separate files.
-        let lists: Vec<String> = items.iter().map(|item| list(&[item])).collect();
-        assert!(refused(&lists.iter().map(String::as_str).collect::<Vec<_>>()).ends_with(command));
+        let mut items: Vec<&str> = items.iter().map(String::as_str).collect();
+        let one = vec![list(&items)];
+        items.reverse();
+        for files in [one, items.iter().map(|item| list(&[item])).collect()] {
+            let session = load(&Vec::from_iter(files.iter().map(String::as_str))).expect("loads");
+            let mut used = counts(&session);
+            used.retain(|(kind, _)| !kind.contains(" of "));
+            assert_eq!(used, Vec::from_iter(kinds.split(' ').map(|kind| (kind, 1))));
+            let note = format!("the dump has objects of both API groups: {group} is used");
+            assert!(session.dump.notes[0].starts_with(&note), "{files:?}");
+        }
     }
+    let error = refused(&[&list(&[&block(V3), &block(V1)])]);
+    assert!(error.contains("only ClusterInformation shows"), "{error}");
+}
+
+/// Since the migration, pod `old` has gone, `new` has come, and `lost` has leaked its address.
+#[test]
+fn a_migrated_dump_is_judged_and_saved_in_v3_only() {
+    let block = |group, pods: [&str; 2]| {
+        let [a, b] = pods.map(|pod| {
+            format!("{{handle_id: {pod}, secondary: {{namespace: ns, pod: {pod}, node: n}}}}")
+        });
+        let spec = format!(
+            "{{cidr: 10.0.0.0/30, affinity: 'host:n', allocations: [0, 1, null, null], \
+             attributes: [{a}, {b}], unallocated: [2, 3], strictAffinity: false}}"
+        );
+        row(group, "IPAMBlock", "10-0-0-0-30", &spec)
+    };
+    let frozen = block(V1, ["old", "older"]);
+    let text = list(&[
+        &frozen,
+        &information(V1, false),
+        &block(V3, ["new", "lost"]),
+        &information(V3, true),
+        &pool(V3),
+        "- {apiVersion: v1, kind: Node, metadata: {name: n}}\n",
+        "- {apiVersion: v1, kind: Pod, metadata: {namespace: ns, name: new}, \
+         spec: {nodeName: n}, status: {podIP: 10.0.0.0}}\n",
+    ]);
+    let mut session = load(&[&text]).expect("loads");
+    let document = session.fast_forward(time("2026-11-29T20:00:00Z").expect("a time"));
+    let released = document.events.iter().filter_map(|e| e.ip);
+    assert_eq!(
+        Vec::from_iter(released.map(|ip| ip.to_string())),
+        ["10.0.0.1"]
+    );
+    let saved = NamedTempFile::new().expect("a file");
+    save(&session.dump, saved.path()).expect("saved");
+    let saved = std::fs::read_to_string(saved.path()).expect("readable");
+    assert!(
+        saved.contains(&frozen) && !saved.contains("lost"),
+        "{saved}"
+    );
 }
 
 /// Other API groups have kinds of the same names: their objects are no evidence for Calico's.

@@ -103,11 +103,11 @@ fn refuses_unreadable_files_with_a_one_line_error() {
         ),
         ("EOF", "{\"items\": [{\"apiVersion\": \"v1\"".into()),
         (
-            "a cluster uses one of the two groups",
+            "both API groups have IPAM objects",
             whole.replace(
                 "kind: List\n",
-                "- {apiVersion: projectcalico.org/v3, kind: IPPool, metadata: {name: p}, spec: \
-                 {cidr: 10.0.0.0/8}}\nkind: List\n",
+                "- {apiVersion: projectcalico.org/v3, kind: IPAMHandle, metadata: {name: h}, \
+                 spec: {handleID: h, block: {}}}\nkind: List\n",
             ),
         ),
         (
