@@ -53,6 +53,12 @@ impl ControllerSettings {
         };
         (settings, leak_grace.is_none().then(note))
     }
+
+    /// Returns whether Calico's collector is switched off by its grace period. That does not stop
+    /// its node controller from cleaning up deleted nodes.
+    pub fn has_no_grace(&self) -> bool {
+        !self.other_collector && !self.unclear && self.leak_grace.is_none_or(|g| g.is_zero())
+    }
 }
 
 /// Returns whether Calico's node controller is enabled with a positive leak grace period. The

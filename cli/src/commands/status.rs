@@ -120,6 +120,13 @@ impl Replica {
                 ["type", "status", "since", "message"].map(|field| text(&condition[field]));
             format!("{name}: {kind} is {status} since {since}: {message}")
         }));
+        // A normal status does not mean that Calico leaves deleted nodes alone.
+        let conditions = status["conditions"].as_array().into_iter().flatten();
+        let caveats = conditions
+            .filter(|c| c["type"] == "OtherCollectorActive" && c["reason"] == "AsExpected")
+            .map(|c| text(&c["message"]))
+            .filter(|message| self.is_leader() && message.contains("deleted node"));
+        lines.extend(caveats.map(|message| format!("{name}: note: {message}")));
         lines.extend(brake(status));
         lines.iter().map(|line| screen.fold(line, 0)).collect()
     }

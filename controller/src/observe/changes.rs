@@ -21,6 +21,12 @@ const CLOSED_GATE_EVENT: TimeDelta = TimeDelta::seconds(60);
 /// Consequence of clocks that are not synchronised, for the message of the condition `ClockInStep`.
 const NOT_FREED: &str = ": addresses whose cooldown has ended are not freed";
 
+/// Message of the condition `OtherCollectorActive` while Calico has no leak grace period.
+const CLEANS_UP_NODES: &str = "Calico's kube-controllers has no leak grace period, but unless its \
+    node controller is disabled, it still releases the addresses and blocks of a deleted node at \
+    once, despite the audit mode, pause, circuit breaker, opt-outs and the wait after a mass \
+    departure; see docs/migration.md";
+
 impl Observer {
     /// Sets all conditions, and reports those that change.
     pub(super) fn set_conditions(
@@ -122,6 +128,10 @@ impl Observer {
              with less strict rules; to switch this off, see docs/migration.md"
                 .into(),
         );
+        if state.view.settings().is_some_and(|s| s.has_no_grace()) {
+            self.conditions
+                .explain(ConditionType::OtherCollectorActive, CLEANS_UP_NODES);
+        }
         if (engaged || allowed) && pass.not_ready.is_none() {
             self.report_brake(brake, &text);
         }

@@ -148,6 +148,13 @@ impl Conditions {
         before.is_none()
     }
 
+    /// Replaces the message of a condition that is set, whatever its status.
+    pub(crate) fn explain(&mut self, kind: ConditionType, message: &str) {
+        if let Some(condition) = self.0.get_mut(&kind) {
+            condition.message = message.into();
+        }
+    }
+
     /// Replaces a condition, including the time of its last change.
     pub fn put(&mut self, kind: ConditionType, condition: Condition) {
         self.0.insert(kind, condition);

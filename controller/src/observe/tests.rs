@@ -230,6 +230,26 @@ async fn cluster_metrics_need_an_initial_sync_and_leadership() {
 }
 
 #[tokio::test]
+async fn a_zero_grace_period_of_calico_is_explained_in_its_condition() {
+    for (grace, status, is_explained) in [("0s", false, true), ("15m", true, false)] {
+        let mut test = Loop::new(QUIET, |_| {});
+        let spec = serde_json::json!({"controllers": {"node": {"leakGracePeriod": grace}}});
+        let object = serde_json::Map::from_iter([("spec".to_owned(), spec)]);
+        let (settings, _) = ipam_datastore::update::ControllerSettings::read(&object);
+        let update = ipam_datastore::Update::Settings(Some(settings));
+        test.operator.view.apply(&update);
+        test.pass().await;
+        let mut conditions = test.context.observer.conditions.all();
+        let found = conditions.find(|(kind, _)| *kind == ConditionType::OtherCollectorActive);
+        let (_, condition) = found.expect("set");
+        assert_eq!(
+            (condition.status, condition.message.contains("deleted node")),
+            (status, is_explained)
+        );
+    }
+}
+
+#[tokio::test]
 async fn healthy_cluster_has_good_conditions_and_is_ready() {
     let mut test = Loop::new(QUIET, |_| {});
     test.operator.set_skew(Some(TimeDelta::zero()));
