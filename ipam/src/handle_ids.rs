@@ -36,6 +36,12 @@ pub fn pod(network: &str, container_id: &str) -> String {
     format!("{}.{container_id}", network_or_default(network))
 }
 
+/// Returns the handle id that old versions of Calico's plugin gave to a pod: `<namespace>.<pod>`. A
+/// plugin releases this handle as well when it deletes a sandbox.
+pub fn legacy_pod(namespace: &str, pod: &str) -> String {
+    format!("{namespace}.{pod}")
+}
+
 /// Returns the handle id of the tunnel address of a node.
 pub fn tunnel(tunnel: Tunnel, node: &str) -> String {
     let kind = match tunnel {
@@ -115,6 +121,7 @@ mod tests {
     fn follows_the_conventions_of_other_components() {
         assert_eq!(pod("", "0123ab"), "k8s-pod-network.0123ab");
         assert_eq!(pod("net1", "0123ab"), "net1.0123ab");
+        assert_eq!(legacy_pod("shop", "web-0"), "shop.web-0");
         assert_eq!(tunnel(Tunnel::Ipip, "n"), "ipip-tunnel-addr-n");
         assert_eq!(tunnel(Tunnel::VxlanV4, "n"), "vxlan-tunnel-addr-n");
         assert_eq!(tunnel(Tunnel::VxlanV6, "n"), "vxlan-v6-tunnel-addr-n");
