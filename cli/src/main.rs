@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
+use clap::error::{ContextKind, ErrorKind};
 use ipam_allocator as _;
 use ipamctl::command::Cli;
 use ipamctl::split::USAGE;
@@ -25,11 +26,31 @@ fn parsed() -> Result<Cli, clap::Error> {
     ipamctl::compat::parse(command)
 }
 
+/// Returns what replaces an option of calicoctl that has caused an error.
+fn replacement(e: &clap::Error) -> Option<&'static str> {
+    let context = |kind| e.get(kind).map(ToString::to_string);
+    let option = context(ContextKind::InvalidArg)?;
+    match (e.kind(), option.split([' ', '=']).next()?) {
+        (ErrorKind::UnknownArgument, "--config" | "-c") => Some(
+            "in place of calicoctl's --config, name the cluster with --kubeconfig and --context",
+        ),
+        (ErrorKind::InvalidValue, "--output")
+            if context(ContextKind::InvalidValue)?.contains(['.', '/']) =>
+        {
+            Some("-o selects a format; `ipamctl check --report FILE` writes calicoctl's report")
+        }
+        _ => None,
+    }
+}
+
 fn main() -> ExitCode {
     match parsed() {
         Ok(cli) => ipamctl::run(&cli),
         Err(e) => {
             drop(e.print());
+            if let Some(text) = replacement(&e) {
+                ipamctl::output::note(format_args!("note: {text}"));
+            }
             // An invalid command line exits with `FAILED`, because clap's own status 2 means
             // `PROBLEMS` here.
             if e.use_stderr() {

@@ -43,6 +43,13 @@ impl OptOutArgs {
             let name = path.display().to_string();
             let text = config_file::read(path).map_err(|e| Error::File(name.clone(), e))?;
             let refused = |why: String| Error::Refused(format!("{name}: {why}"));
+            if config_file::parse(&text)
+                .is_ok_and(|file| file.get("kind").is_some_and(|k| k == "CalicoAPIConfig"))
+            {
+                let why = "this is a configuration of calicoctl, but --config names that of the \
+                           operator: name the cluster with --kubeconfig and --context";
+                return Err(refused(why.into()));
+            }
             let settings = OptOutSettings::parse(&text).map_err(refused)?;
             if !settings.mistakes.is_empty() {
                 return Err(refused(settings.mistakes.join("; ")));

@@ -8,18 +8,19 @@ use std::sync::OnceLock;
 
 use ipam::audit::{AuditSnapshot, Finding, IpamScope};
 use ipam::model::{ClusterKind, Config, ConfigKind, PoolKind};
-use ipam::{Row, RowEvent, StoreError};
+use ipam::{Row, RowEvent, StoreError, Table};
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, LeakState, ReleaseState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
-use ipam_datastore::live::discovery::{discover, with_served_schemas};
+use ipam_datastore::live::discovery::{discover, migration, with_served_schemas};
 use ipam_datastore::live::{Access, Connection, snapshot};
+use ipam_datastore::migration::Migration;
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::wire::ClusterDetails;
-use ipam_datastore::{Dump, KubeStore, Update, audit_cluster};
+use ipam_datastore::{ApiGroup, Dump, KubeStore, Update, audit_cluster};
 use tokio::runtime::Runtime;
 
 pub(crate) use self::scope::without_calico;
@@ -70,6 +71,49 @@ impl ClusterClient {
         Ok(Self { runtime, store })
     }
 
+    /// Connects to a cluster for a command that writes, unless `dry_run` is set.
+    ///
+    /// # Errors
+    /// Those of [`Self::connect`] and [`Self::require_known_group`].
+    pub(crate) fn connect_to_write(args: &ClusterArgs, dry_run: bool) -> Result<Self, Error> {
+        let cluster = Self::connect(args)?;
+        if !dry_run {
+            cluster.require_known_group(args)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Requires that a detected API group is certainly the one that Calico uses.
+    ///
+    /// # Errors
+    /// Both groups are locked, and the user has not chosen one.
+    pub(crate) fn require_known_group(&self, args: &ClusterArgs) -> Result<(), Error> {
+        // If both groups are locked, v3 is detected.
+        if args.api_group.is_none()
+            && self.store.group() == ApiGroup::V3
+            && self.migration()? == Some(Migration::BothLocked)
+        {
+            return Err(Error::Refused(format!(
+                "both API groups are locked, so Calico's migration to {v3} may be running: check \
+                 `kubectl get datastoremigrations`, and if it is complete, add --api-group {v3}",
+                v3 = ApiGroup::V3
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the state of Calico's migration, if both API groups store IPAM objects.
+    pub(crate) fn migration(&self) -> Result<Option<Migration>, Error> {
+        Ok(self.wait(migration(self.store.connection()))?)
+    }
+
+    /// Reads what the cluster's Calico can do. What cannot be read stays unknown.
+    pub(crate) fn capabilities(&self) -> Capabilities {
+        let row = self.wait(Table::<ClusterKind>::get(&self.store, &()));
+        let known = row.ok().flatten().map(|row| Capabilities::of(&row));
+        self.wait(with_served_schemas(&self.store, known.unwrap_or_default()))
+    }
+
     /// Runs a request to its end.
     pub fn wait<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.block_on(work)
@@ -115,6 +159,7 @@ pub struct Loaded {
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
     capabilities: OnceLock<Capabilities>,
+    pub(crate) lock_remedy: OnceLock<&'static str>,
 }
 
 impl Loaded {
@@ -129,6 +174,7 @@ impl Loaded {
             configured_partly: false,
             review: OptOutReview::default(),
             capabilities: OnceLock::new(),
+            lock_remedy: OnceLock::new(),
         }
     }
 
@@ -278,6 +324,7 @@ impl Reading {
             configured_partly: false,
             review: self.review,
             capabilities: OnceLock::new(),
+            lock_remedy: OnceLock::new(),
         }
     }
 }

@@ -29,6 +29,11 @@ fn seconds(text: &str) -> Result<Duration, String> {
     Ok(interval)
 }
 
+/// Waits for a time.
+pub(crate) async fn pause(duration: Duration) {
+    drop(tokio::time::timeout(duration, std::future::pending::<()>()).await);
+}
+
 /// Runs a command once, or repeatedly if that is wanted. An error ends the repetition.
 ///
 /// # Errors

@@ -2,7 +2,9 @@
 
 use clap::{ArgGroup, Args, ValueEnum};
 use ipam::model::{Config, ConfigKind};
-use ipam::{Change, modify};
+use ipam::{Row, StoreError, Table};
+use ipam_datastore::KubeStore;
+use ipam_datastore::capabilities::Feature;
 
 use crate::Error;
 use crate::args::ClusterArgs;
@@ -24,11 +26,12 @@ pub struct ConfigureArgs {
     #[arg(long, value_name = "N", group = "settings")]
     pub max_blocks_per_host: Option<u32>,
 
-    /// Whether KubeVirt virtual machines keep their addresses.
+    /// Whether KubeVirt virtual machines keep their addresses. Needs Calico v3.32.
     #[arg(long, value_enum, value_name = "MODE", group = "settings")]
     pub kubevirt_ip_persistence: Option<Persistence>,
 
     /// Time in seconds, from 0 to 1200, during which a released address cannot be assigned again.
+    /// Needs Calico v3.33.
     #[arg(long, value_name = "SECONDS", group = "settings",
         value_parser = clap::value_parser!(u32).range(0..=1200))]
     pub ip_cooldown_seconds: Option<u32>,
@@ -88,30 +91,100 @@ impl ConfigureArgs {
         }
         (config, set)
     }
+
+    /// Requires that Calico has the features of the given settings. A newer CRD would store a
+    /// setting that an older Calico ignores.
+    fn require_features(&self, cluster: &ClusterClient) -> Result<(), Error> {
+        let persistence = self.kubevirt_ip_persistence;
+        let cooldown = self.ip_cooldown_seconds.filter(|seconds| *seconds > 0);
+        if persistence.is_none() && cooldown.is_none() {
+            return Ok(());
+        }
+        let calico = cluster.capabilities();
+        let wanted = [
+            persistence.map(|_| ("--kubevirt-ip-persistence", Feature::VmPersistence)),
+            cooldown.map(|_| ("--ip-cooldown-seconds", Feature::Cooldown)),
+        ];
+        let lacking = |(flag, feature)| Some(format!("{flag} {}", calico.requirement(feature)?));
+        let lacking: Vec<String> = wanted.into_iter().flatten().filter_map(lacking).collect();
+        match lacking.is_empty() {
+            true => Ok(()),
+            false => Err(Error::Refused(format!(
+                "{}; nothing was changed",
+                lacking.join("; ")
+            ))),
+        }
+    }
+
+    /// Writes the settings, unless this is a dry run. Returns the configuration that was sent, and
+    /// the names of the settings.
+    async fn write(&self, store: &KubeStore) -> Result<(Config, Vec<&'static str>), Error> {
+        for _ in 0..ATTEMPTS {
+            let row = Table::<ConfigKind>::get(store, &()).await?;
+            let before = row.as_ref().map(|row| row.value.clone());
+            let (config, set) = self.applied(before.unwrap_or_default());
+            config.validate().map_err(ipam::Error::InvalidConfig)?;
+            let value = config.clone();
+            let answer = match row {
+                _ if self.dry_run => return Ok((config, set)),
+                Some(row) => store.update(Row { value, ..row }).await,
+                None => Table::<ConfigKind>::create(store, &(), value).await,
+            };
+            match answer {
+                Ok(stored) => {
+                    return require_stored(&config, &stored.value).map(|()| (config, set));
+                }
+                // Another client has changed the object in the meantime.
+                Err(StoreError::Conflict | StoreError::Absent | StoreError::Exists) => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
+        Err(StoreError::Conflict.into())
+    }
+}
+
+/// Maximum number of attempts to write a configuration that others change.
+const ATTEMPTS: usize = 10;
+
+/// Requires that the server has stored what was sent.
+fn require_stored(sent: &Config, stored: &Config) -> Result<(), Error> {
+    let pairs = settings(sent).into_iter().zip(settings(stored));
+    let differences: Vec<String> = pairs
+        .filter(|(sent, stored)| sent.value != stored.value)
+        .map(|(sent, stored)| {
+            let needs = feature_of(&sent).map(|f| format!(" (needs Calico {})", f.since()));
+            let needs = needs.unwrap_or_default();
+            let Setting { property, value } = sent;
+            format!("{property} as {}, not {value}{needs}", stored.value)
+        })
+        .collect();
+    match differences.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Refused(format!(
+            "the API server has stored {}; all other settings were stored as requested",
+            differences.join(", and ")
+        ))),
+    }
+}
+
+/// Returns the feature of a setting that only some releases of Calico have.
+pub(crate) fn feature_of(setting: &Setting) -> Option<Feature> {
+    match setting.property {
+        "KubeVirtVMAddressPersistence" => Some(Feature::VmPersistence),
+        "IPCooldownSeconds" => Some(Feature::Cooldown),
+        _ => None,
+    }
 }
 
 /// Runs the command.
 ///
 /// # Errors
-/// The settings contradict each other, or the configuration cannot be read or written.
+/// The settings contradict each other or need a newer Calico, or the configuration cannot be read
+/// or written.
 pub fn run(args: &ConfigureArgs) -> Result<CommandResult, Error> {
-    let cluster = ClusterClient::connect(&args.cluster)?;
-    let done = cluster.wait(modify::<ConfigKind, _, _, _, _>(
-        &cluster.store,
-        &(),
-        |row| {
-            let stored = row.map_or_else(Config::default, |row| row.value.clone());
-            let (config, set) = args.applied(stored);
-            config.validate().map_err(ipam::Error::InvalidConfig)?;
-            let result = (config.clone(), set);
-            Ok::<_, ipam::Error>(if args.dry_run {
-                Change::Keep(result)
-            } else {
-                Change::Write(config, result)
-            })
-        },
-    ));
-    let (config, set) = done.map_err(ipam::Error::from)?;
+    let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
+    args.require_features(&cluster)?;
+    let (config, set) = cluster.wait(args.write(&cluster.store))?;
     let changed: Vec<Setting> = settings(&config)
         .into_iter()
         .filter(|setting| set.contains(&setting.property))

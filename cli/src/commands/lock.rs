@@ -4,6 +4,8 @@
 use clap::Args;
 use ipam::model::ClusterKind;
 use ipam::{Row, StoreError, Table};
+use ipam_datastore::ApiGroup;
+use ipam_datastore::migration::Migration;
 use ipam_datastore::wire::{ClusterDetails, locked};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -17,8 +19,9 @@ use crate::snapshot::{ClusterClient, Loaded};
 /// Arguments of `lock`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-While the datastore is locked, pods that need an address do not start. Unlock the datastore with \
-     `ipamctl unlock` as soon as possible.")]
+While the datastore is locked, Felix stops on every node, so changes of network policies and routes \
+     are not applied. Pods that need an address do not start, and pods cannot be deleted. Unlock \
+     the datastore with `ipamctl unlock` as soon as possible.")]
 pub struct LockArgs {
     /// Why the datastore is locked, for others who find it locked.
     #[arg(long, value_name = "TEXT", default_value = "no reason given")]
@@ -92,6 +95,41 @@ pub fn require_lock(loaded: &Loaded, force: bool) -> Result<(), Error> {
     Err(Error::Refused(format!("{why} (--force accepts this)")))
 }
 
+/// Why v1 must stay locked, and what to do instead.
+const LEFT_BEHIND: &str = "Calico's migration to projectcalico.org/v3 leaves \
+    crd.projectcalico.org/v1 locked on purpose, because nodes could otherwise assign an address \
+    twice: use --api-group projectcalico.org/v3";
+
+fn is_left_behind(group: ApiGroup, migration: Option<Migration>) -> bool {
+    group == ApiGroup::V1 && migration.is_some_and(|state| state.group() != group)
+}
+
+/// Returns what to do about a locked datastore. Advises an unlock only if the lock cannot be that
+/// of Calico's migration.
+pub(crate) fn lock_remedy(loaded: &Loaded) -> &'static str {
+    loaded.lock_remedy.get_or_init(|| find_remedy(loaded))
+}
+
+fn find_remedy(loaded: &Loaded) -> &'static str {
+    const UNLOCK: &str = "run `ipamctl unlock` when the datastore need not be locked any more";
+    const UNSURE: &str = "find out who has locked the datastore, and check `kubectl get \
+        datastoremigrations`: Calico's migration to projectcalico.org/v3 locks both API groups \
+        while it runs, and crd.projectcalico.org/v1 must stay locked after it";
+    let Some(cluster) = &loaded.cluster else {
+        let information = loaded.information();
+        let is_ours = information.is_some_and(|row| ClusterDetails::of(&row).lock_reason.is_some());
+        return match is_ours || !loaded.capabilities().can_migrate() {
+            true => UNLOCK,
+            false => UNSURE,
+        };
+    };
+    match cluster.migration() {
+        Ok(state) if is_left_behind(cluster.store.group(), state) => LEFT_BEHIND,
+        Ok(Some(Migration::BothLocked)) | Err(_) => UNSURE,
+        Ok(_) => UNLOCK,
+    }
+}
+
 /// Locks or unlocks the datastore. Returns whether that changed its state, and who had locked it,
 /// with the reason.
 fn set(cluster: &ClusterClient, reason: Option<&str>) -> Result<(bool, Option<String>), Error> {
@@ -103,7 +141,23 @@ fn set(cluster: &ClusterClient, reason: Option<&str>) -> Result<(bool, Option<St
             return Ok((false, before));
         }
         match cluster.wait(cluster.store.update(locked(row, reason))) {
-            Ok(_) => return Ok((true, before)),
+            Ok(stored) if stored.value.ready == Some(reason.is_none()) => {
+                return Ok((true, before));
+            }
+            Ok(_) => {
+                let why = "the API server has accepted the write, but has not changed \
+                           datastoreReady: check its admission webhooks and policies";
+                return Err(Error::Refused(why.into()));
+            }
+            Err(StoreError::Forbidden(why) | StoreError::Invalid(why))
+                if why.contains("admission webhook") =>
+            {
+                return Err(Error::Refused(format!(
+                    "{why}; Calico's webhook lets only Calico's own components change \
+                     ClusterInformation, and `ipamctl repair` and `ipamctl release ADDRESS` need \
+                     no lock"
+                )));
+            }
             // Another client has changed the object in the meantime.
             Err(StoreError::Conflict) => {}
             Err(e) => return Err(e.into()),
@@ -124,12 +178,21 @@ fn user() -> String {
 /// # Errors
 /// The cluster information cannot be read or written.
 pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
-    let cluster = ClusterClient::connect(&args.cluster)?;
+    let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
+    // With v1 locked, this program and the operator would turn to v3.
+    if args.cluster.api_group.is_none()
+        && matches!(cluster.migration(), Ok(Some(Migration::BothReady)))
+    {
+        let why = "both API groups store IPAM objects and are unlocked: name the one that Calico \
+                   uses with --api-group";
+        return Err(Error::Refused(why.into()));
+    }
     let origin_of_lock = format!("{}: {}", user(), args.reason);
     let (changed, before) = set(&cluster, Some(&origin_of_lock))?;
     let text = if changed {
-        "The datastore is locked. Pods that need an address do not start until you run `ipamctl \
-         unlock`."
+        "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \
+         changes of network policies and routes are not applied; pods that need an address do not \
+         start, and pods cannot be deleted."
             .into()
     } else {
         format!("The datastore was already locked {}.", origin(&before))
@@ -152,7 +215,16 @@ pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
 /// # Errors
 /// The cluster information cannot be read or written.
 pub fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
-    let cluster = ClusterClient::connect(&args.cluster)?;
+    let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
+    // A detected v1 was not left behind.
+    if args.cluster.api_group == Some(ApiGroup::V1)
+        && ClusterDetails::of(&information(&cluster)?)
+            .lock_reason
+            .is_none()
+        && is_left_behind(ApiGroup::V1, cluster.migration()?)
+    {
+        return Err(Error::Refused(LEFT_BEHIND.into()));
+    }
     let (changed, before) = set(&cluster, None)?;
     let text = if changed {
         let origin = origin(&before);

@@ -240,7 +240,8 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let named = named
         .map(|text| address_of(text))
         .collect::<Result<Vec<_>, _>>()?;
-    let mut loaded = read(ClusterClient::connect(&args.cluster)?)?;
+    let cluster = ClusterClient::connect_to_write(&args.cluster, args.write.dry_run)?;
+    let mut loaded = read(cluster)?;
     let read_at = MonotonicClock::start();
     args.opt_outs.apply(&mut loaded)?.accept(args.force)?;
     loaded.cache.set_time(Some(SystemClock.now()));

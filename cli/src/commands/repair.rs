@@ -1,5 +1,6 @@
 //! The command `repair`: corrects handles and affinities that contradict the blocks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::TimeDelta;
@@ -7,36 +8,45 @@ use clap::Args;
 use ipam::audit::{Finding, ObjectName};
 use ipam::error::chain;
 use ipam::repair::Repaired;
-use ipam::{Clock as _, Ipam, SystemClock};
+use ipam::{Clock as _, Ipam, MonotonicClock, SystemClock};
 use ipam_accounting::plural::quantity;
 use ipam_datastore::text::duration;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::time::interval;
 
+use self::basis::Basis;
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs};
-use crate::commands::lock::require_lock;
 use crate::commands::release::confirmed;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note};
 use crate::snapshot::{ClusterClient, Loaded, read};
+use crate::watch::pause;
+
+mod basis;
+
+/// Maximum age of the pods, the opt-outs and the state of the datastore when a repair is made.
+const MAX_AGE: Duration = Duration::from_secs(60);
+/// The same for the deletion of a block, whose addresses another node may then assign.
+const MAX_AGE_FOR_BLOCKS: Duration = Duration::from_secs(2);
 
 /// Arguments of `repair`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Blocks are the source of truth: the command corrects the counts of handles and the affinities to \
      match them, and removes objects that no block needs. Allocated addresses are never changed. An \
-     allocation that is just being made looks like an inconsistency. The datastore must therefore \
-     be locked, and only objects that do not change during the waiting time are repaired. Run \
-     `ipamctl lock` before, and `ipamctl unlock` after the repair.")]
+     allocation that is just being made looks like an inconsistency. The command therefore checks \
+     the objects twice, at least 15 minutes apart, and repairs only those that have not changed. \
+     It needs no lock. On a datastore that is locked already, it waits only as long as --wait \
+     says.")]
 pub struct RepairArgs {
-    /// Time for which an inconsistency must persist before the repair.
+    /// Time for which an inconsistency must persist before the repair. Unless the datastore is
+    /// locked, the default and the minimum are 15m.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]
     pub wait: TimeDelta,
 
-    /// Repair although the datastore is not locked, so that Calico may change the objects at the same
-    /// time, or although the opt-outs of an installed operator are invalid or cannot be read.
+    /// Accept a --wait of less than 15m although the datastore is not locked, and repair although
+    /// the opt-outs of an installed operator are invalid or cannot be read.
     #[arg(long)]
     pub force: bool,
 
@@ -148,23 +158,53 @@ fn text(rows: &[RepairResult], screen: &Screen) -> String {
     list(rows, screen)
 }
 
+/// The passage of time during a repair, which tests replace.
+#[doc(hidden)]
+pub trait Timer {
+    /// Returns the time since a fixed moment.
+    fn elapsed(&self) -> Duration;
+    /// Lets a time pass.
+    fn pause(&self, cluster: &ClusterClient, time: Duration);
+}
+
+impl Timer for MonotonicClock {
+    fn elapsed(&self) -> Duration {
+        MonotonicClock::elapsed(self)
+    }
+
+    fn pause(&self, cluster: &ClusterClient, time: Duration) {
+        cluster.wait(pause(time));
+    }
+}
+
 /// Runs the command.
 ///
 /// # Errors
 /// The cluster cannot be read, or the repair cannot be confirmed.
 pub fn run(args: &RepairArgs) -> Result<CommandResult, Error> {
-    let mut loaded = read(ClusterClient::connect(&args.cluster)?)?;
+    run_with(args, &MonotonicClock::start())
+}
+
+/// Does the same as [`run`], with the time of `timer`.
+///
+/// # Errors
+/// Those of [`run`].
+#[doc(hidden)]
+pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, Error> {
+    let cluster = ClusterClient::connect_to_write(&args.cluster, args.write.dry_run)?;
+    let mut loaded = read(cluster)?;
     let problems = args.opt_outs.apply(&mut loaded)?;
     let mut found = repairable(&loaded)?;
     problems.accept(args.force || args.write.dry_run || found.is_empty())?;
-    // Blocks are deleted first, while the addresses that pods report are known from a moment ago.
+    // Blocks come first, so that they share a reading of the pods.
     found.sort_by_key(|finding| finding.deleted_block().is_none());
     let of =
         |word| -> Vec<RepairResult> { found.iter().map(|f| result(f, word, &f.message)).collect() };
     if args.write.dry_run || found.is_empty() {
         return finish(args, &of(RepairStatus::WouldRepair));
     }
-    require_lock(&loaded, args.force)?;
+    let basis = Basis::of(&loaded, args)?;
+    let wait = basis.wait(args)?;
     if !args.write.yes {
         note(list(
             &of(RepairStatus::Inconsistent),
@@ -177,38 +217,70 @@ pub fn run(args: &RepairArgs) -> Result<CommandResult, Error> {
             return Ok(CommandResult::done("Nothing was repaired.\n"));
         }
     }
-    let cluster = loaded.cluster.ok_or(Error::NoKubeconfig)?;
-    cluster.wait(pause(args.wait.to_std().unwrap_or_default()));
-    // Objects are read again: a finding is equal only if its object has not changed.
-    let mut loaded = read(cluster)?;
-    let problems = args.opt_outs.apply(&mut loaded)?;
-    problems.require_complete(args.force)?;
-    require_lock(&loaded, args.force)?;
-    let still = repairable(&loaded)?;
-    let cluster = loaded.cluster.as_ref().ok_or(Error::NoKubeconfig)?;
-    let ipam = Ipam::new(cluster.store.clone(), SystemClock);
-    let results: Vec<RepairResult> = found
-        .iter()
-        .map(|finding| {
-            if !still.contains(finding) {
-                return result(
-                    finding,
-                    RepairStatus::Changed,
-                    "the object has changed or is correct now",
-                );
-            }
-            match cluster.wait(ipam.repair(finding)) {
-                Ok(Repaired::Done) => result(finding, RepairStatus::Repaired, &finding.message),
-                Ok(Repaired::Stale | Repaired::NoRule) => result(
-                    finding,
-                    RepairStatus::Changed,
-                    "the object has changed or is correct now",
-                ),
-                Err(e) => result(finding, RepairStatus::Failed, chain(&e)),
-            }
-        })
-        .collect();
+    timer.pause(cluster_of(&loaded)?, wait);
+    let loaded = basis.read_again(loaded, args)?;
+    // A finding is equal only if its object has not changed.
+    let still: BTreeSet<Finding> = repairable(&loaded)?.into_iter().collect();
+    let mut results = Vec::new();
+    if let Err(e) = repair_all(
+        args,
+        timer,
+        (&basis, loaded),
+        (&found, &still),
+        &mut results,
+    ) {
+        let why = format!("not attempted: {}", chain(&e));
+        let rest = found[results.len()..].iter();
+        results.extend(rest.map(|finding| result(finding, RepairStatus::Failed, &why)));
+    }
     finish(args, &results)
+}
+
+fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
+    loaded.cluster.as_ref().ok_or(Error::NoKubeconfig)
+}
+
+/// Repairs the findings of the first audit that the second one has confirmed, and adds a result for
+/// each finding. Ends at an error that concerns all of them.
+fn repair_all(
+    args: &RepairArgs,
+    timer: &dyn Timer,
+    (basis, mut loaded): (&Basis, Loaded),
+    (found, still): (&[Finding], &BTreeSet<Finding>),
+    results: &mut Vec<RepairResult>,
+) -> Result<(), Error> {
+    let audited = timer.elapsed();
+    // The pods of the second audit are older than the audit, which can take minutes.
+    let mut read_at = None;
+    for finding in found {
+        let changed = |why| result(finding, RepairStatus::Changed, why);
+        let is_stale = "the object has changed or is correct now";
+        if !still.contains(finding) {
+            results.push(changed(is_stale));
+            continue;
+        }
+        let age = |since| timer.elapsed().saturating_sub(since);
+        let is_recent = match finding.deleted_block() {
+            Some(_) => read_at.is_some_and(|at| age(at) <= MAX_AGE_FOR_BLOCKS),
+            None => age(read_at.unwrap_or(audited)) <= MAX_AGE,
+        };
+        if !is_recent {
+            loaded = basis.read_again(loaded, args)?;
+            read_at = Some(timer.elapsed());
+        }
+        if loaded.active_opt_outs().keeps(finding) {
+            results.push(changed("the object is in use or opted out now"));
+            continue;
+        }
+        let cluster = cluster_of(&loaded)?;
+        let ipam = Ipam::new(cluster.store.clone(), SystemClock);
+        results.push(match cluster.wait(ipam.repair(finding)) {
+            Ok(Repaired::Done) => result(finding, RepairStatus::Repaired, &finding.message),
+            Ok(Repaired::Stale | Repaired::NoRule) => changed(is_stale),
+            Err(e) => result(finding, RepairStatus::Failed, chain(&e)),
+        });
+    }
+    Ok(())
 }
 
 fn finish(args: &RepairArgs, results: &[RepairResult]) -> Result<CommandResult, Error> {
@@ -218,13 +290,4 @@ fn finish(args: &RepairArgs, results: &[RepairResult]) -> Result<CommandResult, 
             .render(results, |screen| text(results, screen))?,
         problems: results.iter().any(|row| row.result == RepairStatus::Failed),
     })
-}
-
-/// Waits between two audits.
-async fn pause(duration: Duration) {
-    if !duration.is_zero() {
-        let mut ticks = interval(duration);
-        ticks.tick().await;
-        ticks.tick().await;
-    }
 }

@@ -19,8 +19,9 @@ pub(crate) use self::pools::AddressCounts;
 pub use self::pools::{BlockRow, ORPHANS, PoolRow, percent, utilization};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs, address_of};
+use crate::commands::configure::feature_of;
 use crate::compat;
-use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text};
+use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, note, text};
 use crate::snapshot::{Loaded, loaded};
 use crate::watch::{WatchArgs, watched};
 
@@ -158,6 +159,15 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
     }
     if args.configuration {
         let rows = settings(&loaded.config());
+        for row in &rows {
+            if let Some(needs) = feature_of(row).and_then(|f| loaded.capabilities().requirement(f))
+            {
+                note(format_args!(
+                    "note: {} has no effect: it {needs}",
+                    row.property
+                ));
+            }
+        }
         return out.render(&rows, |screen| settings_text(&rows, screen));
     }
     if let Some(name) = &args.node {

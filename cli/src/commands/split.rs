@@ -3,13 +3,15 @@
 //! Blocks and allocations do not change. A split that was interrupted is finished by running the
 //! same command again.
 
+use std::time::Duration;
+
 use clap::Args;
 use ipam::error::chain;
 use ipam::model::{Pool, PoolKind};
 use ipam::{Freshness, Row, StoreError, Table};
 use ipam_datastore::KubeStore;
 use ipam_datastore::text::network;
-use ipam_datastore::wire::part_of_pool;
+use ipam_datastore::wire::{PoolControllers, part_of_pool};
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -19,6 +21,7 @@ use crate::args::ClusterArgs;
 use crate::commands::lock::information;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 use crate::snapshot::ClusterClient;
+use crate::watch::pause;
 
 /// Usage of the command: the pool and the number can be given in three ways.
 pub const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       \
@@ -31,7 +34,8 @@ pub const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       \
     override_usage = USAGE,
     after_long_help = "\
 The datastore must be locked while a pool is split. Run `ipamctl lock` before, and `ipamctl unlock` \
-     after the split."
+     after the split. Pools that the Tigera operator manages are refused: change them in its \
+     Installation."
 )]
 pub struct SplitArgs {
     /// Name of the pool, and the number of parts: a power of two.
@@ -84,6 +88,9 @@ impl Item for PoolPart {
 
 /// Maximum number of steps to disable and delete a pool that others change.
 const ATTEMPTS: usize = 10;
+
+/// Interval and maximum number of the checks whether Calico has removed its finalizer.
+const FINALIZER_CHECKS: (Duration, u32) = (Duration::from_millis(250), 240);
 
 /// Maximum length of the name of an object.
 const NAME: usize = 253;
@@ -160,10 +167,7 @@ fn find(pools: &[Row<PoolKind>], name: Option<&str>, cidr: Option<IpNet>) -> Opt
 /// An argument is invalid, the datastore is not locked, or a pool cannot be written.
 pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
     let (name, number) = args.parsed()?;
-    let cluster = ClusterClient::connect(&args.cluster)?;
-    if !args.dry_run && information(&cluster)?.value.ready != Some(false) {
-        return refused("the datastore is not locked: run `ipamctl lock` first");
-    }
+    let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
     let list = Table::<PoolKind>::list(&cluster.store, &(), Freshness::Latest);
     let pools = cluster.wait(list)?.rows;
     let Some(pool) = find(&pools, name, args.cidr) else {
@@ -173,6 +177,17 @@ pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
         );
         return refused(format!("unable to find IP pool {wanted}"));
     };
+    // This comes first, so that nobody locks the datastore in vain.
+    if PoolControllers::of(&pool).tigera_operator {
+        return refused(format!(
+            "the Tigera operator manages pool {}, and would undo the split: change \
+             spec.calicoNetwork.ipPools with `kubectl edit installation default` instead",
+            pool.key
+        ));
+    }
+    if !args.dry_run && information(&cluster)?.value.ready != Some(false) {
+        return refused("the datastore is not locked: run `ipamctl lock` first");
+    }
     let parts = parts(&pool.key, &pool.value, number)?;
     let (missing, disabled) = missing(&pools, &pool, &parts)?;
     if !args.dry_run {
@@ -254,7 +269,12 @@ async fn split(
     for part in missing {
         let name = &part.key;
         match created_surely(store, part).await {
-            Ok(row) => created.push(row),
+            Ok(row) if is_as_sent(part, &row) => created.push(row),
+            Ok(row) => {
+                created.push(row);
+                let why = format!("the API server has changed the settings of pool {name}");
+                return undone(store, &created, &why).await;
+            }
             Err(StoreError::Unavailable(why)) => {
                 return refused(format!(
                     "pool {name} may have been created or not: {why}; run the command again to \
@@ -263,15 +283,7 @@ async fn split(
             }
             Err(e) => {
                 let why = format!("failed to create pool {name}: {}", chain(&e));
-                let state = match undo(store, &created).await {
-                    Ok(()) => "the pool was not changed".into(),
-                    Err(e) => format!(
-                        "the changes could not be undone ({}); run the command again to finish the \
-                         split",
-                        chain(&e)
-                    ),
-                };
-                return refused(format!("{why}; {state}"));
+                return undone(store, &created, &why).await;
             }
         }
     }
@@ -283,6 +295,16 @@ async fn split(
             chain(&e)
         ))
     })
+}
+
+/// Returns whether the server has stored the settings of a new pool. Calico may have set its
+/// condition since.
+fn is_as_sent(sent: &Row<PoolKind>, stored: &Row<PoolKind>) -> bool {
+    let settings = Pool {
+        allocatable: sent.value.allocatable,
+        ..stored.value.clone()
+    };
+    settings == sent.value
 }
 
 /// Creates a pool. If the answer is lost, reads whether the pool was created.
@@ -302,31 +324,44 @@ async fn created_surely(
 
 /// Disables a pool and deletes it. Each step starts from the current object: a pool controller may
 /// change it at the same time, and a step whose answer is lost may have taken effect.
-async fn removed_surely(store: &KubeStore, pool: &Row<PoolKind>) -> Result<(), StoreError> {
-    let mut failed = StoreError::Conflict;
-    for _ in 0..ATTEMPTS {
-        let row = match Table::<PoolKind>::get(store, &pool.key).await? {
+///
+/// Calico removes its finalizer from a disabled pool. A deletion before that would make Calico
+/// release the affinities of all blocks, so the deletion names a revision without the finalizer.
+async fn removed_surely(store: &impl Table<PoolKind>, pool: &Row<PoolKind>) -> Result<(), Error> {
+    let (mut failed, mut steps, mut checks) = (StoreError::Conflict, 0, 0);
+    while steps < ATTEMPTS {
+        let row = match store.get(&pool.key).await? {
             Some(row) if row.uid == pool.uid && row.value.cidr == pool.value.cidr => row,
-            Some(_) => return Err(StoreError::Conflict),
+            Some(_) => return Err(StoreError::Conflict.into()),
             None => return Ok(()),
         };
         if row.value.deleting {
-            // A pool controller removes its finalizer later.
+            // Another controller removes its finalizer later.
             note(format_args!("note: pool {} is being deleted", pool.key));
             return Ok(());
         }
-        let done = if row.value.disabled {
-            Table::<PoolKind>::delete(store, &row).await
-        } else {
+        let done = if !row.value.disabled {
             store.update(with_disabled(row, true)).await.map(drop)
+        } else if !PoolControllers::of(&row).finalizer {
+            store.delete(&row).await
+        } else if checks < FINALIZER_CHECKS.1 {
+            checks += 1;
+            pause(FINALIZER_CHECKS.0).await;
+            continue;
+        } else {
+            return refused(
+                "it is disabled, but Calico has not removed its finalizer within a minute: check \
+                 that calico-kube-controllers is running, and do not delete the pool yourself",
+            );
         };
+        steps += 1;
         match done {
             Ok(()) | Err(StoreError::Absent) => {}
             Err(e @ (StoreError::Conflict | StoreError::Unavailable(_))) => failed = e,
-            Err(e) => return Err(e),
+            Err(e) => return Err(e.into()),
         }
     }
-    Err(failed)
+    Err(failed.into())
 }
 
 fn with_disabled(pool: Row<PoolKind>, disabled: bool) -> Row<PoolKind> {
@@ -337,16 +372,25 @@ fn with_disabled(pool: Row<PoolKind>, disabled: bool) -> Row<PoolKind> {
     Row { value, ..pool }
 }
 
-async fn undo(store: &KubeStore, created: &[Row<PoolKind>]) -> Result<(), StoreError> {
+/// Removes the pools that were created, and returns an error with `why` and the resulting state.
+async fn undone(store: &KubeStore, created: &[Row<PoolKind>], why: &str) -> Result<(), Error> {
     for row in created {
-        removed_surely(store, row).await?;
+        if let Err(e) = removed_surely(store, row).await {
+            return refused(format!(
+                "{why}; the changes could not be undone ({}); run the command again to finish the \
+                 split",
+                chain(&e)
+            ));
+        }
     }
-    Ok(())
+    refused(format!("{why}; the pool was not changed"))
 }
 
 #[cfg(test)]
 mod tests {
+    use ipam::MemStore;
     use ipam::model::Allocatable;
+    use ipam::store::{Extra, Revision, Uid};
 
     use super::*;
 
@@ -362,6 +406,41 @@ mod tests {
             deleting: false,
             allocatable: Allocatable::Unstated,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pool_is_deleted_only_after_calico_has_removed_its_finalizer() {
+        let finalizer = r#"{"metadata": {"finalizers": ["projectcalico.org/ippool-finalizer"]}}"#;
+        let row = |key: &str, cidr| Row::<PoolKind> {
+            key: key.into(),
+            value: pool(cidr, 26),
+            revision: Revision("1".into()),
+            uid: Uid(key.into()),
+            extra: Extra::new(finalizer),
+        };
+        let (store, old) = (MemStore::new(), row("old", "10.0.0.0/24"));
+        store.put(old.clone(), false);
+        store.put(row("other", "10.0.1.0/24"), false);
+        let pools = || -> Vec<(String, bool)> {
+            let rows = store.rows::<PoolKind>().into_iter();
+            rows.map(|row| (row.key, row.value.disabled)).collect()
+        };
+        let error = removed_surely(&store, &old).await.expect_err("gives up");
+        assert!(error.to_string().contains("finalizer"), "{error}");
+        assert_eq!(pools(), [("old".into(), true), ("other".into(), false)]);
+
+        let calico = async {
+            pause(Duration::from_secs(50)).await;
+            let row = Row {
+                extra: Extra::NONE,
+                ..with_disabled(old.clone(), true)
+            };
+            assert_eq!(pools().len(), 2);
+            store.put(row, false);
+        };
+        let (removed, ()) = futures::join!(removed_surely(&store, &old), calico);
+        removed.expect("removed");
+        assert_eq!(pools(), [("other".into(), false)]);
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! The command `version`: shows the versions of all programs involved.
+//! The command `version`: shows the versions of all programs involved, and what Calico can do.
 
 use std::collections::BTreeSet;
 
 use clap::Args;
 use ipam::error::chain;
+use ipam_datastore::capabilities::{Capabilities, Feature};
 use ipam_datastore::live::admin::{OPERATOR, operator_pods};
 use ipam_datastore::live::lookup::server_version;
 use ipam_datastore::wire::ClusterDetails;
@@ -35,9 +36,10 @@ pub struct VersionArgs {
 /// Version of a program.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Version {
-    /// `ipamctl`, `ipam-operator`, `Calico`, `API server` or `API group`.
+    /// `ipamctl`, `ipam-operator`, `Calico`, `API server`, `API group`, `cluster type`, `IPAM
+    /// controllers`, or a feature that only some releases of Calico have.
     pub component: &'static str,
-    /// Version, or the reason why it is unknown.
+    /// Version, whether Calico has the feature, or the reason why that is unknown.
     pub version: String,
 }
 
@@ -96,20 +98,43 @@ fn of_cluster(cluster: &ClusterClient) -> Vec<Version> {
         }
         Err(e) => unknown(&e),
     };
-    let calico = match information(cluster) {
-        Ok(row) => Some(ClusterDetails::of(&row).calico_version)
-            .filter(|version| !version.is_empty())
-            .unwrap_or_else(|| "unknown".into()),
-        Err(e) => unknown(&e),
+    let details = information(cluster).map(|row| ClusterDetails::of(&row));
+    let detail = |field: fn(&ClusterDetails) -> &String| match details.as_ref().map(field) {
+        Ok(text) if text.is_empty() => "unknown".into(),
+        Ok(text) => text.clone(),
+        Err(e) => unknown(e),
     };
     let server = cluster.wait(server_version(store.connection()));
     let versions = [
         ("ipam-operator", operator),
-        ("Calico", calico),
+        ("Calico", detail(|d| &d.calico_version)),
         ("API server", server.unwrap_or_else(|e| unknown(&e))),
         ("API group", store.group().to_string()),
+        ("cluster type", detail(|d| &d.cluster_type)),
     ];
     versions
+        .into_iter()
+        .chain(features(&cluster.capabilities()))
         .map(|(component, version)| Version { component, version })
-        .into()
+        .collect()
+}
+
+/// Returns what Calico can do.
+fn features(calico: &Capabilities) -> Vec<(&'static str, String)> {
+    let row = |feature: &Feature| {
+        let answer = match (calico.known(*feature), calico.requirement(*feature)) {
+            (None, _) => "unknown".into(),
+            (_, None) => "yes".into(),
+            (_, Some(needs)) => format!("no: {needs}"),
+        };
+        (feature.name(), answer)
+    };
+    let controllers = match calico.known(Feature::LoadBalancerIpam) {
+        Some(_) => calico.controllers().join(","),
+        None => "unknown".into(),
+    };
+    let features = Feature::ALL.iter().map(row);
+    features
+        .chain([("IPAM controllers", controllers)])
+        .collect()
 }

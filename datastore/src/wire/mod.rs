@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 pub use crate::compat::wire::*;
 use crate::group::ApiGroup;
 
-pub use pools::part_of_pool;
+pub use pools::{PoolControllers, part_of_pool};
 pub use singles::{ClusterDetails, locked};
 
 /// Annotation in which an object of `crd.projectcalico.org/v1` contains the metadata of v3, which may

@@ -139,14 +139,45 @@ pub fn part_of_pool(pool: &Row<PoolKind>, name: &str, cidr: IpNet) -> Row<PoolKi
     }
 }
 
-/// Returns whether the annotation in which v1 stores the v3 metadata has a deletion timestamp.
+/// Returns the v3 metadata that v1 stores in an annotation; null if there is none.
+fn hidden_metadata(metadata: &Value) -> Value {
+    let hidden = metadata["annotations"][V3_METADATA].as_str();
+    let hidden = hidden.and_then(|text| serde_json::from_str(text).ok());
+    hidden.unwrap_or_default()
+}
+
+/// Returns whether the v3 metadata of a v1 object has a deletion timestamp.
 fn hidden_deletion(object: &WireObject) -> bool {
-    let hidden = object
-        .0
-        .get("metadata")
-        .and_then(|m| m["annotations"][V3_METADATA].as_str());
-    let hidden: Option<Value> = hidden.and_then(|text| serde_json::from_str(text).ok());
-    hidden.is_some_and(|v| v["deletionTimestamp"].is_string())
+    let metadata = object.0.get("metadata");
+    metadata.is_some_and(|m| hidden_metadata(m)["deletionTimestamp"].is_string())
+}
+
+/// Calico's components that act on changes of a pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PoolControllers {
+    /// Whether the Tigera operator manages the pool. It creates the pools of its `Installation`
+    /// again, and deletes all others that have its label.
+    pub tigera_operator: bool,
+    /// Whether the pool has Calico's finalizer. If such a pool is deleted, Calico releases the
+    /// affinities of all its blocks.
+    pub finalizer: bool,
+}
+
+impl PoolControllers {
+    /// Reads the metadata of the stored pool.
+    pub fn of(pool: &Row<PoolKind>) -> Self {
+        let object = pool.extra.text().and_then(|t| serde_json::from_str(t).ok());
+        let object: Value = object.unwrap_or_default();
+        let metadata = &object["metadata"];
+        let is_managed =
+            |m: &Value| m["labels"]["app.kubernetes.io/managed-by"] == "tigera-operator";
+        let mut finalizers = metadata["finalizers"].as_array().into_iter().flatten();
+        Self {
+            tigera_operator: is_managed(metadata) || is_managed(&hidden_metadata(metadata)),
+            finalizer: finalizers.any(|name| name == "projectcalico.org/ippool-finalizer"),
+        }
+    }
 }
 
 impl Wire for ReservationKind {

@@ -79,6 +79,21 @@ impl Wire for ConfigKind {
 /// Annotation of the cluster information with the reason why the datastore is locked.
 const LOCK_REASON: &str = "ipam-operator/lock-reason";
 
+/// Annotation with the generation at which the reason was given.
+const LOCK_GENERATION: &str = "ipam-operator/lock-generation";
+
+/// Returns the reason of the current lock. Other programs leave the annotation in place when they
+/// unlock the datastore and lock it again, which takes two generations.
+fn lock_reason(object: &Value) -> Option<String> {
+    let metadata = &object["metadata"];
+    let text = |name: &str| metadata["annotations"][name].as_str();
+    let given = text(LOCK_GENERATION).and_then(|text| text.parse::<u64>().ok());
+    let is_outdated = given
+        .zip(metadata["generation"].as_u64())
+        .is_some_and(|(given, now)| now.abs_diff(given) >= 2);
+    text(LOCK_REASON).filter(|_| !is_outdated).map(Into::into)
+}
+
 /// Fields of the cluster information that only people and reports need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterDetails {
@@ -99,7 +114,7 @@ impl ClusterDetails {
         Self {
             cluster_type: text(&object["spec"]["clusterType"]).unwrap_or_default(),
             calico_version: text(&object["spec"]["calicoVersion"]).unwrap_or_default(),
-            lock_reason: text(&object["metadata"]["annotations"][LOCK_REASON]),
+            lock_reason: lock_reason(&object),
         }
     }
 }
@@ -109,10 +124,16 @@ impl ClusterDetails {
 pub fn locked(row: Row<ClusterKind>, reason: Option<&str>) -> Row<ClusterKind> {
     let object = row.extra.text().and_then(|t| serde_json::from_str(t).ok());
     let mut object = WireObject(object.unwrap_or_default());
+    let generation = object
+        .0
+        .get("metadata")
+        .and_then(|m| m["generation"].as_u64());
     let annotations = member(object.metadata_mut(), "annotations");
-    match reason {
-        Some(reason) => drop(annotations.insert(LOCK_REASON.into(), reason.into())),
-        None => drop(annotations.remove(LOCK_REASON)),
+    annotations.retain(|name, _| ![LOCK_REASON, LOCK_GENERATION].contains(&name.as_str()));
+    if let Some(reason) = reason {
+        annotations.insert(LOCK_REASON.into(), reason.into());
+        let next = generation.map(|n| n.saturating_add(1).to_string());
+        annotations.extend(next.map(|next| (LOCK_GENERATION.into(), next.into())));
     }
     let value = ClusterInfo {
         ready: Some(reason.is_none()),

@@ -187,7 +187,9 @@ fn unchanged<'a>(
     let id = HandleId::new(&handle.id);
     let (row, _) = loaded.dump.store.peek::<HandleKind>(&id)?;
     let uid = calico_uid(&row.uid.0, loaded.dump.group?);
-    let same = row.revision.0 == handle.revision && handle.uid.as_ref().is_none_or(|u| *u == uid);
+    // calicoctl before v3.27.5 reports the UID as it is stored.
+    let is_its = |reported: &String| *reported == uid || *reported == row.uid.0;
+    let same = row.revision.0 == handle.revision && handle.uid.as_ref().is_none_or(is_its);
     let about = |finding: &&Finding| {
         let seen = finding
             .subject

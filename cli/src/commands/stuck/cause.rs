@@ -41,11 +41,11 @@ impl Cause {
         }
     }
 
-    pub fn locked(origin: &str) -> Self {
+    pub fn locked(origin: &str, remedy: &str) -> Self {
         Self {
             is_shortage: true,
             reason: format!("the datastore is locked ({origin}), so Calico assigns no addresses"),
-            remedy: "run `ipamctl unlock` when the datastore need not be locked any more".into(),
+            remedy: remedy.into(),
         }
     }
 

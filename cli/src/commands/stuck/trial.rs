@@ -21,7 +21,7 @@ use ipam_datastore::wire::ClusterDetails;
 use ipnet::IpNet;
 
 use super::cause::{Cause, remedy};
-use crate::commands::lock::origin;
+use crate::commands::lock::{lock_remedy, origin};
 use crate::snapshot::Loaded;
 
 const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
@@ -80,7 +80,7 @@ impl<'a> Trial<'a> {
         let other = self.scope.of_node(pod.node);
         let is_calico = matches!(other, None | Some(OtherIpam::HostLocal));
         if let Some(origin) = locked_by(self.loaded).filter(|_| is_calico) {
-            return Cause::locked(&origin);
+            return Cause::locked(&origin, lock_remedy(self.loaded));
         }
         if let Some(other) = other {
             return of_other_ipam(pod, other);

@@ -1,0 +1,98 @@
+//! The state of the datastore that a repair relies on, and how long it must wait in that state.
+
+use std::time::Duration;
+
+use chrono::TimeDelta;
+use ipam::model::ClusterKind;
+use ipam::store::{Revision, Row};
+use ipam_datastore::live::discovery::discover;
+
+use super::RepairArgs;
+use crate::Error;
+use crate::output::note;
+use crate::snapshot::{Loaded, read};
+
+/// Minimum time between the two audits while Calico may write: the default leak grace period.
+const UNLOCKED_WAIT: TimeDelta = TimeDelta::minutes(15);
+/// Default of `--wait`, which is meant for a locked datastore.
+const DEFAULT_WAIT: TimeDelta = TimeDelta::minutes(1);
+
+/// The datastore at the first audit.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Basis {
+    guid: String,
+    /// Revision of the cluster information, if the datastore is locked.
+    lock: Option<Revision>,
+}
+
+impl Basis {
+    /// Reads the state of the datastore.
+    ///
+    /// # Errors
+    /// The datastore is in a state in which the operator would not repair it either.
+    pub(super) fn of(loaded: &Loaded, args: &RepairArgs) -> Result<Self, Error> {
+        let Row::<ClusterKind> {
+            value, revision, ..
+        } = loaded.information().ok_or(Error::NoClusterInformation)?;
+        let lock = (value.ready == Some(false)).then_some(revision);
+        if lock.is_none() && !args.force {
+            let config = loaded.config();
+            config.validate().map_err(ipam::Error::InvalidConfig)?;
+        }
+        let guid = value.guid;
+        Ok(Self { guid, lock })
+    }
+
+    /// Returns the time between the two audits, and announces a long one.
+    ///
+    /// # Errors
+    /// `--wait` is too short.
+    pub(super) fn wait(&self, args: &RepairArgs) -> Result<Duration, Error> {
+        let why = "the datastore is not locked, so an allocation that is just being made looks \
+                   like an inconsistency";
+        let wait = if self.lock.is_some() || args.wait >= UNLOCKED_WAIT {
+            args.wait
+        } else if args.force {
+            note(format_args!("warning: {why}"));
+            args.wait
+        } else if args.wait == DEFAULT_WAIT {
+            note(format_args!(
+                "note: {why}: the objects are checked again after 15 minutes, and repaired then"
+            ));
+            UNLOCKED_WAIT
+        } else {
+            return Err(Error::Refused(format!(
+                "{why}: --wait must be at least 15m (--force accepts less)"
+            )));
+        };
+        Ok(wait.to_std().unwrap_or_default())
+    }
+
+    /// Reads all objects and the opt-outs again.
+    ///
+    /// # Errors
+    /// They cannot be read, or the datastore is no longer the one of the first audit.
+    pub(super) fn read_again(&self, loaded: Loaded, args: &RepairArgs) -> Result<Loaded, Error> {
+        let changed = |what: &str| {
+            let why = format!("{what} in the meantime: run the command again");
+            Err(Error::Refused(why))
+        };
+        let cluster = loaded.cluster.ok_or(Error::NoKubeconfig)?;
+        if args.cluster.api_group.is_none()
+            && cluster.wait(discover(cluster.store.connection()))? != cluster.store.group()
+        {
+            return changed("the cluster has changed its API group");
+        }
+        let mut loaded = read(cluster)?;
+        let problems = args.opt_outs.apply(&mut loaded)?;
+        problems.require_complete(args.force)?;
+        let now = Self::of(&loaded, args)?;
+        if now.guid != self.guid {
+            return changed("the datastore was replaced");
+        }
+        if now.lock != self.lock && !args.force {
+            return changed("the datastore was locked or unlocked, or Calico was changed,");
+        }
+        Ok(loaded)
+    }
+}
