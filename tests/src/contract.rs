@@ -12,8 +12,10 @@ use ipam_datastore::KubeStore;
 use ipam_datastore::wire::Wire;
 use serde_json::{Value, json};
 
+use crate::calico::has;
 use crate::control_plane::{ControlPlane, get, replace};
 use crate::lab::{cidr, pool};
+use ipam_datastore::capabilities::Feature;
 
 /// A store under test, with operations that only the test needs.
 pub trait Backend {
@@ -519,7 +521,8 @@ async fn contents(backend: &impl Backend) {
         Utc.with_ymd_and_hms(2026, 11, 29, 19, 6, 14)
             .single()
             .expect("a time"),
-    );
+    )
+    .filter(|_| has(Feature::EmptyBlockTakeOver));
     let owner = [
         ("pod".to_owned(), "web-0".to_owned()),
         ("namespace".into(), "default".into()),
@@ -540,7 +543,9 @@ async fn contents(backend: &impl Backend) {
         alternate: owner.into(),
         ..block.attributes_of(ip(1)).expect("assigned").clone()
     };
-    block.update_ownership(ip(1), entry).expect("assigned");
+    if has(Feature::VmPersistence) {
+        block.update_ownership(ip(1), entry).expect("assigned");
+    }
     let released = Utc
         .with_ymd_and_hms(2026, 11, 29, 19, 7, 0)
         .single()
@@ -548,7 +553,8 @@ async fn contents(backend: &impl Backend) {
     block
         .assign(ip(2), Some("gone"), &Default::default(), None)
         .expect("free");
-    block.release_by_handle(&HandleId::new("gone"), None, released, TimeDelta::hours(1));
+    let cooldown = TimeDelta::hours(has(Feature::Cooldown).into());
+    block.release_by_handle(&HandleId::new("gone"), None, released, cooldown);
     let stored = Table::<BlockKind>::create(&store, &key, block.clone())
         .await
         .expect("created");
@@ -592,8 +598,8 @@ async fn singles(backend: &impl Backend) {
         strict_affinity: true,
         auto_allocate_blocks: false,
         max_blocks_per_host: 7,
-        vm_address_persistence: false,
-        cooldown_seconds: 30,
+        vm_address_persistence: !has(Feature::VmPersistence),
+        cooldown_seconds: if has(Feature::Cooldown) { 30 } else { 0 },
     };
     let row = Table::<ConfigKind>::create(&store, &(), config.clone())
         .await

@@ -126,7 +126,8 @@ impl ControlPlane {
         } else {
             "v3"
         };
-        self.define(&format!("tests/data/crds/{set}.yaml"), |_| {})
+        let older = |crd: &mut Value| crate::calico::downgrade(crd, &crate::calico::selected());
+        self.define(&format!("tests/data/crds/{set}.yaml"), older)
             .await;
         self.define("tests/data/crds/kubevirt.yaml", |_| {}).await;
     }

@@ -4,6 +4,7 @@
 //! expected results.
 
 pub mod browser;
+pub mod calico;
 pub mod cluster;
 pub mod contract;
 pub mod control_plane;

@@ -22,14 +22,19 @@ use crate::shell::{GROUPS, LATER, NOW, dump, folder, golden, ipamctl, name, resu
 pub struct Lab {
     pub plane: ControlPlane,
     pub store: KubeStore,
-    kubeconfig: String,
+    pub kubeconfig: String,
 }
 
 impl Lab {
     pub async fn new(group: ApiGroup) -> Self {
         let plane = ControlPlane::start(group).await;
         plane.fill(GROUPS[usize::from(group == ApiGroup::V3)]).await;
-        let store = KubeStore::new(plane.connection().await, group);
+        Self::over(plane).await
+    }
+
+    /// Uses a server that is filled already.
+    pub async fn over(plane: ControlPlane) -> Self {
+        let store = KubeStore::new(plane.connection().await, plane.group);
         let kubeconfig = plane
             .access()
             .kubeconfig
@@ -46,6 +51,16 @@ impl Lab {
     /// Runs commands as a user would, and returns what the user sees.
     pub fn session(&self, commands: &[&str]) -> String {
         session(commands, &["--kubeconfig", &self.kubeconfig], None)
+    }
+
+    /// Applies a merge patch to an object.
+    pub async fn patch(&self, path: &str, patch: Value) {
+        let request = http::Request::patch(path)
+            .header("content-type", "application/merge-patch+json")
+            .body(patch.to_string().into_bytes());
+        let client = self.plane.client().await;
+        let done = client.request_text(request.expect("a request")).await;
+        done.unwrap_or_else(|e| panic!("patching {path}: {e}"));
     }
 
     /// Returns all allocated addresses that are not cooling.
@@ -446,6 +461,7 @@ async fn on_a_server(group: ApiGroup) {
     repairs(&lab).await;
     finds_why_pods_wait(&lab).await;
     configures(&lab).await;
+    let _calico = ipam_tests::calico::pool_controller(&lab.plane).await;
     undoes_a_split_that_fails_halfway(&lab).await;
     splits_pools_despite_lost_responses(&lab).await;
     splits_pools(&lab).await;

@@ -1,5 +1,6 @@
 //! Tests the output and exit status of the built program.
 
+mod calico;
 mod clients;
 mod cluster;
 mod compat;
@@ -15,6 +16,7 @@ mod other_ipam;
 mod permissions;
 mod pools;
 mod problems;
+mod repair;
 mod runbooks;
 mod shell;
 mod waiting;

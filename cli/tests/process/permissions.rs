@@ -24,7 +24,7 @@ const COMMANDS: [(&str, &str); 14] = [
     ("stuck", "stuck"),
     ("top", "top pools"),
     ("version", "version"),
-    ("configure", "configure --strictaffinity=true"),
+    ("configure", "configure --ip-cooldown-seconds 5"),
     ("release", "release 10.48.7.10 --yes"),
     ("lock", "lock --reason test"),
     ("repair", "repair --yes --wait 0s"),
@@ -91,6 +91,7 @@ async fn permissions_of_every_command_are_documented() {
     let plane = ControlPlane::start(ApiGroup::V3).await;
     plane.fill(GROUPS[1]).await;
     let client = plane.client().await;
+    let _calico = ipam_tests::calico::pool_controller(&plane).await;
     let account = json!({ "metadata": { "name": "user" } });
     let path = "/api/v1/namespaces/default/serviceaccounts";
     create(&client, path, &account).await;

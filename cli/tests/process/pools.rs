@@ -40,17 +40,9 @@ pub async fn splits_pools(lab: &Lab) {
         "unlock",
         "unlock",
     ]);
-    // In v3, a finalizer delays the removal of the old pools, and a note says so.
-    let seen = refused + &done;
-    let lines = seen
-        .lines()
-        .filter(|line| !line.starts_with("[stderr] note: pool"));
-    golden(
-        "live/split.txt",
-        lines.map(|line| format!("{line}\n")).collect(),
-    );
-    let mut pools = lab.pools().await;
-    pools.retain(|row| !row.value.deleting);
+    golden("live/split.txt", refused + &done);
+    // No pool is left terminating, as one would be that was deleted with Calico's finalizer.
+    let pools = lab.pools().await;
     let cidrs = |prefix: &str| -> Vec<String> {
         let found = pools.iter().filter(|row| row.key.starts_with(prefix));
         found

@@ -34,6 +34,7 @@ fn version(group: ApiGroup, sources: &[&str]) -> u64 {
             .expect("definitions")
             .hash(&mut hasher);
     }
+    (crate::calico::selected(), include_str!("../calico.rs")).hash(&mut hasher);
     group.api_version().hash(&mut hasher);
     hasher.finish()
 }

@@ -1,5 +1,6 @@
 //! Tests that start their own API servers, in one binary.
 
+mod calico;
 mod cluster_watcher;
 mod contract;
 mod hammer;

@@ -1,8 +1,9 @@
 //! The scenarios of `tests/scenarios`, in memory and on a real API server, in both API groups.
 
 use ipam_datastore::ApiGroup;
+use ipam_datastore::capabilities::Feature;
 use ipam_tests::control_plane::ControlPlane;
-use ipam_tests::script;
+use ipam_tests::{calico, script};
 
 /// Returns the name and the text of every scenario. `SCENARIOS` selects another folder, such as
 /// `tests/cases` or `tests/cases/leaks`.
@@ -14,6 +15,12 @@ fn scenarios() -> Vec<(String, String)> {
 fn needs_a_server(text: &str) -> bool {
     text.lines()
         .any(|l| l.starts_with("meanwhile") || l.starts_with("without-marker"))
+}
+
+/// Returns whether the selected release of Calico can store the objects of a scenario.
+fn fits_the_schemas(text: &str) -> bool {
+    let cools = |line: &str| line.starts_with("cooldown") && line != "cooldown 0";
+    calico::has(Feature::Cooldown) || !text.lines().any(cools)
 }
 
 #[test]
@@ -32,7 +39,7 @@ async fn on_a_server(group: ApiGroup) {
     let (mut wrong, mut n) = (Vec::new(), 0);
     for (name, text) in scenarios()
         .into_iter()
-        .filter(|(name, _)| name.contains(&only))
+        .filter(|(name, text)| name.contains(&only) && fits_the_schemas(text))
     {
         n += 1;
         println!("{name}");
