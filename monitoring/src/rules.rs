@@ -125,6 +125,12 @@ alerts! {
         "Addresses that are due for release, but stay allocated and unusable: {{ $value }}. \
          Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the \
          reasons.";
+    IPAMLeaksRecurring Info "6h"
+        "sum without (ippool, reason, $replica) (increase(ipam_gc_reclamations_total{$sel, \
+         reason=~\"pod.*\"}[1h])) > 10"
+        "Addresses of pods leak all the time"
+        "ipam-operator releases them, but pods keep ending without a call of the CNI plugin. Run \
+         `ipamctl check --only leaked` to see which nodes are affected.";
     IPAMLeaksHigh Warning "15m"
         "sum without (ippool, state) (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held\"})) \
          > 100 and sum without (ippool, state) \

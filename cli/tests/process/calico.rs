@@ -155,7 +155,9 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
     ] {
         expect(&old, command, 1, &["both API groups are locked"]);
     }
-    let text = expect(&old, "stuck", 2, &["datastoremigrations"]);
+    // Pods that have just been created do not count as stuck.
+    let stuck = "stuck --now 2099-01-01T00:00:00Z";
+    let text = expect(&old, stuck, 2, &["datastoremigrations"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
     let [v1, v3] = [V1, V3].map(|path| path.replace("/apis/", "--api-group "));
     expect(&old, &format!("unlock {v3}"), 0, &["is unlocked"]);
@@ -164,10 +166,15 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
     assert_eq!(in_v1, [""; 0], "{text}");
     let again = format!("release --dry-run 10.48.7.10 {v3}");
     expect(&old, &again, 2, &["not-assigned"]);
-    expect(&old, "explain 10.48.7.0", 0, &["in use"]);
+    expect(
+        &old,
+        "explain 10.48.7.0",
+        0,
+        &["in-use: reported by its pod"],
+    );
     expect(&old, "unlock", 0, &["was not locked"]);
     expect(&old, &format!("unlock {v1}"), 1, &["locked on purpose"]);
-    let text = expect(&old, &format!("stuck {v1}"), 2, &["locked on purpose"]);
+    let text = expect(&old, &format!("{stuck} {v1}"), 2, &["locked on purpose"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
 
     // Without a cluster information in v3, the lock of v1 is an ordinary one.
