@@ -422,11 +422,15 @@ async fn selections(backend: &impl Backend) {
         state: AffinityState::Confirmed,
         indexed: true,
     };
+    let last = match has(Feature::LoadBalancerIpam) {
+        true => Owner::Virtual("load-balancer".into()),
+        false => Owner::Host("node-3".into()),
+    };
     let keys: Vec<(Owner, BlockCidr)> = [
         (Owner::Host("node-1".into()), "10.0.0.64/26"),
         (Owner::Host("node-1".into()), "10.0.0.0/26"),
         (Owner::Host("node-2".into()), "10.0.0.128/26"),
-        (Owner::Virtual("load-balancer".into()), "fd00::/122"),
+        (last, "fd00::/122"),
     ]
     .map(|(owner, block)| (owner, cidr(block)))
     .into();

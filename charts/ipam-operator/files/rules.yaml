@@ -80,6 +80,15 @@ groups:
     for: 1h
     labels:
       severity: warning
+  - alert: IPAMLeaksRecurring
+    annotations:
+      description: ipam-operator releases them, but pods keep ending without a call of the CNI plugin. Run `ipamctl check --only leaked` to see which nodes are affected.
+      runbook_url: docs/runbooks.md#ipamleaksrecurring
+      summary: Addresses of pods leak all the time{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
+    expr: sum without (ippool, reason, instance, pod, container, endpoint, service) (increase(ipam_gc_reclamations_total{job="ipam-operator", reason=~"pod.*"}[1h])) > 10
+    for: 6h
+    labels:
+      severity: info
   - alert: IPAMLeaksHigh
     annotations:
       description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain`.
@@ -217,7 +226,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorAPIGroupUnstable
     annotations:
-      description: After each change, {{ $labels.instance }} reads all objects again and releases no addresses meanwhile. Run `kubectl get apiservices` to check the groups of projectcalico.org. To use a fixed group, set `datastore.apiGroup`.
+      description: After each change, {{ $labels.instance }} reads all objects again and releases no addresses meanwhile. Run `ipamctl version` to see the group, and check who changes Calico's CRDs or `datastoreReady`. To use a fixed group, set `datastore.apiGroup`.
       runbook_url: docs/runbooks.md#ipamoperatorapigroupunstable
       summary: The API group of Calico's objects changes repeatedly{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: changes(ipam_operator_condition{job="ipam-operator", condition="APIGroupStable"}[1h]) > 4
@@ -280,7 +289,7 @@ groups:
       severity: warning
   - alert: IPAMDatastoreLocked
     annotations:
-      description: 'ClusterInformation has `datastoreReady: false`, does not exist or cannot be decoded, so no address is released and new pods may get none. Run `ipamctl status` to see which. After a datastore migration, run `calicoctl datastore migrate unlock`.'
+      description: 'ClusterInformation has `datastoreReady: false`, does not exist or cannot be decoded, so no address is released and new pods may get none. Run `ipamctl status` to see which. Find out who has locked the datastore before you unlock it. After Calico''s migration to projectcalico.org/v3, crd.projectcalico.org/v1 must stay locked: remove it from `datastore.apiGroup` instead.'
       runbook_url: docs/runbooks.md#ipamdatastorelocked
       summary: The Calico datastore is locked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: min without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="DatastoreReady"}) == 0
