@@ -27,7 +27,8 @@ replicaCount: 2
 revisionHistoryLimit: 10
 # -- Update strategy of the Deployment. By default, an update creates no additional pod, because
 # this pod would need an address, and the pool may be full. With one replica, this default becomes
-# `Recreate`, so that `helm --wait` waits for the pod.
+# `Recreate`, so that `helm --wait` waits for the pod. An update then waits until the old pod is
+# gone, even on an unreachable node; `strategy.rollingUpdate.maxSurge=1` avoids that.
 strategy:
   type: RollingUpdate
   rollingUpdate:

@@ -22,7 +22,7 @@ spec:
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   strategy:
     {{- $strategy := .Values.strategy }}
-    {{- /* For one replica, both replace the pod; but Helm 3 does not wait for a pod that may be unavailable. */}}
+    {{- /* Helm 3 does not wait for a pod that may be unavailable, and an additional pod needs a free address. The price of Recreate: an update waits for an old pod that is stuck in Terminating. */}}
     {{- if and (eq (int .Values.replicaCount) 1) (eq (toJson $strategy.rollingUpdate) `{"maxSurge":0,"maxUnavailable":1}`) }}
     {{- $strategy = dict "type" "Recreate" }}
     {{- end }}

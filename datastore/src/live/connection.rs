@@ -173,6 +173,8 @@ pub struct Connection {
     liveness: Arc<Liveness>,
     /// Time on the monotonic clock until which the server asks clients not to send list requests.
     busy_until: Arc<Mutex<Duration>>,
+    /// Time on the monotonic clock until which the lists of a kind are read in pages.
+    paged_until: Arc<Mutex<BTreeMap<&'static str, Duration>>>,
     /// Callback that is invoked for each request.
     pulse: Option<Arc<dyn Fn() + Send + Sync>>,
 }
@@ -224,6 +226,7 @@ impl Connection {
             traffic: Arc::default(),
             liveness: Arc::default(),
             busy_until: Arc::default(),
+            paged_until: Arc::default(),
             pulse: None,
         }
     }

@@ -51,6 +51,9 @@ pub use crate::compat::feed::*;
 const ERRORS: u32 = 5;
 /// Maximum pause before a request, even if the server asks for a longer one.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Kinds that stay not served however long their requests fail, because their addresses are then
+/// kept. For other kinds, the operator would act on defaults.
+const KEPT_IF_UNSERVED: [&str; 2] = ["VirtualMachine", "VirtualMachineInstance"];
 
 /// An event of a watched kind.
 #[derive(Debug)]
@@ -94,18 +97,20 @@ pub struct KindWatcher {
     relist: Option<Relist>,
     /// Whether that list has an older revision than one seen before.
     went_back: bool,
-    /// Last failure since the last sign of life of a watch.
+    /// Last failure since the last sign of life of a watch, or since the kind was not served.
     failure: Option<String>,
     /// Number of consecutive errors that the revision may have caused.
     errors: u32,
     /// Whether the pauses have grown because the server was unavailable.
     outage: bool,
+    /// Whether the pauses have grown since the last event or watch of full length.
+    has_paused: bool,
     pauses: ExponentialBackoff,
     /// Ticks at the end of a pause; `None` if the watcher does not pause.
     pause: Option<Interval>,
     /// Ticks when the last list is long enough ago for another one.
     after_list: Option<Interval>,
-    /// Ticks when a failing watch no longer counts as synced.
+    /// Ticks when a kind whose requests fail no longer counts as synced or as not served.
     patience: Interval,
     /// Ticks when there was no sign of life for too long.
     silence: Interval,
@@ -164,6 +169,7 @@ impl KindWatcher {
             failure: None,
             errors: 0,
             outage: false,
+            has_paused: false,
             pauses: pauses(timings),
             pause: None,
             after_list: None,
@@ -194,7 +200,12 @@ impl KindWatcher {
             }
             steps.next().await
         };
-        let is_failing = self.failure.is_some() && self.reported == Reported::Synced;
+        let is_failing = self.failure.is_some()
+            && match self.reported {
+                Reported::Synced => true,
+                Reported::NotServed => !KEPT_IF_UNSERVED.contains(&self.link.kind),
+                Reported::Nothing | Reported::NotSynced(_) => false,
+            };
         tokio::select! {
             biased;
             Some(step) = step => {
@@ -215,6 +226,7 @@ impl KindWatcher {
     fn signalled(&mut self, signal: &Signal) {
         match signal {
             Signal::Alive => self.alive(),
+            Signal::TrialPassed => self.recovered(),
             Signal::WentBack => self.went_back = true,
         }
     }
@@ -265,14 +277,20 @@ impl KindWatcher {
         connection.liveness().answered(self.dependency());
     }
 
-    /// Records that a watch works. A list does not reset the pauses: a server that rejects every
-    /// watch would be listed every second.
+    /// Records an event or a watch of full length. Neither a list nor a trial resets the pauses: a
+    /// server that rejects or cuts every watch would be asked every second.
     fn alive(&mut self) {
-        self.heard();
-        if self.failure.take().is_some() {
-            (self.errors, self.outage) = (0, false);
+        self.recovered();
+        if std::mem::take(&mut self.has_paused) {
+            self.outage = false;
             self.pauses = pauses(self.link.timings);
         }
+    }
+
+    /// Records that a watch works.
+    fn recovered(&mut self) {
+        self.heard();
+        (self.failure, self.errors) = (None, 0);
         self.report(Reported::Synced);
     }
 
@@ -357,11 +375,12 @@ impl KindWatcher {
             return;
         }
         match self.reported {
-            // Only a successful list shows that the kind is served.
+            // A brief failure does not show that the kind is served.
             Reported::NotServed => self.forget(),
             Reported::Synced if self.relist.is_none() => {}
             _ => self.interrupted(),
         }
+        self.has_paused = true;
         let pause = self.pauses.next().unwrap_or(LONGEST_PAUSE);
         self.pause = Some(timer(pause.saturating_add(after).min(LONGEST_PAUSE)));
     }
@@ -405,6 +424,8 @@ impl KindWatcher {
         self.restart(start.unwrap_or(Relist::Errors));
         self.pauses = pauses(self.link.timings);
         self.pause = Some(timer(self.link.timings.unserved));
+        self.failure = None;
+        self.silence.reset();
         self.forget();
         self.report(Reported::NotServed);
     }

@@ -35,6 +35,9 @@ const PART: usize = 256 << 10;
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest pause that a busy server may ask for without failing the list.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Time for which a kind is read in pages after its one response has failed. For example, the server
+/// ends a response that takes more than a minute, and would do so again.
+const PAGED: Duration = Duration::from_secs(3600);
 
 /// What is listed.
 #[derive(Clone, Copy, Debug)]
@@ -76,9 +79,8 @@ pub(super) struct ListReader {
     position: Position,
     /// Size of the last page in bytes.
     page_size: u64,
-    /// Whether the list is read in pages of JSON, because a cheaper way has failed. For example,
-    /// the server ends a response that takes more than a minute.
-    plain: bool,
+    /// Whether the list is read as JSON, because a page of protobuf was invalid.
+    json: bool,
 }
 
 impl ListReader {
@@ -92,7 +94,7 @@ impl ListReader {
             schema: Schema::at(request.path).filter(|_| request.shape == Shape::Core),
             position: Position::Start,
             page_size: 0,
-            plain: false,
+            json: false,
         }
     }
 
@@ -115,12 +117,12 @@ impl ListReader {
             }
             Position::Within(body, parser) => self.within(body, parser).await,
         }?;
-        self.plain &= part.revision.is_none();
+        self.json &= part.revision.is_none();
         Ok(part)
     }
 
     fn schema(&self) -> Option<Schema> {
-        self.schema.filter(|_| !self.plain)
+        self.schema.filter(|_| !self.json)
     }
 
     fn target<'a>(&self, path: &'a str) -> Target<'a> {
@@ -137,7 +139,7 @@ impl ListReader {
         } else {
             STREAMS_LISTS
         };
-        let is_long = remaining >= MANY && !self.plain;
+        let is_long = remaining >= MANY && !self.connection.is_paged(self.kind);
         if is_long && version(self.connection.clone()).await >= Some(needed) {
             let path = format!("{}?{}", self.path, self.selector.trim_start_matches('&'));
             let (connection, target) = (self.connection.clone(), self.target(&path));
@@ -148,12 +150,17 @@ impl ListReader {
                     return self.within(body, parser.into()).await;
                 }
                 // A busy server rejects large requests first, so the pages are continued.
-                Err(refusal) => match refusal.pause().unwrap_or_default() {
-                    pause if pause > LONGEST_PAUSE => {
-                        refusal.into_result(Purpose::List, self.kind)?;
+                Err(refusal) => {
+                    if refusal.code().is_none_or(|code| code.is_server_error()) {
+                        self.fall_back_to_pages(&refusal.describe());
                     }
-                    pause => drop(timeout(pause, std::future::pending::<()>()).await),
-                },
+                    match refusal.pause().unwrap_or_default() {
+                        pause if pause > LONGEST_PAUSE => {
+                            refusal.into_result(Purpose::List, self.kind)?;
+                        }
+                        pause => drop(timeout(pause, std::future::pending::<()>()).await),
+                    }
+                }
             }
         }
         Ok(self.part(page))
@@ -171,7 +178,7 @@ impl ListReader {
         let mut parser = PageParser::new(self.schema());
         self.page_size = parser.receive(&answer.into_result(Purpose::List, self.kind)?) as u64;
         parser.finish().map_err(|why| match self.schema() {
-            Some(_) => self.fall_back(&why),
+            Some(_) => self.fall_back_to_json(&why),
             None => unreadable(self.kind, &why),
         })
     }
@@ -197,12 +204,20 @@ impl ListReader {
             }),
             Err(why) => Err(why),
         };
-        part.map_err(|why| self.fall_back(&why))
+        part.map_err(|why| {
+            self.fall_back_to_pages(&why);
+            StoreError::Conflict
+        })
     }
 
-    fn fall_back(&mut self, error: &str) -> StoreError {
+    fn fall_back_to_pages(&self, error: &str) {
         tracing::warn!(kind = self.kind, error, "list failed, retrying in pages");
-        self.plain = true;
+        self.connection.page_for(self.kind, PAGED);
+    }
+
+    fn fall_back_to_json(&mut self, error: &str) -> StoreError {
+        tracing::warn!(kind = self.kind, error, "list failed, retrying as JSON");
+        self.json = true;
         StoreError::Conflict
     }
 }

@@ -50,6 +50,8 @@ pub(super) struct PageParser {
     /// Bytes that were received and not yet parsed.
     buffer: Vec<u8>,
     found: Progress,
+    /// Whether a response in JSON has the key `items`.
+    has_items: bool,
 }
 
 /// Splits a character from JSON text.
@@ -73,6 +75,7 @@ impl PageParser {
             expected: Expected::Start,
             buffer: Vec::new(),
             found: Progress::default(),
+            has_items: false,
         }
     }
 
@@ -101,7 +104,7 @@ impl PageParser {
         let items = self.items()?;
         let is_complete = match &self.expected {
             Expected::Protobuf(parser) => parser.is_complete() && self.buffer.is_empty(),
-            Expected::End => self.buffer.trim_ascii().is_empty(),
+            Expected::End => self.has_items && self.buffer.trim_ascii().is_empty(),
             _ => false,
         };
         if !is_complete {
@@ -159,6 +162,7 @@ impl PageParser {
     fn field<'a>(&mut self, text: &'a [u8]) -> Option<(Expected, &'a [u8])> {
         let (name, rest) = value::<String>(text)?;
         let rest = after(b':', rest)?;
+        self.has_items |= name == "items";
         let rest = match name.as_str() {
             "items" => match after(b'[', rest) {
                 Some(rest) => return Some((Expected::FirstItem, rest)),
@@ -244,6 +248,7 @@ pub(super) mod tests {
             "{}".into(),
             r#"{"items":[]}"#.into(),
             r#"{"metadata":{"resourceVersion":""},"items":[]}"#.into(),
+            format!("{{{revision}}}"),
             format!(r#"{{{revision},"items":{{}}}}"#),
             format!(r#"{{{revision},"items":[1,]}}"#),
             format!(r#"{{{revision},"items":[1 2]}}"#),

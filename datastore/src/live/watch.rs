@@ -81,8 +81,8 @@ impl Events {
         }
     }
 
-    /// Returns the next event, or `None` if the server ended the watch. A truncated event at the
-    /// end is dropped, because the server sends it again when the watch resumes.
+    /// Returns the next event, or `None` if the server ended the watch. An end within an event
+    /// is a broken connection; the server sends the event again when the watch resumes.
     pub async fn next(&mut self) -> Option<Result<Event, Broken>> {
         loop {
             if let Some(found) = self.take() {
@@ -94,7 +94,12 @@ impl Events {
                     "a watch event is longer than {LONGEST} bytes"
                 ))));
             }
-            match self.body.frame().await? {
+            let Some(frame) = self.body.frame().await else {
+                let is_cut = !self.buffer.get(self.start..)?.trim_ascii().is_empty();
+                let why = "the watch ended within an event";
+                return is_cut.then(|| Err(Broken::Connection(why.into())));
+            };
+            match frame {
                 Ok(frame) => self.receive(&frame.into_data().unwrap_or_default()),
                 Err(e) => return Some(Err(Broken::Connection(ipam::error::chain(&e)))),
             }
@@ -224,11 +229,23 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
+    async fn end_within_an_event_is_a_broken_connection() {
+        for (rest, is_broken) in [("", false), ("\n ", false), ("{\"ty", true), ("\0\0", true)] {
+            let mut events = Events::new(Body::from(rest.as_bytes().to_vec()), Some(Schema::Pod));
+            match events.next().await {
+                Some(Err(Broken::Connection(_))) if is_broken => {}
+                None if !is_broken => {}
+                other => panic!("{other:?} after {rest:?}"),
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn oversized_event_ends_the_watch() {
         let mut endless = Events::new(Body::empty(), None);
         endless.buffer = vec![b'x'; 64 << 20];
         assert!(
-            endless.next().await.is_none(),
+            matches!(endless.next().await, Some(Err(Broken::Connection(_)))),
             "an event of the maximum length is accepted: the watch ends with its response"
         );
         endless.receive(b"x");

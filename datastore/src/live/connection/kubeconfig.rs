@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use ipam::error::chain;
 use kube::Config;
-use kube::config::{Cluster, ExecAuthCluster, Kubeconfig};
+use kube::config::{Cluster, ExecAuthCluster, Kubeconfig, KubeconfigError};
 
 use super::Access;
 
@@ -26,7 +26,7 @@ pub(super) fn select(access: &Access) -> Result<Selected, String> {
         Some(path) => Kubeconfig::read_from(path),
         None => Kubeconfig::read(),
     };
-    let file = file.map_err(|e| chain(&e))?;
+    let file = file.map_err(|e| unreadable(access, &e))?;
     let name = (access.context.clone().or(file.current_context))
         .ok_or("the kubeconfig has no current context")?;
     let context = file.contexts.into_iter().find(|c| c.name == name);
@@ -53,6 +53,25 @@ pub(super) fn select(access: &Access) -> Result<Selected, String> {
         config,
         proxy: cluster.proxy_url.clone(),
     })
+}
+
+/// Describes an error. The parser's own message quotes lines of the file, which may hold tokens.
+fn unreadable(access: &Access, error: &KubeconfigError) -> String {
+    let KubeconfigError::Parse(error) = error else {
+        return chain(error);
+    };
+    // The error does not name its file. A pipe cannot be read again.
+    let mut files = files(access);
+    if files.len() > 1 {
+        files.retain(|path| {
+            path.is_file() && matches!(Kubeconfig::read_from(path), Err(KubeconfigError::Parse(_)))
+        });
+    }
+    let file = files.first().map(|path| format!(" {}", path.display()));
+    let place =
+        (error.location()).map(|at| format!(" at line {}, column {}", at.line(), at.column()));
+    let (file, place) = (file.unwrap_or_default(), place.unwrap_or_default());
+    format!("the kubeconfig{file} is invalid{place}")
 }
 
 /// Returns the configuration of an anonymous client of a server, without a proxy.

@@ -1,5 +1,8 @@
 //! Requests for lists and watches, which may ask for an encoding and be read as they arrive.
 
+use std::sync::PoisonError;
+use std::time::Duration;
+
 use http::{Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 use kube::client::Body;
@@ -24,6 +27,20 @@ impl<'a> From<&'a str> for Target<'a> {
 }
 
 impl Connection {
+    /// Records that the lists of a kind are to be read in pages for some time.
+    pub(in crate::live) fn page_for(&self, kind: &'static str, time: Duration) {
+        let mut until = (self.paged_until.lock()).unwrap_or_else(PoisonError::into_inner);
+        until.insert(kind, self.clock.elapsed().saturating_add(time));
+    }
+
+    /// Returns whether the lists of a kind are to be read in pages.
+    pub(in crate::live) fn is_paged(&self, kind: &'static str) -> bool {
+        let until = (self.paged_until.lock()).unwrap_or_else(PoisonError::into_inner);
+        until
+            .get(kind)
+            .is_some_and(|end| self.clock.elapsed() < *end)
+    }
+
     /// Reads a page of a list, with the retries of [`Self::read`].
     pub(in crate::live) async fn read_page(
         &self,

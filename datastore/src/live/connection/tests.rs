@@ -426,3 +426,22 @@ async fn request_durations_add_up_to_at_most_the_elapsed_time() {
         "{durations:?} within {all} s"
     );
 }
+
+#[test]
+fn invalid_kubeconfig_is_reported_without_its_content() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let access = Access {
+        kubeconfig: Some(file.path().into()),
+        context: None,
+    };
+    for text in [
+        "users:\n- name: u\n  user: {token: s3cret]\n",
+        "users:\n- name: u\n  user: s3cret\n",
+    ] {
+        std::fs::write(file.path(), text).expect("written");
+        let error = kubeconfig::select(&access).err().expect("an error");
+        assert!(!error.contains("s3cret"), "{error}");
+        let place = format!("{} is invalid at line 3, column ", file.path().display());
+        assert!(error.contains(&place), "{error}");
+    }
+}

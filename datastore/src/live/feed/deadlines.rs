@@ -33,6 +33,8 @@ struct Watch {
     context: Context<Shortened>,
     events: BoxStream<'static, Result<Event, Failure>>,
     duration: Duration,
+    /// Whether the watch is shorter than usual because of a failure.
+    is_trial: bool,
     /// Time before the request was sent.
     began: Instant,
 }
@@ -58,7 +60,8 @@ pub(super) async fn handle(
             return reply.unwrap_or_else(|_| Err(Cause::Unavailable.because(late)));
         }
     };
-    if context.link.doubted.load(Relaxed) {
+    let is_trial = context.link.doubted.load(Relaxed) && seconds > TRIAL_SECONDS;
+    if is_trial {
         seconds = TRIAL_SECONDS;
     } else if let Shortened(most, left @ 1..) = &mut *context.state() {
         (seconds, *left) = (seconds.min(*most), *left - 1);
@@ -72,6 +75,7 @@ pub(super) async fn handle(
         context,
         events,
         duration: Duration::from_secs(seconds.into()),
+        is_trial,
         began,
     };
     let events = stream::unfold((watch, Duration::ZERO), |(mut watch, last)| async move {
@@ -97,8 +101,10 @@ impl Watch {
             None if age < on_time => Cause::Unavailable.because("the watch ended early"),
             alive => {
                 link.doubted.store(false, Relaxed);
-                if matches!(alive, None | Some(Ok(Event::Bookmark(_)))) {
-                    link.signal(Signal::Alive);
+                match alive {
+                    None if self.is_trial => link.signal(Signal::TrialPassed),
+                    None | Some(Ok(Event::Bookmark(_))) => link.signal(Signal::Alive),
+                    Some(_) => {}
                 }
                 return alive;
             }

@@ -87,6 +87,8 @@ impl Cause {
 pub(super) enum Signal {
     /// A bookmark arrived, or the server ended a watch at the requested time.
     Alive,
+    /// The server ended the short watch after a failure at the requested time.
+    TrialPassed,
     /// The list that is about to end has an older revision than one seen before.
     WentBack,
 }

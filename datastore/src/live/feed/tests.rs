@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::*;
-use crate::live::fake::{BodySender, ReceivedRequest, Server, now, pass, send};
+use crate::live::fake::{BodySender, ReceivedRequest, Server, now, pass, refusal, send};
 
 const SILENT: &str = "unsynced no event or bookmark received for 180 s";
 const EXPIRED: &str = "unsynced the resource version has expired";
@@ -39,9 +39,13 @@ fn describe(event: FeedEvent) -> String {
 
 impl Lab {
     fn new() -> Self {
+        Self::of("Pod")
+    }
+
+    fn of(kind: &'static str) -> Self {
         let (server, (out, events), mut task) =
             (Server::new(), mpsc::unbounded_channel(), JoinSet::new());
-        let watcher = KindWatcher::new(server.store(), "Pod", "/pods", Shape::Row);
+        let watcher = KindWatcher::new(server.store(), kind, "/pods", Shape::Row);
         task.spawn(watcher.events().for_each(move |event| {
             let out = out.clone();
             async move { drop(out.send((now().await, describe(event)))) }
@@ -231,6 +235,40 @@ async fn unserved_kind_stays_so_after_failures_and_its_backoff_is_reset() {
     assert!(!lab.has_deadline());
 }
 
+/// Otherwise the operator would act on defaults while it cannot read its configuration.
+#[tokio::test(start_paused = true)]
+async fn only_virtual_machines_stay_unserved_through_lasting_failures() {
+    for (kind, stays) in [
+        ("VirtualMachine", true),
+        ("VirtualMachineInstance", true),
+        ("IPAMConfig", false),
+    ] {
+        for code in [403, 429, 500] {
+            let mut lab = Lab::of(kind);
+            // A brief failure long ago does not count.
+            for (code, time) in [(404, 31), (403, 2), (404, 600)] {
+                let time = pass(seconds(time));
+                lab.server.during(time, |_| refusal(code)).await;
+            }
+            assert_eq!(lab.take(1).await, ["not served"]);
+            let request = lab.asked(LIST).await;
+            let since = now().await;
+            request.status(code, &[]).await;
+            let time = pass(seconds(100));
+            lab.server.during(time, |_| refusal(code)).await;
+            if !stays {
+                let (at, event) = lab.events.try_recv().expect("an event");
+                assert_eq!(event, format!("unsynced {code}: no"));
+                between("the patience", since, at, 15, 17);
+                assert_eq!(lab.pending(), None);
+                lab.asked(LIST).await.status(404, &[]).await;
+                assert_eq!(lab.take(1).await, ["not served"]);
+            }
+            assert_eq!(lab.pending(), None, "{kind} after {code}");
+        }
+    }
+}
+
 /// Otherwise the time of an outage would count towards grace periods.
 #[tokio::test]
 async fn failing_watch_is_not_synced_after_15_s_and_resumes_without_a_relist() {
@@ -267,8 +305,28 @@ async fn short_outage_is_not_reported_and_success_resets_the_backoff() {
         let request = lab.resumed(10).await;
         between("two pauses and a watch", since, request.at, 4, 7);
         watch = request.begin(200, &[]);
+        pass(seconds(30)).await;
+        drop(watch);
+        watch = lab.resumed(10).await.begin(200, &[]);
     }
     assert_eq!(lab.pending(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pauses_grow_until_an_event_if_only_trial_watches_succeed() {
+    let (mut lab, watch) = Lab::synced().await;
+    drop(watch);
+    for least in [1, 2, 4, 8, 16] {
+        let since = now().await;
+        assert_eq!(lab.quiet_watch(1).await, 1);
+        let most = 2 * least + 1;
+        between("a pause and a trial", since, now().await, least + 1, most);
+        assert_eq!(lab.quiet_watch(1).await, 30);
+    }
+    assert_eq!(lab.pending(), Some("unsynced the watch ended early".into()));
+    send(&mut lab.resumed(10).await.begin(200, &[]), &put("b", 11)).await;
+    let since = now().await;
+    between("a pause", since, lab.resumed(11).await.at, 1, 2);
 }
 
 /// Answers watches in the same way until the kind is listed again, and returns their number.

@@ -138,3 +138,59 @@ async fn json_is_requested_once_after_invalid_protobuf() {
         assert_eq!(part.ok().map(|part| part.items.len()), items);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_long_response_is_not_requested_again_for_that_kind() {
+    let half = (200, last("abc").1[..60].into());
+    for (failure, is_remembered) in [
+        (vec![refusal(504), last("b")], true),
+        (vec![half, first(1000), last("b")], true),
+        (vec![refusal(429), last("b")], false),
+    ] {
+        let mut server = Server::new();
+        let store = server.store();
+        let start = [first(1000), version("33")];
+        let (whole, pages) = (
+            [&start[..], &[last("ab")]].concat(),
+            vec![first(1000), last("b")],
+        );
+        for (kind, answers) in [
+            ("Pod", [&start[..], &failure[..]].concat()),
+            ("Pod", if is_remembered { pages } else { whole.clone() }),
+            ("Other", whole),
+        ] {
+            let (count, take) = (answers.len(), &mut |_: Value| ());
+            let list = store.each(kind, PODS, "", Freshness::Latest, take);
+            let (done, requests) = server.answering(answers, list).await;
+            assert_eq!((done, requests.len()), (Ok("9".into()), count));
+        }
+        server.connection.page_for("Pod", Duration::ZERO);
+        assert!(!server.connection.is_paged("Pod"), "the time has passed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_connection_leads_to_pages_of_protobuf() {
+    for has_headers in [false, true] {
+        let mut server = Server::new();
+        let mut reader = reader(&server);
+        let serve = async {
+            for (code, body) in [first(1000), version("33")] {
+                server.request().await.answer(code, &[], &body).await;
+            }
+            let request = server.request().await;
+            if has_headers {
+                request.begin(200, &[]).abort(std::io::Error::other("cut"));
+            }
+        };
+        let (part, ()) = tokio::join!(reader.next(), serve);
+        assert_eq!(part.is_err(), has_headers);
+        reader.restart();
+        let answer = |request: &crate::live::fake::ReceivedRequest| {
+            assert_eq!(request.what, FIRST);
+            assert!(request.accept.contains("protobuf"));
+            first(1000)
+        };
+        assert!(server.during(reader.next(), answer).await.is_ok());
+    }
+}
