@@ -246,7 +246,7 @@ async fn only_virtual_machines_stay_unserved_through_lasting_failures() {
         for code in [403, 429, 500] {
             let mut lab = Lab::of(kind);
             // A brief failure long ago does not count.
-            for (code, time) in [(404, 31), (403, 2), (404, 600)] {
+            for (code, time) in [(404, 29), (403, 2), (404, 600)] {
                 let time = pass(seconds(time));
                 lab.server.during(time, |_| refusal(code)).await;
             }
@@ -254,7 +254,7 @@ async fn only_virtual_machines_stay_unserved_through_lasting_failures() {
             let request = lab.asked(LIST).await;
             let since = now().await;
             request.status(code, &[]).await;
-            let time = pass(seconds(100));
+            let time = pass(seconds(60));
             lab.server.during(time, |_| refusal(code)).await;
             if !stays {
                 let (at, event) = lab.events.try_recv().expect("an event");
