@@ -38,6 +38,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
+      - if: matrix.part == 'matrix'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: tests/run long "$PART"
         env:
           PART: ${{ matrix.part }}

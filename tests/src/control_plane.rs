@@ -19,13 +19,17 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+pub use self::balancer::Balancer;
 pub use self::process::{Process, Slow};
 pub use self::snapshot::snapshot;
+pub use self::versions::Versions;
 use crate::repo;
 pub use crate::tools::tool;
 
+mod balancer;
 mod process;
 mod snapshot;
+mod versions;
 
 /// Interval and maximum number of readiness checks.
 const EVERY: Duration = Duration::from_millis(100);
@@ -46,6 +50,7 @@ pub struct ControlPlane {
     server: Option<Process>,
     /// Additional arguments of the API server.
     further: Vec<String>,
+    versions: Versions,
     /// API group whose definitions are installed.
     pub group: ApiGroup,
 }
@@ -176,6 +181,7 @@ impl ControlPlane {
             etcd: None,
             server: None,
             further,
+            versions: Versions::default(),
             group,
         };
         plane.write_files();
@@ -229,11 +235,10 @@ impl ControlPlane {
             "--unsafe-no-fsync".into(),
             // The history of large clusters exceeds the default limit of 2 GB.
             "--quota-backend-bytes=8000000000".into(),
-            // As kubeadm configures etcd, so that watches of quiet kinds begin without delay.
-            "--watch-progress-notify-interval=5s".into(),
             "--log-level=error".into(),
         ];
-        self.etcd = Some(Process::start(&tool("etcd"), &args, &self.file("etcd.log")));
+        let etcd = self.versions.etcd();
+        self.etcd = Some(Process::start(&etcd, &args, &self.file("etcd.log")));
     }
 
     /// Kills etcd.
@@ -281,7 +286,7 @@ impl ControlPlane {
         ];
         args.extend_from_slice(&self.further);
         self.server = Some(Process::start(
-            &tool("kube-apiserver"),
+            &self.versions.server(),
             &args,
             &self.file("server.log"),
         ));

@@ -13,6 +13,7 @@ pub mod fuzz;
 pub mod golden;
 pub mod hammer;
 pub mod large;
+pub mod matrix;
 pub mod proxy;
 pub mod script;
 pub mod synthetic;

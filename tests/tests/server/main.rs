@@ -3,6 +3,7 @@
 mod calico;
 mod cluster_watcher;
 mod contract;
+mod control_planes;
 mod hammer;
 mod kind_watcher;
 mod live;

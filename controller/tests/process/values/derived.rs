@@ -68,3 +68,19 @@ fn a_probe_of_another_type_replaces_the_request() {
         ]
     );
 }
+
+/// The API server refuses the type `Recreate` if the fields of the rolling update remain.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn an_upgrade_changes_the_strategy_in_both_directions() {
+    let plane = ControlPlane::bare(ApiGroup::V3).await;
+    let path = "/apis/apps/v1/namespaces/default/deployments/ipam-operator";
+    for server_side in ["--server-side=true", "--server-side=false"] {
+        for (replicas, want) in [(2, "RollingUpdate"), (1, "Recreate"), (2, "RollingUpdate")] {
+            let value = format!("--set=replicaCount={replicas}");
+            plane.helm(&["upgrade", "-i", "ipam-operator", CHART, server_side, &value]);
+            let stored = plane.client().await.request::<Value>(get(path)).await;
+            assert_eq!(stored.expect("found")["spec"]["strategy"]["type"], want);
+        }
+    }
+}
