@@ -79,7 +79,8 @@ rbac:
   # `config.gc.indexRepair` require.
   create: true
   # -- API groups of Calico's objects to grant access to. Restrict the list to the API group that
-  # your cluster uses.
+  # your cluster uses. With only one of them, the operator cannot follow Calico's migration to
+  # `projectcalico.org/v3`: grant both before it starts.
   apiGroups: [crd.projectcalico.org, projectcalico.org]
   # -- Grant read access to KubeVirt's virtual machines. Without this access,
   # `config.gc.kubevirt` defaults to `off`, and addresses of virtual machines are never released.

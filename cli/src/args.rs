@@ -1,10 +1,12 @@
 //! Arguments that several commands share.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches};
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_datastore::ApiGroup;
@@ -13,10 +15,50 @@ use ipam_datastore::text::{address, duration, time};
 
 use crate::Error;
 
+/// The options that are on the command line, and do not come from a variable or a default.
+///
+/// It must be the first field of a struct, because the later ones remove their options.
+#[derive(Clone, Debug, Default)]
+pub struct Given(BTreeSet<String>);
+
+impl Given {
+    /// Returns whether the option of the field with this name is on the command line.
+    pub(crate) fn has(&self, field: &str) -> bool {
+        self.0.contains(field)
+    }
+}
+
+impl FromArgMatches for Given {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let ids = matches.ids().map(clap::Id::as_str);
+        let given = ids.filter(|id| matches.value_source(id) == Some(ValueSource::CommandLine));
+        Ok(Self(given.map(str::to_owned).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.extend(Self::from_arg_matches(matches)?.0);
+        Ok(())
+    }
+}
+
+impl Args for Given {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
+}
+
 /// The cluster to connect to.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct ClusterArgs {
+    /// Which options are on the command line.
+    #[command(flatten)]
+    pub given: Given,
+
     /// Path of the kubeconfig file. Default: KUBECONFIG, ~/.kube/config, or the service account of
     /// the pod.
     #[arg(long, value_name = "FILE")]
@@ -30,6 +72,13 @@ pub struct ClusterArgs {
     /// Default: detected from the cluster.
     #[arg(long, value_name = "GROUP", env = "CALICO_API_GROUP", value_parser = ApiGroup::named)]
     pub api_group: Option<ApiGroup>,
+}
+
+impl ClusterArgs {
+    /// Returns whether the command line names the API group.
+    pub(crate) fn names_group(&self) -> bool {
+        self.given.has("api_group")
+    }
 }
 
 /// Source of the objects: files or a cluster.

@@ -1,10 +1,12 @@
 //! Loads objects from a cluster or from files into the cache.
 
+mod group;
 mod scope;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::future::Future;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use ipam::audit::{AuditSnapshot, Finding, IpamScope};
 use ipam::model::{ClusterKind, Config, ConfigKind, PoolKind};
@@ -15,14 +17,14 @@ use ipam_accounting::schedule::{GracePeriods, HeldBy, LeakState, ReleaseState, W
 use ipam_accounting::{Inventory, Time};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
-use ipam_datastore::live::discovery::{discover, migration, with_served_schemas};
+use ipam_datastore::live::discovery::{discover, with_served_schemas};
 use ipam_datastore::live::{Access, Connection, snapshot};
-use ipam_datastore::migration::Migration;
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::wire::ClusterDetails;
-use ipam_datastore::{ApiGroup, Dump, KubeStore, Update, audit_cluster};
+use ipam_datastore::{Dump, KubeStore, Update, audit_cluster};
 use tokio::runtime::Runtime;
 
+pub(crate) use self::group::{LEFT_BEHIND, is_our_lock};
 pub(crate) use self::scope::without_calico;
 use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
@@ -35,6 +37,8 @@ pub struct ClusterClient {
     runtime: Runtime,
     /// Access to the objects of the cluster.
     pub store: KubeStore,
+    /// Notes that were printed: some commands read the cluster several times.
+    noted: Mutex<BTreeSet<String>>,
 }
 
 impl ClusterClient {
@@ -68,7 +72,11 @@ impl ClusterClient {
             };
             Ok::<_, Error>(KubeStore::new(connection, group))
         })?;
-        Ok(Self { runtime, store })
+        Ok(Self {
+            runtime,
+            store,
+            noted: Mutex::default(),
+        })
     }
 
     /// Connects to a cluster for a command that writes, unless `dry_run` is set.
@@ -83,28 +91,13 @@ impl ClusterClient {
         Ok(cluster)
     }
 
-    /// Requires that a detected API group is certainly the one that Calico uses.
-    ///
-    /// # Errors
-    /// Both groups are locked, and the user has not chosen one.
-    pub(crate) fn require_known_group(&self, args: &ClusterArgs) -> Result<(), Error> {
-        // If both groups are locked, v3 is detected.
-        if args.api_group.is_none()
-            && self.store.group() == ApiGroup::V3
-            && self.migration()? == Some(Migration::BothLocked)
-        {
-            return Err(Error::Refused(format!(
-                "both API groups are locked, so Calico's migration to {v3} may be running: check \
-                 `kubectl get datastoremigrations`, and if it is complete, add --api-group {v3}",
-                v3 = ApiGroup::V3
-            )));
+    /// Prints a note, unless it was printed for this connection before.
+    fn note_once(&self, text: String) {
+        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        if !noted.contains(&text) {
+            note(&text);
+            noted.insert(text);
         }
-        Ok(())
-    }
-
-    /// Returns the state of Calico's migration, if both API groups store IPAM objects.
-    pub(crate) fn migration(&self) -> Result<Option<Migration>, Error> {
-        Ok(self.wait(migration(self.store.connection()))?)
     }
 
     /// Reads what the cluster's Calico can do. What cannot be read stays unknown.
@@ -313,7 +306,11 @@ impl Reading {
     fn finish(mut self, dump: Dump, cluster: Option<ClusterClient>) -> Loaded {
         self.cache.set_services(dump.services.clone());
         for text in dump.notes.iter().chain(&self.notes) {
-            note(format_args!("note: {text}"));
+            let text = format!("note: {text}");
+            match &cluster {
+                Some(cluster) => cluster.note_once(text),
+                None => note(text),
+            }
         }
         Loaded {
             dump,

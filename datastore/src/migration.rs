@@ -30,7 +30,7 @@ impl Readiness {
     }
 }
 
-/// State of a cluster in which both API groups store IPAM objects.
+/// State of a cluster in which both API groups store IPAM objects, or may do so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Migration {
@@ -42,6 +42,8 @@ pub enum Migration {
     BothLocked,
     /// Calico uses v3, and v1 must stay locked.
     Finished,
+    /// v1 is not ready, and v3 is unavailable: it may be Calico's API server, or store the objects.
+    Unknown,
 }
 
 impl Migration {
@@ -57,7 +59,7 @@ impl Migration {
     /// Returns the API group whose objects count.
     pub fn group(self) -> ApiGroup {
         match self {
-            Self::NotStarted | Self::BothReady => ApiGroup::V1,
+            Self::NotStarted | Self::BothReady | Self::Unknown => ApiGroup::V1,
             Self::BothLocked | Self::Finished => ApiGroup::V3,
         }
     }

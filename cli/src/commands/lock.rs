@@ -14,7 +14,7 @@ use crate::Error;
 use crate::args::ClusterArgs;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 pub use crate::snapshot::origin;
-use crate::snapshot::{ClusterClient, Loaded};
+use crate::snapshot::{ClusterClient, LEFT_BEHIND, Loaded, is_our_lock};
 
 /// Arguments of `lock`.
 #[derive(Debug, Args)]
@@ -95,11 +95,6 @@ pub fn require_lock(loaded: &Loaded, force: bool) -> Result<(), Error> {
     Err(Error::Refused(format!("{why} (--force accepts this)")))
 }
 
-/// Why v1 must stay locked, and what to do instead.
-const LEFT_BEHIND: &str = "Calico's migration to projectcalico.org/v3 leaves \
-    crd.projectcalico.org/v1 locked on purpose, because nodes could otherwise assign an address \
-    twice: use --api-group projectcalico.org/v3";
-
 fn is_left_behind(group: ApiGroup, migration: Option<Migration>) -> bool {
     group == ApiGroup::V1 && migration.is_some_and(|state| state.group() != group)
 }
@@ -115,17 +110,18 @@ fn find_remedy(loaded: &Loaded) -> &'static str {
     const UNSURE: &str = "find out who has locked the datastore, and check `kubectl get \
         datastoremigrations`: Calico's migration to projectcalico.org/v3 locks both API groups \
         while it runs, and crd.projectcalico.org/v1 must stay locked after it";
+    let is_ours = loaded.information().is_some_and(|row| is_our_lock(&row));
+    let without_v3 = match is_ours || !loaded.capabilities().can_migrate() {
+        true => UNLOCK,
+        false => UNSURE,
+    };
     let Some(cluster) = &loaded.cluster else {
-        let information = loaded.information();
-        let is_ours = information.is_some_and(|row| ClusterDetails::of(&row).lock_reason.is_some());
-        return match is_ours || !loaded.capabilities().can_migrate() {
-            true => UNLOCK,
-            false => UNSURE,
-        };
+        return without_v3;
     };
     match cluster.migration() {
         Ok(state) if is_left_behind(cluster.store.group(), state) => LEFT_BEHIND,
         Ok(Some(Migration::BothLocked)) | Err(_) => UNSURE,
+        Ok(Some(Migration::Unknown)) => without_v3,
         Ok(_) => UNLOCK,
     }
 }
@@ -179,14 +175,7 @@ fn user() -> String {
 /// The cluster information cannot be read or written.
 pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
-    // With v1 locked, this program and the operator would turn to v3.
-    if args.cluster.api_group.is_none()
-        && matches!(cluster.migration(), Ok(Some(Migration::BothReady)))
-    {
-        let why = "both API groups store IPAM objects and are unlocked: name the one that Calico \
-                   uses with --api-group";
-        return Err(Error::Refused(why.into()));
-    }
+    cluster.require_group_to_lock(&args.cluster)?;
     let origin_of_lock = format!("{}: {}", user(), args.reason);
     let (changed, before) = set(&cluster, Some(&origin_of_lock))?;
     let text = if changed {
@@ -216,15 +205,6 @@ pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
 /// The cluster information cannot be read or written.
 pub fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
-    // A detected v1 was not left behind.
-    if args.cluster.api_group == Some(ApiGroup::V1)
-        && ClusterDetails::of(&information(&cluster)?)
-            .lock_reason
-            .is_none()
-        && is_left_behind(ApiGroup::V1, cluster.migration()?)
-    {
-        return Err(Error::Refused(LEFT_BEHIND.into()));
-    }
     let (changed, before) = set(&cluster, None)?;
     let text = if changed {
         let origin = origin(&before);

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use self::basis::Basis;
 use crate::Error;
-use crate::args::{ClusterArgs, WriteArgs};
+use crate::args::{ClusterArgs, Given, WriteArgs};
 use crate::commands::release::confirmed;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note};
@@ -40,6 +40,10 @@ Blocks are the source of truth: the command corrects the counts of handles and t
      It needs no lock. On a datastore that is locked already, it waits only as long as --wait \
      says.")]
 pub struct RepairArgs {
+    /// Which options are on the command line.
+    #[command(flatten)]
+    pub given: Given,
+
     /// Time for which an inconsistency must persist before the repair. Unless the datastore is
     /// locked, the default and the minimum are 15m.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]

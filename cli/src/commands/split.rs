@@ -20,7 +20,7 @@ use crate::Error;
 use crate::args::ClusterArgs;
 use crate::commands::lock::information;
 use crate::output::{CommandResult, Item, OutputArgs, note};
-use crate::snapshot::ClusterClient;
+use crate::snapshot::{ClusterClient, is_our_lock};
 use crate::watch::pause;
 
 /// Usage of the command: the pool and the number can be given in three ways.
@@ -168,6 +168,28 @@ fn find(pools: &[Row<PoolKind>], name: Option<&str>, cidr: Option<IpNet>) -> Opt
 pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
     let (name, number) = args.parsed()?;
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
+    run_on(&cluster, args, name, number).map_err(|e| match args.dry_run {
+        true => e,
+        false => with_reminder(&cluster, e),
+    })
+}
+
+/// Adds to an error that the datastore is still locked, if it is.
+fn with_reminder(cluster: &ClusterClient, e: Error) -> Error {
+    let advice = match information(cluster) {
+        Ok(row) if is_our_lock(&row) => " until you run `ipamctl unlock`",
+        Ok(row) if row.value.ready == Some(false) => "",
+        _ => return e,
+    };
+    Error::Refused(format!("{}; the datastore stays locked{advice}", chain(&e)))
+}
+
+fn run_on(
+    cluster: &ClusterClient,
+    args: &SplitArgs,
+    name: Option<&str>,
+    number: u32,
+) -> Result<CommandResult, Error> {
     let list = Table::<PoolKind>::list(&cluster.store, &(), Freshness::Latest);
     let pools = cluster.wait(list)?.rows;
     let Some(pool) = find(&pools, name, args.cidr) else {
@@ -177,7 +199,6 @@ pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
         );
         return refused(format!("unable to find IP pool {wanted}"));
     };
-    // This comes first, so that nobody locks the datastore in vain.
     if PoolControllers::of(&pool).tigera_operator {
         return refused(format!(
             "the Tigera operator manages pool {}, and would undo the split: change \
@@ -185,12 +206,13 @@ pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
             pool.key
         ));
     }
-    if !args.dry_run && information(&cluster)?.value.ready != Some(false) {
-        return refused("the datastore is not locked: run `ipamctl lock` first");
-    }
     let parts = parts(&pool.key, &pool.value, number)?;
     let (missing, disabled) = missing(&pools, &pool, &parts)?;
     if !args.dry_run {
+        // This comes last, so that nobody locks the datastore in vain.
+        if information(cluster)?.value.ready != Some(false) {
+            return refused("the datastore is not locked: run `ipamctl lock` first");
+        }
         cluster.wait(split(&cluster.store, &pool, &missing))?;
     }
     let parts = parts.into_iter().map(|(name, cidr)| PoolPart {

@@ -5,11 +5,11 @@ use ipam::model::{ConfigKind, HandleKind};
 use ipam::{Freshness, Table};
 use ipam_datastore::ApiGroup;
 use ipam_tests::calico;
-use ipam_tests::control_plane::remove;
+use ipam_tests::control_plane::{create, get, remove};
 use serde_json::{Value, json};
 
 use crate::live::Lab;
-use crate::shell::{GROUPS, NOW, dump, example, name, run};
+use crate::shell::{GROUPS, NOW, dump, example, ipamctl, name, result, run};
 
 const V1: &str = "/apis/crd.projectcalico.org/v1";
 const V3: &str = "/apis/projectcalico.org/v3";
@@ -24,6 +24,19 @@ fn expect(lab: &Lab, command: &str, status: u8, parts: &[&str]) -> String {
         assert!(words.contains(part), "no {part:?} in {text}");
     }
     words
+}
+
+/// Requires that a command fails with this text although `CALICO_API_GROUP` names a group.
+#[track_caller]
+fn refused_with_variable(lab: &Lab, group: ApiGroup, command: &str, part: &str) {
+    let mut program = ipamctl(&Vec::from_iter(command.split(' ')));
+    program.args(["--kubeconfig", &lab.kubeconfig]);
+    program.env("CALICO_API_GROUP", group.api_version());
+    let (out, err, code) = result(&program.output().expect("runs"));
+    assert!(
+        code == Some(1) && err.contains(part),
+        "{command}: {out}{err}"
+    );
 }
 
 async fn set_ready(lab: &Lab, group: &str, ready: bool) {
@@ -69,7 +82,8 @@ async fn refuses_to_split_pools_of_the_tigera_operator(lab: &Lab) {
         let (before, split) = (lab.pools().await, format!("split {pool} 2"));
         expect(lab, &split, 1, &["spec.calicoNetwork.ipPools"]);
         expect(lab, "lock", 0, &["Felix stops", "pods cannot be deleted"]);
-        expect(lab, &split, 1, &["spec.calicoNetwork.ipPools"]);
+        let refusal = ["spec.calicoNetwork.ipPools", "the datastore stays locked"];
+        expect(lab, &split, 1, &refusal);
         expect(lab, "unlock", 0, &["locked by alice"]);
         assert_eq!(lab.pools().await, before);
     }
@@ -124,6 +138,7 @@ async fn commands_on_the_schemas_of_v3_26() {
     assert!(!text.contains("dump"), "{text}");
     let (text, gone) = lab.released(&["release --yes 10.48.7.10 10.48.7.0"]).await;
     assert_eq!(gone, ["10.48.7.10"], "{text}");
+    expect(&lab, "split default-v4 512", 1, &["smaller than a block"]);
     refuses_settings_that_calico_lacks(&lab).await;
     refuses_to_split_pools_of_the_tigera_operator(&lab).await;
     forgets_the_reason_of_an_earlier_lock(&lab).await;
@@ -143,24 +158,33 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
     plane.fill(name(&dump(items))).await;
     expect(&old, "lock", 1, &["--api-group"]);
 
-    set_ready(&old, V1, false).await;
+    let [v1, v3] = [V1, V3].map(|path| path.replace("/apis/", "--api-group "));
     set_ready(&old, V3, false).await;
-    for command in [
+    expect(&old, "lock", 1, &["only projectcalico.org/v3 is locked"]);
+    expect(&old, &format!("lock {v1}"), 0, &["is locked"]);
+    expect(&old, "unlock", 1, &[&format!("add {v1}")]);
+    let text = expect(&old, &format!("unlock {v1}"), 0, &["is unlocked"]);
+    assert!(!text.contains("warning"), "{text}");
+
+    set_ready(&old, V1, false).await;
+    let writes = [
         "unlock",
         "lock",
         "release --yes 10.48.7.10",
         "repair --yes --wait 0s",
         "split default-v4 2",
         "configure --strict-affinity true",
-    ] {
+    ];
+    for command in writes {
         expect(&old, command, 1, &["both API groups are locked"]);
+        refused_with_variable(&old, ApiGroup::V3, command, "is not enough");
     }
     // Pods that have just been created do not count as stuck.
     let stuck = "stuck --now 2099-01-01T00:00:00Z";
     let text = expect(&old, stuck, 2, &["datastoremigrations"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
-    let [v1, v3] = [V1, V3].map(|path| path.replace("/apis/", "--api-group "));
-    expect(&old, &format!("unlock {v3}"), 0, &["is unlocked"]);
+    let warned = ["is unlocked", "is not from ipamctl"];
+    expect(&old, &format!("unlock {v3}"), 0, &warned);
 
     let (text, in_v1) = old.released(&["release --yes 10.48.7.10 10.48.7.0"]).await;
     assert_eq!(in_v1, [""; 0], "{text}");
@@ -173,7 +197,10 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
         &["in-use: reported by its pod"],
     );
     expect(&old, "unlock", 0, &["was not locked"]);
-    expect(&old, &format!("unlock {v1}"), 1, &["locked on purpose"]);
+    for command in writes {
+        expect(&old, &format!("{command} {v1}"), 1, &["locked on purpose"]);
+    }
+    refused_with_variable(&old, ApiGroup::V1, writes[2], "locked on purpose");
     let text = expect(&old, &format!("{stuck} {v1}"), 2, &["locked on purpose"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
 
@@ -181,6 +208,49 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
     let path = format!("{V3}/clusterinformations/default");
     remove(&plane.client().await, &path).await;
     expect(&old, "unlock", 0, &["is unlocked"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_foreign_lock_stays_while_v3_is_unavailable() {
+    let lab = Lab::new(ApiGroup::V1).await;
+    let client = lab.plane.client().await;
+    // The Service does not exist, so the API server answers with 503.
+    let service = json!({"metadata": {"name": "v3.projectcalico.org"},
+        "spec": {"group": "projectcalico.org", "version": "v3", "groupPriorityMinimum": 1500,
+            "versionPriority": 200, "service": {"namespace": "default", "name": "absent"}}});
+    create(
+        &client,
+        "/apis/apiregistration.k8s.io/v1/apiservices",
+        &service,
+    )
+    .await;
+    let mut ticks = tokio::time::interval(std::time::Duration::from_millis(100));
+    for _ in 0..600 {
+        let groups = client.request_text(get("/apis")).await.expect("listed");
+        if groups.contains("\"projectcalico.org\"") {
+            break;
+        }
+        ticks.tick().await;
+    }
+    let stuck = "stuck --now 2099-01-01T00:00:00Z";
+    expect(&lab, "lock", 0, &[]);
+    expect(&lab, stuck, 2, &["ipamctl unlock"]);
+    expect(&lab, "unlock", 0, &["is unlocked"]);
+
+    set_ready(&lab, V1, false).await;
+    let text = expect(&lab, stuck, 2, &["datastoremigrations"]);
+    assert!(!text.contains("ipamctl unlock"), "{text}");
+    expect(&lab, "unlock", 1, &["v3 is unavailable"]);
+    refused_with_variable(&lab, ApiGroup::V1, "unlock", "v3 is unavailable");
+    let named = "unlock --api-group crd.projectcalico.org/v1";
+    expect(&lab, named, 0, &["is unlocked", "warning"]);
+
+    let old = json!({"spec": {"calicoVersion": "v3.31.7", "datastoreReady": false}});
+    lab.patch(&format!("{V1}/clusterinformations/default"), old)
+        .await;
+    expect(&lab, stuck, 2, &["ipamctl unlock"]);
+    expect(&lab, "unlock", 0, &["is unlocked"]);
 }
 
 #[test]

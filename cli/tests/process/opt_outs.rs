@@ -169,7 +169,9 @@ async fn works_with_the_permissions_of_the_operator(lab: &Lab) {
     let why = "cannot be read: config.yaml of ConfigMap ops/gc: forbidden";
     assert!(gone.is_empty() && err.contains(why), "{err}");
     let (gone, err) = release(&ips, Some("gc-0")).await;
-    assert_eq!((gone, err), (vec![ips[1].into()], String::new()));
+    let note = "note: listing Services is forbidden, so the addresses of load balancers are not \
+                judged\n";
+    assert_eq!((gone, err), (vec![ips[1].into()], note.into()));
 
     // No operator can be seen, so the permissions of earlier versions suffice.
     remove(&client, "/api/v1/namespaces/ops/pods/gc-0").await;

@@ -5,7 +5,8 @@ use ipam_tests::control_plane::{ControlPlane, create};
 use serde_json::json;
 
 use crate::cluster::{Cluster, annotated, text};
-use crate::shell::run;
+use crate::live::Lab;
+use crate::shell::{dump, name, run};
 
 const HOST_LOCAL: &str =
     "other-ipam ClusterInformation/default: pods get their addresses from host-local";
@@ -69,15 +70,59 @@ fn canal_is_recognised_without_any_ipam_object() {
         .finds(0, &[sentence]);
 }
 
+fn cluster_of_another_plugin() -> Cluster {
+    let cluster = Cluster::new("v3.28.5").pool("p", "10.0.0.0/16").node("a");
+    cluster
+        .pod("one", "a", "172.31.0.2")
+        .pod("two", "a", "172.31.0.3")
+}
+
 #[test]
 fn another_plugin_is_named_once() {
-    let cluster = Cluster::new("v3.28.5").pool("p", "10.0.0.0/16").node("a");
-    let cluster = cluster
-        .pod("one", "a", "172.31.0.2")
-        .pod("two", "a", "172.31.0.3");
+    let cluster = cluster_of_another_plugin();
     let sentence = "other-ipam ClusterInformation/default: pods get their addresses from another";
     cluster.finds(0, &[sentence]);
     cluster.waiting("w", "a").waits(0, "another network plugin");
+    let selects_none = json!({"spec": {"nodeSelector": "has(absent)"}});
+    let changing = cluster_of_another_plugin().change("IPPool", selects_none);
+    let refusal = "if the node uses Calico's IPAM, the pod gets no address";
+    changing.waiting("w", "a").waits(2, refusal);
+    let disabled = json!({"spec": {"disabled": true}});
+    let policy_only = cluster_of_another_plugin().change("IPPool", disabled);
+    policy_only
+        .waiting("w", "a")
+        .waits(0, "another network plugin");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_cluster_that_has_lost_its_pools_and_blocks_is_not_that_of_another_plugin() {
+    let mut cluster = cluster_of_another_plugin();
+    cluster.0.retain(|object| object["kind"] != "IPPool");
+    for pod in cluster.0.iter_mut().filter(|o| o["kind"] == "Pod") {
+        pod["spec"]["containers"] = json!([{"name": "c", "image": "i"}]);
+    }
+    let plane = ControlPlane::start(ApiGroup::V1).await;
+    plane.fill(name(&dump(&cluster.0))).await;
+    let lab = Lab::over(plane).await;
+    let text = lab.session(&["check"]);
+    assert!(
+        text.contains("other-ipam") && text.contains("[exit status 0]"),
+        "{text}"
+    );
+    let tunnel = json!({"projectcalico.org/IPv4IPIPTunnelAddr": "172.31.0.1"});
+    lab.patch(
+        "/api/v1/nodes/a",
+        json!({"metadata": {"annotations": tunnel}}),
+    )
+    .await;
+    let text = lab.session(&["check"]);
+    assert!(
+        !text.contains("other-ipam")
+            && text.contains("been lost")
+            && text.contains("[exit status 2]"),
+        "{text}"
+    );
 }
 
 /// These pods are in danger: their blocks were lost, or Calico has begun to assign from their range.

@@ -58,18 +58,20 @@ async fn objects(lab: &Lab) -> BTreeSet<String> {
 /// output or error, and the objects that it has deleted.
 async fn repair(
     lab: &Lab,
+    options: &[&str],
     during: impl AsyncFn() + Sync,
     after: impl AsyncFn() + Sync,
 ) -> (String, Vec<String>) {
     let (before, runtime) = (objects(lab).await, Handle::current());
     let run = || {
-        let cli = Cli::parse_from([
+        let words = [
             "ipamctl",
             "repair",
             "--yes",
             "--kubeconfig",
             &lab.kubeconfig,
-        ]);
+        ];
+        let cli = Cli::parse_from([&words, options].concat());
         let Command::Repair(args) = cli.command else {
             unreachable!("the command is repair")
         };
@@ -139,7 +141,7 @@ async fn repair_without_a_lock_is_as_careful_as_the_operator() {
         (json!({"clusterGUID": "other"}), "was replaced"),
     ] {
         let change = async || lab.patch(&information, json!({ "spec": spec })).await;
-        let (text, gone) = repair(&lab, change, async || {}).await;
+        let (text, gone) = repair(&lab, &[], change, async || {}).await;
         assert!(text.contains(why) && gone.is_empty(), "{text} {gone:?}");
         lab.patch(&information, json!({"spec": {"datastoreReady": true}}))
             .await;
@@ -153,7 +155,7 @@ async fn repair_without_a_lock_is_as_careful_as_the_operator() {
         empty_block(&lab, "10.48.62.192").await;
     };
     let after = async || pod_reports(&lab, "10.48.62.65").await;
-    let (text, gone) = repair(&lab, during, after).await;
+    let (text, gone) = repair(&lab, &[], during, after).await;
     let repaired = [
         "10-48-62-128-26",
         "k8s-pod-network.dead0001",
@@ -161,11 +163,18 @@ async fn repair_without_a_lock_is_as_careful_as_the_operator() {
     ];
     assert_eq!(gone, repaired, "{text}");
 
-    // The opt-out is newer than the second audit.
+    // The opt-out is newer than the second audit. `--force` alone shortens no wait.
     opt_out(None).await;
     let after = async || opt_out(Some("true")).await;
-    let (text, gone) = repair(&lab, async || {}, after).await;
+    let (text, gone) = repair(&lab, &["--force"], async || {}, after).await;
     assert_eq!(gone, ["10-48-62-192-26", ORPHAN], "{text}");
     assert!(objects(&lab).await.contains("node-c-10-48-60-0-26"));
     assert_eq!(lab.allocated().await, allocated);
+
+    opt_out(None).await;
+    let text = lab.session(&["repair --yes --wait 1m"]);
+    assert!(text.contains("--wait must be at least 15m"), "{text}");
+    let text = lab.session(&["repair --yes --wait 0s --force"]);
+    assert!(text.contains("warning: the datastore is not"), "{text}");
+    assert!(!objects(&lab).await.contains("node-c-10-48-60-0-26"));
 }

@@ -173,3 +173,35 @@ fn a_dump_that_lacks_a_kind_promises_no_address() {
         cluster.waits(0, &format!("the dump lacks objects of kind {kind}"));
     }
 }
+
+#[test]
+fn an_answer_that_depends_on_the_unknown_version_or_configuration_says_so() {
+    for (kind, on_b, unknown) in [
+        ("ClusterInformation", 0, "depends on the version of Calico"),
+        ("IPAMConfig", 1, "depends on the IPAM configuration"),
+    ] {
+        for (on_a, reason) in [(8, unknown), (7, FREE)] {
+            let mut cluster = two_blocks("v3.32.0", on_a, on_b).waiting("w", "a");
+            cluster.0.retain(|object| object["kind"] != kind);
+            cluster.waits(0, reason);
+        }
+    }
+}
+
+#[test]
+fn a_pod_that_holds_an_address_shows_the_shortage_of_its_next_sandbox() {
+    let holding = |others: usize| {
+        let mut owners = vec![json!({"namespace": "ns", "pod": "w", "node": "a"})];
+        owners.resize(
+            1 + others,
+            json!({"namespace": "ns", "pod": "gone", "node": "a"}),
+        );
+        let cluster = Cluster::new("v3.32.0").pool("p", "10.0.0.0/29").node("a");
+        let cluster = cluster.block("10.0.0.0/29", "a", &owners).waiting("w", "a");
+        cluster.with(annotated("podIP", "10.0.0.0/32"))
+    };
+    holding(7).waits(2, "must be created again, the pod gets no address");
+    // The last address is left for the pod that has none.
+    let (items, _, code) = holding(6).waiting("x", "a").run(&["stuck"]);
+    assert_eq!((items.len(), code), (2, 0), "{items:?}");
+}

@@ -135,7 +135,7 @@ pub(crate) struct Loader<'a> {
     store: MemStore,
     groups: Groups,
     bad: Vec<QuarantinedObject>,
-    notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     counts: BTreeMap<String, u64>,
     /// Number of objects of each kind that is not used.
     unused: BTreeMap<String, u64>,

@@ -161,19 +161,25 @@ pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, C
     }
 }
 
-/// Returns the state of Calico's migration, or `None` unless both groups serve blocks.
+/// Returns the state of Calico's migration, or `None` if it is certain that only one group counts.
 ///
 /// # Errors
 /// The server does not respond, or refuses a request.
 pub async fn migration(connection: &Connection) -> Result<Option<Migration>, ConnectError> {
     let state = async {
-        let groups = groups(connection).await?;
-        for group in [ApiGroup::V1, ApiGroup::V3] {
-            if groups.len() < 2 || serves_blocks(connection, group).await? != Some(true) {
-                return Ok(None);
-            }
+        if groups(connection).await?.len() < 2
+            || serves_blocks(connection, ApiGroup::V1).await? != Some(true)
+        {
+            return Ok(None);
+        }
+        let v3_serves = serves_blocks(connection, ApiGroup::V3).await?;
+        if v3_serves == Some(false) {
+            return Ok(None);
         }
         let v1 = readiness(connection, ApiGroup::V1).await?;
+        if v3_serves.is_none() {
+            return Ok((v1 != Readiness::Ready).then_some(Migration::Unknown));
+        }
         let v3 = readiness(connection, ApiGroup::V3).await?;
         Ok(Some(Migration::of(v1, v3)))
     };

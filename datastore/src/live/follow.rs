@@ -328,6 +328,10 @@ async fn sample_clock(connection: Connection) {
     }
 }
 
+/// Number of failed checks of the API group in a row that cause a warning, and that repeat it.
+const FAILURES_BEFORE_WARNING: u64 = 3;
+const FAILURES_PER_WARNING: u64 = 60;
+
 /// Checks whether the server still serves the API group that is watched.
 async fn check_group(
     store: KubeStore,
@@ -336,14 +340,24 @@ async fn check_group(
     notify: Arc<Notify>,
 ) {
     let mut ticks = interval(every);
-    let mut other = None;
+    let (mut other, mut failures) = (None, 0);
     loop {
         let by_time = tokio::select! {
             _ = ticks.tick() => true,
             () = notify.notified() => false,
         };
+        let found = served_group(store.connection()).await;
+        failures = if found.is_ok() { 0 } else { failures + 1 };
+        if let Err(e) = &found
+            && failures % FAILURES_PER_WARNING == FAILURES_BEFORE_WARNING
+        {
+            tracing::warn!(
+                error = %e,
+                "cannot check which API group Calico uses, so a migration would go unnoticed"
+            );
+        }
         // A failed request says nothing about the group, nor does a server that is still starting.
-        let Ok(Some(found)) = served_group(store.connection()).await else {
+        let Ok(Some(found)) = found else {
             continue;
         };
         let found = (found != store.group()).then_some(found);

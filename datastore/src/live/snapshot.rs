@@ -88,6 +88,10 @@ pub async fn snapshot(
         let listed = permitted_services(store, &mut |service| loader.service(&service)).await;
         if listed.map_err(|e| DumpError::new("Service", e.to_string()))? {
             loader.listed("Service");
+        } else {
+            let why = "listing Services is forbidden, so the addresses of load balancers are not \
+                       judged";
+            loader.notes.push(why.into());
         }
     }
     Ok(loader.finish(Vec::new(), &complete))

@@ -46,6 +46,8 @@ pub struct IpamScope {
     is_canal: bool,
     /// Addresses of all pools; `None` if some may be unknown.
     pools: Option<Ranges>,
+    /// Whether nodes have tunnel addresses, although there is neither a pool nor a block.
+    pub(super) is_lost: bool,
 }
 
 /// Returns the addresses of a pod's primary interface.
@@ -84,11 +86,23 @@ impl IpamScope {
         };
         let pools = cluster.tracker.pools().map(|(_, _, cidr)| cidr);
         let pools: Option<Ranges> = pools.collect();
+        // Tunnel addresses come from pools, so the pools of such a cluster were lost.
+        let has_tunnel = |node| {
+            cluster
+                .node_facts(node)
+                .is_some_and(|f| !f.tunnels.is_empty())
+        };
+        let pools = pools.filter(|_| !missing.pools && !cluster.holds.unknown_pools);
+        let is_lost = pools.is_some()
+            && cluster.tracker.pools().next().is_none()
+            && cluster.blocks().next().is_none()
+            && cluster.live_nodes().any(has_tunnel);
         let mut scope = Self {
             other: None,
             virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
             is_canal,
-            pools: pools.filter(|_| !missing.pools && !cluster.holds.unknown_pools),
+            pools: pools.filter(|_| !is_lost),
+            is_lost,
         };
         scope.other = scope.infer(cluster);
         scope

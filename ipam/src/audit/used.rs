@@ -296,7 +296,7 @@ impl Used<'_> {
             };
             let message = format!("reported by {}, {state}", reporters());
             findings.insert(Finding::of_address(kind, ip, message).by(self.pods(ip)));
-        } else if self.space.complete
+        } else if (self.space.complete || self.scope.is_lost)
             && !is_exempt()
             && self
                 .cluster
@@ -309,7 +309,14 @@ impl Used<'_> {
                 .iter()
                 .find(|p| p.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)));
             let place = disabled.map_or_else(
-                || "in no pool".into(),
+                || match self.scope.is_lost {
+                    true => {
+                        "in no pool; nodes have tunnel addresses, so pools and blocks may have \
+                             been lost: restore them before you restart any pod"
+                            .into()
+                    }
+                    false => "in no pool".into(),
+                },
                 |pool| format!("in pool {}, which is disabled", pool.key),
             );
             let message = format!("reported by {}, and {place}", reporters());

@@ -52,14 +52,14 @@ impl Basis {
                    like an inconsistency";
         let wait = if self.lock.is_some() || args.wait >= UNLOCKED_WAIT {
             args.wait
-        } else if args.force {
-            note(format_args!("warning: {why}"));
-            args.wait
-        } else if args.wait == DEFAULT_WAIT {
+        } else if args.wait == DEFAULT_WAIT && !args.given.has("wait") {
             note(format_args!(
                 "note: {why}: the objects are checked again after 15 minutes, and repaired then"
             ));
             UNLOCKED_WAIT
+        } else if args.force {
+            note(format_args!("warning: {why}"));
+            args.wait
         } else {
             return Err(Error::Refused(format!(
                 "{why}: --wait must be at least 15m (--force accepts less)"
@@ -83,6 +83,7 @@ impl Basis {
         {
             return changed("the cluster has changed its API group");
         }
+        cluster.require_known_group(&args.cluster)?;
         let mut loaded = read(cluster)?;
         let problems = args.opt_outs.apply(&mut loaded)?;
         problems.require_complete(args.force)?;

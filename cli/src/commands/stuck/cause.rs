@@ -41,6 +41,17 @@ impl Cause {
         }
     }
 
+    /// Adds the shortage, if any, that the pod meets under a condition.
+    pub fn unless(self, condition: &str, refusal: Option<Self>) -> Self {
+        match refusal.filter(|refusal| refusal.is_shortage) {
+            Some(refusal) => Self::shortage(
+                format!("{}; {condition}: {}", self.reason, refusal.reason),
+                format!("{}; for the address, {}", self.remedy, refusal.remedy),
+            ),
+            None => self,
+        }
+    }
+
     pub fn locked(origin: &str, remedy: &str) -> Self {
         Self {
             is_shortage: true,

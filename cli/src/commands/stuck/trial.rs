@@ -8,7 +8,7 @@ use ipam::audit::{IpamScope, OtherIpam};
 use ipam::block::BlockError;
 use ipam::capacity::{Capacity, TrialClock, pod_request};
 use ipam::error::chain;
-use ipam::model::PoolKind;
+use ipam::model::{Config, PoolKind};
 use ipam::pools::{Family, PoolError, PoolState, enabled};
 use ipam::selector::Labels;
 use ipam::{BlockCidr, Error as IpamError, Ipam, MemStore, Row, StoreError, Time};
@@ -47,9 +47,13 @@ pub(super) struct Trial<'a> {
     /// The objects before the first assignment.
     capacity: Capacity,
     ipam: Ipam<MemStore, TrialClock>,
+    /// A second copy for pods that hold an address, and whether it is still unchanged.
+    spare: Option<(Ipam<MemStore, TrialClock>, bool)>,
     /// Whether a pod needs IPv4, and IPv6, unless an annotation chooses.
     families: [bool; 2],
     now: Time,
+    /// What is unknown about Calico, and a trial that assumes the worst about it.
+    doubt: Option<(&'static str, Box<Self>)>,
 }
 
 impl<'a> Trial<'a> {
@@ -58,13 +62,35 @@ impl<'a> Trial<'a> {
     /// # Errors
     /// The blocks cannot be read.
     pub fn new(loaded: &'a Loaded, now: Time) -> Result<Self, StoreError> {
-        let (capacity, pools) = (loaded.capacity()?, loaded.pools());
+        let capacity = loaded.capacity()?;
+        let config = loaded.known_config();
+        let takes_over = loaded.capabilities().known(Feature::EmptyBlockTakeOver);
+        let unknown = match (takes_over, &config) {
+            (Some(_), Some(_)) => return Ok(Self::with(loaded, capacity, now)),
+            (Some(_), None) => "the IPAM configuration, which is unknown",
+            (None, Some(_)) => "the version of Calico, which is unknown",
+            (None, None) => "the version of Calico and the IPAM configuration, which are unknown",
+        };
+        let config = config.unwrap_or_else(|| Config {
+            strict_affinity: true,
+            ..Config::default()
+        });
+        let worst = capacity.clone().with_config(config);
+        let worst = worst.with_take_over(takes_over.unwrap_or(false));
+        Ok(Self {
+            doubt: Some((unknown, Box::new(Self::with(loaded, worst, now)))),
+            ..Self::with(loaded, capacity, now)
+        })
+    }
+
+    fn with(loaded: &'a Loaded, capacity: Capacity, now: Time) -> Self {
+        let pools = loaded.pools();
         // A cluster may have pools of a family that its pods do not use.
         let families = loaded.dump.requests.default_families().unwrap_or_else(|| {
             let [v4, v6] = FAMILIES.map(|family| !enabled(&pools, family).is_empty());
             [v4 || !v6, v6]
         });
-        Ok(Self {
+        Self {
             loaded,
             scope: loaded.scope(),
             ipam: capacity.trial(loaded.dump.store.rows(), now),
@@ -72,7 +98,9 @@ impl<'a> Trial<'a> {
             capacity,
             families,
             now,
-        })
+            doubt: None,
+            spare: None,
+        }
     }
 
     /// Returns why a pod waits, after `attempts` sandboxes that still hold addresses.
@@ -83,7 +111,10 @@ impl<'a> Trial<'a> {
             return Cause::locked(&origin, lock_remedy(self.loaded));
         }
         if let Some(other) = other {
-            return of_other_ipam(pod, other);
+            let refusal = self.refusal_beside(pod, other);
+            let condition = "that is inferred from the running pods, and if the node uses \
+                             Calico's IPAM, the pod gets no address";
+            return of_other_ipam(pod, other).unless(condition, refusal);
         }
         let request = match &pod.request {
             Ok(request) => request,
@@ -92,9 +123,58 @@ impl<'a> Trial<'a> {
         if let Some(ip) = self.held(pod).filter(|_| attempts <= 1) {
             let reason =
                 format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs");
-            return Cause::other(pod, reason);
+            let refusal = self.refusal_of_next_sandbox(pod, request);
+            let condition = "if its sandbox must be created again, the pod gets no address";
+            return Cause::other(pod, reason).unless(condition, refusal);
         }
-        let found = match request {
+        let doubt = self.doubt.as_mut().and_then(|(unknown, worst)| {
+            let refusal = worst.refusal(pod, request)?;
+            refusal.is_shortage.then_some(*unknown)
+        });
+        let refusal = self.refusal(pod, request);
+        refusal.unwrap_or_else(|| self.enough(pod, doubt))
+    }
+
+    /// Returns what a pod would meet on a node that has just changed from another plugin to Calico.
+    fn refusal_beside(&mut self, pod: &Waiting<'_>, other: OtherIpam) -> Option<Cause> {
+        let has_pool = FAMILIES
+            .into_iter()
+            .any(|family| !enabled(&self.pools, family).is_empty());
+        if other != OtherIpam::Plugin || !has_pool || self.loaded.capabilities().is_canal() {
+            return None;
+        }
+        self.refusal(pod, pod.request.as_ref().ok()?)
+    }
+
+    /// Returns what another sandbox of a pod that holds an address would meet. Most such pods need
+    /// none, so they take no address from the pods that wait.
+    fn refusal_of_next_sandbox(
+        &mut self,
+        pod: &Waiting<'_>,
+        request: &PodRequest,
+    ) -> Option<Cause> {
+        if !matches!(request, PodRequest::Any { .. }) {
+            return None;
+        }
+        // A copy is expensive, so it serves further pods until it refuses one after a change.
+        loop {
+            let (mut spare, is_fresh) = self.spare.take().unwrap_or_else(|| {
+                let nodes = self.loaded.dump.store.rows();
+                (self.capacity.trial(nodes, self.now), true)
+            });
+            std::mem::swap(&mut self.ipam, &mut spare);
+            let refusal = self.refusal(pod, request);
+            std::mem::swap(&mut self.ipam, &mut spare);
+            if is_fresh || refusal.is_none() {
+                self.spare = Some((spare, refusal.is_some()));
+                return refusal;
+            }
+        }
+    }
+
+    /// Assigns the addresses of a request. Returns why that fails, or cannot be tried.
+    fn refusal(&mut self, pod: &Waiting<'_>, request: &PodRequest) -> Option<Cause> {
+        match request {
             PodRequest::Unallocated(_) => Some(Cause::other(
                 pod,
                 format!(
@@ -108,8 +188,7 @@ impl<'a> Trial<'a> {
             PodRequest::Any { pools, families } => {
                 self.any(pod, pools, families.unwrap_or(self.families))
             }
-        };
-        found.unwrap_or_else(|| self.enough(pod))
+        }
     }
 
     /// Returns whether a dump has left out the node of a pod.
@@ -131,11 +210,16 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// Returns the cause for a pod that has got its addresses in the trial.
-    fn enough(&self, pod: &Waiting<'_>) -> Cause {
+    /// Returns the cause for a pod that has got its addresses in the trial. `doubt` is the
+    /// unknown fact on which that depends.
+    fn enough(&self, pod: &Waiting<'_>, doubt: Option<&str>) -> Cause {
         let dump = &self.loaded.dump;
         if dump.missing.blocks {
             return unknown(pod, "IPAMBlock");
+        }
+        if let Some(doubt) = doubt {
+            let reason = format!("whether IPAM has an address for the pod depends on {doubt}");
+            return Cause::other(pod, reason);
         }
         let reason = match dump.namespaces.contains_key(pod.namespace) {
             true => "IPAM has free addresses for the pod, so it waits for something else",
