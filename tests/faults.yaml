@@ -11,10 +11,11 @@
   noticed_by: {seed: Used, operations: [Release, Reuse]}
   changes:
     - file: ipam/src/release.rs
-      old: 'block.release(«&options»,'
+      old: '«block.release(&options, round_up(now), self.frees_after(config))?»'
       new: |-
-        &options.iter().cloned().map(|option| ReleaseOption { seq: None, ..option
-        }).collect::<Vec<_>>()
+        let mut options = options.clone();
+        options.iter_mut().for_each(|option| option.seq = None);
+        block.release(&options, round_up(now), self.frees_after(config))?
 
 # Addresses are counted for their handle after the block is written instead of before.
 - name: CountAfterWrite
@@ -34,11 +35,19 @@
   noticed_by: {seed: Used, operations: [AssignA, AssignMore]}
   changes:
     - file: ipam/src/assign/family/take.rs
-      old: 'Ok(()) => «{}» Err(ModifyError::Own(CountError::Full))'
-      new: 'break'
+      old: |-
+        «self.increment_handle(
+            handle, cidr, taken as i64 - counted.n(), assignment.args.max_per_handle, counted,
+        ).await»
+      new: |-
+        let (more, limit) = (taken as i64 - counted.n(), assignment.args.max_per_handle);
+        match self.increment_handle(handle, cidr, more, limit, counted).await {
+            Ok(()) => break,
+            failed => failed,
+        }
     - file: ipam/src/handles.rs
-      old: 'Err(StoreError::Exists) => «{}»'
-      new: 'return Ok(())'
+      old: 'match «made» {'
+      new: 'match made { Err(StoreError::Exists) => return Ok(()), made => made }'
 
 # The addresses of the second family count as counted although the handle existed already.
 - name: CountSecondOnce
