@@ -192,8 +192,8 @@
   noticed_by: {seed: Limited, operations: [AssignA, ClaimB]}
   changes:
     - file: ipam/src/assign/family/claim.rs
-      old: '«check_limits(assignment, limit)?»'
-      new: 'if assignment.lost_claims == 0 { check_limits(assignment, limit)? }'
+      old: 'if «interrupted_claim.is_none()» { check_limits('
+      new: 'interrupted_claim.is_none() && assignment.lost_claims == 0'
 
 # A release that fails after it has marked an affinity leaves the mark.
 - name: LeaveMark
