@@ -10,7 +10,6 @@ const REPAIR: &str =
     "the operator's index repair corrects this; without the operator, run `ipamctl repair`";
 
 /// Returns what can be done about a finding.
-#[expect(clippy::too_many_lines, reason = "a table with an entry for each kind")]
 pub fn advice(kind: FindingKind) -> &'static str {
     match kind {
         FindingKind::HandleCount

@@ -90,6 +90,10 @@ async fn repair(
         assert_eq!(script.waited.get(), Some(Duration::from_secs(15 * 60)));
         done.map_or_else(|e| e.to_string(), |result| result.text)
     };
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the command starts a runtime of its own"
+    )]
     let text = std::thread::scope(|scope| scope.spawn(run).join()).expect("runs");
     let left = objects(lab).await;
     (text, before.difference(&left).cloned().collect())

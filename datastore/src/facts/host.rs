@@ -28,7 +28,9 @@ impl CoreObject {
     pub(super) fn host(&self) -> HostFacts {
         let (mut host, labels) = (HostFacts::default(), self.node_labels());
         let has = |(key, value): (&str, &str)| labels.get(key).is_some_and(|v| v == value);
-        host.windows = has(("kubernetes.io/os", "windows"));
+        host.windows = labels
+            .get("kubernetes.io/os")
+            .is_some_and(|os| os == "windows");
         host.is_virtual = VIRTUAL.into_iter().any(has);
         host.set_labels(&labels);
         host.wireguard = WIREGUARD.map(|key| self.annotation(key).is_some_and(|v| !v.is_empty()));
