@@ -101,8 +101,11 @@ fn every_label_value_in_a_documented_query_exists() {
                 };
                 for value in values.split('"').next().unwrap_or_default().split('|') {
                     let value = value.replace("[-_]", "-");
-                    let known = metrics.contains(&format!("\n| `{value}` |"))
-                        || kinds.contains(value.as_str());
+                    let row = match value.strip_suffix(".*") {
+                        Some(prefix) => format!("\n| `{prefix}"),
+                        None => format!("\n| `{value}` |"),
+                    };
+                    let known = metrics.contains(&row) || kinds.contains(value.as_str());
                     assert!(known, "{}: {label}={value}", file.display());
                     queried += 1;
                 }
