@@ -115,9 +115,17 @@ async fn on_the_example(group: ApiGroup, file: &str) {
     plane.fill(file).await;
     // The live cluster gives the same report as its dump.
     let live = report(source(Vec::new(), plane.access().kubeconfig));
+    // The example has no Services. Those of two namespaces show that no other exists.
+    let services = tempfile::NamedTempFile::new().expect("a file");
+    let service = |namespace| {
+        format!(
+            "---\napiVersion: v1\nkind: Service\nmetadata:\n  name: other\n  namespace: {namespace}\n"
+        )
+    };
+    std::fs::write(&services, service("default") + &service("kube-system")).expect("written");
     assert_eq!(
         live,
-        report(source(vec![repo(file)], None)),
+        report(source(vec![repo(file), services.path().into()], None)),
         "ipamctl check reports the same for the cluster and its dump"
     );
 
