@@ -88,7 +88,11 @@ fn every_state_and_rule_is_documented() {
 /// A query for a label value that does not exist returns nothing, which looks like good news.
 #[test]
 fn every_label_value_in_a_documented_query_exists() {
-    let metrics = std::fs::read_to_string(repo("docs/metrics.md")).expect("found");
+    // The reasons of reclamations are the names of rules.
+    let pages = ["docs/metrics.md", "docs/rules.md"];
+    let metrics = pages
+        .map(|page| std::fs::read_to_string(repo(page)).expect("found"))
+        .concat();
     let kinds: BTreeSet<&str> = FindingKind::ALL.iter().map(|kind| kind.name()).collect();
     let mut queried = 0;
     for (file, text) in [files("docs", &["md"]), files("charts", &["yaml", "md"])].concat() {
