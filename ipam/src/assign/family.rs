@@ -10,8 +10,6 @@ mod room;
 mod state;
 mod take;
 
-use std::collections::BTreeSet;
-
 use self::lists::AssignmentLists;
 use self::prefetched::Prefetched;
 use self::state::Assignment;
@@ -64,24 +62,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             ..FamilyAssignment::default()
         };
         let mut assignment = Assignment {
-            args,
-            family,
-            owner,
-            snapshot: first.snapshot,
-            blocks: first.blocks,
-            read_period: first.read_period,
-            inherited: first.inherited,
             handle: handover.handle.take(),
             last_block: turn
                 .take_block()
                 .or_else(|| handover.prefetched.block.take()),
             prefetched: std::mem::take(&mut handover.prefetched),
-            pools,
             result,
-            undo: Vec::new(),
-            tried: BTreeSet::new(),
-            lost_claims: 0,
-            collects: self.collects,
+            ..Assignment::new(args, family, first, pools, self.collects)
         };
         let done = self.fill(&mut assignment, &turn).await;
         if let Err(e @ Error::BlockLimit(_)) = &done {

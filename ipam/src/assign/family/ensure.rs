@@ -1,11 +1,10 @@
 //! Claims of a block without an assignment.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::prefetched::Prefetched;
+use super::lists::AssignmentLists;
 use super::state::Assignment;
-use crate::assign::request::{AutoAssign, FamilyAssignment, at};
+use crate::assign::request::{AutoAssign, at};
 use crate::assign::request::{EnsureBlock, EnsuredBlocks};
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
@@ -49,24 +48,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         turn.forget();
         let (snapshot, blocks) = self.read_again(&owner, None).await?;
         let pools = self.qualified(args, family, &snapshot)?;
-        let mut assignment = Assignment {
-            args,
-            family,
-            owner,
-            snapshot: Arc::new(snapshot),
+        let lists = AssignmentLists {
             blocks: Some(blocks),
-            read_period: None,
-            inherited: false,
-            handle: None,
-            prefetched: Prefetched::default(),
-            last_block: None,
-            pools,
-            result: FamilyAssignment::default(),
-            undo: Vec::new(),
-            tried: BTreeSet::new(),
-            lost_claims: 0,
-            collects: self.collects,
+            ..Arc::new(snapshot).into()
         };
+        let mut assignment = Assignment::new(args, family, lists, pools, self.collects);
         self.give_up_deselected(&mut assignment).await;
         for row in assignment.owned() {
             match self.owned_block(&assignment.owner, &row).await {

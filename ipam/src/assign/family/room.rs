@@ -1,12 +1,11 @@
 //! The steps of an assignment without its writes: what each of them would find.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::prefetched::Prefetched;
+use super::lists::AssignmentLists;
 use super::state::Assignment;
 use crate::Ipam;
-use crate::assign::{AssignmentSnapshot, AutoAssign, FamilyAssignment};
+use crate::assign::{AssignmentSnapshot, AutoAssign};
 use crate::block_index::BlockIndex;
 use crate::capacity::{Room, Shortage};
 use crate::clock::Clock;
@@ -28,24 +27,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             Ok(pools) => pools,
             Err(e) => return Room::refused(e),
         };
-        let mut assignment = Assignment {
-            args,
-            family,
-            owner: args.owner(),
-            snapshot: snapshot.clone(),
+        let lists = AssignmentLists {
             blocks: Some(std::mem::take(blocks)),
-            read_period: None,
-            inherited: false,
-            handle: None,
-            prefetched: Prefetched::default(),
-            last_block: None,
-            pools,
-            result: FamilyAssignment::default(),
-            undo: Vec::new(),
-            tried: BTreeSet::new(),
-            lost_claims: 0,
-            collects: self.collects,
+            ..snapshot.clone().into()
         };
+        let mut assignment = Assignment::new(args, family, lists, pools, self.collects);
         let room = self.room_of(&mut assignment, most);
         *blocks = assignment.blocks.unwrap_or_default();
         room

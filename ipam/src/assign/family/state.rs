@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
+use super::lists::AssignmentLists;
 use super::prefetched::Prefetched;
 use crate::assign::reads::AssignmentSnapshot;
 use crate::assign::request::{AutoAssign, DEFAULT_MAX_BLOCKS, FamilyAssignment, block_limit};
@@ -49,7 +50,35 @@ pub(super) struct Assignment<'a> {
     pub(super) collects: bool,
 }
 
-impl Assignment<'_> {
+impl<'a> Assignment<'a> {
+    /// Begins an assignment that has read `lists` and tried nothing yet.
+    pub(super) fn new(
+        args: &'a AutoAssign,
+        family: Family,
+        lists: AssignmentLists,
+        pools: QualifiedPools,
+        collects: bool,
+    ) -> Self {
+        Self {
+            args,
+            family,
+            owner: args.owner(),
+            snapshot: lists.snapshot,
+            blocks: lists.blocks,
+            read_period: lists.read_period,
+            inherited: lists.inherited,
+            handle: None,
+            prefetched: Prefetched::default(),
+            last_block: None,
+            pools,
+            result: FamilyAssignment::default(),
+            undo: Vec::new(),
+            tried: BTreeSet::new(),
+            lost_claims: 0,
+            collects,
+        }
+    }
+
     pub(super) fn missing(&self) -> usize {
         self.result.requested - self.result.ips.len() - self.result.unknown.len()
     }
