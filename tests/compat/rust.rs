@@ -1,7 +1,7 @@
 //! The Rust programs of all releases. `tests/compat/record` adds a line for each release.
 
 macro_rules! release {
-    ($name:ident, $folder:literal) => {
+    ($name:ident, $items:ident, $folder:literal) => {
         #[path = $folder]
         #[allow(
             warnings,
@@ -10,8 +10,8 @@ macro_rules! release {
             reason = "the files are frozen"
         )]
         pub mod $name {
-            mod paths;
             pub mod program;
+            mod $items;
 
             #[test]
             fn program_runs() {
@@ -21,5 +21,6 @@ macro_rules! release {
     };
 }
 
-release!(release_251a9ad, "releases/251a9ad");
-release!(release_0d8f45f, "releases/0d8f45f");
+release!(release_251a9ad, paths, "releases/251a9ad");
+release!(release_0d8f45f, paths, "releases/0d8f45f");
+release!(release_6dc34e5, api, "releases/6dc34e5");

@@ -92,6 +92,10 @@ fn the_planner_has_no_async_code() {
 fn source_files_are_short() {
     for of in CRATES {
         for (file, text) in sources(of) {
+            // It has a generated line for each use of a released item.
+            if file.ends_with("api.rs") && file.iter().any(|part| part == "releases") {
+                continue;
+            }
             // Tests consist of long tables.
             let limit = if is_test(&file) { 800 } else { 600 };
             let lines = text.lines().count();
