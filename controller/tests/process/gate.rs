@@ -5,6 +5,7 @@
 //! the probes. Every recorded fact must hold; new facts do not matter.
 
 mod facts;
+mod history;
 mod probe;
 mod record;
 #[path = "../../../tests/compat/rust.rs"]
@@ -183,9 +184,12 @@ fn every_exception_is_used_and_on_the_upgrade_page() {
             read(repo("tests/compat/rust.rs")).contains(&line),
             "add {release} to rust.rs"
         );
-        let code = ["paths.rs", "program.rs"]
-            .map(|f| read(folder(&release).join(f)))
-            .concat();
+        let files = std::fs::read_dir(folder(&release)).expect("a folder");
+        let code: String = files
+            .map(|entry| entry.expect("readable").path())
+            .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+            .map(read)
+            .collect();
         let marked = code
             .split("// exception ")
             .skip(1)

@@ -45,6 +45,7 @@ events:
   poolNearlyFull: 0.5
 metrics:
   nodeSeries: nonzero
+  lowRoom: 1
 log:
   level: info,ipam=debug
   format: json
@@ -62,3 +63,4 @@ leaderElection:
   leaseNamespace: ns
   leaseDuration: 5s
   grace: 1s
+compatibility: 251a9ad

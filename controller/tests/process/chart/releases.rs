@@ -25,7 +25,7 @@ fn releases() -> Vec<String> {
         .filter(|entry| entry.path().is_dir())
         .map(|entry| entry.file_name().display().to_string())
         .collect();
-    assert!(names.len() >= 2, "{names:?}");
+    assert!(names.len() >= 3, "{names:?}");
     names
 }
 
@@ -339,6 +339,40 @@ fn schema_accepts_every_released_value() {
         usual_forms(&mut now["properties"]["config"]);
         narrowed(&then, &now, "", &mut found);
         assert!(found.is_empty(), "release {release}: {found:#?}\n{ADVICE}");
+    }
+}
+
+/// Collects the properties of a schema for which the values have no example.
+fn unset(schema: &Value, values: &Value, path: &str, out: &mut Vec<String>) {
+    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+        let path = format!("{path}.{name}");
+        match values.get(name) {
+            Some(value) => unset(property, value, &path, out),
+            None => out.push(path),
+        }
+    }
+}
+
+#[test]
+fn recorded_values_set_every_value_of_their_chart() {
+    let mut complete = releases();
+    // Their values were frozen without this check.
+    complete.retain(|release| !["251a9ad", "0d8f45f"].contains(&release.as_str()));
+    assert!(!complete.is_empty());
+    for release in complete {
+        let folder = tempfile::tempdir().expect("a folder");
+        let schema = unpack(&release, folder.path()).join("values.schema.json");
+        let schema = std::fs::read_to_string(schema).expect("found");
+        let values = repo(&format!("{RELEASES}/{release}/values.yaml"));
+        let values = std::fs::read_to_string(values).expect("found");
+        let mut missing = Vec::new();
+        unset(
+            &serde_json::from_str(&schema).expect("JSON"),
+            &yaml_serde::from_str(&values).expect("YAML"),
+            "",
+            &mut missing,
+        );
+        assert!(missing.is_empty(), "release {release}: {missing:#?}");
     }
 }
 

@@ -9,6 +9,7 @@ use ipam_tests::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
 use super::facts::Facts;
+use super::history;
 use crate::{Running, TIMEOUT, get, request};
 
 const NOW: &str = "--now=2026-11-29T20:35:20Z";
@@ -57,13 +58,22 @@ impl Programs {
 
     /// Starts an operator on the release's dump.
     pub async fn on_dump(mut self) -> Self {
-        self.start("--load cluster.yaml NOW").await;
+        self.start("--mode audit --load cluster.yaml NOW").await;
         self
     }
 
     /// Starts a cluster with the objects of the release's dump and its Lease, if it has been
     /// recorded, and waits until an operator in the pod `pod` has become the leader.
     pub async fn on_cluster(mut self, pod: &'static str) -> Self {
+        let recorded = std::fs::read_to_string(self.release.join("lease.json")).ok();
+        let lease = recorded.map(|text| serde_json::from_str(&text).expect("JSON"));
+        self.start_cluster(pod, lease).await;
+        self.start("--mode audit").await;
+        self
+    }
+
+    /// Starts a cluster with the objects of the release's dump, and a pod for the operator.
+    pub async fn start_cluster(&mut self, pod: &'static str, lease: Option<Value>) {
         let plane = ControlPlane::start(ApiGroup::V1).await;
         let dump = self.release.join("cluster.yaml");
         plane.fill(&dump.display().to_string()).await;
@@ -75,8 +85,7 @@ impl Programs {
         let own =
             json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": pod }, "spec": spec });
         control_plane::create(&client, "/api/v1/namespaces/ipam/pods", &own).await;
-        if let Ok(text) = std::fs::read_to_string(self.release.join("lease.json")) {
-            let mut lease: Value = serde_json::from_str(&text).expect("JSON");
+        if let Some(mut lease) = lease {
             lease["metadata"]["resourceVersion"].take();
             control_plane::create(&client, LEASES, &lease).await;
         }
@@ -87,8 +96,11 @@ impl Programs {
             ("POD_NAMESPACE".into(), "ipam".into()),
             ("POD_NAME".into(), pod.into()),
         ]);
-        self.start("").await;
-        self
+    }
+
+    pub async fn client(&self) -> kube::Client {
+        let (plane, _) = self.cluster.as_ref().expect("a cluster");
+        plane.client().await
     }
 
     pub fn kubeconfig(&self) -> PathBuf {
@@ -96,8 +108,9 @@ impl Programs {
         plane.access().kubeconfig.expect("a file")
     }
 
-    async fn start(&mut self, arguments: &str) {
-        let line = format!("ipam-operator run --mode audit {LISTEN} {arguments}");
+    /// Starts an operator, and waits until it leads.
+    pub async fn start(&mut self, arguments: &str) {
+        let line = format!("ipam-operator run {LISTEN} {arguments}");
         let mut running = Running::start(&mut self.command(&line));
         let ports = [running.address(), running.address()];
         // Only a leader has these metrics, after its first pass and its first audit.
@@ -121,8 +134,7 @@ impl Programs {
 
     /// Returns the only Lease of the operator's namespace.
     pub async fn lease(&self) -> Value {
-        let (plane, _) = self.cluster.as_ref().expect("a cluster");
-        let client = plane.client().await;
+        let client = self.client().await;
         let list = client.request::<Value>(control_plane::get(LEASES)).await;
         let mut list = list.expect("listed");
         assert!(
@@ -224,13 +236,17 @@ impl Programs {
         }
     }
 
-    async fn output(&self, source: &str) -> Output {
+    pub async fn output(&self, source: &str) -> Output {
         let text = match source.split(' ').collect::<Vec<_>>()[..] {
             ["GET", port, path] => return self.get(port, path, "*/*"),
             ["GET", port, path, accept] => return self.get(port, path, accept),
             ["FILE", path] => std::fs::read_to_string(self.source.join(path)).unwrap_or_default(),
             ["UNTIL", actions, ref line @ ..] => self.log_until(actions, &line.join(" ")),
             ["LEASE"] => self.lease().await["spec"].to_string(),
+            ["HISTORY"] => {
+                let programs = Self::new(&self.binaries, &self.source, &self.release);
+                format!("{:#}\n", history::lease_with_history(programs).await)
+            }
             _ => return self.run(source),
         };
         Output {

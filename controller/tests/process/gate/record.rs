@@ -43,7 +43,7 @@ async fn surface(programs: &Programs, release: &Path, file: &str, first: Vec<Str
     let mut failed = Vec::new();
     for probe in first.iter().map(String::as_str).chain(listed) {
         if let Some((file, line)) = probe.strip_prefix("write ").and_then(|p| p.split_once(' ')) {
-            let output = programs.run(line);
+            let output = programs.output(line).await;
             assert!(!output.text.is_empty(), "{line}: {}", output.log);
             std::fs::write(release.join(file), output.text).expect("written");
             continue;
@@ -82,7 +82,6 @@ async fn record() {
         ON_CLUSTER,
         surface(&on_cluster, &release, "probes-cluster.txt", Vec::new()).await,
     );
-    let lease = on_cluster.lease().await;
     drop(on_cluster);
 
     let on_dump = programs().on_dump().await;
@@ -92,7 +91,6 @@ async fn record() {
         ON_FILES,
         surface(&on_dump, &release, "probes.txt", flags.concat()).await,
     );
-    write("lease.json", format!("{lease:#}\n"));
     for probes in ["probes.txt", "probes-cluster.txt"] {
         std::fs::remove_file(release.join(probes)).expect("removed");
     }
