@@ -14,6 +14,9 @@ use crate::repo;
 
 const RELEASES: &str = "tests/compat/releases";
 
+/// Their schemas have one form for each key of `config`, and their frozen values omit some keys.
+const BEFORE_6DC34E5: [&str; 2] = ["251a9ad", "0d8f45f"];
+
 const ADVICE: &str = "Users of this release rely on that. Make the chart accept and render it as \
                       before, and add the new form beside it. Never edit tests/compat/releases.";
 
@@ -333,7 +336,10 @@ fn schema_accepts_every_released_value() {
     };
     for release in releases() {
         let folder = tempfile::tempdir().expect("a folder");
-        let then = schema(&unpack(&release, folder.path()));
+        let mut then = schema(&unpack(&release, folder.path()));
+        if !BEFORE_6DC34E5.contains(&release.as_str()) {
+            usual_forms(&mut then["properties"]["config"]);
+        }
         let mut found = Vec::new();
         let mut now = schema(&repo(CHART));
         usual_forms(&mut now["properties"]["config"]);
@@ -356,8 +362,7 @@ fn unset(schema: &Value, values: &Value, path: &str, out: &mut Vec<String>) {
 #[test]
 fn recorded_values_set_every_value_of_their_chart() {
     let mut complete = releases();
-    // Their values were frozen without this check.
-    complete.retain(|release| !["251a9ad", "0d8f45f"].contains(&release.as_str()));
+    complete.retain(|release| !BEFORE_6DC34E5.contains(&release.as_str()));
     assert!(!complete.is_empty());
     for release in complete {
         let folder = tempfile::tempdir().expect("a folder");

@@ -19,8 +19,13 @@ const PARTS: [&str; 5] = ["released", "engaged", "allowance", "departed", "pools
 
 // These are objects of the example cluster.
 const EXCLUDED_POOL: &str = "old-disabled";
-const FIRST_NODE: &str = "/api/v1/nodes/node-b";
-const SECOND_NODE: &str = "/api/v1/nodes/node-c";
+const LIVE_NODE: &str = "/api/v1/nodes/node-b";
+const TRACES_OF_A_DEPARTED_NODE: [&str; 2] = [
+    "ipamblocks/10-48-51-0-26",
+    "blockaffinities/node-drained-10-48-51-0-26",
+];
+
+const CALICO: &str = "/apis/crd.projectcalico.org/v1";
 
 /// Returns the history in a Lease, or null.
 fn history(lease: &Value) -> Value {
@@ -54,7 +59,6 @@ pub async fn lease_with_history(mut programs: Programs) -> Value {
     programs.start_cluster("recorded-0", None).await;
     let arguments = format!("--config {}", file.path().display());
     programs.start(&arguments).await;
-    remove(&programs.client().await, FIRST_NODE).await;
     until("the history has all of its parts", async || {
         let history = history(&programs.lease().await);
         PARTS.iter().all(|part| !history[part].is_null())
@@ -124,7 +128,8 @@ fn every_value_of_a_released_history_is_read() {
     }
 }
 
-/// Nothing in the cluster shows the history: no leak is due, and the pool and the node are gone.
+/// Only the Lease shows the history: no leak is due, and the pool and a departed node have left no
+/// trace. With nothing due, the circuit breaker is not engaged.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn successor_continues_a_released_history() {
@@ -134,15 +139,16 @@ async fn successor_continues_a_released_history() {
         let mut programs = current(&release);
         programs.start_cluster("successor-0", Some(lease)).await;
         let client = programs.client().await;
-        let pool = format!("/apis/crd.projectcalico.org/v1/ippools/{EXCLUDED_POOL}");
-        remove(&client, &pool).await;
-        remove(&client, FIRST_NODE).await;
+        remove(&client, &format!("{CALICO}/ippools/{EXCLUDED_POOL}")).await;
+        for trace in TRACES_OF_A_DEPARTED_NODE {
+            remove(&client, &format!("{CALICO}/{trace}")).await;
+        }
         let file = configuration("1h", before["allowance"]["until"].as_str().expect("text"));
         let arguments = format!("--config {}", file.path().display());
         programs.start(&arguments).await;
 
         // A further departure makes the successor write the history from its own memory.
-        remove(&client, SECOND_NODE).await;
+        remove(&client, LIVE_NODE).await;
         until("the successor has recorded a departure", async || {
             let after = history(&programs.lease().await);
             entries(&after["departed"]).any(|(node, _)| before["departed"][node].is_null())
