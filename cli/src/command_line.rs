@@ -1,6 +1,7 @@
 //! The commands of `ipamctl`.
 
 use clap::{Parser, Subcommand};
+use ipam_datastore::program::version_and_revision;
 
 use crate::commands::check::CheckArgs;
 use crate::commands::collect::CollectArgs;
@@ -30,7 +31,8 @@ Exit status:
 
 /// Inspects and repairs the IP address management of a Calico cluster.
 #[derive(Debug, Parser)]
-#[command(name = "ipamctl", version, after_help = EXIT, max_term_width = 100)]
+#[command(name = "ipamctl", version = version_and_revision())]
+#[command(after_help = EXIT, max_term_width = 100)]
 pub struct Cli {
     /// Command to run.
     #[command(subcommand)]

@@ -50,6 +50,7 @@ fn replacement(e: &clap::Error) -> Option<&'static str> {
 }
 
 fn main() -> ExitCode {
+    ipam_datastore::program::set_revision(ipam_revision::revision!());
     match parsed() {
         Ok(cli) => ipamctl::run(&cli),
         Err(e) => {

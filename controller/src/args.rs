@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use chrono::{DateTime, Utc};
 use clap::{Arg, ArgMatches, Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use ipam_datastore::dump::CompleteKind;
+use ipam_datastore::program::version_and_revision;
 use ipam_datastore::text::time;
 
 use crate::config::Overrides;
@@ -15,7 +16,7 @@ use crate::config::keys::{KEYS, ValueKind};
 /// Releases leaked IP addresses and empty blocks of Calico IPAM, and frees addresses
 /// whose cooldown has ended.
 #[derive(Debug, Parser)]
-#[command(name = "ipam-operator", version)]
+#[command(name = "ipam-operator", version = version_and_revision())]
 pub struct Cli {
     /// Command to run.
     #[command(subcommand)]

@@ -43,6 +43,7 @@ use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt, reload};
 
 fn main() -> ExitCode {
+    ipam_datastore::program::set_revision(ipam_revision::revision!());
     let what = match Cli::try_parse() {
         Ok(cli) => cli.command,
         Err(e) => {

@@ -147,7 +147,7 @@ impl Observer {
         (self.cluster, self.counted) = (Samples::default(), None);
         let (mut out, synced) = (self.page.further().for_standby(), ConditionType::Synced);
         // Alerts and dashboards need these series even if no pass has published them yet.
-        out.set(&series::BUILD, &publish::BUILD_LABELS, 1.0);
+        out.set(&series::BUILD, &publish::build_labels(), 1.0);
         for kind in ResourceKind::ALL {
             out.count(&series::SYNCED, &[kind.as_str()], 0_u64);
         }

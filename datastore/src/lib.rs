@@ -49,6 +49,8 @@ pub mod migration;
 pub mod names;
 
 pub mod opt_outs;
+#[doc(hidden)]
+pub mod program;
 pub mod pseudonyms;
 pub mod requests;
 mod services;

@@ -7,6 +7,7 @@ use ipam::error::chain;
 use ipam_datastore::capabilities::{Capabilities, Feature};
 use ipam_datastore::live::admin::{OPERATOR, operator_pods};
 use ipam_datastore::live::lookup::server_version;
+use ipam_datastore::program;
 use ipam_datastore::wire::ClusterDetails;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -41,6 +42,19 @@ pub struct Version {
     pub component: &'static str,
     /// Version, whether Calico has the feature, or the reason why that is unknown.
     pub version: String,
+    /// Commit from which `ipamctl` was built, or `unknown`. Other components have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<&'static str>,
+}
+
+impl Version {
+    fn new(component: &'static str, version: String) -> Self {
+        Self {
+            component,
+            version,
+            revision: None,
+        }
+    }
 }
 
 impl Item for Version {
@@ -54,7 +68,11 @@ impl Item for Version {
 fn text(versions: &[Version], screen: &Screen) -> String {
     let mut table = TextTable::new([column("COMPONENT", 0), folded("VERSION", 0)]);
     for row in versions {
-        table.row([row.component.into(), row.version.clone()]);
+        let version = match row.revision {
+            Some(_) => program::version_and_revision(),
+            None => &row.version,
+        };
+        table.row([row.component.into(), version.to_owned()]);
     }
     table.render(screen)
 }
@@ -67,15 +85,13 @@ fn text(versions: &[Version], screen: &Screen) -> String {
 pub fn run(args: &VersionArgs) -> Result<CommandResult, Error> {
     let mut versions = vec![Version {
         component: "ipamctl",
-        version: env!("CARGO_PKG_VERSION").into(),
+        version: program::VERSION.into(),
+        revision: Some(program::revision()),
     }];
     if !args.client {
         versions.extend(match ClusterClient::connect(&args.cluster) {
             Ok(cluster) => of_cluster(&cluster),
-            Err(e) => vec![Version {
-                component: "API server",
-                version: unknown(&e),
-            }],
+            Err(e) => vec![Version::new("API server", unknown(&e))],
         });
     }
     let text = args
@@ -115,7 +131,7 @@ fn of_cluster(cluster: &ClusterClient) -> Vec<Version> {
     versions
         .into_iter()
         .chain(features(&cluster.capabilities()))
-        .map(|(component, version)| Version { component, version })
+        .map(|(component, version)| Version::new(component, version))
         .collect()
 }
 

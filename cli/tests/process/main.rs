@@ -27,4 +27,5 @@ mod runbooks;
 mod shell;
 mod simulate;
 mod values;
+mod version;
 mod waiting;

@@ -412,7 +412,7 @@ async fn with_current_output(example: &Example, path: &str) -> String {
         let section = made.rsplit("\n## ").next().and_then(|s| s.lines().next());
         let alert = section.unwrap_or_default().to_owned();
         example.start_operator(&alert).await;
-        let mut output = example.run(command);
+        let mut output = crate::version::with_fixed_revision(&example.run(command));
         example.stop_operator(&alert).await;
         if command == "ipamctl status" && alert.starts_with("IPAM") && replicas(&alert).len() == 1 {
             // The runbooks show only the conditions, which follow the line about the last pass.

@@ -5,6 +5,8 @@ use std::process::{Command, Output};
 
 pub use ipam_tests::repo;
 
+use crate::version::with_fixed_revision;
+
 /// Time as of which the example is judged.
 pub const NOW: &str = "2026-11-29T20:35:20Z";
 /// Time as of which utilization is shown: the ages of blocks are then equal in all examples.
@@ -56,7 +58,7 @@ pub fn session(commands: &[&str], further: &[&str], columns: Option<&str>) -> St
         let mut command = ipamctl(&args);
         command.envs(columns.map(|width| ("COLUMNS", width)));
         let (stdout, stderr, code) = result(&command.output().expect("runs"));
-        out += &format!("$ ipamctl {line}\n{stdout}");
+        out += &format!("$ ipamctl {line}\n{}", with_fixed_revision(&stdout));
         out.extend(stderr.lines().map(|line| format!("[stderr] {line}\n")));
         out += &format!("[exit status {}]\n\n", code.expect("not killed"));
     }

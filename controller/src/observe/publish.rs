@@ -24,13 +24,10 @@ use crate::state::sources::{UpdateSource, bad_by_kind};
 use crate::state::view::{Gate, View};
 
 /// Version and revision of this program.
-pub(super) const BUILD_LABELS: [&str; 2] = [
-    env!("CARGO_PKG_VERSION"),
-    match option_env!("IPAM_REVISION") {
-        Some(revision) => revision,
-        None => "unknown",
-    },
-];
+pub(super) fn build_labels() -> [&'static str; 2] {
+    use ipam_datastore::program;
+    [program::VERSION, program::revision()]
+}
 
 impl Observer {
     pub(super) fn publish(
@@ -51,7 +48,7 @@ impl Observer {
         }
         out.extend(self.counters.samples(&self.totals, active));
         out.extend(source.samples());
-        out.set(&series::BUILD, &BUILD_LABELS, 1.0);
+        out.set(&series::BUILD, &build_labels(), 1.0);
         out.count(&series::LEADER, &[], active);
         for mode in [Mode::Enforce, Mode::Audit] {
             out.count(&series::MODE, &[mode.as_str()], state.policy.mode == mode);

@@ -290,6 +290,7 @@ impl Status {
             "leader": self.leadership.active(),
             "leaderPod": self.leadership.pod(),
             "version": env!("CARGO_PKG_VERSION"),
+            "revision": ipam_datastore::program::revision(),
             "clusterGUID": report.guid,
             "lastPass": report.finished.map(seconds),
             "conditions": self.conditions(&report).all().map(condition).collect::<Vec<_>>(),

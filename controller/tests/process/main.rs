@@ -25,6 +25,7 @@ mod stopping;
 mod tasks;
 mod upgrade;
 mod values;
+mod version;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

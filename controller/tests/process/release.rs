@@ -19,7 +19,9 @@ fn main() {
     let last = std::env::args().next_back().unwrap();
     let server = last.trim_start_matches("http://").trim_end_matches('/');
     match server {
-        "--version" => println!("{} {}", env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION")),
+        "--version" => println!(
+            "{} {} ({})", env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"), env!("IPAM_REVISION")
+        ),
         server => println!("{} {:?}", env!("IPAM_REVISION"), std::net::TcpStream::connect(server)),
     }
 }

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   podSelector:
     matchLabels:
@@ -40,9 +40,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -61,9 +61,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 automountServiceAccountToken: true
 
 ---
@@ -76,9 +76,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -102,9 +102,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -143,9 +143,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -165,9 +165,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -187,9 +187,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -209,9 +209,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -237,9 +237,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -257,9 +257,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.1"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.0
+        helm.sh/chart: ipam-operator-0.1.1
       annotations:
         checksum/config: d5af9ea72aaa611a3e8cc75bad4f016b9356ba18389bc1ca0ed8f3158f52ad89
     spec:
@@ -317,7 +317,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.0"
+          image: "ipam-operator:0.1.1"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -388,9 +388,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   namespaceSelector:
     matchNames: [ops]
@@ -419,7 +419,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -460,7 +460,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.0"
+      image: "ipam-operator:0.1.1"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -29,9 +29,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 automountServiceAccountToken: true
 
 ---
@@ -44,9 +44,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -71,9 +71,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -112,9 +112,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -134,9 +134,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -156,9 +156,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -178,9 +178,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -203,9 +203,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -223,9 +223,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.1"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.0
+        helm.sh/chart: ipam-operator-0.1.1
       annotations:
         checksum/config: 2ed3005defd56b23745eaf91d1f4b8da2fc70f3d80a2fb81575dd83cfc32909d
     spec:
@@ -283,7 +283,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.0"
+          image: "ipam-operator:0.1.1"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -351,7 +351,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.0
+    helm.sh/chart: ipam-operator-0.1.1
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -392,7 +392,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.0"
+      image: "ipam-operator:0.1.1"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

@@ -5,6 +5,7 @@ use ipam::pools::PoolState;
 use ipam_accounting::Time;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
+use ipam_datastore::program::version_and_revision;
 use maud::{DOCTYPE, Markup, html};
 
 use super::banners::banners;
@@ -72,7 +73,7 @@ pub fn frame(
                     small.soft {
                         @if !report.guid.is_empty() { "cluster " (report.guid) " · " }
                         @if let Some(at) = report.finished { "last pass " (seconds(at)) " · " }
-                        "version " (env!("CARGO_PKG_VERSION"))
+                        "version " (version_and_revision())
                     }
                 }
                 main { (banners(state, report)) (content) }
