@@ -2,8 +2,8 @@
 # authorities, nothing else, not root.
 #
 #   SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) docker buildx build \
-#     --platform linux/amd64,linux/arm64 --build-arg REVISION=$(git rev-parse HEAD) \
-#     -t REGISTRY/ipam-operator:VERSION --push .
+#     --platform linux/amd64,linux/arm64 --build-arg REVISION=$(release/revision) \
+#     -t REGISTRY/ipam-operator:$(release/tag) --push .
 #
 # release/build builds the same image with buildah, and checks it.
 
@@ -21,6 +21,7 @@ RUN cargo install --locked --debug --root /usr/local cargo-auditable@0.7.7
 WORKDIR /src
 COPY . .
 ARG TARGETARCH
+# The context has no .git, so the programs learn their revision only from this argument.
 ARG REVISION=unknown
 # URL of docs/runbooks.md, for the links of the status page.
 ARG RUNBOOKS=

@@ -40,7 +40,8 @@ image:
   registry: ""
   # -- Image repository.
   repository: ipam-operator
-  # -- Image tag. Empty: the `appVersion` of the chart.
+  # -- Image tag. Empty: the `appVersion` of the chart. Nodes keep the image that they have for a tag,
+  # so give each image its own, as `release/tag` does.
   tag: ""
   # -- Image digest, for example `sha256:…`. If set, `image.tag` is ignored.
   digest: ""
@@ -50,7 +51,7 @@ image:
 # -- Content of the operator's configuration file, described in
 # [docs/configuration.md](../../docs/configuration.md). If `mode` is not set, empty or `audit`,
 # the operator reports leaked addresses and releases none. Check its reports, then set
-# `mode: enforce`. An [upgrade from release 251a9ad](../../docs/upgrading.md) without `mode` keeps
+# `mode: enforce`. An [upgrade from the first release](../../docs/upgrading.md) without `mode` keeps
 # the mode that was in effect.
 config:
   # mode: audit

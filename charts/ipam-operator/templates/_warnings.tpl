@@ -1,6 +1,9 @@
 {{/* Warnings about values that are accepted, but probably do not do what was intended; one a line. */}}
 {{- define "ipam-operator.warnings" -}}
 {{- $config := include "ipam-operator.settings" . | fromYaml -}}
+{{- if include "ipam-operator.imageIsOfOtherVersion" . }}
+WARNING: the chart has version {{ .Chart.AppVersion }}, but the image {{ include "ipam-operator.image" . }} probably has another version of the program. Build the image of this chart, and upgrade with --reuse-values --set image.tag=TAG,image.digest= as in docs/upgrading.md.
+{{- end }}
 {{- if regexMatch "^(127\\.|\\[::1\\])" $config.server.listen }}
 WARNING: config.server.listen is a loopback address, but the kubelet and Prometheus connect to the address of the pod. Unless a sidecar forwards their requests, the probes fail.
 {{- end }}

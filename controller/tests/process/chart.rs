@@ -1,6 +1,7 @@
 //! Tests the chart on a real API server: the installed operator works with exactly the permissions
 //! that the chart grants, with both API groups and in every mode.
 
+mod image;
 mod mode;
 mod releases;
 mod replicas;

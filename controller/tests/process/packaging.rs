@@ -126,3 +126,31 @@ fn one_command_changes_every_copy_of_the_version() {
     changed.expect("changed");
     assert_all_are("98.7.6-rc.1");
 }
+
+#[test]
+#[ignore = "needs tests/tools"]
+fn other_sources_of_the_same_version_get_another_image_tag() {
+    let checkout = Checkout::new();
+    let run = |script: &str| checkout.run(script, &[]).expect("succeeds");
+    let commit = run("git rev-parse HEAD");
+    assert_eq!(run("release/revision"), commit);
+    let mut tags = vec![run("release/tag")];
+    assert_eq!(tags[0], format!("{VERSION}-{}\n", &commit[..12]));
+
+    let edit = "echo >> controller/src/main.rs";
+    for change in [
+        edit,
+        edit,
+        "git -c user.name=x -c user.email=x commit --quiet --all --message x",
+        &format!("rm -rf .git && {edit}"),
+        edit,
+    ] {
+        run(change);
+        let tag = run("release/tag");
+        assert!(tag.starts_with(VERSION) && !tags.contains(&tag), "{tag}");
+        let again = run("echo >> values.yaml && release/tag");
+        assert_eq!(again, tag, "the build and the upgrade use the same tag");
+        tags.push(tag);
+    }
+    assert_eq!(run("release/revision"), "unknown\n");
+}

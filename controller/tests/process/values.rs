@@ -304,6 +304,7 @@ fn doubtful_values_are_accepted_with_a_warning() {
     for (values, message) in [
         ("config.server.listen=127.0.0.1:9094", "a loopback address"),
         ("config.server.listen=[::1]:9094", "a loopback address"),
+        ("image.tag=0.1.0-6dc34e5a", "another version of the program"),
         ("config.leaderElection.enabled=false", "Set replicaCount=1"),
         (
             "PR,prometheusRule.disabled={IPAMPoolFull,IPAMPoolFul}",
