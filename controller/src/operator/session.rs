@@ -20,7 +20,7 @@ use crate::execute::event::ActionEvent;
 use crate::execute::recheck::NoRecheck;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
-use crate::operator::timeline::{Document, HeldLeak, Summary};
+use crate::operator::timeline::{Document, HeldLeak, Remaining, Summary};
 use crate::state::sources::{MemFeed, is_row};
 use crate::state::view::View;
 
@@ -180,6 +180,7 @@ impl Session {
         summary.findings = count(&findings);
         summary.blocks = self.operator.view.cache.blocks().count() as u64;
         Document {
+            remaining: Remaining::new(&self.operator, &events, now),
             events,
             held: self.held(),
             findings: findings.iter().map(Finding::fields).collect(),

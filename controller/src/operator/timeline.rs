@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ipam_accounting::Time;
-use ipam_accounting::plural::quantity;
 use serde::Serialize;
 
+pub use self::remaining::Remaining;
 use crate::execute::event::ActionEvent;
-use crate::observe::log::escape_controls;
 use crate::state::policy::Mode;
+
+mod remaining;
+mod summary;
+mod text;
 
 /// A leaked address that is kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -34,6 +36,9 @@ pub struct Document {
     pub findings: Vec<BTreeMap<&'static str, String>>,
     /// Totals.
     pub summary: Summary,
+    /// Why addresses are still leaked; only the text shows this.
+    #[serde(skip)]
+    pub remaining: Remaining,
 }
 
 /// Totals of a simulated run.
@@ -64,57 +69,4 @@ pub struct Summary {
     /// Actions that failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<String>,
-}
-
-impl Document {
-    /// Formats the timeline and the totals as text.
-    pub fn text(&self, source: &str, start: Time) -> String {
-        let would = match self.summary.mode {
-            Mode::Enforce => "",
-            Mode::Audit => " in audit mode",
-        };
-        let mut out = format!("Simulation on {source}{would}: no cluster is changed.\n\n");
-        let mut line = |text: &str| out.extend([&escape_controls(text), "\n"]);
-        for event in &self.events {
-            line(&event.line(start));
-        }
-        line("");
-        let counts = |map: &BTreeMap<&'static str, u64>| {
-            map.iter()
-                .map(|(k, n)| format!("{n} {k}"))
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
-        let s = &self.summary;
-        if s.actions.is_empty() {
-            line("Would do:  none");
-        } else {
-            line(&format!("Would do:  {}", counts(&s.actions)));
-        }
-        let (end, verdicts, blocks) = (&s.end, counts(&s.verdicts), s.blocks);
-        line(&format!(
-            "State at {end}: {verdicts} in {}",
-            quantity(blocks, "block", "blocks")
-        ));
-        if let Some(why) = &s.not_ready {
-            line(&format!("Not ready: {why}"));
-        }
-        if s.stopped {
-            line("Stopped after 24 h of simulated time; further actions are due.");
-        }
-        for failure in &s.failures {
-            line(&format!("Failed:    {failure}"));
-        }
-        for held in &self.held {
-            let handle = held.handle.as_deref().unwrap_or("no handle");
-            line(&format!("Held:      {} of {handle}: {}", held.ip, held.why));
-        }
-        for f in &self.findings {
-            line(&format!(
-                "Finding:   {} ({}) {}: {}",
-                f["kind"], f["severity"], f["object"], f["message"]
-            ));
-        }
-        out
-    }
 }

@@ -128,7 +128,7 @@ impl Planner<'_> {
 
 impl Counted {
     /// Returns whether the limit is exceeded.
-    fn trips(&self, limit: &Limit) -> bool {
+    pub(crate) fn trips(&self, limit: &Limit) -> bool {
         let would = self.due + self.released;
         self.due > 0
             && would >= limit.addresses

@@ -1,0 +1,126 @@
+//! The last lines of a simulation: what has become of the leaks, and why.
+
+use ipam_accounting::VerdictKind;
+use ipam_accounting::plural::quantity;
+use ipam_accounting::schedule::LeakState;
+
+use super::Document;
+use super::remaining::ExceededLimit;
+use crate::execute::event::ActionKind;
+use crate::state::policy::Mode;
+
+/// Returns the lines of the summary, without its heading.
+pub(super) fn lines(document: &Document) -> Vec<String> {
+    let mut lines = totals(document);
+    for (state, count) in &document.remaining.by_state {
+        let addresses = quantity(count, "leaked address", "leaked addresses");
+        lines.push(row("Kept", &format!("{addresses}: {}", cause(*state))));
+    }
+    let summary = &document.summary;
+    if let Some(why) = &summary.not_ready {
+        lines.push(row("Not ready", &format!("the operator cannot act: {why}")));
+    }
+    if !summary.failures.is_empty() {
+        let actions = quantity(summary.failures.len(), "action", "actions");
+        lines.push(row("Failed", &format!("{actions}, listed above")));
+    }
+    lines.push(row("Untouched", &untouched(document)));
+    if !document.findings.is_empty() {
+        let problems = quantity(document.findings.len(), "other problem", "other problems");
+        lines.push(row("Findings", &format!("{problems}, listed above")));
+    }
+    if let Some(exceeded) = document.remaining.breaker {
+        lines.push(String::new());
+        lines.extend(breaker(exceeded, summary.mode));
+    } else if summary.stopped {
+        lines.push(String::new());
+        lines.push("The simulation ends after one day; further actions are due later.".into());
+    }
+    lines
+}
+
+fn row(label: &str, text: &str) -> String {
+    format!("  {:<14} {text}", format!("{label}:"))
+}
+
+fn with_verdict(document: &Document, verdict: VerdictKind) -> u64 {
+    let count = document.summary.verdicts.get(verdict.as_str());
+    count.copied().unwrap_or_default()
+}
+
+fn totals(document: &Document) -> Vec<String> {
+    let actions = |kind: ActionKind| {
+        let count = document.summary.actions.get(kind.as_str());
+        count.copied().unwrap_or_default()
+    };
+    let releases = actions(ActionKind::ReleaseAddress);
+    let mut leaked = with_verdict(document, VerdictKind::Leaked);
+    let mut label = "Would release";
+    if document.summary.mode == Mode::Enforce {
+        leaked += releases;
+        label = "Released";
+    }
+    let in_use = with_verdict(document, VerdictKind::InUse);
+    let allocated = leaked + in_use + with_verdict(document, VerdictKind::Unknown);
+    let allocated = quantity(allocated, "allocated address", "allocated addresses");
+
+    let mut released = quantity(releases, "leaked address", "leaked addresses");
+    let blocks = actions(ActionKind::ReleaseBlock);
+    if blocks > 0 {
+        let blocks = quantity(blocks, "empty address block", "empty address blocks");
+        released += &format!(" and {blocks}");
+    }
+    vec![
+        row("Leaked", &format!("{leaked} of {allocated}")),
+        row(label, &released),
+    ]
+}
+
+fn untouched(document: &Document) -> String {
+    let in_use = with_verdict(document, VerdictKind::InUse);
+    let mut text = quantity(in_use, "address in use", "addresses in use");
+    let uncertain = with_verdict(document, VerdictKind::Unknown);
+    if uncertain > 0 {
+        text += &format!(", and {uncertain} that may be in use");
+    }
+    text
+}
+
+fn cause(state: LeakState) -> &'static str {
+    match state {
+        LeakState::OptedOut => "excluded by an opt-out",
+        LeakState::HandleHeld => "not safe to release, as explained above",
+        LeakState::WithNode => {
+            "a deleted node keeps its tunnel addresses until its others are gone"
+        }
+        LeakState::Grace => "the grace period has not ended",
+        LeakState::GcOff => "a grace period of 0 turns releases off; try --leak-grace-period 15m",
+        LeakState::Audit => "audit mode only reports; try --mode enforce",
+        LeakState::Paused => "the operator is paused; try --paused=false",
+        LeakState::Brake => "the circuit breaker is engaged",
+        LeakState::Due => "due, but not released before the end",
+    }
+}
+
+fn breaker(exceeded: ExceededLimit, mode: Mode) -> [String; 4] {
+    let ExceededLimit { limit, counted } = exceeded;
+    let subject = match mode {
+        Mode::Enforce => "The circuit breaker holds",
+        Mode::Audit => "In enforce mode, the circuit breaker would hold",
+    };
+    [
+        format!(
+            "{subject} back {}.",
+            quantity(counted.due, "release", "releases")
+        ),
+        format!(
+            "{} of {} addresses of pods and VMs would be released, and brake.maxShare is {}.",
+            counted.due + counted.released,
+            counted.total + counted.released,
+            limit.share
+        ),
+        "To simulate without the circuit breaker, try --brake-max-share 1".into(),
+        "On a cluster, check that the leaks are real, then permit their release with brake.allow."
+            .into(),
+    ]
+}

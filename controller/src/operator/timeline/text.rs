@@ -1,0 +1,143 @@
+//! A simulation as text for people: the actions, what needs attention, and the summary.
+
+use chrono::TimeDelta;
+use ipam_accounting::Time;
+use ipam_accounting::plural::quantity;
+use ipam_datastore::text::to_rfc3339;
+
+use super::{Document, summary};
+use crate::execute::event::{ActionEvent, ActionKind};
+use crate::observe::log::escape_controls;
+use crate::state::policy::Mode;
+
+/// Number of hexadecimal digits of a container ID, which the names of most handles contain.
+const CONTAINER_ID: usize = 64;
+/// Number of digits that are shown of each end of a container ID.
+const SHOWN_DIGITS: usize = 6;
+
+impl Document {
+    /// Formats the timeline and the totals as text.
+    pub fn text(&self, source: &str, start: Time) -> String {
+        let mode = match self.summary.mode {
+            Mode::Enforce => "",
+            Mode::Audit => " in audit mode",
+        };
+        let mut out = escape_controls(&format!("Simulation on {source}{mode}"));
+        out += ": no cluster is changed.\n";
+        let mut section = |heading: &str, lines: Vec<String>| {
+            if !lines.is_empty() {
+                out.extend(["\n", heading, ":\n"]);
+            }
+            for line in lines {
+                out.extend([&escape_controls(&line), "\n"]);
+            }
+        };
+        for events in self.events.chunk_by(|a, b| a.at == b.at) {
+            section(&moment(events[0].at, start), actions(events));
+        }
+        let failures = self.summary.failures.iter();
+        section("Failed", failures.map(|text| format!("  {text}")).collect());
+        let held = self.held.iter();
+        let held = held.map(|leak| format!("  {}: {}", leak.ip, leak.why));
+        section("Leaked, but kept", held.collect());
+        let findings = self.findings.iter().map(|finding| {
+            let object = shorten_container_id(&finding["object"]);
+            let severity = &finding["severity"];
+            let kind = &finding["kind"];
+            format!("  {severity}: {object}: {} ({kind})", finding["message"])
+        });
+        section("Findings", findings.collect());
+        section("Summary", summary::lines(self));
+        out
+    }
+}
+
+fn moment(at: Time, start: Time) -> String {
+    if at == start {
+        format!("At the start ({})", to_rfc3339(at))
+    } else {
+        format!("After {}", duration(at - start))
+    }
+}
+
+fn duration(span: TimeDelta) -> String {
+    let mut parts = Vec::new();
+    if span.num_hours() > 0 {
+        parts.push(quantity(span.num_hours(), "hour", "hours"));
+    }
+    if span.num_minutes() % 60 > 0 {
+        parts.push(quantity(span.num_minutes() % 60, "minute", "minutes"));
+    }
+    let seconds = (span.num_milliseconds() % 60_000) as f64 / 1000.0;
+    if seconds > 0.0 || parts.is_empty() {
+        parts.push(quantity(seconds, "second", "seconds"));
+    }
+    parts.join(" ")
+}
+
+/// Returns the lines for the events of one moment. The ends of cooldowns only follow from earlier
+/// releases, so they share a line.
+fn actions(events: &[ActionEvent]) -> Vec<String> {
+    let mut lines = Vec::new();
+    let cooled: usize = events.iter().map(|event| event.ips.len()).sum();
+    if events.iter().any(|e| e.action == ActionKind::CollectCold) {
+        let verb = if events[0].preview {
+            "would free"
+        } else {
+            "freed"
+        };
+        let addresses = match cooled {
+            0 => "released addresses".into(),
+            count => quantity(count, "released address", "released addresses"),
+        };
+        lines.push(format!(
+            "  {verb} {addresses} for reuse: the cooldown has ended"
+        ));
+    }
+    let others = events
+        .iter()
+        .filter(|e| e.action != ActionKind::CollectCold);
+    lines.extend(others.map(action));
+    lines
+}
+
+fn action(event: &ActionEvent) -> String {
+    let node = event.node.as_deref();
+    let subject = match (event.ip, &event.block) {
+        (Some(ip), _) => ip.to_string(),
+        (None, Some(block)) => format!("block {block}"),
+        (None, None) => format!("node {}", node.unwrap_or_default()),
+    };
+    let verb = match event.action {
+        ActionKind::ReleaseHost if event.preview => "would clean up",
+        ActionKind::ReleaseHost => "cleaned up",
+        _ if event.preview => "would release",
+        _ => "released",
+    };
+    let width = if event.preview { 39 } else { 34 };
+    let mut line = format!("  {:width$}  ", format!("{verb} {subject}"));
+    if let Some(owner) = &event.owner {
+        line += &format!("{owner}: ");
+    }
+    line += event.why;
+    if let Some(node) = node
+        && event.action != ActionKind::ReleaseHost
+    {
+        line += &format!(" (node {node})");
+    }
+    line
+}
+
+/// Leaves out the middle of a container ID at the end of a name. The JSON has the whole name.
+fn shorten_container_id(name: &str) -> String {
+    match name.rsplit_once('.') {
+        Some((network, id))
+            if id.len() == CONTAINER_ID && id.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
+        {
+            let first = &id[..SHOWN_DIGITS];
+            let last = &id[CONTAINER_ID - SHOWN_DIGITS..];
+            format!("{network}.{first}…{last}")
+        }
+        _ => name.to_owned(),
+    }
+}

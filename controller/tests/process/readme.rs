@@ -1,0 +1,135 @@
+//! Runs the first commands of the README as they are written, with Rust alone.
+//!
+//! A script takes the place of `cargo`, and starts the operator that was built for the tests.
+//! `commands.rs` runs the other commands, which need a cluster.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use ipam_operator::config::OperatorConfig;
+use tempfile::TempDir;
+
+use super::{Running, get, repo};
+
+const CARGO: &str = concat!(
+    "case \"$*\" in\n",
+    "  'run -p ",
+    env!("CARGO_PKG_NAME"),
+    " -- '*) exec '",
+    env!("CARGO_BIN_EXE_ipam-operator"),
+    "' \"${@:5}\" ;;\n",
+    "  test*) echo \"cargo $*\" ;;\n",
+    "  *) echo \"unexpected: cargo $*\" >&2; exit 1 ;;\n",
+    "esac",
+);
+
+fn readme() -> String {
+    std::fs::read_to_string(repo("README.md")).expect("found")
+}
+
+/// Returns the contents of the README's code blocks in a language.
+fn blocks(language: &str) -> Vec<String> {
+    let text = readme();
+    let fence = format!("\n```{language}\n");
+    let starts = text.split(&fence).skip(1);
+    let blocks = starts.filter_map(|rest| rest.split_once("```"));
+    blocks.map(|(block, _)| block.to_owned()).collect()
+}
+
+/// Returns a command of the README by its position.
+fn command(position: usize) -> String {
+    let all = blocks("sh").concat();
+    all.lines().nth(position).expect("a command").to_owned()
+}
+
+fn write_script(path: &Path, body: &str) {
+    std::fs::create_dir_all(path.parent().expect("a folder")).expect("made");
+    std::fs::write(path, format!("#!/usr/bin/env bash\n{body}\n")).expect("written");
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).expect("may be run");
+}
+
+/// A shell in the clone, with the stand-in for `cargo`.
+struct Shell(TempDir);
+
+impl Shell {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        write_script(&folder.path().join("cargo"), CARGO);
+        Self(folder)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let path = std::env::var("PATH").unwrap_or_default();
+        let mut command = Command::new("bash");
+        command
+            .args(["-c", &format!("exec {line}")])
+            .current_dir(repo("."))
+            .env("PATH", format!("{}:{path}", self.0.path().display()))
+            .env("KUBECONFIG", "/no/such/file")
+            .env_remove("BLESS");
+        command
+    }
+}
+
+fn output(command: &mut Command) -> String {
+    let output = command.output().expect("bash runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[test]
+fn the_first_command_reclaims_leaks_and_ends_with_the_summary_that_is_shown() {
+    let text = output(&mut Shell::new().command(&command(0)));
+    assert!(text.contains("  released 10.48.46.137 "), "{text}");
+    // The tunnel address of a node that exists.
+    assert!(!text.contains("10.48.46.135"), "{text}");
+    let shown = blocks("text").into_iter().next().expect("a summary");
+    assert!(shown.starts_with("Summary:\n"), "{shown}");
+    assert!(text.ends_with(&shown), "{text}");
+}
+
+#[test]
+fn the_second_command_serves_the_page_and_the_metrics() {
+    let defaults = OperatorConfig::default();
+    for url in [
+        format!("<http://{}>", defaults.admin_listen),
+        format!("<http://{}/metrics>", defaults.listen),
+    ] {
+        assert!(readme().contains(&url), "the README lacks {url}");
+    }
+    // A program of the developer may be using the default ports.
+    let shell = Shell::new();
+    let mut command = shell.command(&command(1));
+    command.env("IPAM_OPERATOR_LISTEN", "127.0.0.1:0");
+    command.env("IPAM_OPERATOR_ADMIN_LISTEN", "127.0.0.1:0");
+    let mut running = Running::start(&mut command);
+    let metrics = running.address();
+    let admin = running.address();
+    running.wait_for("10.48.25.128");
+    // The main loop renders the page after it has published the metrics of its pass.
+    let (_, page) = get(&admin, "/").expect("answers");
+    assert!(page.contains("default-v4"), "{page}");
+    let (_, metrics) = get(&metrics, "/metrics").expect("answers");
+    assert!(metrics.contains("\nipam_ippool_size{"), "{metrics}");
+    running.stop("-INT");
+}
+
+#[test]
+fn the_third_command_is_the_one_of_ci_and_names_the_quick_tier() {
+    let shell = Shell::new();
+    let line = command(2);
+    // The gate cannot run inside itself, so this copy only shows how it is called.
+    let copy = tempfile::tempdir().expect("a folder");
+    write_script(&copy.path().join("tests/run"), "echo \"gate($*)\"");
+    std::fs::create_dir(copy.path().join(".ci")).expect("made");
+    std::fs::copy(repo(".ci/run"), copy.path().join(".ci/run")).expect("copied");
+    for caller in [line.as_str(), ".ci/run"] {
+        let called = output(shell.command(caller).current_dir(copy.path()));
+        assert_eq!(called, "gate()\n", "{caller}");
+    }
+
+    let quick = line.split('`').nth(1).expect("a command in the comment");
+    let called = output(&mut shell.command(quick));
+    assert!(called.contains("\ncargo test --workspace "), "{called}");
+}
