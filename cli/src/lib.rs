@@ -18,6 +18,7 @@
 //! | [`args`] | arguments that several commands share |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
 //! | [`opt_outs`] | the opt-outs of the operator's configuration |
+//! | `releasable` | what keeps a leaked address, and the clock of the API server |
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | `placement` | addresses for many nodes, assigned in a copy of the IPAM objects |
@@ -36,6 +37,7 @@ pub mod opt_outs;
 pub mod output;
 mod placement;
 pub mod progress;
+mod releasable;
 pub mod schema;
 pub mod snapshot;
 pub mod watch;

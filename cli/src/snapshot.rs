@@ -5,7 +5,7 @@ mod group;
 mod narrow;
 mod scope;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::future::Future;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -13,15 +13,16 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use ipam::audit::{Finding, IpamScope};
 use ipam::model::{ClusterKind, Config, ConfigKind, PoolKind};
 use ipam::{Row, RowEvent, Table};
-use ipam_accounting::facts::{HandleKey, OwnerClass};
-use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
-use ipam_accounting::schedule::{GracePeriods, HeldBy, LeakState, ReleaseState, Wait};
+use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::inventory::{AllocRef, Slot};
+use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
 use ipam_datastore::live::discovery::{discover, with_served_schemas};
 use ipam_datastore::live::{Access, ClusterRead, ConnectError, Connection, Kinds};
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
+use ipam_datastore::release_rules::Obstacle;
 use ipam_datastore::wire::ClusterDetails;
 use ipam_datastore::{ApiGroup, Dump, KubeStore, Update};
 use tokio::runtime::Runtime;
@@ -35,6 +36,7 @@ use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
 use crate::output::note;
 use crate::progress::Progress;
+use crate::releasable::UnitStates;
 
 /// A connection to a cluster, with the runtime that drives it.
 #[derive(Debug)]
@@ -145,9 +147,6 @@ fn require_configuration() -> Result<(), Error> {
     }
 }
 
-/// Release states by handle.
-pub(crate) type UnitStates = BTreeMap<HandleKey, ReleaseState>;
-
 /// Loaded objects, and the cache built from them.
 #[derive(Debug)]
 pub struct Loaded {
@@ -247,7 +246,7 @@ impl Loaded {
         wait: Wait,
         limits: &GracePeriods,
         now: Time,
-    ) -> (LeakState, Option<HeldBy>) {
+    ) -> (LeakState, Option<Obstacle>) {
         self.leak_state_with(&mut UnitStates::new(), at, wait, limits, now)
     }
 
@@ -260,31 +259,18 @@ impl Loaded {
         wait: Wait,
         limits: &GracePeriods,
         now: Time,
-    ) -> (LeakState, Option<HeldBy>) {
+    ) -> (LeakState, Option<Obstacle>) {
+        let obstacle = self.obstacle(units, at);
         let opt_outs = self.active_opt_outs();
-        let opted_out =
-            |block: &CachedBlock, slot: &Slot| opt_outs.allocation(block, slot).is_some();
-        let judged = || {
-            self.cache.unit_state(
-                &self.cache.release_unit(at),
-                |block, slot| self.cache.member(block, slot, now),
-                opted_out,
-                limits,
-            )
+        let is_opted_out = |(block, slot)| opt_outs.allocation(block, slot).is_some();
+        let state = match obstacle {
+            Some(Obstacle::Unit(_)) if self.cache.slot(at).is_some_and(is_opted_out) => {
+                LeakState::OptedOut
+            }
+            Some(Obstacle::Unit(_)) => LeakState::HandleHeld,
+            _ => limits.leak_state(wait, now, now),
         };
-        let own = self.cache.slot(at);
-        let state = match own.and_then(|(_, slot)| slot.handle()) {
-            Some(handle) => *units.entry(handle).or_insert_with(judged),
-            None => judged(),
-        };
-        let ReleaseState::Held(by) = state else {
-            return (limits.leak_state(wait, now, now), None);
-        };
-        if own.is_some_and(|(block, slot)| opted_out(block, slot)) {
-            (LeakState::OptedOut, Some(by))
-        } else {
-            (LeakState::HandleHeld, Some(by))
-        }
+        (state, obstacle)
     }
 }
 
@@ -433,14 +419,14 @@ pub(crate) fn unconfirmed(
 pub(crate) fn audited(
     source: &InputArgs,
     complete: &[CompleteKind],
-    now: impl FnOnce() -> Time,
+    now: impl FnOnce(&Loaded) -> Time,
     for_report: bool,
 ) -> Result<(Loaded, Vec<Finding>, Time), Error> {
     let mut loaded = match source.from.is_empty() {
         true => read_with(connect(source)?, ClusterRead::of(Kinds::ALL))?,
         false => loaded(source, complete)?,
     };
-    let now = now();
+    let now = now(&loaded);
     loaded.cache.set_time(Some(now));
     let findings = loaded.confirm_with(loaded.audit(now)?, for_report)?;
     Ok((loaded, findings, now))

@@ -20,6 +20,7 @@ use ipam_accounting::Evidence;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, BlockOwner, Dirty};
+use ipam_datastore::release_rules::ReleaseRules;
 use ipnet::IpNet;
 use rustc_hash::FxHashSet;
 
@@ -102,6 +103,10 @@ impl<'a> Planner<'a> {
             &self.view.annotated,
             &self.policy.opt_outs,
         )
+    }
+
+    fn rules(&self) -> ReleaseRules<'a> {
+        ReleaseRules::new(&self.view.cache, self.opt_outs(), self.config.cooldown())
     }
 
     fn run(&mut self, dirty: Dirty) {

@@ -52,6 +52,7 @@ pub mod opt_outs;
 #[doc(hidden)]
 pub mod program;
 pub mod pseudonyms;
+pub mod release_rules;
 pub mod requests;
 mod services;
 pub mod text;

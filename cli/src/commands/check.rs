@@ -2,6 +2,7 @@
 
 mod advice;
 mod filter;
+mod names;
 mod report;
 mod text;
 
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use ipam::audit::{Finding, ObjectName, Severity, count};
 use ipam::model::BlockKind;
-use ipam::{Attribute, BlockCidr, Row};
+use ipam::{Attribute, BlockCidr, Clock as _, Row};
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, LeakState};
@@ -27,7 +28,8 @@ use crate::args::{GracePeriodArgs, InputArgs};
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, as_optional_text, as_text, name_of};
 use crate::progress::Progress;
-use crate::snapshot::{Loaded, UnitStates, audited};
+use crate::releasable::UnitStates;
+use crate::snapshot::{Loaded, audited};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `check`.
@@ -122,6 +124,9 @@ pub struct CheckedAllocation {
     )]
     #[schemars(with = "Option<String>")]
     pub state: Option<LeakState>,
+    /// Whether the address is leaked, and must be kept however long one waits.
+    #[serde(skip)]
+    pub is_kept: bool,
 }
 
 /// Result of a check.
@@ -317,6 +322,7 @@ fn allocation(
         rule: Verdict::Cooling.rule(),
         why: Verdict::Cooling.reason().into(),
         state: None,
+        is_kept: false,
     }
 }
 
@@ -347,6 +353,7 @@ fn judge(
         };
         let (state, held) = loaded.leak_state_with(units, at, member.wait, limits, now);
         out.state = Some(state);
+        out.is_kept = held.is_some();
         if let Some(by) = held {
             out.why = format!("{}; {}", out.why, by.reason());
         }
@@ -395,7 +402,8 @@ pub(crate) struct Checked {
 
 /// Runs the command once.
 pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Error> {
-    let (complete, now) = (&args.judging.complete, || args.judging.now());
+    let complete = &args.judging.complete;
+    let now = |loaded: &Loaded| args.judging.now.unwrap_or_else(|| loaded.clock().now());
     let (mut loaded, findings, now) = audited(&args.source, complete, now, args.report.is_some())?;
     args.filter.require_known(&loaded)?;
     let opt_outs = args.opt_outs.apply(&mut loaded)?;
@@ -428,11 +436,10 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
         .collect();
     summary.findings = count(&findings);
     problems.extend(findings.iter().map(Problem::of_finding));
-    let text = args
-        .output
-        .render_with(&problems, Some(&summary), |screen| {
-            text::text(&problems, &summary, screen)
-        })?;
+    let listed = names::listed(args, &problems);
+    let text = args.output.render_with(&listed, Some(&summary), |screen| {
+        text::text(&problems, &summary, screen)
+    })?;
     let problems = text::count(&problems) > 0;
     let checked = Checked {
         loaded,

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ipam::error::chain;
-use ipam::{Clock as _, Ipam, MonotonicClock, Outcome as Released, Release, SystemClock};
+use ipam::{Ipam, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
 use ipam_datastore::live::recheck::LiveEvidence;
 use schemars::JsonSchema;
@@ -238,10 +238,9 @@ fn split(decisions: Vec<Decision>) -> (Vec<Candidate>, Vec<ReleaseResult>) {
 pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let named = addresses_of(args.addresses.iter().chain(&args.ip))?;
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.write.dry_run)?;
-    let mut loaded = read_to_write(cluster)?;
+    let mut loaded = read(cluster)?;
     let read_at = MonotonicClock::start();
     args.opt_outs.apply(&mut loaded)?.accept(args.force)?;
-    loaded.cache.set_time(Some(SystemClock.now()));
     let mut results = Vec::new();
     let (wanted, handles) = if args.from_report.is_empty() {
         let wanted = named.into_iter().map(Expected::any).collect();
@@ -337,11 +336,25 @@ fn release_all(
     Ok(())
 }
 
+/// Reads all objects, and judges them as of the API server's time. While that time is unknown, no
+/// allocation counts as old and no deletion as complete.
+fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
+    let mut loaded = read_to_write(cluster)?;
+    let now = loaded.clock().known_time();
+    if now.is_none() {
+        note(
+            "note: the responses of the API server have no date, so addresses are kept if their \
+             release depends on the time",
+        );
+    }
+    loaded.cache.set_time(now);
+    Ok(loaded)
+}
+
 /// Reads all objects again. Reports are valid only while the datastore stays locked.
 fn read_again(mut loaded: Loaded, from_reports: bool) -> Result<Loaded, Error> {
     let before = loaded.information().map(|row| row.revision);
-    let mut loaded = read_to_write(loaded.cluster.take().ok_or(Error::NoKubeconfig)?)?;
-    loaded.cache.set_time(Some(SystemClock.now()));
+    let loaded = read(loaded.cluster.take().ok_or(Error::NoKubeconfig)?)?;
     if from_reports && loaded.information().map(|row| row.revision) != before {
         return Err(Error::Refused(
             "the datastore was locked or unlocked, or Calico was changed, in the meantime".into(),
@@ -375,7 +388,7 @@ fn release(
     let wanted: Vec<Expected> = batch.iter().map(Candidate::expected).collect();
     let (candidates, mut results) = split(decide(loaded, &fresh, &wanted, services));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
-    let ipam = Ipam::new(cluster.store.clone(), SystemClock);
+    let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
     let report = cluster.wait(ipam.without_cleanup().release_ips(&exact))?;
     for (handle, error) in &report.handles_behind {
         note(format_args!(

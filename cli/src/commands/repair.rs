@@ -8,7 +8,7 @@ use clap::Args;
 use ipam::audit::{Finding, ObjectName};
 use ipam::error::chain;
 use ipam::repair::Repaired;
-use ipam::{Clock as _, Ipam, MonotonicClock, SystemClock};
+use ipam::{Clock as _, Ipam, MonotonicClock};
 use ipam_accounting::plural::quantity;
 use ipam_datastore::text::duration;
 use schemars::JsonSchema;
@@ -135,7 +135,7 @@ fn result(finding: &Finding, result: RepairStatus, message: impl Into<String>) -
 /// Returns the findings that can be repaired and whose objects are not opted out.
 fn repairable(loaded: &Loaded) -> Result<Vec<Finding>, Error> {
     let opt_outs = loaded.active_opt_outs();
-    let mut findings = loaded.findings(SystemClock.now())?;
+    let mut findings = loaded.findings(loaded.clock().now())?;
     findings.retain(|finding| finding.subject.is_some() && !opt_outs.keeps(finding));
     Ok(findings)
 }
@@ -277,7 +277,7 @@ fn repair_all(
             continue;
         }
         let cluster = cluster_of(&loaded)?;
-        let ipam = Ipam::new(cluster.store.clone(), SystemClock);
+        let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
         results.push(match cluster.wait(ipam.repair(finding)) {
             Ok(Repaired::Done) => result(finding, RepairStatus::Repaired, &finding.message),
             Ok(Repaired::Stale | Repaired::NoRule) => changed(is_stale),

@@ -5,8 +5,9 @@ use ipam::ids::BlockCidr;
 use ipam_accounting::facts::{HandleKey, NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::judge::Leak;
-use ipam_accounting::schedule::{Member, ReleaseState, Wait};
+use ipam_accounting::schedule::{Member, Wait};
 use ipam_accounting::{Inventory, Verdict, judge};
+use ipam_datastore::release_rules::{Decision, Obstacle};
 use rustc_hash::FxHashSet;
 
 use super::{Action, Leaked, Planner};
@@ -78,23 +79,23 @@ impl Planner<'_> {
 
     pub(super) fn groups(&mut self, leaked: Vec<ReleaseUnit>) {
         for together in leaked {
-            match self.state(together) {
-                ReleaseState::Open {
-                    due: Some(due),
-                    with_node: false,
-                } if due <= self.now => self.release(together),
-                ReleaseState::Open {
-                    due: Some(due),
-                    with_node: false,
-                } => {
-                    if let Some(at) = self.members(together).first()
-                        && let Some(block) = self.view.cache.block(at.block)
-                    {
-                        self.wake_block(block.cidr, due);
-                    }
-                }
-                // Tunnel addresses are released with their node.
-                ReleaseState::Open { .. } | ReleaseState::Held(_) | ReleaseState::Quiet => {}
+            let Decision::Open {
+                due: Some(due),
+                nodes,
+            } = self.decide(together)
+            else {
+                continue;
+            };
+            // Tunnel addresses are released with their node.
+            if !nodes.is_empty() {
+                continue;
+            }
+            if due <= self.now {
+                self.release(together);
+            } else if let Some(at) = self.members(together).first()
+                && let Some(block) = self.view.cache.block(at.block)
+            {
+                self.wake_block(block.cidr, due);
             }
         }
     }
@@ -113,28 +114,23 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the release state of a unit, and records each of its leaks with the reason that
-    /// holds it, if any.
-    pub(super) fn state(&mut self, together: ReleaseUnit) -> ReleaseState {
+    /// Decides about a unit, and records each of its leaks with the reason that holds it, if any.
+    pub(super) fn decide(&mut self, together: ReleaseUnit) -> Decision {
         let members = self.members(together);
-        let (view, policy, opt_outs) = (self.view, self.policy, self.opt_outs());
-        let state = view.cache.unit_state(
-            &members,
-            |block, slot| self.member(block, slot),
-            |block, slot| opt_outs.allocation(block, slot).is_some(),
-            &policy.limits,
-        );
-        let held = if let ReleaseState::Held(by) = state {
-            Some(by)
-        } else {
-            None
+        let view = self.view;
+        let limits = self.policy.limits;
+        let rules = self.rules();
+        let decision = rules.decide(&members, |block, slot| self.member(block, slot), &limits);
+        let held = match decision {
+            Decision::Kept(Obstacle::Unit(by)) => Some(by),
+            _ => None,
         };
         for at in &members {
             if let Some(block) = view.cache.block(at.block) {
                 self.ledger.set_held(block.cidr, at.ordinal, held);
             }
         }
-        state
+        decision
     }
 
     /// Returns the state of one allocation for the schedule, and records a leak in the ledger.
@@ -176,10 +172,7 @@ impl Planner<'_> {
             return;
         }
         let members = self.members(together);
-        if members
-            .iter()
-            .any(|at| self.settling(at.block) || self.frees_what_is_used(at.block))
-        {
+        if members.iter().any(|at| self.settling(at.block)) {
             return;
         }
         let leaked: Vec<Leaked> = members.iter().filter_map(|at| self.leaked(*at)).collect();
@@ -197,14 +190,6 @@ impl Planner<'_> {
             }
             self.plan.actions.push(Action::Release(leaked));
         }
-    }
-
-    /// Returns whether a release in a block would also free an address that is in use.
-    fn frees_what_is_used(&self, block: BlockId) -> bool {
-        let cache = &self.view.cache;
-        cache
-            .block(block)
-            .is_some_and(|b| cache.frees_what_is_used(b.cidr, self.config.cooldown()))
     }
 
     pub(super) fn leaked(&self, at: AllocRef) -> Option<Leaked> {

@@ -3,7 +3,8 @@
 use chrono::TimeDelta;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock};
-use ipam_accounting::schedule::{NodeState, ReleaseState, Wait, departed};
+use ipam_accounting::schedule::{NodeState, departed};
+use ipam_datastore::release_rules::Decision;
 
 use super::leaks::ReleaseUnit;
 use super::{Action, Observed, Planner};
@@ -28,10 +29,7 @@ impl Planner<'_> {
     pub(super) fn departed(&mut self, name: &str, node: NodeId) {
         self.ledger.timers.clear(TimerKey::Node(node));
         let view = self.view;
-        if view.cache.holds.node(name) {
-            return;
-        }
-        if self.opt_outs().touches(node) {
+        if self.rules().protection(node).is_some() {
             return;
         }
         let departures = &self.ledger.departures;
@@ -175,28 +173,16 @@ impl Planner<'_> {
     /// leaked, their wait must be over, and their nodes must be ready for clean-up. The same holds
     /// for the nodes of other tunnels that have the same address in another block.
     fn tunnel_may_go(&mut self, node: NodeId, together: ReleaseUnit) -> bool {
-        let ReleaseState::Open { due: Some(due), .. } = self.state(together) else {
+        let Decision::Open {
+            due: Some(due),
+            nodes,
+        } = self.decide(together)
+        else {
             return false;
         };
         if due > self.now {
             self.ledger.timers.lower(TimerKey::Node(node), due);
             return false;
-        }
-        let view = self.view;
-        let members = self.members(together);
-        let mut nodes: Vec<NodeId> = members
-            .iter()
-            .filter_map(|at| view.cache.slot(*at)?.1.node())
-            .collect();
-        for (block, slot) in view
-            .cache
-            .rivals(&members)
-            .into_iter()
-            .filter_map(|at| view.cache.slot(at))
-        {
-            if self.member(block, slot).wait == Wait::WithNode {
-                nodes.extend(slot.node());
-            }
         }
         nodes
             .into_iter()

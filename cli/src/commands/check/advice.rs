@@ -8,7 +8,7 @@ use super::CheckedAllocation;
 /// Returns what can be done about an address.
 pub(super) fn of_allocation(a: &CheckedAllocation) -> &'static str {
     match (a.verdict, a.state) {
-        (VerdictKind::Leaked, Some(state)) if state.is_held() => {
+        (VerdictKind::Leaked, _) if a.is_kept => {
             "run `ipamctl explain` with the address to see what keeps it"
         }
         (VerdictKind::Leaked, Some(LeakState::GcOff)) => {

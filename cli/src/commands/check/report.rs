@@ -11,7 +11,7 @@ use ipam::store::Scanned;
 use ipam::{BlockCidr, HandleId, Owner, Table};
 use ipam_accounting::facts::is_windows_handle;
 use ipam_accounting::inventory::Reporter;
-use ipam_accounting::schedule::{GracePeriods, LeakState};
+use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
 use ipam_datastore::ApiGroup;
 use ipam_datastore::files::write_file;
@@ -183,6 +183,9 @@ fn doubt(loaded: &Loaded) -> Option<String> {
     if loaded.configured_partly {
         return Some("the opt-outs of the installed operator are not all known".into());
     }
+    if loaded.has_invalid_config() {
+        return Some("the IPAM configuration is invalid".into());
+    }
     let gaps = loaded.dump.gaps();
     (loaded.cluster.is_none() && !gaps.is_empty())
         .then(|| format!("the dump may lack objects of kind {}", gaps.join(", ")))
@@ -204,8 +207,7 @@ fn reported(
     let node = node.unwrap_or_else(|| host.clone());
     let cooling = a.verdict == VerdictKind::Cooling;
     // An address that must not be released counts as in use, whoever reads the report.
-    let held = a.state.is_some_and(LeakState::is_held);
-    let leaked = a.verdict == VerdictKind::Leaked && !held;
+    let leaked = a.verdict == VerdictKind::Leaked && !a.is_kept;
     let doubt = doubt.filter(|_| leaked);
     let kept = !cooling && (!leaked || doubt.is_some());
     let users: Vec<String> = loaded
@@ -294,6 +296,7 @@ pub(super) fn write(
     })?;
     if let Some(why) = doubt(loaded) {
         let remedy = match loaded.cluster {
+            _ if loaded.has_invalid_config() => "correct the cause in the note above",
             Some(_) => "correct the cause in the warning above",
             None => "write the dump with `ipamctl collect`, or follow the notes above",
         };

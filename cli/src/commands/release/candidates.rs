@@ -2,14 +2,14 @@
 
 use std::net::IpAddr;
 
-use ipam::Clock as _;
-use ipam::{BlockCidr, EntryFingerprint, Release, SystemClock};
-use ipam_accounting::Verdict;
+use ipam::{BlockCidr, EntryFingerprint, Release};
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, Unknown};
-use ipam_accounting::schedule::{GracePeriods, HeldBy, Member, ReleaseState};
+use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
+use ipam_accounting::{Time, Verdict};
 use ipam_datastore::live::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
+use ipam_datastore::release_rules::{self, Obstacle};
 
 use super::evidence::Services;
 use super::{ReleaseResult, ReleaseStatus};
@@ -207,13 +207,16 @@ impl Candidate {
         if let Some(service) = services.and_then(|services| services.get(&self.ip)) {
             return Err(format!("Service {service} uses the address"));
         }
-        let verdict = cache.member(block, slot, SystemClock.now()).verdict;
-        match state(loaded, at, services.is_some()) {
-            ReleaseState::Open { .. } => {}
-            ReleaseState::Held(by) => return Err(by.reason().into()),
-            ReleaseState::Quiet => {
+        let verdict = cache.member(block, slot, Time::UNIX_EPOCH).verdict;
+        match by_the_rules(loaded, at, services.is_some()) {
+            release_rules::Decision::Open { .. } => {}
+            release_rules::Decision::Kept(obstacle) => return Err(obstacle.reason()),
+            release_rules::Decision::NotLeaked => {
                 return Err(format!("{}: {}", verdict.kind(), verdict.reason()));
             }
+        }
+        if loaded.has_invalid_config() {
+            return Err("the IPAM configuration is invalid".into());
         }
         let terms = Terms {
             scheduled: false,
@@ -222,14 +225,10 @@ impl Candidate {
         };
         let objections = cache.release_unit(at).into_iter().filter_map(|member| {
             let (block, slot) = cache.slot(member)?;
-            let wait = cache.member(block, slot, SystemClock.now()).wait;
+            let wait = cache.member(block, slot, Time::UNIX_EPOCH).wait;
             Some((member != at, fresh.objection(member, wait, terms)?))
         });
-        let frees_used = cache.frees_what_is_used(block.cidr, terms.cooldown);
-        let objection = objections.min_by_key(|(of_other, _)| *of_other);
-        if let Some((of_other, objection)) =
-            objection.or(frees_used.then_some((false, Objection::FreesUsed)))
-        {
+        if let Some((of_other, objection)) = objections.min_by_key(|(of_other, _)| *of_other) {
             return Err(reason(objection, of_other, block));
         }
         self.why = match verdict {
@@ -255,20 +254,17 @@ fn reason(objection: Objection, of_other: bool, block: &CachedBlock) -> String {
         Objection::NodePresent => {
             "its node was missing a moment ago, and is no longer certain to have departed".into()
         }
-        Objection::FreesUsed => format!(
-            "the release would also free another address of block {} that is in use",
-            block.cidr
-        ),
+        Objection::FreesUsed => Obstacle::FreesUsed(block.cidr).reason(),
     }
 }
 
-/// Returns the release state of an allocation, by the same rules as in the operator. Grace periods
-/// do not apply, because a user has decided. With `unowned`, an allocation without a known owner
-/// counts as leaked if no pod or node reports its address.
-fn state(loaded: &Loaded, at: AllocRef, unowned: bool) -> ReleaseState {
-    let (cache, now, opt_outs) = (&loaded.cache, SystemClock.now(), loaded.active_opt_outs());
+/// Returns the operator's decision about an allocation. Grace periods do not apply, because a user
+/// has decided. With `unowned`, an allocation without a known owner counts as leaked if no pod or
+/// node reports its address.
+fn by_the_rules(loaded: &Loaded, at: AllocRef, unowned: bool) -> release_rules::Decision {
+    let cache = &loaded.cache;
     let member = |block: &CachedBlock, slot: &Slot| {
-        let member = cache.member(block, slot, now);
+        let member = cache.member(block, slot, Time::UNIX_EPOCH);
         match member.verdict {
             Verdict::Unknown(Unknown::NoOwner) if unowned => Member {
                 verdict: Verdict::Leaked(Leak::PodGone),
@@ -277,10 +273,8 @@ fn state(loaded: &Loaded, at: AllocRef, unowned: bool) -> ReleaseState {
             _ => member,
         }
     };
-    cache.unit_state(
-        &cache.release_unit(at),
-        member,
-        |block, slot| opt_outs.allocation(block, slot).is_some(),
-        &GracePeriods::default(),
-    )
+    let unit = cache.release_unit(at);
+    loaded
+        .release_rules()
+        .decide(&unit, member, &GracePeriods::default())
 }

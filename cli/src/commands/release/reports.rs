@@ -8,7 +8,7 @@ use ipam::audit::{Finding, FindingKind, ObjectName};
 use ipam::error::chain;
 use ipam::model::HandleKind;
 use ipam::repair::Repaired;
-use ipam::{Clock as _, HandleId, Ipam, SystemClock};
+use ipam::{Clock as _, HandleId, Ipam};
 use ipam_accounting::plural::quantity;
 use ipam_datastore::names::calico_uid;
 use ipam_datastore::text::ip;
@@ -221,8 +221,8 @@ pub(super) fn release_handles(
     let Some(cluster) = loaded.cluster.as_ref().filter(|_| !handles.is_empty()) else {
         return Ok(Vec::new());
     };
-    let findings = loaded.findings(SystemClock.now())?;
-    let ipam = Ipam::new(cluster.store.clone(), SystemClock);
+    let findings = loaded.findings(loaded.clock().now())?;
+    let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
     let results = handles.iter().map(|handle| {
         if is_opted_out(loaded, handle) {
             return handle.result(ReleaseStatus::Refused, OPTED_OUT);

@@ -1,0 +1,26 @@
+//! The list of leaked addresses that is meant as the arguments of `ipamctl release`.
+
+use std::borrow::Cow;
+
+use ipam_accounting::plural::quantity;
+
+use super::{CheckArgs, Part, Problem};
+use crate::output::{OutputFormat, note};
+
+/// Returns the problems to print. The names of `--only leaked -o name` have no column for the state,
+/// so they leave out what must be kept.
+pub(super) fn listed<'a>(args: &CheckArgs, problems: &'a [Problem]) -> Cow<'a, [Problem]> {
+    if args.output.output != OutputFormat::Name || args.filter.only != Some(Part::Leaked) {
+        return Cow::Borrowed(problems);
+    }
+    let mut listed = problems.to_vec();
+    listed.retain(|problem| !problem.allocation.as_ref().is_some_and(|a| a.is_kept));
+    let kept = problems.len() - listed.len();
+    if kept > 0 {
+        note(format_args!(
+            "note: left out {} that must be kept; without `-o name`, the command says why",
+            quantity(kept, "leaked address", "leaked addresses")
+        ));
+    }
+    Cow::Owned(listed)
+}

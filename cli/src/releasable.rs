@@ -1,0 +1,83 @@
+//! What every command asks before it releases an address, or advises its release.
+
+use std::collections::BTreeMap;
+
+use chrono::TimeDelta;
+use ipam::model::ConfigKind;
+use ipam::store::Kind as _;
+use ipam::{Clock, SystemClock};
+use ipam_accounting::Time;
+use ipam_accounting::facts::HandleKey;
+use ipam_accounting::inventory::AllocRef;
+use ipam_accounting::schedule::GracePeriods;
+use ipam_datastore::release_rules::{Decision, Obstacle, ReleaseRules};
+
+use crate::snapshot::Loaded;
+
+/// What keeps the leaks of each handle that was judged. A handle may have thousands of addresses.
+pub(crate) type UnitStates = BTreeMap<HandleKey, Option<Obstacle>>;
+
+/// The clock of the API server, which has stamped the objects. That of a workstation may be minutes
+/// off.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ServerClock {
+    /// The server's time minus the local time; `None` for files, and if responses have no date.
+    ahead: Option<TimeDelta>,
+}
+
+impl ServerClock {
+    /// Returns the time of the server, if it is known.
+    pub(crate) fn known_time(self) -> Option<Time> {
+        SystemClock.now().checked_add_signed(self.ahead?)
+    }
+}
+
+impl Clock for ServerClock {
+    /// Returns the time of the server, or else the local time.
+    fn now(&self) -> Time {
+        self.known_time().unwrap_or_else(|| SystemClock.now())
+    }
+}
+
+impl Loaded {
+    /// Returns the clock of the API server, as its last responses show it.
+    pub(crate) fn clock(&self) -> ServerClock {
+        let cluster = self.cluster.as_ref();
+        ServerClock {
+            ahead: cluster.and_then(|cluster| cluster.store.connection().traffic().skew()),
+        }
+    }
+
+    /// Returns the rules by which the operator would decide about the loaded objects.
+    pub(crate) fn release_rules(&self) -> ReleaseRules<'_> {
+        let cooldown = self.config().cooldown();
+        ReleaseRules::new(&self.cache, self.active_opt_outs(), cooldown)
+    }
+
+    /// Returns what keeps the leaked address at `at`; `None` if it may be released.
+    pub(crate) fn obstacle(&self, units: &mut UnitStates, at: AllocRef) -> Option<Obstacle> {
+        let decide = || {
+            let decision = self.release_rules().decide(
+                &self.cache.release_unit(at),
+                |block, slot| self.cache.member(block, slot, Time::UNIX_EPOCH),
+                &GracePeriods::default(),
+            );
+            match decision {
+                Decision::Kept(obstacle) => Some(obstacle),
+                Decision::NotLeaked | Decision::Open { .. } => None,
+            }
+        };
+        match self.cache.slot(at)?.1.handle() {
+            Some(handle) => *units.entry(handle).or_insert_with(decide),
+            None => decide(),
+        }
+    }
+
+    /// Returns whether the IPAM configuration is invalid or cannot be decoded. The operator then
+    /// releases nothing.
+    pub(crate) fn has_invalid_config(&self) -> bool {
+        let mut bad = self.dump.bad.iter();
+        bad.any(|object| object.kind.starts_with(ConfigKind::NAME))
+            || self.config().validate().is_err()
+    }
+}
