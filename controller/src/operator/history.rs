@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::DateTime;
 use ipam_accounting::Time;
+use ipnet::IpNet;
 
 use crate::clocks::Now;
 use crate::plan::Action;
@@ -52,7 +53,6 @@ pub(super) fn record(view: &View, ledger: &Ledger, actions: &[Action], policy: &
     }
     let is_allowed = matches!(brake.state(), BrakeState::Allowed(_));
     let departures = ledger.departures.recent().into_iter().take(MAX_DEPARTURES);
-    let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs);
     ledger.journal.record(History {
         released,
         engaged: brake.state() == BrakeState::Engaged,
@@ -62,8 +62,30 @@ pub(super) fn record(view: &View, ledger: &Ledger, actions: &[Action], policy: &
             used: small(used + if is_allowed { planned } else { 0 }),
         }),
         departed: departures.map(|(node, at)| (node, stamp(at, 1))).collect(),
-        pools: opt_outs.configured_pools().collect(),
+        pools: excluded_pools(view, policy),
     });
+}
+
+/// Returns the last known CIDRs of the pools that the configuration excludes.
+fn excluded_pools(view: &View, policy: &Policy) -> BTreeMap<String, IpNet> {
+    let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs);
+    opt_outs.configured_pools().collect()
+}
+
+/// Adds the excluded pools to the history. A leader does this even if it may not act, since a pool
+/// can be replaced at any time, and is split only while the datastore is locked. It forgets none:
+/// its view may be incomplete, and a mistake in the opt-outs may be the reason of a pause.
+pub(super) fn remember_pools(view: &View, ledger: &Ledger, policy: &Policy) {
+    let excluded = excluded_pools(view, policy);
+    ledger.journal.change_pools(|pools| pools.extend(excluded));
+}
+
+/// Removes the pools that are no longer excluded from the history, which must have been recalled.
+pub(super) fn forget_pools(view: &View, ledger: &Ledger, policy: &Policy) {
+    let excluded = excluded_pools(view, policy);
+    ledger
+        .journal
+        .change_pools(|pools| pools.retain(|name, _| excluded.contains_key(name)));
 }
 
 /// Takes over the history of earlier leaders, if it has changed or the ledger is new.

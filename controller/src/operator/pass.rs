@@ -67,6 +67,9 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             recheck,
             guard,
         } = self;
+        if policy.active {
+            history::remember_pools(view, ledger, policy);
+        }
         let config = match view.gate() {
             Ok(config) => config,
             Err(why) => {
@@ -122,6 +125,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
                 report.took.1 = Some(guard.seconds() - planned);
             }
         } else if policy.mode == Mode::Audit && policy.active && !policy.paused {
+            history::forget_pools(view, ledger, policy);
             show(&plan.actions, view, ledger, now, &mut report);
             report
                 .events

@@ -91,6 +91,17 @@ impl Journal {
         });
     }
 
+    /// Changes the remembered pools, and leaves the rest of the history as it is.
+    pub(crate) fn change_pools(&self, change: impl FnOnce(&mut BTreeMap<String, IpNet>)) {
+        self.entry.send_if_modified(|entry| {
+            let before = entry.history.pools.clone();
+            change(&mut entry.history.pools);
+            let has_changed = entry.history.pools != before;
+            entry.unstored |= has_changed;
+            has_changed
+        });
+    }
+
     /// Waits until the history is stored. Returns at once if there is no Lease, and as soon as the
     /// Lease is lost.
     pub(crate) async fn flush(&self) {
