@@ -1,16 +1,18 @@
 //! Reads the opt-outs of the operator's configuration, so that no command releases what the operator
 //! must keep.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ipam_datastore::config_file;
-use ipam_datastore::live::installed::installed_configs;
-use ipam_datastore::opt_outs::OptOutSettings;
+use ipam_datastore::live::installed::{InstalledOperators, installed_operators};
+use ipam_datastore::live::remembered::{LeaseName, remembered_pools};
+use ipam_datastore::opt_outs::{OptOutEffects, OptOutKind, OptOutSettings};
 
 use crate::Error;
 use crate::output::note;
-use crate::snapshot::Loaded;
+use crate::snapshot::{ClusterClient, Loaded};
 
 /// Further sources of opt-outs.
 #[derive(Clone, Debug, Default, Args)]
@@ -24,6 +26,7 @@ pub struct OptOutArgs {
 /// What reading the configured opt-outs has revealed.
 #[must_use]
 pub(crate) struct OptOutProblems {
+    notes: Vec<String>,
     warnings: Vec<String>,
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
@@ -32,39 +35,76 @@ pub(crate) struct OptOutProblems {
     is_unseen: bool,
 }
 
+/// The opt-outs of `--config` and of the installed operators.
+struct Configured {
+    files: Vec<OptOutSettings>,
+    /// Why opt-outs of an installed operator may be missing.
+    gaps: Vec<String>,
+    leases: BTreeSet<LeaseName>,
+    may_be_stopped: bool,
+}
+
+impl Configured {
+    fn pools(&self) -> BTreeSet<&str> {
+        let entries = self.files.iter().flat_map(|f| f.entries(OptOutKind::Pool));
+        entries.map(String::as_str).collect()
+    }
+}
+
 impl OptOutArgs {
     /// Sets the configured opt-outs of the loaded objects: those of the file and of the cluster.
     ///
     /// # Errors
     /// The file cannot be read, or has a mistake.
     pub(crate) fn apply(&self, loaded: &mut Loaded) -> Result<OptOutProblems, Error> {
-        let mut files = Vec::new();
-        if let Some(path) = &self.config {
-            let name = path.display().to_string();
-            let text = config_file::read(path).map_err(|e| Error::File(name.clone(), e))?;
-            let refused = |why: String| Error::Refused(format!("{name}: {why}"));
-            if config_file::parse(&text)
-                .is_ok_and(|file| file.get("kind").is_some_and(|k| k == "CalicoAPIConfig"))
-            {
-                let why = "this is a configuration of calicoctl, but --config names that of the \
-                           operator: name the cluster with --kubeconfig and --context";
-                return Err(refused(why.into()));
-            }
-            let settings = OptOutSettings::parse(&text).map_err(refused)?;
-            if !settings.mistakes.is_empty() {
-                return Err(refused(settings.mistakes.join("; ")));
-            }
-            files.push(settings);
-        }
-        // The chart sets these variables, and `kubectl exec` passes them on.
-        let [namespace, name] = ["POD_NAMESPACE", "POD_NAME"].map(|v| std::env::var(v).ok());
-        let own = namespace.as_deref().zip(name.as_deref());
         // A narrow read finds only addresses in use, to which opt-outs make no difference.
-        let installed = loaded.cluster.as_ref().filter(|_| !loaded.is_narrow());
-        let installed = installed.map(|c| c.wait(installed_configs(&c.store, own)));
-        let installed = installed.unwrap_or_default();
+        let is_whole = !loaded.is_narrow();
+        let configured = self.read(loaded.cluster.as_ref().filter(|_| is_whole))?;
+        loaded.configured = OptOutSettings::opt_outs(&configured.files);
+        let corrections = configured.files.iter().flat_map(|file| &file.corrections);
+        let corrections = corrections.map(|(kind, text)| format!("{}: {text}", kind.key()));
+        let mut problems = OptOutProblems {
+            notes: Vec::new(),
+            warnings: corrections.collect(),
+            gaps: configured.gaps.clone(),
+            may_be_stopped: configured.may_be_stopped,
+            is_unseen: self.config.is_none()
+                && (loaded.cluster.is_none() || configured.may_be_stopped),
+        };
+        if is_whole {
+            recall_pools(loaded, &configured, &mut problems);
+            let effects = OptOutEffects::judge(&loaded.review, &loaded.active_opt_outs());
+            problems
+                .warnings
+                .extend(effects.warnings().map(str::to_owned));
+            problems.notes.extend(effects.notes().map(str::to_owned));
+        } else {
+            // Without all objects, only the stray keys can be judged.
+            let stray = loaded.review.warnings(&OptOutSettings::opt_outs(&[]));
+            problems.warnings.extend(stray.into_iter().map(|w| w.text));
+        }
+        loaded.configured_partly = !problems.gaps.is_empty();
+        Ok(problems)
+    }
+
+    /// Returns whether a configuration is known to exclude a pool, and warns of those that cannot
+    /// be read.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has a mistake.
+    pub(crate) fn excludes_pool(&self, cluster: &ClusterClient, pool: &str) -> Result<bool, Error> {
+        let configured = self.read(Some(cluster))?;
+        for gap in &configured.gaps {
+            note(format_args!("warning: {gap}"));
+        }
+        Ok(configured.pools().contains(pool))
+    }
+
+    fn read(&self, cluster: Option<&ClusterClient>) -> Result<Configured, Error> {
+        let mut files = Vec::from_iter(self.config.as_deref().map(read_file).transpose()?);
+        let installed = cluster.map(find_operators).unwrap_or_default();
         let mut gaps = Vec::new();
-        for (place, text) in installed.files {
+        for (place, text) in installed.configs.files {
             match text.and_then(|text| OptOutSettings::parse(&text)) {
                 Ok(settings) => {
                     let mistakes = settings.mistakes.iter();
@@ -74,26 +114,89 @@ impl OptOutArgs {
                 Err(why) => gaps.push(format!("cannot be read: {place}: {why}")),
             }
         }
-        loaded.configured = OptOutSettings::opt_outs(&files);
-        let is_unseen =
-            self.config.is_none() && (loaded.cluster.is_none() || installed.may_be_stopped);
-        loaded.configured_partly = !gaps.is_empty();
-        let corrections = files.iter().flat_map(|file| &file.corrections);
-        let corrections = corrections.map(|(kind, text)| format!("{}: {text}", kind.key()));
-        let ineffective = loaded.review.warnings(&loaded.configured).into_iter();
         let gap = |gap| format!("the opt-outs of the installed operator {gap}");
-        Ok(OptOutProblems {
-            warnings: corrections.chain(ineffective.map(|w| w.text)).collect(),
+        Ok(Configured {
+            files,
             gaps: gaps.into_iter().map(gap).collect(),
-            may_be_stopped: installed.may_be_stopped,
-            is_unseen,
+            leases: installed.leases,
+            may_be_stopped: installed.configs.may_be_stopped,
         })
+    }
+}
+
+fn read_file(path: &Path) -> Result<OptOutSettings, Error> {
+    let name = path.display().to_string();
+    let text = config_file::read(path).map_err(|e| Error::File(name.clone(), e))?;
+    let refused = |why: String| Error::Refused(format!("{name}: {why}"));
+    if config_file::parse(&text)
+        .is_ok_and(|file| file.get("kind").is_some_and(|k| k == "CalicoAPIConfig"))
+    {
+        let why = "this is a configuration of calicoctl, but --config names that of the \
+                   operator: name the cluster with --kubeconfig and --context";
+        return Err(refused(why.into()));
+    }
+    let settings = OptOutSettings::parse(&text).map_err(refused)?;
+    if !settings.mistakes.is_empty() {
+        return Err(refused(settings.mistakes.join("; ")));
+    }
+    Ok(settings)
+}
+
+fn find_operators(cluster: &ClusterClient) -> InstalledOperators {
+    // The chart sets these variables, and `kubectl exec` passes them on.
+    let namespace = std::env::var("POD_NAMESPACE").ok();
+    let name = std::env::var("POD_NAME").ok();
+    let own = namespace.as_deref().zip(name.as_deref());
+    cluster.wait(installed_operators(&cluster.store, own))
+}
+
+/// Gives the excluded pools that no longer exist the CIDRs that the operator remembers.
+fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut OptOutProblems) {
+    let mut lost = configured.pools();
+    for (name, _) in loaded.active_opt_outs().configured_pools() {
+        lost.remove(name.as_str());
+    }
+    if lost.is_empty() {
+        return;
+    }
+    let names = Vec::from_iter(lost.iter().copied()).join(", ");
+    let Some(cluster) = &loaded.cluster else {
+        problems.notes.push(format!(
+            "files lack the CIDRs that the operator remembers for excluded pools that were \
+             deleted ({names}): if another pool has taken their addresses, add it to optOut.pools"
+        ));
+        return;
+    };
+    let remembered = match cluster.wait(remembered_pools(&cluster.store, &configured.leases)) {
+        Ok(remembered) => remembered,
+        Err(e) => {
+            problems.gaps.push(format!(
+                "the Leases cannot be listed, in which the operator remembers the CIDRs of \
+                 excluded pools that were deleted ({names}): {e}"
+            ));
+            return;
+        }
+    };
+    for (name, cidrs) in remembered {
+        if !lost.contains(name.as_str()) {
+            continue;
+        }
+        match Vec::from_iter(cidrs).as_slice() {
+            [cidr] => loaded.opt_outs.recall_pool(name, *cidr),
+            several => problems.gaps.push(format!(
+                "Leases remember different CIDRs for the excluded pool {name}, {several:?}: \
+                 delete the Lease of an operator that no longer exists"
+            )),
+        }
     }
 }
 
 impl OptOutProblems {
     /// Prints all problems as warnings, for a command that writes nothing.
     pub(crate) fn warn(self) {
+        for text in &self.notes {
+            note(format_args!("note: {text}"));
+        }
         for text in self.warnings.iter().chain(&self.gaps) {
             note(format_args!("warning: {text}"));
         }

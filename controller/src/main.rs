@@ -18,6 +18,7 @@ use ipam_datastore::dump::save;
 use ipam_datastore::files::refuse_input;
 use ipam_datastore::live::discovery::discover;
 use ipam_datastore::live::{Access, Connection, DISCOVERY_INTERVAL, controllers_settings};
+use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutEffects};
 use ipam_datastore::text::escape_json;
 use ipam_operator::args::{
     Cli, ClusterArgs, Command, ConfigArgs, ConfigFormat, HealthcheckArgs, RunArgs, TimelineFormat,
@@ -329,8 +330,11 @@ fn on_dumps(
             .now
             .unwrap_or_else(|| SystemClock.now().trunc_subsecs(0));
         let document = session.fast_forward(start);
-        let ineffective = session.operator.view.review.warnings(&config.opt_outs);
-        ineffective.iter().for_each(|warning| warn(&warning.text));
+        let view = &session.operator.view;
+        let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &config.opt_outs);
+        let effects = OptOutEffects::judge(&view.review, &opt_outs);
+        effects.warnings().for_each(warn);
+        effects.notes().for_each(|text| eprintln!("note: {text}"));
         match run.output {
             TimelineFormat::Text => print!("{}", document.text(&source, start)),
             TimelineFormat::Json => println!("{}", escape_json(&serde_json::to_string(&document)?)),

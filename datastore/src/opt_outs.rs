@@ -2,6 +2,7 @@
 //! addresses are still counted and judged like all others.
 
 pub mod annotation;
+mod effects;
 mod review;
 mod settings;
 
@@ -15,6 +16,7 @@ use ipam_accounting::set::{AddrSet, Ranges};
 use ipam_accounting::{Evidence as _, Inventory};
 use ipnet::IpNet;
 
+pub use self::effects::{KeepingEntry, OptOutEffects};
 pub use self::review::{OptOutReview, OptOutWarning};
 pub use self::settings::OptOutSettings;
 use crate::opt_out::OptOut;
@@ -101,6 +103,25 @@ fn because(watched: ResourceKind) -> Option<OptOutKind> {
         ResourceKind::Node => OptOutKind::Node,
         _ => return None,
     })
+}
+
+/// Returns the namespace of the pod or VM that owns an allocation.
+fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
+    match slot.class() {
+        OwnerClass::Pod(pod) => Some(cache.pod_name(pod).0),
+        OwnerClass::Vm(Some(vm)) => Some(cache.vm_name(vm).0),
+        _ => None,
+    }
+}
+
+/// Returns whether a pool has the name that `ipamctl split` and calicoctl give to a part of the pool
+/// `whole`, or to a part of such a part.
+fn is_split_from(pool: &str, whole: &str) -> bool {
+    let Some((parent, number)) = pool.strip_prefix("split-").and_then(|n| n.rsplit_once('-'))
+    else {
+        return false;
+    };
+    number.parse::<u32>().is_ok() && (parent == whole || is_split_from(parent, whole))
 }
 
 /// Opt-outs from the annotations of cluster objects.
@@ -219,6 +240,13 @@ impl<'a> ActiveOptOuts<'a> {
     }
 
     fn pool(&self, block: IpNet) -> bool {
+        let pool = self.pool_name(block);
+        pool.is_some_and(|pool| self.object(OptOutKind::Pool, pool))
+            || self.of_lost_pool(block, pool)
+    }
+
+    /// Returns the name of the existing pool of a block.
+    fn pool_name(&self, block: IpNet) -> Option<&'a str> {
         let tracker = &self.cache.tracker;
         let holding = || {
             tracker
@@ -231,12 +259,11 @@ impl<'a> ActiveOptOuts<'a> {
                 .max_by_key(|(_, _, cidr)| cidr.map(|c| c.prefix_len()))
                 .map(|(_, id, _)| id)
         });
-        pool.is_some_and(|pool| self.object(OptOutKind::Pool, tracker.pool_name(pool)))
-            || self.of_lost_pool(block, pool.is_some())
+        pool.map(|pool| tracker.pool_name(pool))
     }
 
     /// Returns whether a block may belong to an opted-out pool whose current CIDR is unknown.
-    fn of_lost_pool(&self, block: IpNet, has_pool: bool) -> bool {
+    fn of_lost_pool(&self, block: IpNet, pool: Option<&str>) -> bool {
         let said = self
             .annotated
             .all()
@@ -251,13 +278,20 @@ impl<'a> ActiveOptOuts<'a> {
         };
         said.chain(configured)
             .filter(|name| !placed(name))
-            .any(|name| {
-                match self.annotated.pools.get(name) {
-                    Some(cidr) => cidr.is_some_and(|cidr| cidr.contains(&block)),
-                    // A pool that this process never saw may be the pool of any block without one.
-                    None => !has_pool,
-                }
-            })
+            .any(|name| self.lost_pool_covers(name, block, pool))
+    }
+
+    /// Returns whether the opt-out of the pool `lost`, whose current CIDR is unknown, covers a block
+    /// that is in `pool` now.
+    fn lost_pool_covers(&self, lost: &str, block: IpNet, pool: Option<&str>) -> bool {
+        if pool.is_some_and(|pool| is_split_from(pool, lost)) {
+            return true;
+        }
+        match self.annotated.pools.get(lost) {
+            Some(cidr) => cidr.is_some_and(|cidr| cidr.contains(&block)),
+            // A pool that this process never saw may be the pool of any block without one.
+            None => pool.is_none(),
+        }
     }
 
     /// Returns whether a node is opted out, also if the plugin calls it by another name.
@@ -272,11 +306,7 @@ impl<'a> ActiveOptOuts<'a> {
 
     /// Returns the opt-out that keeps an allocation, if any.
     pub fn allocation(&self, block: &CachedBlock, slot: &Slot) -> Option<OptOutKind> {
-        let namespace = match slot.class() {
-            OwnerClass::Pod(pod) => Some(self.cache.pod_name(pod).0),
-            OwnerClass::Vm(Some(vm)) => Some(self.cache.vm_name(vm).0),
-            _ => None,
-        };
+        let namespace = namespace_of(self.cache, slot);
         if self.pool(block.cidr) {
             Some(OptOutKind::Pool)
         } else if namespace.is_some_and(|ns| self.object(OptOutKind::Namespace, ns)) {

@@ -19,6 +19,7 @@ use serde::Serialize;
 use crate::Error;
 use crate::args::ClusterArgs;
 use crate::commands::lock::information;
+use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 use crate::snapshot::{ClusterClient, is_our_lock};
 use crate::watch::pause;
@@ -54,6 +55,10 @@ pub struct SplitArgs {
     /// Show the resulting pools, and write nothing.
     #[arg(long)]
     pub dry_run: bool,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
 
     /// The cluster to connect to.
     #[command(flatten)]
@@ -209,6 +214,9 @@ fn run_on(
     }
     let parts = parts(&pool.key, &pool.value, number)?;
     let (missing, disabled) = missing(&pools, &pool, &parts)?;
+    if args.opt_outs.excludes_pool(cluster, &pool.key)? {
+        note(opt_out_warning(&pool.key, &parts));
+    }
     if !args.dry_run {
         // This comes last, so that nobody locks the datastore in vain.
         if information(cluster)?.value.ready != Some(false) {
@@ -225,6 +233,17 @@ fn run_on(
     let parts: Vec<PoolPart> = parts.collect();
     let text = args.output.render(&parts, |_| text(&pool.key, &parts))?;
     Ok(CommandResult::done(text))
+}
+
+/// Returns the warning for a pool that the configuration of an operator excludes by its name.
+fn opt_out_warning(pool: &str, parts: &[(String, IpNet)]) -> String {
+    let names: Vec<&str> = parts.iter().map(|(name, _)| name.as_str()).collect();
+    format!(
+        "warning: optOut.pools of the operator names pool {pool}, which the split deletes: to keep \
+         its addresses excluded from releases, add the new pools there before you remove the \
+         entry: {}",
+        names.join(", ")
+    )
 }
 
 fn text(pool: &str, parts: &[PoolPart]) -> String {

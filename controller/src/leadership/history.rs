@@ -1,12 +1,10 @@
 //! Stores the [history](crate::state::history) of the safeguards in an annotation of the Lease.
 
+use ipam_datastore::live::remembered::HISTORY;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 
 use crate::state::history::{History, Journal};
-
-/// Key of the annotation.
-const HISTORY: &str = "ipam-operator/history";
 
 /// Takes over the history in a Lease. `before` is the Lease as it was last seen.
 pub(super) fn inherit(journal: &Journal, lease: &Lease, before: Option<&Lease>) {

@@ -122,7 +122,9 @@ reasons! {
     OptOutInvalid "the annotated object"
         "The opt-out annotation is neither true nor false, and is treated as true";
     OptOutIneffective "the labelled or annotated object, else the operator's pod"
-        "A configured opt-out matches no object, or a label or annotation only looks like an opt-out";
+        "A configured opt-out matches no object and keeps nothing, or a label or annotation only looks like an opt-out";
+    OptOutWithoutObject "the operator's pod"
+        "A configured opt-out matches no object, but keeps the addresses or blocks that the message names";
     OtherCollectorActive "KubeControllersConfiguration"
         "Calico's kube-controllers is configured to release leaked addresses as well";
     BecameLeader "Lease"

@@ -1,4 +1,4 @@
-//! Reports opt-outs that protect less than their authors intended, each once.
+//! Reports opt-outs that may protect less or more than their authors intended, each once.
 
 use std::collections::BTreeSet;
 
@@ -6,13 +6,14 @@ use ipam_datastore::update::ResourceKind;
 
 use crate::observe::events::{EventAggregator, EventReason, Regarding};
 use crate::observe::snapshot::StateSnapshot;
-use crate::state::opt_outs::OptOutWarning;
+use crate::state::opt_outs::{ActiveOptOuts, KeepingEntry, OptOutEffects, OptOutWarning};
 
 /// Problems of opt-outs that were already reported.
 #[derive(Debug, Default)]
 pub(super) struct OptOutReporter {
     suspension: Option<String>,
     warnings: BTreeSet<OptOutWarning>,
+    keeping: Vec<KeepingEntry>,
 }
 
 impl OptOutReporter {
@@ -26,9 +27,44 @@ impl OptOutReporter {
         self.suspension = why;
     }
 
-    /// Reports new opt-outs without effect. All kinds must be synced.
+    /// Reports what opt-outs that match no object do, if that is new. All kinds must be synced.
     pub(super) fn warnings(&mut self, state: &StateSnapshot<'_>, events: &mut EventAggregator) {
-        let now = state.view.review.warnings(&state.policy.opt_outs);
+        let view = state.view;
+        let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &state.policy.opt_outs);
+        let effects = OptOutEffects::judge(&view.review, &opt_outs);
+        self.report_ineffective(effects.ineffective, events);
+        self.report_keeping(effects.keeping, events);
+    }
+
+    fn report_keeping(&mut self, now: Vec<KeepingEntry>, events: &mut EventAggregator) {
+        // The text is not compared, because it changes with every allocation.
+        let is_new = |entry: &&KeepingEntry| {
+            let mut known = self.keeping.iter();
+            !known.any(|known| known.entry == entry.entry && known.is_certain == entry.is_certain)
+        };
+        let new: Vec<&KeepingEntry> = now.iter().filter(is_new).collect();
+        for entry in &new {
+            if entry.is_certain {
+                tracing::info!(why = %entry.text, "opt-out applies without its object");
+            } else {
+                tracing::warn!(why = %entry.text, "opt-out may keep more than intended");
+            }
+        }
+        if !new.is_empty() {
+            let texts: Vec<&str> = now.iter().map(|entry| entry.text.as_str()).collect();
+            let text = format!("Opt-out without its object: {}", texts.join("; "));
+            let is_warning = now.iter().any(|entry| !entry.is_certain);
+            events.say(
+                Regarding::Own,
+                EventReason::OptOutWithoutObject,
+                is_warning,
+                text,
+            );
+        }
+        self.keeping = now;
+    }
+
+    fn report_ineffective(&mut self, now: Vec<OptOutWarning>, events: &mut EventAggregator) {
         let is_new = |warning: &OptOutWarning| !self.warnings.contains(warning);
         for warning in now.iter().filter(|warning| is_new(warning)) {
             tracing::warn!(why = %warning.text, "opt-out has no effect");

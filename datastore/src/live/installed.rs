@@ -1,6 +1,6 @@
 //! Finds the installed operators, and reads their configuration files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use ipam::StoreError;
@@ -8,6 +8,7 @@ use ipam::store::Freshness;
 use serde_json::Value;
 
 use super::admin::OPERATOR;
+use super::remembered::LeaseName;
 use super::response::Purpose;
 use super::store::{KubeStore, escaped};
 use crate::config_file;
@@ -29,6 +30,47 @@ pub struct InstalledConfigs {
     pub may_be_stopped: bool,
 }
 
+/// What is known of all operators in a cluster.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct InstalledOperators {
+    /// Their configuration files.
+    pub configs: InstalledConfigs,
+    /// The Leases that they use if they elect a leader.
+    pub leases: BTreeSet<LeaseName>,
+}
+
+/// A container that runs the operator.
+struct Instance {
+    namespace: String,
+    container: Value,
+    source: Option<Source>,
+}
+
+impl Instance {
+    /// Returns the name of the Lease. `file` is the text of the configuration file.
+    fn lease(&self, file: &str) -> LeaseName {
+        let file = config_file::parse(file).map_or(Value::Null, Value::Object);
+        let setting = |option: &str, key: &str| {
+            let variable = format!("IPAM_OPERATOR_{}", option.replace('-', "_").to_uppercase());
+            let variable = items(&self.container["env"]).rfind(|v| v["name"] == variable);
+            let places = [
+                flag(&self.container, option),
+                variable.and_then(|variable| variable["value"].as_str()),
+                file["leaderElection"][key].as_str(),
+                file[format!("leaderElection.{key}")].as_str(),
+            ];
+            let mut values = places.into_iter().flatten();
+            values.find(|value| !value.is_empty()).map(str::to_owned)
+        };
+        LeaseName {
+            namespace: setting("lease-namespace", "leaseNamespace")
+                .unwrap_or_else(|| self.namespace.clone()),
+            name: setting("lease-name", "leaseName").unwrap_or_else(|| "ipam-operator".into()),
+        }
+    }
+}
+
 /// Where an operator gets its configuration file from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
@@ -42,6 +84,14 @@ enum Source {
 /// namespace and name of the pod in which this program may be running: the operator may not read its
 /// ConfigMap, but has the file.
 pub async fn installed_configs(store: &KubeStore, own: Option<(&str, &str)>) -> InstalledConfigs {
+    installed_operators(store, own).await.configs
+}
+
+/// Does the same as [`installed_configs`], and also finds the names of the operators' Leases.
+pub async fn installed_operators(
+    store: &KubeStore,
+    own: Option<(&str, &str)>,
+) -> InstalledOperators {
     let mut lists = vec![("Deployment", "/apis/apps/v1/deployments", String::new())];
     let pods = |by, selector| {
         (
@@ -55,7 +105,8 @@ pub async fn installed_configs(store: &KubeStore, own: Option<(&str, &str)>) -> 
     lists.extend(own_fields.iter().map(|own| pods("fieldSelector", own)));
 
     let mut sources = BTreeMap::<Source, Option<PathBuf>>::new();
-    let (mut installed, mut is_found) = (InstalledConfigs::default(), false);
+    let mut installed = InstalledConfigs::default();
+    let mut instances = Vec::new();
     for (kind, path, selector) in lists {
         let mut take = |object: Value| {
             let (metadata, spec) = (&object["metadata"], &object["spec"]);
@@ -63,8 +114,13 @@ pub async fn installed_configs(store: &KubeStore, own: Option<(&str, &str)>) -> 
             let pod = spec.pointer("/template/spec").unwrap_or(spec);
             let has_ended = matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed");
             for container in items(&pod["containers"]).filter(|c| !has_ended && is_operator(c)) {
-                is_found = true;
-                let Some((source, file)) = source(namespace, pod, container) else {
+                let found = source(namespace, pod, container);
+                instances.push(Instance {
+                    namespace: namespace.into(),
+                    container: container.clone(),
+                    source: found.as_ref().map(|(source, _)| source.clone()),
+                });
+                let Some((source, file)) = found else {
                     continue;
                 };
                 let local = sources.entry(source).or_default();
@@ -85,16 +141,28 @@ pub async fn installed_configs(store: &KubeStore, own: Option<(&str, &str)>) -> 
             }
         }
     }
-    installed.may_be_stopped &= !is_found;
+    installed.may_be_stopped &= instances.is_empty();
+    let mut texts = BTreeMap::new();
     for (source, local) in sources {
-        let (place, read) = read(store, source).await;
+        let (place, read) = read(store, source.clone()).await;
         let read = read.or_else(|why| match local {
             Some(file) => config_file::read(&file).map_err(|e| format!("{why}; {e}")),
             None => Err(why),
         });
+        texts.insert(source, read.clone().unwrap_or_default());
         installed.files.insert(place, read);
     }
-    installed
+    let lease = |instance: &Instance| {
+        let file = instance
+            .source
+            .as_ref()
+            .and_then(|source| texts.get(source));
+        instance.lease(file.map_or("", String::as_str))
+    };
+    InstalledOperators {
+        configs: installed,
+        leases: instances.iter().map(lease).collect(),
+    }
 }
 
 /// Returns the description of a source, and its text.
@@ -133,6 +201,17 @@ fn words(container: &Value) -> Vec<&str> {
     all.map(text).collect()
 }
 
+/// Returns the value that the arguments of a container give to a long option.
+fn flag<'a>(container: &'a Value, option: &str) -> Option<&'a str> {
+    let words = words(container);
+    words.iter().enumerate().find_map(|(at, word)| {
+        match word.strip_prefix("--")?.strip_prefix(option)? {
+            "" => words.get(at + 1).copied(),
+            rest => rest.strip_prefix('='),
+        }
+    })
+}
+
 /// Returns whether a container runs the operator on the cluster. Other projects have the same name,
 /// but not the command `run`, which is the default of the image.
 fn is_operator(container: &Value) -> bool {
@@ -155,13 +234,8 @@ fn is_operator(container: &Value) -> bool {
 fn source(namespace: &str, pod: &Value, container: &Value) -> Option<(Source, Option<PathBuf>)> {
     const VARIABLE: &str = "IPAM_OPERATOR_CONFIG";
     let other = |what: String| Source::Other(namespace.into(), what);
-    let words = words(container);
-    let flag = words.iter().enumerate().find_map(|(at, word)| match *word {
-        "--config" => words.get(at + 1).copied(),
-        word => word.strip_prefix("--config="),
-    });
     let variable = items(&container["env"]).rfind(|variable| variable["name"] == VARIABLE);
-    let file = match (flag, variable) {
+    let file = match (flag(container, "config"), variable) {
         (Some(file), _) => file,
         (None, Some(variable)) if variable["valueFrom"].is_null() => text(&variable["value"]),
         (None, None) if items(&container["envFrom"]).next().is_none() => "",
@@ -245,6 +319,29 @@ mod tests {
                 None => "none".into(),
             };
             assert_eq!(found, want, "{container}");
+        }
+    }
+
+    #[test]
+    fn the_lease_is_named_by_arguments_then_variables_then_the_file() {
+        let file = "leaderElection: {leaseName: nested}\nleaderElection.leaseNamespace: dotted";
+        let variable = json!([{"name": "IPAM_OPERATOR_LEASE_NAME", "value": "variable"}]);
+        for (container, file, want) in [
+            (json!({}), "", "ns/ipam-operator"),
+            (json!({}), file, "dotted/nested"),
+            (json!({"env": variable}), file, "dotted/variable"),
+            (
+                json!({"args": ["--lease-namespace=a", "--lease-name", "b"], "env": variable}),
+                file,
+                "a/b",
+            ),
+        ] {
+            let instance = Instance {
+                namespace: "ns".into(),
+                container,
+                source: None,
+            };
+            assert_eq!(instance.lease(file).to_string(), want);
         }
     }
 

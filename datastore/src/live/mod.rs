@@ -51,6 +51,7 @@ pub mod presence;
 mod protobuf;
 mod quarantine;
 pub mod recheck;
+pub mod remembered;
 pub mod response;
 pub mod sandboxes;
 mod selection;

@@ -1,5 +1,5 @@
-//! Finds opt-outs that protect nothing: entries of the configuration that match no object, and
-//! labels and annotations that only look like an opt-out.
+//! Finds entries of the configuration that match no object, and labels and annotations that only
+//! look like an opt-out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +31,34 @@ pub struct OptOutWarning {
     pub object: Option<(ResourceKind, String)>,
     /// Description, which names the object or entry.
     pub text: String,
+}
+
+/// An entry of the configuration that matches no object.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Unmatched<'a> {
+    /// A name that no object of its kind has.
+    Name(OptOutKind, &'a str),
+    /// A CIDR outside of all pools.
+    Cidr(IpNet),
+}
+
+impl Unmatched<'_> {
+    /// Returns the key with the entry.
+    pub(super) fn label(self) -> String {
+        match self {
+            Self::Name(kind, name) => format!("{}: \"{name}\"", kind.key()),
+            Self::Cidr(net) => format!("{}: {net}", OptOutKind::Cidr.key()),
+        }
+    }
+
+    pub(super) fn warning(self) -> OptOutWarning {
+        let label = self.label();
+        let text = match self {
+            Self::Name(kind, _) => format!("{label} matches no existing {}", kind.as_str()),
+            Self::Cidr(_) => format!("{label} is outside of all pools"),
+        };
+        OptOutWarning { object: None, text }
+    }
 }
 
 impl OptOutReview {
@@ -70,31 +98,39 @@ impl OptOutReview {
         }
     }
 
-    /// Returns the warnings. Entries are compared only with kinds of which an object is known,
-    /// because a dump may lack a kind.
+    /// Returns a warning for each stray key, and for each entry that matches no object. Such an
+    /// entry may still keep addresses, which [`OptOutEffects`](super::OptOutEffects) tells.
     pub fn warnings(&self, configured: &OptOuts) -> Vec<OptOutWarning> {
-        let general = |text| OptOutWarning { object: None, text };
-        let mut warnings = Vec::new();
+        let unmatched = self.unmatched(configured).into_iter();
+        let entries = unmatched.map(Unmatched::warning);
+        entries.chain(self.stray_warnings()).collect()
+    }
+
+    /// Returns the entries that match no object. They are compared only with kinds of which an
+    /// object is known, because a dump may lack a kind.
+    pub(super) fn unmatched<'a>(&self, configured: &'a OptOuts) -> Vec<Unmatched<'a>> {
+        let mut unmatched = Vec::new();
         for (kind, names) in self.names.iter().filter(|(_, names)| !names.is_empty()) {
             let entries = configured.names(*kind).into_iter().flatten();
-            warnings.extend(entries.filter(|e| !names.contains(*e)).map(|entry| {
-                let (key, kind) = (kind.key(), kind.as_str());
-                general(format!("{key}: \"{entry}\" matches no existing {kind}"))
-            }));
+            let missing = entries.filter(|entry| !names.contains(*entry));
+            unmatched.extend(missing.map(|entry| Unmatched::Name(*kind, entry)));
         }
-        let outside = |net: &&IpNet| {
-            !self.pools.is_empty() && !self.pools.values().any(|pool| overlap(*pool, **net))
+        let is_outside = |net: &IpNet| {
+            !self.pools.is_empty() && !self.pools.values().any(|pool| overlap(*pool, *net))
         };
-        warnings.extend(configured.nets.iter().filter(outside).map(|net| {
-            let key = OptOutKind::Cidr.key();
-            general(format!("{key}: {net} is outside of all pools"))
-        }));
+        let outside = configured.nets.iter().copied().filter(is_outside);
+        unmatched.extend(outside.map(Unmatched::Cidr));
+        unmatched
+    }
+
+    pub(super) fn stray_warnings(&self) -> Vec<OptOutWarning> {
+        let mut warnings = Vec::new();
         for (kind, objects) in &self.stray {
             let named = objects.iter().take(NAMED);
             warnings.extend(named.map(|(name, keys)| stray(*kind, name, keys)));
             if objects.len() > NAMED {
                 let text = format!("further {kind} have labels or annotations without effect");
-                warnings.push(general(text));
+                warnings.push(OptOutWarning { object: None, text });
             }
         }
         warnings
