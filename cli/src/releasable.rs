@@ -1,6 +1,7 @@
 //! What every command asks before it releases an address, or advises its release.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam::model::ConfigKind;
@@ -71,6 +72,12 @@ impl Loaded {
             Some(handle) => *units.entry(handle).or_insert_with(decide),
             None => decide(),
         }
+    }
+
+    /// Returns whether something keeps a leaked allocation of an address.
+    pub(crate) fn keeps(&self, units: &mut UnitStates, ip: IpAddr) -> bool {
+        let mut allocations = self.cache.allocations_at(ip);
+        allocations.any(|(at, ..)| self.obstacle(units, at).is_some())
     }
 
     /// Returns whether the IPAM configuration is invalid or cannot be decoded. The operator then

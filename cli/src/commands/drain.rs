@@ -37,6 +37,7 @@ pub use self::room::RoomElsewhere;
 pub use self::steps::Step;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::placement::pool_or_cidr;
 use crate::snapshot::{Loaded, loaded_kinds, read_every_allocation};
@@ -68,6 +69,10 @@ pub struct DrainArgs {
     /// Options for verdicts and grace periods.
     #[command(flatten)]
     pub judging: GracePeriodArgs,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
 
     /// Source of the objects.
     #[command(flatten)]
@@ -215,6 +220,8 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
     let look = |loaded: &mut Loaded| {
         let now = args.judging.now();
         loaded.cache.set_time(Some(now));
+        // `ipamctl release` reports the problems of opt-outs itself.
+        drop(args.opt_outs.apply(loaded)?);
         assess(args, loaded, now)
     };
     watched_until_solved(&args.watch, || {

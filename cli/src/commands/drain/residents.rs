@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::pool::{Drained, Edits};
 use crate::output::Item;
+use crate::releasable::UnitStates;
 use crate::snapshot::Loaded;
 
 /// What moves a user of a pool to another one.
@@ -57,6 +58,8 @@ pub enum Remedy {
     WindowsBlock,
     /// The addresses are leaked.
     Leaked,
+    /// The addresses are leaked, but something prevents their release.
+    Kept,
     /// It is uncertain what uses the addresses.
     Unknown,
 }
@@ -155,6 +158,7 @@ struct Search<'a> {
     used: BTreeSet<IpAddr>,
     of_pods: BTreeMap<PodId, BTreeSet<IpAddr>>,
     moves: Moves<'a>,
+    units: UnitStates,
 }
 
 impl<'a> Residents<'a> {
@@ -169,6 +173,7 @@ impl<'a> Residents<'a> {
             used: BTreeSet::new(),
             of_pods: BTreeMap::new(),
             moves: Moves::default(),
+            units: UnitStates::new(),
         };
         for (_, block) in loaded
             .cache
@@ -262,6 +267,9 @@ impl<'a> Search<'a> {
             }
             // The reservation ends with its node.
             (OwnerClass::Windows, _) => return,
+            _ if is_leaked && self.loaded.keeps(&mut self.units, ip) => {
+                self.entry(Remedy::Kept, ["", "", ""]).addresses.insert(ip);
+            }
             _ if is_leaked => drop(
                 self.entry(Remedy::Leaked, ["", "", ""])
                     .addresses

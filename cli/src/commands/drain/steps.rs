@@ -128,6 +128,11 @@ impl Remedy {
                 "leaked",
                 "Release the leaked addresses, or wait for the operator",
             ],
+            Self::Kept => [
+                "kept",
+                "Neither the operator nor `ipamctl release` releases these leaked addresses. Find \
+                 out what keeps them, and remove the cause",
+            ],
             Self::Unknown => [
                 "unknown",
                 "Find out what uses the addresses without a known owner. If nothing does, \
@@ -278,7 +283,7 @@ impl<'a> Plan<'a> {
                         .fold(self.ipamctl("release"), |c, ip| c.words(ip))
                 })
                 .collect(),
-            Remedy::Unknown => Vec::from_iter(
+            Remedy::Kept | Remedy::Unknown => Vec::from_iter(
                 addresses()
                     .next()
                     .map(|ip| self.ipamctl("explain").words(&ip)),

@@ -19,7 +19,7 @@ fn table(residents: &[Resident], screen: &Screen) -> String {
     ]);
     for resident in residents {
         let (object, members) = match resident.remedy {
-            Remedy::Leaked | Remedy::Unknown => {
+            Remedy::Leaked | Remedy::Kept | Remedy::Unknown => {
                 let addresses = resident.addresses.iter().map(ToString::to_string);
                 ("-".into(), addresses.collect())
             }
