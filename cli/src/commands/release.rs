@@ -10,6 +10,8 @@
 mod candidates;
 mod evidence;
 mod reports;
+#[cfg(test)]
+mod tests;
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::net::IpAddr;

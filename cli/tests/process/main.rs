@@ -21,6 +21,7 @@ mod other_ipam;
 mod permissions;
 mod pools;
 mod problems;
+mod releases;
 mod repair;
 mod room;
 mod runbooks;

@@ -9,7 +9,7 @@ use crate::live::Lab;
 use crate::permissions::authorized;
 use crate::shell::{GROUPS, NOW, folder, ipamctl, name, result, run};
 
-fn config(body: &str) -> NamedTempFile {
+pub fn config(body: &str) -> NamedTempFile {
     let file = NamedTempFile::new().expect("a file");
     let text = format!("apiVersion: ipam-operator/v1\nkind: OperatorConfig\n{body}");
     std::fs::write(file.path(), text).expect("written");
