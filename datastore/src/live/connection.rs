@@ -33,6 +33,7 @@ mod kubeconfig;
 mod oidc;
 mod plugin;
 mod proxy;
+mod sources;
 mod streams;
 
 /// Timeout of a write and of a read of one object.
@@ -55,8 +56,8 @@ const READ_ATTEMPTS: usize = 3;
 /// Configuration of the access to the API server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// Path of a kubeconfig file; `None` for `KUBECONFIG`, `~/.kube/config` or the pod's service
-    /// account.
+    /// Path of a kubeconfig file; `None` for `KUBECONFIG`, or else `~/.kube/config`. The pod's
+    /// service account is used only if none of them is configured.
     pub kubeconfig: Option<PathBuf>,
     /// Context of the kubeconfig; `None` for the current context.
     pub context: Option<String>,

@@ -23,17 +23,15 @@ pub(super) async fn client(access: Access, reuse: Reuse) -> NewClient {
 }
 
 async fn create(mut access: Access, reuse: Reuse) -> Result<(Client, Endpoint), String> {
-    let mut config = match kubeconfig::select(&access) {
-        Ok(mut selected) => {
-            let (server, named) = (&selected.config.cluster_url, selected.proxy.as_deref());
-            selected.config.proxy_url = proxy::select(server, named)?;
-            access.context = Some(selected.context);
-            selected.config
+    let mut config = match kubeconfig::load_context(&access).map_err(|e| chain(&e))? {
+        Some(mut context) => {
+            let server = &context.config.cluster_url;
+            context.config.proxy_url = proxy::select(server, context.proxy.as_deref())?;
+            access.context = Some(context.name);
+            context.config
         }
-        // A pod has a service account instead.
-        Err(file) if access == Access::default() => Config::incluster()
-            .map_err(|pod| format!("no kubeconfig: {file}; no service account: {}", chain(&pod)))?,
-        Err(e) => return Err(e),
+        None => Config::incluster()
+            .map_err(|e| format!("no kubeconfig, and no service account: {}", chain(&e)))?,
     };
     let endpoint = Endpoint {
         context: access.context.clone().unwrap_or_default(),

@@ -3,38 +3,86 @@
 //! `Config::from_custom_kubeconfig` of kube does the same, but cannot be kept from reading the
 //! proxy variables, and fails on values of `NO_PROXY` that kubectl accepts.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use ipam::error::chain;
 use kube::Config;
-use kube::config::{Cluster, ExecAuthCluster, Kubeconfig, KubeconfigError};
+use kube::config::{Cluster, ExecAuthCluster, Kubeconfig};
 
 use super::Access;
+use super::sources::Source;
+
+/// Why a kubeconfig cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KubeconfigError {
+    #[error("the variable KUBECONFIG names {}, which does not exist", .0.display())]
+    NoListedFile(OsString),
+    #[error("failed to read the kubeconfig {}", .0.display())]
+    Read(PathBuf, #[source] std::io::Error),
+    #[error("the kubeconfig {} is invalid", .0.display())]
+    Invalid(PathBuf),
+    #[error("the kubeconfig {} is invalid at line {line}, column {column}", path.display())]
+    InvalidAt {
+        path: PathBuf,
+        line: u64,
+        column: u64,
+    },
+    #[error("failed to merge the kubeconfig {}", .0.display())]
+    Merge(PathBuf, #[source] Box<kube::config::KubeconfigError>),
+    #[error("the kubeconfig has no current context: name one with --context")]
+    NoCurrentContext,
+    #[error("the kubeconfig has no context {0:?}")]
+    UnknownContext(String),
+    #[error("the kubeconfig has no cluster {0:?}")]
+    UnknownCluster(String),
+    #[error("the cluster in the kubeconfig has no server")]
+    NoServer,
+    #[error("{0:?} is no URL")]
+    InvalidServer(String, #[source] http::uri::InvalidUri),
+    #[error("the certificate authority of {0} is invalid")]
+    InvalidAuthority(String, #[source] pem::PemError),
+    #[error(transparent)]
+    UnreadableAuthority(Box<kube::config::KubeconfigError>),
+}
 
 /// What a context of a kubeconfig selects.
-pub(super) struct Selected {
+pub(super) struct ResolvedContext {
     /// Name of the context.
-    pub context: String,
+    pub name: String,
     /// Configuration of a client, without a proxy.
     pub config: Config,
     /// `proxy-url` of the cluster.
     pub proxy: Option<String>,
 }
 
-pub(super) fn select(access: &Access) -> Result<Selected, String> {
-    let file = match &access.kubeconfig {
-        Some(path) => Kubeconfig::read_from(path),
-        None => Kubeconfig::read(),
-    };
-    let file = file.map_err(|e| unreadable(access, &e))?;
-    let name = (access.context.clone().or(file.current_context))
-        .ok_or("the kubeconfig has no current context")?;
+/// Loads the context that `access` selects. Returns `None` only if nothing is configured, so that
+/// the service account of a pod may be used: after a mistake, that would be another cluster.
+pub(super) fn load_context(access: &Access) -> Result<Option<ResolvedContext>, KubeconfigError> {
+    load_context_from(&Source::find(access), access.context.as_deref())
+}
+
+fn load_context_from(
+    source: &Source,
+    wanted: Option<&str>,
+) -> Result<Option<ResolvedContext>, KubeconfigError> {
+    let file = source.read()?;
+    if file.is_none() && wanted.is_none() {
+        return Ok(None);
+    }
+    resolve(file.unwrap_or_default(), wanted).map(Some)
+}
+
+fn resolve(file: Kubeconfig, wanted: Option<&str>) -> Result<ResolvedContext, KubeconfigError> {
+    let name = wanted.map(str::to_owned).or(file.current_context);
+    let name = name.ok_or(KubeconfigError::NoCurrentContext)?;
     let context = file.contexts.into_iter().find(|c| c.name == name);
-    let context = (context.and_then(|c| c.context))
-        .ok_or_else(|| format!("the kubeconfig has no context {name:?}"))?;
+    let Some(context) = context.and_then(|c| c.context) else {
+        return Err(KubeconfigError::UnknownContext(name));
+    };
     let cluster = file.clusters.iter().find(|c| c.name == context.cluster);
-    let cluster = (cluster.and_then(|c| c.cluster.as_ref()))
-        .ok_or_else(|| format!("the kubeconfig has no cluster {:?}", context.cluster))?;
+    let Some(cluster) = cluster.and_then(|c| c.cluster.as_ref()) else {
+        return Err(KubeconfigError::UnknownCluster(context.cluster));
+    };
     let mut config = config_of(cluster)?;
     if let Some(namespace) = context.namespace {
         config.default_namespace = namespace;
@@ -46,43 +94,30 @@ pub(super) fn select(access: &Access) -> Result<Selected, String> {
     if let Some(exec) = &mut config.auth_info.exec
         && exec.provide_cluster_info
     {
-        exec.cluster = Some(cluster.try_into().map_err(|e| chain(&e))?);
+        exec.cluster = Some(load_authority(cluster)?);
     }
-    Ok(Selected {
-        context: name,
+    Ok(ResolvedContext {
+        name,
         config,
         proxy: cluster.proxy_url.clone(),
     })
 }
 
-/// Describes an error. The parser's own message quotes lines of the file, which may hold tokens.
-fn unreadable(access: &Access, error: &KubeconfigError) -> String {
-    let KubeconfigError::Parse(error) = error else {
-        return chain(error);
-    };
-    // The error does not name its file. A pipe cannot be read again.
-    let mut files = files(access);
-    if files.len() > 1 {
-        files.retain(|path| {
-            path.is_file() && matches!(Kubeconfig::read_from(path), Err(KubeconfigError::Parse(_)))
-        });
-    }
-    let file = files.first().map(|path| format!(" {}", path.display()));
-    let place =
-        (error.location()).map(|at| format!(" at line {}, column {}", at.line(), at.column()));
-    let (file, place) = (file.unwrap_or_default(), place.unwrap_or_default());
-    format!("the kubeconfig{file} is invalid{place}")
+/// Returns a cluster with the content of its certificate authority.
+fn load_authority(cluster: &Cluster) -> Result<ExecAuthCluster, KubeconfigError> {
+    ExecAuthCluster::try_from(cluster).map_err(|e| KubeconfigError::UnreadableAuthority(e.into()))
 }
 
 /// Returns the configuration of an anonymous client of a server, without a proxy.
-pub(super) fn config_of(cluster: &Cluster) -> Result<Config, String> {
-    let server = (cluster.server.as_ref()).ok_or("the cluster in the kubeconfig has no server")?;
+pub(super) fn config_of(cluster: &Cluster) -> Result<Config, KubeconfigError> {
+    let server = cluster.server.as_ref().ok_or(KubeconfigError::NoServer)?;
     let url = server.parse();
-    let mut config = Config::new(url.map_err(|e| format!("{server:?} is no URL: {e}"))?);
-    let loaded = ExecAuthCluster::try_from(cluster).map_err(|e| chain(&e))?;
+    let url = url.map_err(|e| KubeconfigError::InvalidServer(server.clone(), e))?;
+    let mut config = Config::new(url);
+    let loaded = load_authority(cluster)?;
     if let Some(bundle) = loaded.certificate_authority_data {
         let all = pem::parse_many(bundle)
-            .map_err(|e| format!("the certificate authority of {server} is invalid: {e}"))?;
+            .map_err(|e| KubeconfigError::InvalidAuthority(server.clone(), e))?;
         let certificates = all.into_iter().filter(|part| part.tag() == "CERTIFICATE");
         config.root_cert = Some(certificates.map(pem::Pem::into_contents).collect());
     }
@@ -92,12 +127,54 @@ pub(super) fn config_of(cluster: &Cluster) -> Result<Config, String> {
     Ok(config)
 }
 
-/// Returns the files that [`select`] reads.
-pub(super) fn files(access: &Access) -> Vec<PathBuf> {
-    let listed = std::env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty());
-    match (&access.kubeconfig, listed) {
-        (Some(path), _) => vec![path.clone()],
-        (None, Some(paths)) => std::env::split_paths(&paths).collect(),
-        (None, None) => Vec::from_iter(std::env::home_dir().map(|home| home.join(".kube/config"))),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: &str = "current-context: c\n\
+        clusters: [{name: c, cluster: {server: 'http://127.0.0.1:1'}}]\n\
+        contexts: [{name: c, context: {cluster: c}}]\n";
+
+    /// Returns what is used with this `~/.kube/config`, `KUBECONFIG` and `--context`.
+    fn decision(default: Option<&str>, variable: Option<&str>, context: Option<&str>) -> String {
+        let home = tempfile::tempdir().expect("a folder");
+        if let Some(text) = default {
+            std::fs::create_dir(home.path().join(".kube")).expect("created");
+            std::fs::write(home.path().join(".kube/config"), text).expect("written");
+        }
+        let variable = variable.map(OsString::from);
+        let source = Source::choose(&Access::default(), variable, Some(home.path().into()));
+        match load_context_from(&source, context) {
+            Ok(Some(context)) => format!("context {}", context.name),
+            Ok(None) => "service account".into(),
+            Err(e) => e.to_string(),
+        }
+    }
+
+    #[test]
+    fn the_service_account_is_used_if_nothing_is_configured() {
+        let blank = "clusters: null\ncontexts: null\ncurrent-context: \"\"\n";
+        for default in [None, Some(""), Some(blank)] {
+            assert_eq!(decision(default, None, None), "service account");
+            assert_eq!(decision(default, Some(""), None), "service account");
+        }
+        assert_eq!(decision(Some(GOOD), Some(""), None), "context c");
+    }
+
+    #[test]
+    fn no_mistake_selects_the_service_account() {
+        let without_current = GOOD.replace("current-context: c", "current-context: ''");
+        let without_cluster = GOOD.replace("cluster: c}", "cluster: d}");
+        for (found, want) in [
+            (decision(Some("a: ["), None, None), "is invalid"),
+            (decision(Some(&without_current), None, None), "no current"),
+            (decision(Some(&without_cluster), None, None), "no cluster"),
+            (decision(None, None, Some("c")), "no context"),
+            (decision(Some(GOOD), Some("/no/file"), None), "not exist"),
+            (decision(None, Some(":"), None), "not exist"),
+            (decision(None, Some("/dev/null"), None), "no current"),
+        ] {
+            assert!(found.contains(want), "{want}: {found}");
+        }
     }
 }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::credentials::Credential;
+use super::sources::Source;
 use super::{Access, client, kubeconfig, proxy};
 use crate::files::write_file;
 
@@ -34,7 +35,8 @@ type Settings = HashMap<String, String>;
 /// Returns the ID token of the kubeconfig, after a refresh if it has expired.
 pub(super) async fn credential(access: &Access) -> Result<Credential, String> {
     let _only = REFRESHING.lock().await;
-    let provider = kubeconfig::select(access)?.config.auth_info.auth_provider;
+    let context = kubeconfig::load_context(access).map_err(|e| chain(&e))?;
+    let provider = context.and_then(|context| context.config.auth_info.auth_provider);
     let mut settings = provider.map(|p| p.config).unwrap_or_default();
     settings.retain(|_, value| !value.is_empty());
     let stored = settings.get(ID_TOKEN).map(|token| of_token(token));
@@ -135,7 +137,8 @@ async fn ask(
             certificate_authority: settings.get("idp-certificate-authority").cloned(),
             certificate_authority_data: settings.get("idp-certificate-authority-data").cloned(),
             ..Cluster::default()
-        })?;
+        })
+        .map_err(|e| chain(&e))?;
         config.proxy_url = proxy::select(&uri, None)?;
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let request = request.uri(path).body(body.into_bytes().into());
@@ -157,7 +160,7 @@ async fn ask(
 /// Replaces old tokens by new ones in the kubeconfig, and keeps the rest of its text.
 fn store(access: &Access, changes: &[(&str, &str)]) -> Result<(), String> {
     let mut stored = Err("the kubeconfig no longer contains the old token".into());
-    for path in kubeconfig::files(access) {
+    for path in Source::find(access).files() {
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         if !changes.iter().any(|(old, _)| text.contains(old)) {
             continue;
