@@ -38,6 +38,8 @@ pub(super) struct Owners {
     /// Homes of the objects of the dump.
     pub present: Homes,
     blocks: BTreeSet<BlockCidr>,
+    /// Nodes that own a block or an allocation.
+    hosts: Names,
     /// Names of the `Node` objects.
     nodes: Names,
     /// Nodes of unfinished pods.
@@ -84,7 +86,13 @@ impl Owners {
         match update {
             Update::Block(RowEvent::Put(row)) => {
                 self.blocks.insert(row.key);
+                if let Some(ipam::Owner::Host(host)) = row.value.owner() {
+                    self.hosts.insert(host);
+                }
                 for (owner, node) in owners_of(row) {
+                    if let Some(node) = node {
+                        add(&mut self.hosts, node);
+                    }
                     match owner {
                         OwnerClass::Pod((namespace, _)) => {
                             add(&mut self.named.pods, namespace);
@@ -117,6 +125,20 @@ impl Owners {
             _ => {}
         }
     }
+
+    /// Returns the nodes that a selection of both Nodes and pods seems to have left out. Each of
+    /// them looks like a deleted node, so only the numbers tell: they are the majority, or the dump
+    /// has the form that the selection of a single node gives it.
+    fn unselected_nodes(&self) -> Names {
+        let shown = &self.nodes | &self.present.nodes;
+        let absent = without(&self.hosts, &shown);
+        let is_of_one_node = shown.len() == 1 && self.host_network;
+        if is_of_one_node || absent.len() > shown.len() {
+            absent
+        } else {
+            Names::new()
+        }
+    }
 }
 
 impl Loader<'_> {
@@ -135,6 +157,11 @@ impl Loader<'_> {
         let mut unknown = Homes::default();
         if trusted.pods == Trust::Full && !self.is_complete("Pod") {
             (unknown.pods, unknown.nodes) = self.homes_without_pods();
+        }
+        // If either kind is complete, a node that has neither object was deleted.
+        let may_be_selection = !self.is_complete("Node") && !self.is_complete("Pod");
+        if may_be_selection && (trusted.nodes || trusted.pods != Trust::Nothing) {
+            unknown.nodes.extend(self.doubt_unselected_nodes());
         }
         let vm_kinds = ["VirtualMachine", "VirtualMachineInstance"];
         let [vms, vmis] = vm_kinds.map(|kind| !self.is_complete(kind));
@@ -186,6 +213,25 @@ impl Loader<'_> {
         for node in nodes {
             (self.sink)(Update::Node(node, Lookup::Unsure));
         }
+    }
+
+    /// Reports the nodes as uncertain that the dump seems to have left out together with their pods,
+    /// and returns them.
+    fn doubt_unselected_nodes(&mut self) -> Names {
+        let nodes = self.owners.unselected_nodes();
+        if nodes.is_empty() {
+            return nodes;
+        }
+        self.gaps.extend(["Node", "Pod"]);
+        self.notes.push(format!(
+            "the dump has no Node and no pod of {}, as if it had been limited to some nodes: their \
+             addresses are unknown (if these nodes were deleted, add --complete Node)",
+            listed("node", &nodes)
+        ));
+        for node in &nodes {
+            (self.sink)(Update::Node(node.clone(), Lookup::Unsure));
+        }
+        nodes
     }
 
     /// Returns the namespaces and the nodes whose pods are unknown, and adds notes.
