@@ -33,7 +33,25 @@ fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
 
+/// Returns whether `calicoctl cluster diags` has written a file with the output of a program on a
+/// node, or with the error of reaching it. The objects of such a bundle are all in `cluster/`.
+fn is_node_diagnostics(path: &str) -> bool {
+    let parts: Vec<&str> = path.split(['/', '\\']).collect();
+    (0..parts.len()).any(|start| match parts[start..] {
+        [root, "nodes" | "links", _, _, ..] if root.starts_with("calico-diagnostics-") => true,
+        // The folder of the bundle may have been renamed. Velero has `resources/nodes/cluster/NAME`.
+        ["nodes", node, file, ..] => node != "cluster" && file.starts_with("bpf-"),
+        _ => false,
+    })
+}
+
 impl Look {
+    const NO_OBJECTS: Self = Self {
+        is_wanted: false,
+        is_data: false,
+        resembles: false,
+    };
+
     /// Looks at a member. An error of reading takes the place of its text.
     pub fn at(member: &mut Member<'_>) -> Self {
         let name = file_name(member.name).to_lowercase();
@@ -57,6 +75,9 @@ impl Look {
         let is_promising =
             || !is_attributes && !is_log && (is_only_compressed || !kinds_of_path(path).is_empty());
         let Ok(text) = &mut member.text else {
+            if is_node_diagnostics(path) {
+                return Self::NO_OBJECTS;
+            }
             look.is_wanted |= is_promising();
             return look;
         };
@@ -67,6 +88,9 @@ impl Look {
         let start = text.buffered();
         let has = |word: &str| memmem::find(start, word.as_bytes()).is_some();
         look.resembles = has("apiVersion") || has("items") && has("metadata");
+        if !look.resembles && is_node_diagnostics(path) {
+            return Self::NO_OBJECTS;
+        }
         look.is_wanted = match (member.origin.is_chosen(), is_data) {
             (true, _) => true,
             (false, true) => look.resembles || has("metadata") || start.len() < AHEAD,
@@ -176,6 +200,24 @@ pub(super) fn kinds_of_path(path: &str) -> BTreeSet<&'static str> {
         .into_iter()
         .filter(|kind| path_names(path, kind))
         .collect()
+}
+
+/// Returns the kind whose resource is the whole name of a file, as in `pods.yaml` or
+/// `ippools.crd.projectcalico.org.yaml`. A longer name, such as `pods-1.yaml`, may be that of a part.
+pub(super) fn kind_of_file(path: &str) -> Option<&'static str> {
+    let name = file_name(path).to_lowercase();
+    let (stem, _extension) = name.rsplit_once('.')?;
+    let (resource, group) = stem.split_once('.').unwrap_or((stem, ""));
+    let groups = [
+        "",
+        "crd.projectcalico.org",
+        "projectcalico.org",
+        "kubevirt.io",
+    ];
+    if !groups.contains(&group) {
+        return None;
+    }
+    KINDS.into_iter().find(|kind| is_name(resource, kind))
 }
 
 /// What an error of kubectl says.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use ipam_accounting::plural::quantity;
 
-use super::super::bundle::{Failure, Look, kinds_of_path, path_names};
+use super::super::bundle::{Failure, Look, kind_of_file, kinds_of_path, path_names};
 use super::super::error::DumpError;
 use super::super::mark::{KINDS, tracked};
 use super::Loader;
@@ -111,6 +111,10 @@ pub(super) struct Losses {
     remarks: (u64, Option<String>),
     shortfalls: Vec<Shortfall>,
     lost: Kinds,
+    /// Errors that are all that a file has, where neither they nor its path name a kind.
+    unattributed: Vec<String>,
+    /// Kinds that have a file of their own with a whole list.
+    listed: Kinds,
     /// Number of losses that have no note of their own.
     further: u64,
     /// Why the first text that the user has named has no objects.
@@ -149,14 +153,17 @@ impl Losses {
             match Failure::of(&error.why) {
                 Failure::NotServed(kinds) => expected.retain(|kind| !kinds.contains(kind)),
                 Failure::Of(kinds) => self.lose(kinds, error.to_string()),
-                Failure::Unknown => self.lose(text.suspects(), error.to_string()),
+                Failure::Unknown => self.lose_unnamed(text, has_objects, error.to_string()),
             }
         }
         if has_status {
-            self.lose(
-                text.suspects(),
-                format!("{} has an error of the API server", text.name),
-            );
+            let why = format!("{} has an error of the API server", text.name);
+            self.lose_unnamed(text, has_objects, why);
+        }
+        if has_lists && !has_status && outline.errors.is_empty() && text.flaw.is_none() {
+            let kind = kind_of_file(&text.name);
+            self.listed
+                .extend(kind.filter(|kind| text.kinds.iter().all(|other| other == kind)));
         }
         match text.error().filter(|_| text.is_damaged || has_objects) {
             Some(error) if text.origin.is_chosen() => return Err(error),
@@ -180,6 +187,15 @@ impl Losses {
         Ok(text.flaw.is_some())
     }
 
+    /// Records an error that names no resource.
+    fn lose_unnamed(&mut self, text: &TextState, has_objects: bool, why: String) {
+        if has_objects || !kinds_of_path(&text.name).is_empty() {
+            self.lose(text.suspects(), why);
+        } else {
+            self.unattributed.push(why);
+        }
+    }
+
     fn lose(&mut self, kinds: Kinds, why: String) {
         if self.shortfalls.len() >= LISTED && kinds.is_subset(&self.lost) {
             self.further += 1;
@@ -198,7 +214,14 @@ impl Losses {
     ///
     /// # Errors
     /// No text has objects, and one that the user has named shows why.
-    pub fn finish(self, loader: &mut Loader<'_>) -> Result<(), DumpError> {
+    pub fn finish(mut self, loader: &mut Loader<'_>) -> Result<(), DumpError> {
+        // The command that failed was not the one that listed a kind which another file has.
+        let mut unlisted = Kinds::from(KINDS);
+        unlisted
+            .retain(|kind| !self.listed.contains(kind) && !loader.coverage.marked.contains(kind));
+        for why in std::mem::take(&mut self.unattributed) {
+            self.lose(unlisted.clone(), why);
+        }
         if let Some(refusal) = self.refusal.filter(|_| !self.has_objects) {
             return Err(refusal);
         }
