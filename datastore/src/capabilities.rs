@@ -195,6 +195,12 @@ impl Capabilities {
         self.release.is_none_or(|r| r >= CalicoRelease(3, 32))
     }
 
+    /// Returns whether the CNI plugin reads the annotation `ipFamilies`. An unknown Calico counts as
+    /// the newest.
+    pub(crate) fn reads_ip_families(&self) -> bool {
+        self.release.is_none_or(|r| r >= CalicoRelease(3, 30))
+    }
+
     /// Returns whether `clusterType` contains a word, such as `bgp`.
     pub fn is_type(&self, word: &str) -> bool {
         self.cluster_type.iter().any(|other| other == word)

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use ipam_accounting::facts::PodFacts;
 
+use crate::capabilities::Capabilities;
 use crate::facts::CoreObject;
 use crate::workloads::{Template, Workload};
 
@@ -15,7 +16,7 @@ pub const POOLS: [&str; 2] = [
     "cni.projectcalico.org/ipv4pools",
     "cni.projectcalico.org/ipv6pools",
 ];
-/// Annotation of a pod or namespace with a list of IP families.
+/// Annotation of a pod or namespace with a list of IP families. Calico reads it from v3.30.
 pub const FAMILIES: &str = "cni.projectcalico.org/ipFamilies";
 /// Annotation of a pod with a list of addresses that IPAM allocates.
 pub const ADDRESSES: &str = "cni.projectcalico.org/ipAddrs";
@@ -141,6 +142,8 @@ pub struct PodRequests {
     namespaces: BTreeMap<String, RequestAnnotations>,
     /// Families of the pods that do not choose any, by namespace.
     families: BTreeMap<String, [bool; 2]>,
+    /// Families of the pods that have the annotation [`FAMILIES`], by namespace.
+    chosen_families: BTreeMap<String, [bool; 2]>,
     /// Names of pods, each followed by [`END`]. A list would take three times the memory.
     groups: BTreeMap<PodGroup, String>,
     pub(crate) templates: BTreeSet<Template>,
@@ -157,7 +160,7 @@ pub(crate) enum Requester {
     Pod {
         group: PodGroup,
         waits: bool,
-        /// The families that the pod has got without choosing them.
+        /// The families that the pod has got without naming its addresses.
         served: Option<[bool; 2]>,
     },
 }
@@ -172,7 +175,7 @@ impl Requester {
             return None;
         }
         let (annotations, waits) = (RequestAnnotations::of(pod), pod.needs_sandbox(facts));
-        let chooses = [FAMILIES, ADDRESSES, NO_IPAM].map(|key| annotations.0.contains_key(key));
+        let chooses = [ADDRESSES, NO_IPAM].map(|key| annotations.0.contains_key(key));
         let primary = || facts.ips.iter().take(facts.primary.into());
         let families = [false, true].map(|v6| primary().any(|ip| ip.is_ipv6() == v6));
         let namespace = pod.metadata.as_ref().and_then(|m| m.namespace.clone());
@@ -189,7 +192,33 @@ impl Requester {
     }
 }
 
+fn add_families(all: &mut BTreeMap<String, [bool; 2]>, namespace: String, [v4, v6]: [bool; 2]) {
+    let known = all.entry(namespace).or_default();
+    *known = [known[0] || v4, known[1] || v6];
+}
+
 impl PodRequests {
+    /// Forgets the annotations that the CNI plugin of this Calico does not read.
+    pub(crate) fn restrict_to(&mut self, calico: &Capabilities) {
+        if calico.reads_ip_families() {
+            return;
+        }
+        for annotations in self
+            .waiting
+            .values_mut()
+            .chain(self.namespaces.values_mut())
+        {
+            annotations.set(FAMILIES, None);
+        }
+        for (mut group, names) in std::mem::take(&mut self.groups) {
+            group.annotations.set(FAMILIES, None);
+            self.groups.entry(group).or_default().push_str(&names);
+        }
+        for (namespace, served) in std::mem::take(&mut self.chosen_families) {
+            add_families(&mut self.families, namespace, served);
+        }
+    }
+
     pub(crate) fn add(&mut self, namespace: &str, name: &str, object: Requester) {
         match object {
             Requester::Namespace(own) => drop(self.namespaces.insert(name.into(), own)),
@@ -202,9 +231,13 @@ impl PodRequests {
                     let own = group.annotations.clone();
                     self.waiting.insert(format!("{namespace}/{name}"), own);
                 }
-                if let Some([v4, v6]) = served {
-                    let known = self.families.entry(namespace.into()).or_default();
-                    *known = [known[0] || v4, known[1] || v6];
+                if let Some(served) = served {
+                    let known = if group.annotations.0.contains_key(FAMILIES) {
+                        &mut self.chosen_families
+                    } else {
+                        &mut self.families
+                    };
+                    add_families(known, namespace.into(), served);
                 }
                 let names = self.groups.entry(group).or_default();
                 names.push_str(name);

@@ -392,7 +392,7 @@ impl Loader<'_> {
         }
         let services = self.take_services();
         self.counts.extend(self.unused);
-        Dump {
+        let mut dump = Dump {
             services,
             store: self.store,
             group: self.groups.group(),
@@ -413,7 +413,9 @@ impl Loader<'_> {
             complete: self.complete,
             gaps: self.gaps,
             mark,
-        }
+        };
+        dump.requests.restrict_to(&dump.capabilities());
+        dump
     }
 }
 

@@ -280,6 +280,7 @@ impl Excerpt {
             dump.store.put(node, false);
         }
         (dump.namespaces, dump.requests) = (part.namespaces, part.requests);
+        dump.requests.restrict_to(&dump.capabilities());
         Ok(())
     }
 
