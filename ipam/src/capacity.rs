@@ -95,12 +95,16 @@ impl Room {
 }
 
 /// Returns the request that Calico's CNI plugin makes for a pod, without the numbers of addresses.
-/// A Windows node keeps the first three and the last address of each IPv4 block.
+///
+/// A Windows node keeps the first three and the last address of each IPv4 block. It gets only one
+/// block, as with every CNI configuration that Calico ships for Windows, unless it already has
+/// several in the pools of the request.
 pub fn pod_request(node: &str, windows: bool) -> AutoAssign {
-    let request = AutoAssign::new(node, Use::Workload);
+    let mut request = AutoAssign::new(node, Use::Workload);
     if !windows {
         return request;
     }
+    request.single_block = true;
     let reserve = HostReserve {
         first: 3,
         last: 1,

@@ -139,6 +139,23 @@ fn a_family_that_another_pod_has_chosen_is_not_the_default() {
 }
 
 #[test]
+fn families_are_chosen_only_from_v3_30() {
+    let six = || annotated("ipFamilies", r#"["IPv6"]"#);
+    for (version, status, reason) in [("v3.29.7", 0, FREE), ("v3.30.0", 2, "IPv6")] {
+        let cluster = two_blocks(version, 1, 1).waiting("w", "a");
+        cluster.clone().with(six()).waits(status, reason);
+        let cluster = cluster.change("Namespace", six());
+        cluster.waits(status, reason);
+        assert_eq!(cluster.run(&["room", "-n", "ns"]).2, status, "{version}");
+        let simulate = ["simulate", "--add-pods", "1", "-n", "ns"];
+        assert_eq!(cluster.run(&simulate).2, status, "{version}");
+    }
+    // An older plugin has given the other pod its family by default.
+    let other = two_blocks("v3.29.7", 1, 1).pod("other", "a", "fd00::1");
+    other.with(six()).waiting("w", "a").waits(2, "IPv6");
+}
+
+#[test]
 fn empty_blocks_are_taken_over_only_from_v3_32() {
     two_blocks("v3.32.0", 8, 0).waiting("w", "a").waits(0, FREE);
     let reason = "an empty block (10.0.0.8/29 of node b) needs Calico v3.32 or later";
@@ -152,7 +169,7 @@ fn windows_needs_strict_affinity_and_four_addresses_of_each_block() {
     let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
     let cluster = two_blocks("v3.32.0", 8, 0).change("Node", windows.clone());
     let cluster = cluster.waiting("w", "a");
-    cluster.waits(0, "windows_use_single_network");
+    cluster.waits(2, "windows_use_single_network");
     let lax = cluster.change("IPAMConfig", json!({"spec": {"strictAffinity": false}}));
     lax.waits(2, "strict affinity is required on Windows");
 

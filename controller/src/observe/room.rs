@@ -55,11 +55,7 @@ impl Tight<'_> {
                 format!("Only {pods} an IPv{version} address")
             }
         };
-        format!(
-            "{state}: {}. Remedy: {}",
-            room.reason(),
-            room.limit.remedy()
-        )
+        format!("{state}: {}. Remedy: {}", room.reason(), room.remedy())
     }
 }
 
@@ -85,12 +81,16 @@ impl<'a> Rooms<'a> {
         let scope = IpamScope::of(cache, MissingKinds::default(), is_canal);
         let demand = Demand::of(cache, &scope, &Vec::from_iter(view.pools().cloned()));
         let (threshold, namespace) = (u128::from(state.low_room), NamespaceRequest::default());
-        let (mut tight, mut lists) = (Vec::new(), BTreeMap::new());
+        let mut tight = Vec::new();
+        let mut node_types = BTreeSet::new();
         for id in cache.live_nodes() {
+            let windows = cache.node_facts(id).is_some_and(|facts| facts.host.windows);
             for (family, room) in demand.rooms(&mut survey, id, &namespace) {
-                if !lists.contains_key(&room.pools) {
-                    lists.insert(room.pools.clone(), family);
-                }
+                node_types.insert(NodeType {
+                    pools: room.pools.clone(),
+                    family,
+                    windows,
+                });
                 let recovered = RECOVERED * threshold;
                 if room.total() < recovered || demand.needs_block(id, &room, recovered) {
                     tight.push(Tight {
@@ -109,7 +109,7 @@ impl<'a> Rooms<'a> {
         mark_contested(&mut tight, &demand, &pools, threshold);
         Some(Self {
             short: short_by_pool(&tight),
-            of_new_node: of_new_node(&mut survey, &pools, lists),
+            of_new_node: of_new_node(&mut survey, &pools, node_types),
             tight,
             pools,
         })
@@ -185,20 +185,28 @@ fn short_by_pool(tight: &[Tight<'_>]) -> BTreeMap<String, (u64, u64)> {
     counts.collect()
 }
 
-/// Returns for each pool the least room of a node without blocks, over the lists of pools that the
-/// existing nodes use.
+/// What decides the room of a node that has no block yet.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NodeType {
+    pools: Vec<String>,
+    family: Family,
+    windows: bool,
+}
+
+/// Returns for each pool the least room of a node without blocks, over the types of the existing
+/// nodes that use the pool.
 fn of_new_node(
     survey: &mut Survey,
     pools: &[PoolRoom],
-    lists: BTreeMap<Vec<String>, Family>,
+    node_types: BTreeSet<NodeType>,
 ) -> BTreeMap<String, u128> {
     let mut rooms = BTreeMap::new();
-    for (names, family) in lists {
-        let used = pools.iter().filter(|pool| names.contains(&pool.name));
+    for node in node_types {
+        let used = pools.iter().filter(|pool| node.pools.contains(&pool.name));
         let cidrs = Vec::from_iter(used.map(|pool| pool.cidr));
-        let request = pod_request("", false).pools(family, &cidrs);
-        let room = survey.node(&request, family, BTreeMap::new()).total();
-        for name in names {
+        let request = pod_request("", node.windows).pools(node.family, &cidrs);
+        let room = survey.node(&request, node.family, BTreeMap::new()).total();
+        for name in node.pools {
             let least = rooms.entry(name).or_insert(room);
             *least = room.min(*least);
         }

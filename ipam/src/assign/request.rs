@@ -42,6 +42,8 @@ pub struct AutoAssign {
     pub(crate) all_or_nothing: bool,
     pub(crate) namespace: Option<Labels>,
     pub(crate) windows: bool,
+    /// Whether the host gets only one block, unless it already has several.
+    pub(crate) single_block: bool,
     pub(crate) fresh: Freshness,
     pub(crate) snapshot: Option<Arc<AssignmentSnapshot>>,
 }
@@ -67,6 +69,7 @@ impl AutoAssign {
             all_or_nothing: false,
             namespace: None,
             windows: false,
+            single_block: false,
             fresh: Freshness::Cached,
             snapshot: None,
         }

@@ -1,5 +1,13 @@
 //! What ends the growth of a node, and what can be done about it.
 
+/// Reason and remedy of [`Limit::BlockLimit`] on Windows, where no setting of IPAM raises the limit.
+pub(super) const SINGLE_BLOCK_REASON: &str = "a Windows node gets only one block, because its CNI \
+    configuration sets windows_use_single_network";
+pub(super) const SINGLE_BLOCK_REMEDY: &str = "run `ipamctl check --only leaked` to find addresses \
+    that can be released, or run fewer pods on the node, or give it a larger block: drain the node, \
+    add a pool with larger blocks, and exclude the node from its present pools with their \
+    nodeSelector";
+
 /// What keeps a node from getting more addresses than its room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]

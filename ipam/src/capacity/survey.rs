@@ -2,6 +2,7 @@
 
 use ipnet::IpNet;
 
+use super::limit::{SINGLE_BLOCK_REASON, SINGLE_BLOCK_REMEDY};
 use super::{Capacity, Limit, TrialClock, pod_request};
 use crate::assign::{AutoAssign, SharedCounts};
 use crate::clock::{Clock as _, Time};
@@ -36,6 +37,8 @@ pub struct NodeRoom {
     pub limit: Limit,
     /// The error that ends each request before it looks at a block.
     pub refusal: Option<Error>,
+    /// Whether the limit is the one block of a Windows node.
+    pub(crate) ends_with_single_block: bool,
 }
 
 impl NodeRoom {
@@ -57,6 +60,7 @@ impl NodeRoom {
             pools: Vec::new(),
             limit,
             refusal: Some(e),
+            ends_with_single_block: false,
         }
     }
 
@@ -72,7 +76,17 @@ impl NodeRoom {
                 "no pool selects the node and the namespace".into()
             }
             Some(e) => chain(e),
+            None if self.ends_with_single_block => SINGLE_BLOCK_REASON.into(),
             None => self.limit.reason().into(),
+        }
+    }
+
+    /// Returns what gives this node more room, as a clause.
+    pub fn remedy(&self) -> &'static str {
+        if self.ends_with_single_block {
+            SINGLE_BLOCK_REMEDY
+        } else {
+            self.limit.remedy()
         }
     }
 }

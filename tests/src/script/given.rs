@@ -642,6 +642,11 @@ fn node(words: &[&str]) -> Result<Lookup<NodeFacts>, String> {
             migrating: true,
             ..NodeFacts::default()
         })),
+        ["windows"] => {
+            let mut facts = NodeFacts::default();
+            facts.host.windows = true;
+            Ok(Lookup::Seen(facts))
+        }
         ["pods", most] => {
             let mut facts = NodeFacts::default();
             facts.host.max_pods = Some(most.parse().map_err(|_| bad(most))?);

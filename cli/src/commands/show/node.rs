@@ -62,11 +62,17 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBl
     if !exists && blocks.is_empty() {
         return Err(Error::NotFound(format!("node {name}")));
     }
+    let [v4, v6] = rooms(loaded, name, now)?;
+    let facts = loaded
+        .cache
+        .node_id(name)
+        .and_then(|id| loaded.cache.node_facts(id));
+    let is_windows = facts.is_some_and(|facts| facts.host.windows);
     let limit = match loaded.config().max_blocks_per_host {
+        _ if is_windows && v4.blocks.max(v6.blocks) <= 1 => 1,
         0 => DEFAULT_MAX_BLOCKS,
         limit => limit,
     };
-    let [v4, v6] = rooms(loaded, name, now)?;
     let usual = loaded.dump.requests.default_families();
     let shortages = [(4, &v4), (6, &v6)].into_iter();
     let shortages = shortages

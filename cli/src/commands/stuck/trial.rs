@@ -6,7 +6,7 @@ use futures::executor::block_on;
 use ipam::assign::{AssignIp, AutoAssign};
 use ipam::audit::{IpamScope, OtherIpam};
 use ipam::block::BlockError;
-use ipam::capacity::{Capacity, TrialClock, pod_request};
+use ipam::capacity::{Capacity, Survey, TrialClock, pod_request};
 use ipam::error::chain;
 use ipam::model::{Config, PoolKind};
 use ipam::pools::{Family, PoolError, PoolState, enabled};
@@ -46,6 +46,8 @@ pub(super) struct Trial<'a> {
     pools: Vec<Row<PoolKind>>,
     /// The objects before the first assignment.
     capacity: Capacity,
+    /// The rooms before the first assignment, once they are needed.
+    survey: Option<Survey>,
     ipam: Ipam<MemStore, TrialClock>,
     /// A second copy for pods that hold an address, and whether it is still unchanged.
     spare: Option<(Ipam<MemStore, TrialClock>, bool)>,
@@ -100,6 +102,7 @@ impl<'a> Trial<'a> {
             now,
             doubt: None,
             spare: None,
+            survey: None,
         }
     }
 
@@ -315,6 +318,10 @@ impl<'a> Trial<'a> {
         }
         let assigned = match block_on(self.ipam.auto_assign(&request)) {
             Ok(assigned) => assigned,
+            Err(IpamError::BlockLimit(1)) if windows => {
+                let first = if families[0] { Family::V4 } else { Family::V6 };
+                return Some(self.single_block(&request, first, labels));
+            }
             Err(e) => return Some(self.of_pool(&e).unwrap_or_else(|| self.refused(&e, node))),
         };
         for (family, got) in FAMILIES.into_iter().zip([assigned.v4, assigned.v6]) {
@@ -323,21 +330,24 @@ impl<'a> Trial<'a> {
                 continue;
             };
             return Some(match got.stopped {
+                Some(IpamError::BlockLimit(1)) if windows => {
+                    self.single_block(&request, family, labels)
+                }
                 Some(e) => self.of_pool(&e).unwrap_or_else(|| self.refused(&e, node)),
                 None => self.exhausted(reason, &request, family, labels),
             });
         }
-        if !windows {
-            return None;
-        }
-        let room = self
-            .capacity
-            .room(&request, Family::V4, labels, 1, self.now);
-        (room.blocks > 0 && !room.has_free).then(|| {
-            let reason = "the blocks of the Windows node are full, and it claims no other if its \
-                          CNI configuration sets windows_use_single_network";
-            Cause::other(pod, reason.into())
-        })
+        None
+    }
+
+    /// Returns the cause for a Windows node whose block is full.
+    fn single_block(&mut self, request: &AutoAssign, family: Family, labels: Labels) -> Cause {
+        let survey = self
+            .survey
+            .get_or_insert_with(|| self.capacity.survey(self.now));
+        let room = survey.node(request, family, labels);
+        let reason = format!("the block of the node is full: {}", room.reason());
+        Cause::shortage(reason, room.remedy().into())
     }
 
     /// Returns the cause if an error is about a pool that the pod requests.

@@ -274,6 +274,14 @@ pub(super) fn check_limits(
     limit: Option<u32>,
 ) -> Result<usize, Error> {
     let own = assignment.count_owned();
+    // An affinity that was dropped since `limit` was determined may have counted as a second block.
+    let limit = limit.map(|limit| {
+        if assignment.has_single_block() {
+            1
+        } else {
+            limit
+        }
+    });
     if let Some(limit) = limit.filter(|limit| own >= *limit as usize) {
         return Err(Error::BlockLimit(limit));
     }

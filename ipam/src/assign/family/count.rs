@@ -260,8 +260,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let sizes = (assignment.pools.pools.iter()).map(|pool| pool.pool.block_size);
         let host_bits = (assignment.family.bits()).saturating_sub(sizes.max().unwrap_or(0));
         let block = 1u128.checked_shl(host_bits.into()).unwrap_or(u128::MAX);
+        let has_block = assignment.count_owned() > 0 || claimed.blocks > 0;
+        let ends_with_single_block = may_claim && has_block && assignment.has_single_block();
         let limit = match allowed {
             _ if !may_claim => Limit::Undecodable,
+            // Further blocks in the pools would not help such a host.
+            _ if ends_with_single_block => Limit::BlockLimit,
             Err(Error::AutoAllocateDisabled) if has_more => Limit::NoNewBlocks,
             _ if is_stopped && (has_more || may_borrow && others > 0) => Limit::BlockLimit,
             // A few reserved addresses, such as those of gateways, are not what fills a pool.
@@ -284,6 +288,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             pools: (assignment.pools.pools.iter().map(|p| p.name.clone())).collect(),
             limit,
             refusal: None,
+            ends_with_single_block,
         }
     }
 }

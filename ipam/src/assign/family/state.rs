@@ -83,7 +83,16 @@ impl<'a> Assignment<'a> {
         self.result.requested - self.result.ips.len() - self.result.unknown.len()
     }
 
+    /// Returns whether the owner is limited to one block by its CNI configuration. That is a file on
+    /// the host, so only a second block shows that it lacks the usual setting.
+    pub(super) fn has_single_block(&self) -> bool {
+        self.args.single_block && self.count_owned() <= 1
+    }
+
     pub(super) fn cap(&self) -> u32 {
+        if self.has_single_block() {
+            return 1;
+        }
         block_limit(&self.snapshot.config, self.args.max_blocks).unwrap_or(DEFAULT_MAX_BLOCKS)
     }
 
