@@ -3,6 +3,7 @@
 mod confirm;
 mod group;
 mod narrow;
+mod not_judged;
 mod scope;
 
 use std::collections::BTreeSet;
@@ -20,7 +21,7 @@ use ipam_accounting::{Inventory, Time};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
 use ipam_datastore::live::discovery::{discover, with_served_schemas};
-use ipam_datastore::live::{Access, ClusterRead, ConnectError, Connection, Kinds};
+use ipam_datastore::live::{Access, ClusterRead, ConnectError, Connection, Endpoint, Kinds};
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::release_rules::Obstacle;
 use ipam_datastore::wire::ClusterDetails;
@@ -31,6 +32,7 @@ pub(crate) use self::confirm::note_changed;
 pub(crate) use self::group::{LEFT_BEHIND, is_our_lock};
 pub use self::narrow::FullArgs;
 pub(crate) use self::narrow::{LEAK_COUNTS, Need, OF_ASSIGNMENTS, Question, unjudged};
+pub(crate) use self::not_judged::NotJudged;
 pub(crate) use self::scope::without_calico;
 use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
@@ -92,13 +94,16 @@ impl ClusterClient {
         })
     }
 
-    /// Connects to a cluster for a command that writes, unless `dry_run` is set.
+    /// Connects to a cluster for a command that writes, unless `dry_run` is set. Names the cluster
+    /// on standard error, so that the user sees it before any question or write.
     ///
     /// # Errors
     /// Those of [`Self::connect`] and [`Self::require_known_group`].
     pub(crate) fn connect_to_write(args: &ClusterArgs, dry_run: bool) -> Result<Self, Error> {
         let cluster = Self::connect(args)?;
         if !dry_run {
+            let name = cluster_name(cluster.store.connection().endpoint());
+            note(format_args!("note: the cluster is {name}"));
             cluster.require_known_group(args)?;
         }
         Ok(cluster)
@@ -126,24 +131,24 @@ impl ClusterClient {
     }
 }
 
-/// Requires a kubeconfig at one of the usual places, unless the program runs in a pod.
+/// Requires something that may name a cluster. The connection decides what is used.
 fn require_configuration() -> Result<(), Error> {
-    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    if variable("KUBERNETES_SERVICE_HOST").is_some() {
-        return Ok(());
+    let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let has_default = std::env::home_dir().is_some_and(|home| home.join(".kube/config").exists());
+    if has_default || is_set("KUBECONFIG") || is_set("KUBERNETES_SERVICE_HOST") {
+        Ok(())
+    } else {
+        Err(Error::NoKubeconfig)
     }
-    if let Some(paths) = variable("KUBECONFIG") {
-        return match std::env::split_paths(&paths).any(|path| path.exists()) {
-            true => Ok(()),
-            false => Err(Error::Refused(format!(
-                "the variable KUBECONFIG names {}, which does not exist",
-                paths.display()
-            ))),
-        };
-    }
-    match std::env::home_dir() {
-        Some(home) if home.join(".kube/config").exists() => Ok(()),
-        _ => Err(Error::NoKubeconfig),
+}
+
+/// Returns the server of a connection, and what has selected it.
+fn cluster_name(Endpoint { context, url }: &Endpoint) -> String {
+    let url = url.trim_end_matches('/');
+    if context.is_empty() {
+        format!("{url} (service account of this pod)")
+    } else {
+        format!("{url} (context {context})")
     }
 }
 
@@ -310,6 +315,8 @@ impl Reading {
 
     fn finish(mut self, dump: Dump, cluster: Option<ClusterClient>) -> Loaded {
         self.cache.set_services(dump.services.clone());
+        self.notes
+            .extend(not_judged::notes_on_empty_lists(&self.cache));
         for text in dump.notes.iter().chain(&self.notes) {
             let text = format!("note: {text}");
             match &cluster {

@@ -1,6 +1,7 @@
 //! The command `check`: judges every allocated address and audits the IPAM objects.
 
 mod advice;
+mod doubts;
 mod filter;
 mod names;
 mod report;
@@ -152,6 +153,10 @@ pub struct CheckSummary {
     pub rules: BTreeMap<&'static str, u64>,
     /// Number of findings by kind.
     pub findings: BTreeMap<&'static str, usize>,
+    /// What could not be judged, because objects are missing or cannot be decoded. Missing if the
+    /// check is complete.
+    #[serde(rename = "notJudged", default, skip_serializing_if = "Vec::is_empty")]
+    pub not_judged: Vec<String>,
 }
 
 impl CheckSummary {
@@ -414,6 +419,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
     let limits = args.judging.limits();
     if let Some(path) = &args.report {
         report::write(&loaded, &findings, &limits, now, path, &args.source.files())?;
+        doubts::warn_of_absent_nodes(&loaded);
     }
     let (mut problems, mut summary) = (Vec::new(), CheckSummary::default());
     let blocks = if args.show_all_ips || !args.filter.is_empty() {
@@ -421,7 +427,9 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
     } else {
         with_problems(&loaded, now, &mut summary)
     };
+    let mut uncertain = doubts::UncertainOwners::new(&args.filter);
     each_allocation_of(&loaded, &blocks, &limits, now, |_, _, checked| {
+        uncertain.count(&loaded, &checked);
         if args.filter.selects(&loaded, &checked) {
             summary.count(&checked);
             if is_shown(&checked) || args.show_all_ips {
@@ -436,9 +444,11 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
         .collect();
     summary.findings = count(&findings);
     problems.extend(findings.iter().map(Problem::of_finding));
+    let not_judged = uncertain.not_judged(&loaded);
+    summary.not_judged.clone_from(&not_judged.0);
     let listed = names::listed(args, &problems);
     let text = args.output.render_with(&listed, Some(&summary), |screen| {
-        text::text(&problems, &summary, screen)
+        text::text(&problems, &summary, &not_judged, screen)
     })?;
     let problems = text::count(&problems) > 0;
     let checked = Checked {

@@ -179,5 +179,8 @@ pub fn run(args: &DiffArgs) -> Result<CommandResult, Error> {
         holders.any(|holder| args.scope.selects(holder.namespace.as_deref()))
     });
     let text = args.output.render(&rows, |screen| text(&rows, screen))?;
-    Ok(CommandResult::done(text))
+    let mut not_judged = before.not_judged(&["IPAMBlock"]);
+    not_judged.0.extend(after.not_judged(&["IPAMBlock"]).0);
+    not_judged.0.dedup();
+    Ok(not_judged.append_to(CommandResult::done(text), &args.output))
 }

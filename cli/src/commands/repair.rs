@@ -205,7 +205,9 @@ pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, E
     let of =
         |word| -> Vec<RepairResult> { found.iter().map(|f| result(f, word, &f.message)).collect() };
     if args.write.dry_run || found.is_empty() {
-        return finish(args, &of(RepairStatus::WouldRepair));
+        let result = finish(args, &of(RepairStatus::WouldRepair))?;
+        let not_judged = loaded.not_judged(crate::snapshot::NotJudged::AUDITED);
+        return Ok(not_judged.append_to(result, &args.output));
     }
     let basis = Basis::of(&loaded, args)?;
     let wait = basis.wait(args)?;

@@ -159,6 +159,10 @@ pub struct RoomSummary {
     pub without_pool: Vec<String>,
     /// The enabled pools; with `--node` or `--namespace`, those in `items`.
     pub pools: Vec<RoomOfPool>,
+    /// What could not be judged, because objects are missing or cannot be decoded. Missing if the
+    /// count is complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_judged: Vec<String>,
 }
 
 /// Returns the selected nodes.
@@ -254,7 +258,7 @@ fn row(
         contested: demand.needs_block(id, &room, FEW),
         limit: room.limit.as_str(),
         reason: room.reason(),
-        remedy: room.limit.remedy(),
+        remedy: room.remedy(),
         pools: room.pools,
     }
 }
@@ -309,6 +313,12 @@ fn count(
         pools.retain(|pool| rows.iter().any(|row| row.pools.contains(&pool.name)));
     }
     summary.pools = pools.into_iter().map(Into::into).collect();
+    // Pods show which families a node needs. A selected node is known to be there.
+    let kinds: &[&str] = match args.node {
+        Some(_) => &["Pod", "IPAMBlock", "IPPool"],
+        None => &["Pod", "Node", "IPAMBlock", "IPPool"],
+    };
+    summary.not_judged = loaded.not_judged_with_config(kinds).0;
     Ok((rows, summary))
 }
 

@@ -14,7 +14,7 @@ use clap::Args;
 use ipam::model::NodeKind;
 use ipam::pools::{Family, PoolRequest, Use, qualify};
 use ipam_accounting::facts::{Lookup, UnixSeconds};
-use ipam_accounting::inventory::BlockOwner;
+use ipam_accounting::inventory::{BlockOwner, Trust};
 use ipam_accounting::{Evidence as _, Time};
 use ipam_datastore::live::Kinds;
 use ipam_datastore::live::sandboxes::sandbox_failures;
@@ -29,7 +29,7 @@ pub(crate) use self::trial::{locked_by, named_pools};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
 use crate::output::{CommandResult, Item, OutputArgs, Screen};
-use crate::snapshot::{Loaded, OF_ASSIGNMENTS, unconfirmed};
+use crate::snapshot::{Loaded, NotJudged, OF_ASSIGNMENTS, unconfirmed};
 
 /// Arguments of `stuck`.
 #[derive(Debug, Args)]
@@ -232,9 +232,22 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
     Ok(pods.take(NAMED).map(|pod| pod.full_name()).collect())
 }
 
-fn text(pods: &[StuckPod], screen: &Screen) -> String {
+/// Returns which pods may wait without being listed. The reason of a listed pod names its own doubts.
+fn unseen_pods(loaded: &Loaded, scope: &NamespaceArgs) -> NotJudged {
+    let has_namespace = matches!(&loaded.dump.completeness.pods,
+        Trust::Namespace(only) if scope.namespace.as_ref() == Some(only));
+    if has_namespace && loaded.dump.bad.is_empty() {
+        return NotJudged::default();
+    }
+    loaded.not_judged(&["Pod"])
+}
+
+fn text(pods: &[StuckPod], unseen: &NotJudged, screen: &Screen) -> String {
     if pods.is_empty() {
-        return "No pod waits for an address.\n".into();
+        return match unseen.sentence() {
+            None => "No pod waits for an address.\n".into(),
+            Some(_) => "No pod that was read waits for an address.\n".into(),
+        };
     }
     let mut parts = Vec::new();
     for pod in pods {
@@ -291,8 +304,12 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
         .filter(|pod| pod.event.is_some() || pod.is_old(now))
         .filter(|pod| args.scope.selects(Some(&pod.namespace)))
         .collect();
-    Ok(CommandResult {
-        text: args.output.render(&pods, |screen| text(&pods, screen))?,
+    let unseen = unseen_pods(&loaded, &args.scope);
+    let result = CommandResult {
+        text: args
+            .output
+            .render(&pods, |screen| text(&pods, &unseen, screen))?,
         problems: pods.iter().any(|pod| pod.shortage || pod.leaks),
-    })
+    };
+    Ok(unseen.append_to(result, &args.output))
 }

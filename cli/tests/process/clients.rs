@@ -176,6 +176,96 @@ async fn options_of_the_cluster_may_precede_the_command() {
     assert!(error.contains(REFUSAL), "{error}");
 }
 
+/// Runs a command with these files of a mock in `KUBECONFIG`, in a pod of the cluster `host`.
+/// Returns all of its standard error.
+fn in_pod(args: &[&str], server: &Mock, files: &[&str], host: &Mock) -> String {
+    let list = std::env::join_paths(files.iter().map(|name| server.file(name)));
+    let (ip, port) = host.address.split_once(':').expect("a port");
+    let mut command = ipamctl(args);
+    command.env("KUBECONFIG", list.expect("a list"));
+    command.env("KUBERNETES_SERVICE_HOST", ip);
+    command.env("KUBERNETES_SERVICE_PORT", port);
+    let output = command.output().expect("runs");
+    assert_eq!(output.status.code(), Some(1));
+    String::from_utf8(output.stderr).expect("text")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_kubeconfig_are_merged_as_by_kubectl() {
+    let server = Mock::refusing(true).await;
+    let other = Mock::refusing(true).await;
+    server.configure(json!({ "token": "second" }));
+    other.configure(json!({ "token": "third" }));
+    let user = "current-context: \"\"\nclusters: null\nusers: [{name: u, user: {token: first}}]\n";
+    for (name, text) in [
+        ("user", user),
+        ("empty", ""),
+        ("other", &other.read("kubeconfig")),
+    ] {
+        std::fs::write(server.file(name), text).expect("written");
+    }
+    for (files, token) in [
+        (["missing", "kubeconfig", "missing"], "Bearer second"),
+        (["user", "empty", "kubeconfig"], "Bearer first"),
+        (["empty", "kubeconfig", "other"], "Bearer second"),
+    ] {
+        let error = in_pod(&["check"], &server, &files, &other);
+        assert!(error.contains(REFUSAL), "{files:?}: {error}");
+        assert_eq!(server.headers("authorization"), [token], "{files:?}");
+    }
+    assert_eq!(other.seen().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_kubeconfig_does_not_select_the_cluster_of_the_pod() {
+    let server = Mock::refusing(true).await;
+    let host = Mock::refusing(true).await;
+    server.configure(json!({}));
+    for (name, text) in [
+        ("broken", "a: ["),
+        ("empty", ""),
+        ("stale", "current-context: x"),
+    ] {
+        std::fs::write(server.file(name), text).expect("written");
+    }
+    for (files, cause) in [
+        (&["missing"][..], "missing, which does not exist"),
+        (&["kubeconfig", "broken"], "broken is invalid"),
+        (&["empty"], "no current context"),
+        (&["stale", "kubeconfig"], "no context \"x\""),
+    ] {
+        let error = in_pod(&["lock"], &server, files, &host);
+        assert!(!error.contains("service account"), "{files:?}: {error}");
+        assert!(error.contains(cause), "{files:?}: {error}");
+    }
+    assert_eq!(server.seen().len() + host.seen().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_command_that_writes_names_its_cluster_first() {
+    let server = Mock::refusing(true).await;
+    server.configure(json!({}));
+    let want = format!(
+        "note: the cluster is https://{} (context c)",
+        server.address
+    );
+    for (line, writes) in [
+        ("lock", true),
+        ("unlock", true),
+        ("release 10.0.0.1", true),
+        ("repair", true),
+        ("split p 2", true),
+        ("configure --strict-affinity true", true),
+        ("release 10.0.0.1 --dry-run", false),
+        ("check", false),
+    ] {
+        let mut args: Vec<&str> = line.split(' ').collect();
+        args.extend(["--api-group", "crd.projectcalico.org/v1"]);
+        let error = in_pod(&args, &server, &["kubeconfig"], &server);
+        assert_eq!(error.starts_with(&want), writes, "{line}: {error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_name_the_program_and_its_version() {
     let server = Mock::refusing(true).await;

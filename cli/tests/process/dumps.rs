@@ -131,9 +131,12 @@ fn check_exits_with_0_without_problems() {
     let (out, err, code) = checked(name(&dump(
         &items.filter_map(without_problem).collect::<Vec<_>>(),
     )));
+    // The example has the address of a load balancer, and no Services.
+    let last = "Check incomplete; found 0 problems. Not judged: 1 address of Services that were \
+                not read.";
     assert_eq!(
         (code, out.lines().last()),
-        (Some(0), Some("Check complete; found 0 problems.")),
+        (Some(0), Some(last)),
         "{out}{err}"
     );
 }

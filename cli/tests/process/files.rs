@@ -52,7 +52,11 @@ fn a_report_of_a_partial_dump_lists_no_address_as_unused() {
     assert!(whole.contains("10.48.7.10") && !whole.contains("10.48.7.0"));
     let only = "note: if an operator has configured opt-outs, name its configuration with --config, \
                 or the report lists their leaks as unused\n";
-    assert_eq!(notes, only);
+    let assumed = notes.strip_prefix(only).unwrap_or_default();
+    assert!(
+        assumed.starts_with("warning: the report assumes the deletion of 1 node"),
+        "{notes}"
+    );
     let is_handle = |name: &String| name.contains("k8s");
     let handles: BTreeSet<String> = whole.iter().filter(|n| is_handle(n)).cloned().collect();
     let without = |kind: &str, namespace: Option<&str>| {

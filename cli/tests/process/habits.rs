@@ -64,7 +64,8 @@ fn an_unusable_cluster_is_named_once() {
         result(&done.expect("runs"))
     };
     let (_, err, code) = shown("/no/such/file", &["show"]);
-    let expected = "ipamctl: the variable KUBECONFIG names /no/such/file, which does not exist\n";
+    let expected = "ipamctl: failed to connect to the API server: the variable KUBECONFIG names \
+                    /no/such/file, which does not exist\n";
     assert_eq!((err.as_str(), code), (expected, Some(1)));
 
     let file = tempfile::NamedTempFile::new().expect("a file");

@@ -34,14 +34,14 @@ pub fn ipamctl(args: &[&str]) -> Command {
     command
 }
 
-/// Returns standard output, standard error and the exit status.
+/// Returns standard output, standard error and the exit status. Leaves out the note that names the
+/// cluster, whose port differs in each run.
 pub fn result(output: &Output) -> (String, String, Option<i32>) {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-    (
-        text(&output.stdout),
-        text(&output.stderr),
-        output.status.code(),
-    )
+    let errors = text(&output.stderr);
+    let lines = errors.split_inclusive('\n');
+    let lines = lines.filter(|line| !line.starts_with("note: the cluster is https://127.0.0.1:"));
+    (text(&output.stdout), lines.collect(), output.status.code())
 }
 
 pub fn run(args: &[&str]) -> (String, String, Option<i32>) {

@@ -11,6 +11,7 @@ use ipam_accounting::schedule::LeakState;
 
 use super::{CheckSummary, CheckedAllocation, Problem, is_shown};
 use crate::output::{Screen, TextTable, WIDE, folded, number, text as column};
+use crate::snapshot::NotJudged;
 
 /// Returns the number of problems, without mere information.
 pub(super) fn count(problems: &[Problem]) -> usize {
@@ -21,7 +22,12 @@ pub(super) fn count(problems: &[Problem]) -> usize {
 }
 
 /// Formats the totals by reason, then the addresses, then the findings.
-pub(super) fn text(problems: &[Problem], summary: &CheckSummary, screen: &Screen) -> String {
+pub(super) fn text(
+    problems: &[Problem],
+    summary: &CheckSummary,
+    not_judged: &NotJudged,
+    screen: &Screen,
+) -> String {
     let mut parts = Vec::new();
     if !summary.verdicts.is_empty() {
         parts.push(totals(summary, screen));
@@ -30,11 +36,11 @@ pub(super) fn text(problems: &[Problem], summary: &CheckSummary, screen: &Screen
         [reasons, addresses, remedies, findings];
     let formatted = formatted.map(|part| part(problems, screen));
     parts.extend(formatted.into_iter().filter(|part| !part.is_empty()));
-    let found = count(problems);
-    parts.push(format!(
-        "Check complete; found {}.\n",
-        quantity(found, "problem", "problems")
-    ));
+    let found = quantity(count(problems), "problem", "problems");
+    parts.push(match not_judged.sentence() {
+        None => format!("Check complete; found {found}.\n"),
+        Some(rest) => screen.fold(&format!("Check incomplete; found {found}. {rest}"), 0),
+    });
     parts.join("\n")
 }
 

@@ -6,6 +6,7 @@ use ipam_accounting::plural::{quantity, readable};
 
 use super::{RoomOfNode, RoomOfPool, RoomSummary};
 use crate::output::{Screen, TextTable, WIDE, number, text as column};
+use crate::snapshot::NotJudged;
 
 /// Maximum number of nodes that a sentence names.
 const NAMED: usize = 3;
@@ -126,6 +127,7 @@ fn totals(rows: &[RoomOfNode], shown: usize, summary: &RoomSummary) -> String {
             "No pool is meant for {names}, where no pod needs an address now."
         ));
     }
+    sentences.extend(NotJudged(summary.not_judged.clone()).sentence());
     if sentences.is_empty() {
         sentences.push("No node gets its addresses from Calico's IPAM.".into());
     }

@@ -367,10 +367,12 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     };
     let pools = side_by_side(&after, old, new);
     let text = |screen: &Screen| text(args, &pools, &summary, screen);
-    Ok(CommandResult {
+    let result = CommandResult {
         text: args.output.render_with(&pools, Some(&summary), text)?,
         problems: summary.first_failure.is_some(),
-    })
+    };
+    let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
+    Ok(not_judged.append_to(result, &args.output))
 }
 
 fn side_by_side(

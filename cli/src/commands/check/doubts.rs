@@ -1,0 +1,92 @@
+//! What a check could not find out.
+
+use ipam_accounting::inventory::Trust;
+use ipam_accounting::judge::Unknown;
+use ipam_accounting::plural::quantity;
+use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
+
+use super::{CheckedAllocation, FilterArgs, Part};
+use crate::output::note;
+use crate::snapshot::{Loaded, NotJudged};
+
+/// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
+const LACKS_OWNER: [Unknown; 4] = [
+    Unknown::PodUnsure,
+    Unknown::PodUnclear,
+    Unknown::NodeUnsure,
+    Unknown::VmUnsure,
+];
+
+/// Counts the addresses whose owner could not be read.
+pub(super) struct UncertainOwners {
+    /// Selects by place, but not by verdict: each of these addresses may be leaked.
+    filter: FilterArgs,
+    addresses: usize,
+    of_services: usize,
+}
+
+impl UncertainOwners {
+    pub fn new(filter: &FilterArgs) -> Self {
+        let filter = FilterArgs {
+            kind: Vec::new(),
+            only: filter.only.filter(|part| *part == Part::Findings),
+            ..filter.clone()
+        };
+        Self {
+            filter,
+            addresses: 0,
+            of_services: 0,
+        }
+    }
+
+    pub fn count(&mut self, loaded: &Loaded, allocation: &CheckedAllocation) {
+        if allocation.verdict != VerdictKind::Unknown || !self.filter.selects(loaded, allocation) {
+            return;
+        }
+        let has_rule = |why: &Unknown| Verdict::Unknown(*why).rule() == allocation.rule;
+        let owner = allocation.owner.as_deref().unwrap_or_default();
+        if LACKS_OWNER.iter().any(has_rule) {
+            self.addresses += 1;
+        } else if owner.starts_with("service:") && loaded.dump.services.trust != Trust::Full {
+            self.of_services += 1;
+        }
+    }
+
+    /// Returns these addresses, and all else that the check could not judge.
+    pub fn not_judged(&self, loaded: &Loaded) -> NotJudged {
+        let mut not_judged = loaded.not_judged_with_config(NotJudged::AUDITED);
+        if self.of_services > 0 {
+            let addresses = quantity(self.of_services, "address", "addresses");
+            not_judged
+                .0
+                .insert(0, format!("{addresses} of Services that were not read"));
+        }
+        if self.addresses > 0 {
+            let addresses = quantity(self.addresses, "address", "addresses");
+            let phrase = format!("{addresses} with an uncertain owner");
+            not_judged.0.insert(0, phrase);
+        }
+        not_judged
+    }
+}
+
+/// Warns if a report takes nodes for deleted that a dump may only have left out. Nothing in the dump
+/// shows that if they are few, and calicoctl releases what a report lists without another check.
+pub(super) fn warn_of_absent_nodes(loaded: &Loaded) {
+    let dump = &loaded.dump;
+    // With a gap, the report lists every address as in use.
+    if dump.is_complete("Node") || dump.is_complete("Pod") || !dump.gaps().is_empty() {
+        return;
+    }
+    let cache = &loaded.cache;
+    let absent = cache.concerned_nodes().filter(|node| {
+        cache.node(*node).is_absent() && cache.allocations_of(*node).next().is_some()
+    });
+    if let count @ 1.. = absent.count() {
+        note(format_args!(
+            "warning: the report assumes the deletion of {} that the dump lacks: if the dump was \
+             limited to some nodes, do not use the report; otherwise, add --complete Node",
+            quantity(count, "node", "nodes")
+        ));
+    }
+}
