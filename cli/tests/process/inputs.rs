@@ -167,6 +167,8 @@ print(used.ru_utime + used.ru_stime, used.ru_maxrss, file=sys.stderr)";
             USAGE,
             env!("CARGO_BIN_EXE_ipamctl"),
             "check",
+            // Otherwise, the result for a Velero backup says that pods may be missing.
+            "--complete=Pod",
             "--now",
             NOW,
             "--from",

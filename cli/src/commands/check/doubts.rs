@@ -47,7 +47,7 @@ impl UncertainOwners {
         let owner = allocation.owner.as_deref().unwrap_or_default();
         if LACKS_OWNER.iter().any(has_rule) {
             self.addresses += 1;
-        } else if owner.starts_with("service:") && loaded.dump.services.trust != Trust::Full {
+        } else if is_unread_service(loaded, owner) {
             self.of_services += 1;
         }
     }
@@ -67,6 +67,18 @@ impl UncertainOwners {
             not_judged.0.insert(0, phrase);
         }
         not_judged
+    }
+}
+
+/// Returns whether an owner is a Service of a namespace whose Services were not all read.
+fn is_unread_service(loaded: &Loaded, owner: &str) -> bool {
+    let Some(service) = owner.strip_prefix("service:") else {
+        return false;
+    };
+    match &loaded.dump.services.trust {
+        Trust::Full => false,
+        Trust::Namespace(only) => service.split('/').next() != Some(only),
+        Trust::Nothing => true,
     }
 }
 

@@ -439,7 +439,10 @@ fn invalid_kubeconfig_is_reported_without_its_content() {
         "users:\n- name: u\n  user: s3cret\n",
     ] {
         std::fs::write(file.path(), text).expect("written");
-        let error = kubeconfig::select(&access).err().expect("an error");
+        let error = kubeconfig::load_context(&access)
+            .err()
+            .expect("an error")
+            .to_string();
         assert!(!error.contains("s3cret"), "{error}");
         let place = format!("{} is invalid at line 3, column ", file.path().display());
         assert!(error.contains(&place), "{error}");
