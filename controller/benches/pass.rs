@@ -168,6 +168,7 @@ fn count_room(bencher: Bencher<'_, '_>, n: u32) {
         view: &view(n),
         ledger: &Ledger::default(),
         policy: &policy(),
+        inherits_zero_grace: false,
         nearly_full: 0.9,
         low_room: 10,
         now: Now::both(now()),

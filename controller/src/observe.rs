@@ -337,3 +337,5 @@ impl Observer {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod zero_grace_tests;

@@ -371,6 +371,8 @@ impl Operator {
             view,
             ledger,
             policy,
+            inherits_zero_grace: config.leak_grace.is_none()
+                && policy.limits.grace <= TimeDelta::zero(),
             nearly_full: config.events.nearly_full,
             low_room: config.low_room,
             now,

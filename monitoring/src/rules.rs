@@ -307,6 +307,13 @@ alerts! {
         "The clocks of ipam-operator and the API server differ by {{ $value | humanizeDuration }}"
         "Released addresses whose cooldown has ended cannot be assigned to pods until the clocks \
          agree. Run `timedatectl` on the node of {{ $labels.instance }} and on the control plane.";
+    IPAMReclaimingDisabled Warning "15m"
+        "M(ipam_operator_condition{condition=\"ReclaimingDisabled\"}) == 1"
+        "ipam-operator releases no leaked addresses on existing nodes"
+        "ipam-operator inherits a leak grace period of 0 from Calico's \
+         KubeControllersConfiguration, so pools may fill up. Run `ipamctl check --only leaked` to \
+         see the leaked addresses. Set `gc.leakGracePeriod` in the configuration of ipam-operator \
+         to `15m` to release them, or to `0s` to keep them.";
     IPAMOtherCollectorActive Info "1h"
         "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"

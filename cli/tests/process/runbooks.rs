@@ -48,7 +48,7 @@ const REPLICAS: [(&str, &str); 2] = [
 ];
 
 /// Commands that lead to the situation of an alert, as in `tests/cases`.
-const SITUATIONS: [(&str, &str); 14] = [
+const SITUATIONS: [(&str, &str); 15] = [
     ("IPAMConfigInvalid", "config broken"),
     ("IPAMDatastoreLocked", "datastore locked"),
     (
@@ -80,6 +80,7 @@ const SITUATIONS: [(&str, &str); 14] = [
         "fail block 10.48.0.32/28 forbidden\nwait 15m",
     ),
     ("IPAMOtherCollectorActive", "controllers 15m"),
+    ("IPAMReclaimingDisabled", "controllers 0s"),
     ("IPAMReleasesBraked", "brake 0.05 4 1h\nwait 15m"),
 ];
 

@@ -27,6 +27,12 @@ const CLEANS_UP_NODES: &str = "Calico's kube-controllers has no leak grace perio
     once, despite the audit mode, pause, circuit breaker, opt-outs and the wait after a mass \
     departure; see docs/migration.md";
 
+/// Consequence of an inherited leak grace period of 0, and the remedy.
+const RECLAIMING_DISABLED: &str = "leaked addresses are released only on deleted nodes, because \
+    the operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration; \
+    set gc.leakGracePeriod in the operator's configuration to 15m to release the others too, or \
+    to 0s to keep them";
+
 impl Observer {
     /// Sets all conditions, and reports those that change.
     pub(super) fn set_conditions(
@@ -86,7 +92,28 @@ impl Observer {
             self.status.dependencies.condition(now.wall),
         );
         self.dangers(state, pass, became_active);
+        self.report_zero_grace(state, became_active);
         self.report_gate(pass, now);
+    }
+
+    /// Reports an inherited leak grace period of 0. It is also the way to switch off Calico's
+    /// collector, so it does not show that the user wants no collector at all.
+    fn report_zero_grace(&mut self, state: &StateSnapshot<'_>, became_active: bool) {
+        let has_changed = self.conditions.set(
+            ConditionType::ReclaimingDisabled,
+            state.inherits_zero_grace,
+            RECLAIMING_DISABLED,
+            state.now.wall,
+        );
+        if state.inherits_zero_grace && (has_changed || became_active) {
+            tracing::warn!(why = RECLAIMING_DISABLED, "reclaiming is disabled");
+            self.events.say(
+                Regarding::Controllers,
+                EventReason::ReclaimingDisabled,
+                true,
+                format!("Reclaiming is disabled: {RECLAIMING_DISABLED}"),
+            );
+        }
     }
 
     /// Conditions that hold releases back or make them unsafe. An event is sent when such a

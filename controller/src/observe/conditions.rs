@@ -71,6 +71,10 @@ conditions! {
         otherwise "`calico-kube-controllers` is not known to release leaked addresses.";
     Paused normally false "The operator is paused."
         otherwise "The operator is not paused.";
+    ReclaimingDisabled normally false
+        "`gc.leakGracePeriod` is not set, and the value inherited from Calico is 0: leaked \
+         addresses are released only on deleted nodes."
+        otherwise "The operator does not inherit a leak grace period of 0 from Calico.";
     SelfCheck normally true
         "The cluster contains the operator's own pod, node and address. Always true outside of a pod.";
     Synced normally true "The operator knows all objects of all required kinds.";

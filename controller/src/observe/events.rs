@@ -127,6 +127,9 @@ reasons! {
         "A configured opt-out matches no object, but keeps the addresses or blocks that the message names";
     OtherCollectorActive "KubeControllersConfiguration"
         "Calico's kube-controllers is configured to release leaked addresses as well";
+    ReclaimingDisabled "KubeControllersConfiguration"
+        "The leak grace period inherited from Calico is 0: leaked addresses are released only on \
+         deleted nodes";
     BecameLeader "Lease"
         "This replica has acquired leadership";
     StoppedLeading "Lease"

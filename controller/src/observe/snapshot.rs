@@ -21,6 +21,8 @@ pub struct StateSnapshot<'a> {
     pub ledger: &'a Ledger,
     /// Effective policy.
     pub policy: &'a Policy,
+    /// Whether the leak grace period is 0 although the operator's configuration does not say so.
+    pub inherits_zero_grace: bool,
     /// Assigned share from which a pool is marked as nearly full.
     pub nearly_full: f64,
     /// Number of addresses below which a node is low on room.

@@ -423,6 +423,7 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
                 view: &view,
                 ledger: &ledger,
                 policy: &policy,
+                inherits_zero_grace: false,
                 nearly_full: 0.9,
                 low_room: 10,
                 now,

@@ -199,7 +199,7 @@ impl World {
                 let settings = ControllerSettings {
                     leak_grace: Some(duration(grace)?),
                     unclear: false,
-                    other_collector: true,
+                    other_collector: !duration(grace)?.is_zero(),
                 };
                 self.tell(Update::Settings(Some(settings)));
             }
