@@ -59,6 +59,8 @@ pub enum Spoil {
     Silent,
     /// A watch that resumes a hundred revisions too early, and so repeats old events.
     OldEvents,
+    /// A watch that resumes from this later revision, and so loses the events up to it.
+    SkipTo(u64),
     /// The objects in the response have an invalid `spec`. Watches cannot resume, so that all
     /// objects are sent.
     InvalidObjects,
@@ -433,6 +435,12 @@ async fn pass(shared: Shared, mut request: Request) -> Response {
         }
         Some(Spoil::OldEvents) => {
             *request.uri_mut() = earlier(&text).parse().expect("a path");
+            forward(&shared.client, request).await
+        }
+        Some(Spoil::SkipTo(revision)) => {
+            let (start, _) = text.rsplit_once("&resourceVersion=").expect("a watch");
+            let later = format!("{start}&resourceVersion={revision}");
+            *request.uri_mut() = later.parse().expect("a path");
             forward(&shared.client, request).await
         }
         Some(Spoil::InvalidObjects) => forward(&shared.client, request)

@@ -9,6 +9,7 @@ use ipam::audit::MissingKinds;
 use ipam::model::{AffinityKind, BlockKind, ClusterKind, ConfigKind, PoolKind, ReservationKind};
 use ipam::store::Watch;
 use ipam_datastore::KubeStore;
+use ipam_datastore::live::direct_reads::{self, CONTRADICTED};
 use ipam_datastore::live::of_kind;
 use ipam_datastore::live::traffic::BUCKETS;
 use ipam_datastore::live::{ClusterWatcher, Invalidated};
@@ -102,6 +103,9 @@ impl UpdateSource for ClusterWatcher {
         }
         for ((kind, reason), n) in &numbers.relists {
             out.count(&series::RELISTS, &[kind_label(kind), reason.as_str()], *n);
+        }
+        for (kind, n) in direct_reads::relists(self.store().connection()) {
+            out.count(&series::RELISTS, &[kind_label(kind), CONTRADICTED], n);
         }
         for (kind, at) in &numbers.last_events {
             out.set(

@@ -12,6 +12,7 @@ mod exposure;
 mod gate;
 mod image;
 mod live;
+mod lost_events;
 mod monitoring;
 mod objects;
 mod opt_outs;

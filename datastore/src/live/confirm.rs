@@ -34,10 +34,13 @@ use tokio::time::timeout;
 
 use self::claims::{Claim, claims, is_still_conflict};
 use self::objects::{CurrentObjects, WantedObjects};
+use super::direct_reads::{self, Found};
+use super::kinds::place;
 use super::recheck::LiveEvidence;
 use super::store::KubeStore;
 use crate::dump::Dump;
 use crate::update::{ResourceKind, Update};
+use crate::wire::Wire as _;
 
 /// Time from the first read to the first look, in which a call of the CNI plugin usually ends.
 const SOON: Duration = Duration::from_millis(500);
@@ -233,6 +236,7 @@ impl Suspects {
         let (rows, objects) = self.wanted(cache);
         let objects = objects.read(store, self.few, &self.pools, self.now);
         let (mut rows, objects) = futures::try_join!(rows.read(store, self.few), objects)?;
+        self.report_blocks(store, &rows).await;
         let before = self.leaks.len() + self.findings.len();
         self.is_busy |= objects.has_pod_without_network();
         for (finding, claims) in std::mem::take(&mut self.findings) {
@@ -246,6 +250,23 @@ impl Suspects {
         self.look_at_leaks(cache, &rows, &objects).await;
         self.changed += before - self.leaks.len() - self.findings.len();
         Ok(())
+    }
+
+    /// Tells the watch of blocks in which state the blocks of the claims were found. The store does
+    /// that only for rows that it reads by name, and these may come from a list.
+    async fn report_blocks(&self, store: &KubeStore, rows: &CurrentRows) {
+        let claims = self.findings.iter().flat_map(|(_, claims)| claims);
+        let blocks: BTreeSet<BlockCidr> = claims.filter_map(Claim::block).collect();
+        let (_, path) = place(ResourceKind::Block, store.group());
+        for cidr in blocks {
+            let found = match rows.block(cidr).await {
+                Ok(Some(row)) => Found::Revision(row.revision.0),
+                Ok(None) => Found::Absent,
+                Err(_) => continue,
+            };
+            let name = (String::new(), BlockKind::object_name(&cidr));
+            direct_reads::report(store.connection(), &path, &name, found);
+        }
     }
 
     async fn look_at_leaks(

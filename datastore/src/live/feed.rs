@@ -12,10 +12,12 @@
 //! server asks for. A kind whose watch keeps failing is not synced after 15 s, but the watch still
 //! resumes from its last revision, so that an outage does not make every replica relist every kind.
 //! A relist happens when the revision has expired, after five consecutive errors that the revision
-//! may have caused, and after three minutes without a sign of life.
+//! may have caused, after three minutes without a sign of life, and when direct reads show that an
+//! event was lost (`doubts`).
 
 mod adapter;
 mod deadlines;
+mod doubts;
 mod known;
 mod layers;
 mod revisions;
@@ -36,9 +38,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Interval, interval};
 
 use self::adapter::Step;
-use self::known::Known;
+use self::doubts::Doubts;
+use self::known::{Known, Version};
 use self::layers::{Cause, Failure, Link, Signal};
 pub use self::timings::Timings;
+use super::direct_reads::{self, CONTRADICTED, DirectRead};
 use super::liveness::Dependency;
 #[doc(hidden)]
 pub use super::object::Name;
@@ -91,12 +95,18 @@ pub struct KindWatcher {
     steps: BoxStream<'static, Result<Step, Failure>>,
     signals: UnboundedReceiver<Signal>,
     known: Known,
+    direct_reads: UnboundedReceiver<DirectRead>,
+    doubts: Arc<Doubts>,
+    /// Names of objects whose events were lost.
+    losses: BoxStream<'static, Name>,
     out: VecDeque<FeedEvent>,
     reported: Reported,
     /// Reason for the list that is being read or comes next; `None` while the kind is watched.
     relist: Option<Relist>,
     /// Whether that list has an older revision than one seen before.
     went_back: bool,
+    /// Whether that list is due to a lost event, for which [`Relist`] has no variant.
+    is_contradicted: bool,
     /// Last failure since the last sign of life of a watch, or since the kind was not served.
     failure: Option<String>,
     /// Number of consecutive errors that the revision may have caused.
@@ -156,8 +166,12 @@ impl KindWatcher {
             doubted: false.into(),
         });
         let client = layers::client(&link);
+        let doubts = Arc::<Doubts>::default();
         Self {
             steps: adapter::steps(client.clone(), shape, timings.watch_seconds()),
+            direct_reads: direct_reads::subscribe(store.connection(), kind, path),
+            losses: doubts.clone().losses(link.clone()),
+            doubts,
             link,
             client,
             signals,
@@ -166,6 +180,7 @@ impl KindWatcher {
             reported: Reported::Nothing,
             relist: Some(Relist::Start),
             went_back: false,
+            is_contradicted: false,
             failure: None,
             errors: 0,
             outage: false,
@@ -218,6 +233,8 @@ impl KindWatcher {
                 }
             }
             Some(signal) = self.signals.recv() => self.signalled(&signal),
+            Some(read) = self.direct_reads.recv() => self.compare(read),
+            Some(name) = self.losses.next() => self.lost_event(&name),
             _ = self.patience.tick(), if is_failing => self.interrupted(),
             _ = self.silence.tick(), if self.reported != Reported::NotServed => self.silent(),
         }
@@ -229,6 +246,27 @@ impl KindWatcher {
             Signal::TrialPassed => self.recovered(),
             Signal::WentBack => self.went_back = true,
         }
+    }
+
+    /// Puts an object in doubt if a direct read differs from what was delivered. A list that is
+    /// under way makes this unnecessary.
+    fn compare(&mut self, read: DirectRead) {
+        let delivered = self.known.version(&read.name);
+        if self.relist.is_none() && delivered != Version::from(&read.found) {
+            self.doubts.add(read.name, delivered);
+        }
+    }
+
+    /// Lists the kind again. Other events may be lost too, so it is not synced until then.
+    fn lost_event(&mut self, (namespace, name): &Name) {
+        let object = format!("{namespace}/{name}");
+        let object = object.trim_start_matches('/');
+        let why = format!("the watch has lost an event of {object}");
+        let kind = self.link.kind;
+        tracing::warn!(kind, error = why, reason = CONTRADICTED, "relisting");
+        self.restart(Relist::Errors);
+        self.is_contradicted = true;
+        self.report(Reported::NotSynced(why));
     }
 
     fn step(&mut self, step: Step) {
@@ -247,12 +285,14 @@ impl KindWatcher {
             Step::Complete => self.complete(),
             Step::Changed(object) => {
                 self.known.put(&object);
+                self.doubts.remove(&object.name);
                 self.link.reached(&object.revision);
                 self.put(object);
                 self.alive();
             }
             Step::Deleted(object) => {
                 self.known.remove(&object.name);
+                self.doubts.remove(&object.name);
                 self.link.reached(&object.revision);
                 self.out.push_back(FeedEvent::Gone(object.name));
                 self.alive();
@@ -310,7 +350,12 @@ impl KindWatcher {
             // After a silence, a watch must first show that it works.
             self.report(Reported::Synced);
         }
-        (self.link.connection.traffic()).relist(self.link.kind, reason);
+        let connection = &self.link.connection;
+        if std::mem::take(&mut self.is_contradicted) {
+            direct_reads::count_relist(connection, self.link.kind);
+        } else {
+            connection.traffic().relist(self.link.kind, reason);
+        }
         self.returned();
         self.patience.reset();
         self.after_list = Some(timer(self.link.timings.pace));
@@ -416,7 +461,9 @@ impl KindWatcher {
     fn restart(&mut self, reason: Relist) {
         let seconds = self.link.timings.watch_seconds();
         self.steps = adapter::steps(self.client.clone(), self.link.shape, seconds);
-        (self.relist, self.errors) = (Some(reason), 0);
+        self.relist = Some(reason);
+        self.errors = 0;
+        self.doubts.clear();
     }
 
     fn not_served(&mut self) {

@@ -5,9 +5,10 @@ use ipam_accounting::facts::Lookup;
 use serde_json::Value;
 
 use super::connection::Connection;
+use super::direct_reads;
 use super::kinds::place;
+use super::object::path_of;
 use super::response::Purpose;
-use super::store::escaped;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
 use crate::update::{ControllerSettings, ResourceKind};
@@ -25,22 +26,12 @@ pub async fn lookup(
         return Lookup::Unsure;
     }
     // The API group of these kinds does not depend on the group of Calico's objects.
-    let (kind, path) = place(watched, ApiGroup::V3);
-    let path = match path.rsplit_once('/') {
-        Some((root, plural)) if !namespace.is_empty() => {
-            format!(
-                "{root}/namespaces/{}/{plural}/{}",
-                escaped(namespace),
-                escaped(name)
-            )
-        }
-        _ => format!("{path}/{}", escaped(name)),
-    };
-    match connection
-        .recheck(kind, &path)
-        .await
-        .into_result(Purpose::Get, kind)
-    {
+    let (kind, all) = place(watched, ApiGroup::V3);
+    let object = (namespace.to_owned(), name.to_owned());
+    let answer = connection.recheck(kind, &path_of(&all, &object)).await;
+    let answer = answer.into_result(Purpose::Get, kind);
+    direct_reads::report_response(connection, &all, &object, &answer);
+    match answer {
         Ok(body) => match serde_json::from_slice::<CoreObject>(&body) {
             Ok(object)
                 if object

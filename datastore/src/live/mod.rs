@@ -12,6 +12,7 @@
 //! | `protobuf` | pods and nodes in protobuf |
 //! | [`object`] | objects of lists and watches |
 //! | [`feed`] | list and watch of one kind |
+//! | [`direct_reads`] | what reads of single objects tell the watches |
 //! | `kinds` | decoding of the events of one kind |
 //! | [`follow`] | watches of all kinds, combined |
 //! | `quarantine` | objects that cannot be decoded, and what must not be released because of them |
@@ -34,6 +35,7 @@ pub mod admin;
 pub mod collect;
 pub mod confirm;
 pub mod connection;
+pub mod direct_reads;
 pub mod discovery;
 #[cfg(test)]
 mod fake;

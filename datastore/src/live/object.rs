@@ -5,12 +5,24 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::store::escaped;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
 use crate::wire::{Wire, WireObject, decode_from};
 
 /// Namespace (empty for cluster-scoped kinds) and name.
 pub type Name = (String, String);
+
+/// Returns the API path of an object of the kind at `all`, such as `/api/v1/pods`.
+pub(super) fn path_of(all: &str, (namespace, name): &Name) -> String {
+    let name = escaped(name);
+    match all.rsplit_once('/') {
+        Some((root, plural)) if !namespace.is_empty() => {
+            format!("{root}/namespaces/{}/{plural}/{name}", escaped(namespace))
+        }
+        _ => format!("{all}/{name}"),
+    }
+}
 
 /// How much of an object is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

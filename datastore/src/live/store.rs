@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::connection::Connection;
+use super::direct_reads;
 use super::list::{ListReader, ListRequest};
 use super::object::{Shape, name_of};
 use super::response::{ApiResponse, Purpose, deleted};
@@ -224,13 +225,12 @@ impl KubeStore {
 
     /// Reads the object of a key, including a half-deleted one; `None` if there is none.
     async fn object<K: Wire>(&self, key: &K::Key) -> Result<Option<Decoded<K>>, StoreError> {
-        let path = self.path::<K>(Some(&K::object_name(key)));
-        match self
-            .connection
-            .read(Purpose::Get, K::NAME, &path)
-            .await
-            .into_result(Purpose::Get, K::NAME)
-        {
+        let name = (String::new(), K::object_name(key));
+        let path = self.path::<K>(Some(&name.1));
+        let answer = self.connection.read(Purpose::Get, K::NAME, &path).await;
+        let answer = answer.into_result(Purpose::Get, K::NAME);
+        direct_reads::report_response(&self.connection, &self.path::<K>(None), &name, &answer);
+        match answer {
             Ok(body) => self
                 .decoded::<K>(&body)
                 .map(Some)

@@ -9,6 +9,7 @@ use http::StatusCode;
 use ipam::clock::Time;
 use ipam::{Clock as _, MonotonicClock, SystemClock};
 
+use super::direct_reads::Watches;
 pub use crate::compat::traffic::*;
 
 /// Upper bounds of the histogram buckets for request durations, in seconds.
@@ -106,6 +107,7 @@ pub struct Traffic {
     numbers: Mutex<TrafficCounts>,
     clock: MonotonicClock,
     samples: Mutex<VecDeque<Sample>>,
+    pub(super) watches: Mutex<Watches>,
 }
 
 impl Default for Traffic {
@@ -114,6 +116,7 @@ impl Default for Traffic {
             numbers: Mutex::default(),
             clock: MonotonicClock::start(),
             samples: Mutex::default(),
+            watches: Mutex::default(),
         }
     }
 }

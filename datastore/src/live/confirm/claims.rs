@@ -160,6 +160,14 @@ impl Claim {
         Self::Node(name.into(), facts.map(|facts| facts.tunnels.to_vec()))
     }
 
+    /// Returns the block that the claim is about, if any.
+    pub fn block(&self) -> Option<BlockCidr> {
+        match self {
+            Self::Allocation((cidr, _), _) | Self::Block(cidr, _) => Some(*cidr),
+            _ => None,
+        }
+    }
+
     /// Adds the object of the claim to those that are read again.
     pub fn want(&self, rows: &mut WantedRows, objects: &mut WantedObjects) {
         match self {

@@ -12,6 +12,7 @@ use ipam_accounting::{Inventory, Time};
 use serde_json::value::RawValue;
 
 use crate::facts::CoreObject;
+use crate::live::direct_reads;
 use crate::live::kinds::place;
 use crate::live::lookup::lookup;
 use crate::live::object::{Content, ListedObject, Name, Shape};
@@ -117,6 +118,7 @@ impl WantedObjects {
         }
         let absent = names.iter().map(|name| (name.clone(), Lookup::Absent));
         let mut found: Found<T> = absent.collect();
+        let mut revisions = BTreeMap::new();
         let mut take = |item: &RawValue| {
             if let Ok(object) = ListedObject::read(item, Shape::Core)
                 && let Some(state) = found.get_mut(&object.name)
@@ -125,10 +127,18 @@ impl WantedObjects {
                     Content::Core(core) => Lookup::Seen(facts(&core)),
                     _ => Lookup::Unsure,
                 };
+                revisions.insert(object.name, object.revision);
             }
         };
         let (kind, path) = place(kind, store.group());
         store.each_item(kind, &path, &mut take).await?;
+        for name in names {
+            let found = match revisions.remove(name) {
+                Some(revision) => direct_reads::Found::Revision(revision),
+                None => direct_reads::Found::Absent,
+            };
+            direct_reads::report(store.connection(), &path, name, found);
+        }
         Ok(found)
     }
 

@@ -532,3 +532,46 @@ async fn a_patient_look_waits_for_a_forced_deletion_on_a_quiet_cluster() {
     server.is_patient = true;
     assert_eq!(server.checked().await.problems, PLANTED);
 }
+
+/// The watches have lost the end of the pod `stray`, and the allocation for the pod `new`.
+#[tokio::test(start_paused = true)]
+async fn watches_are_told_of_objects_that_were_read_by_name_or_with_a_list() {
+    let first = |_: &str| World::new().pod("new", "Running", "10.0.0.2");
+    let later = |_| {
+        let world = first("").without("pods", "stray");
+        let world = world.block(0, &["stable", "lost", "new"]);
+        world.edit("ipamblocks", "10-0-0-0-30", |block| {
+            block["metadata"]["resourceVersion"] = "6".into()
+        })
+    };
+    // Without the permission to get objects, they are listed.
+    for may_get in [true, false] {
+        let mut changing = Changing::new(&first, &later);
+        changing.may_get = may_get;
+        let audit = async |store: KubeStore| {
+            let mut cache = Inventory::new();
+            let sink = &mut |update: Update| update.apply(&mut cache);
+            let read = ClusterRead::of(Kinds::ALL).run(&store, sink).await;
+            let dump = read.expect("read");
+            let mut watches = [ResourceKind::Pod, ResourceKind::Block].map(|kind| {
+                let (kind, path) = place(kind, store.group());
+                direct_reads::subscribe(store.connection(), kind, &path)
+            });
+            let found = findings(&dump, &cache);
+            let suspects = Suspects::new(found, &cache, &dump.store.rows(), now());
+            let confirmed = suspects.confirm(&store, Duration::ZERO).await;
+            confirmed.expect("read again");
+            let mut told = BTreeSet::new();
+            for watch in &mut watches {
+                while let Ok(read) = watch.try_recv() {
+                    told.insert(format!("{} {:?}", read.name.1, read.found));
+                }
+            }
+            told
+        };
+        let (told, _) = changing.serve(audit).await;
+        for read in ["stray Absent", "10-0-0-0-30 Revision(\"6\")"] {
+            assert!(told.contains(read), "{may_get}: {told:?}");
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use crate::live::direct_reads::Found;
 use crate::live::object::{ListedObject, Name};
 
 /// Known objects as `namespace/name`.
@@ -21,6 +22,29 @@ struct Seen {
     revision: u32,
 }
 
+/// The state of an object, as far as it is needed to notice a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    /// Hash of the revision of an existing object.
+    Revision(u32),
+    Absent,
+}
+
+impl From<&Found> for Version {
+    fn from(found: &Found) -> Self {
+        match found {
+            Found::Revision(revision) => Self::Revision(hash(revision)),
+            Found::Absent => Self::Absent,
+        }
+    }
+}
+
+fn hash(revision: &str) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    revision.hash(&mut hasher);
+    hasher.finish() as u32
+}
+
 fn key((namespace, name): &Name) -> String {
     format!("{namespace}/{name}")
 }
@@ -32,12 +56,21 @@ impl Known {
 
     /// Records an object. Returns whether it is new or has changed.
     pub fn put(&mut self, object: &ListedObject) -> bool {
-        let mut hasher = DefaultHasher::new();
-        object.revision.hash(&mut hasher);
-        let (list, revision) = (self.list, hasher.finish() as u32);
-        let seen = Seen { list, revision };
+        let revision = hash(&object.revision);
+        let seen = Seen {
+            list: self.list,
+            revision,
+        };
         let before = self.objects.insert(key(&object.name).into(), seen);
         before.is_none_or(|before| before.revision != revision)
+    }
+
+    /// Returns the version in which an object was last delivered.
+    pub fn version(&self, name: &Name) -> Version {
+        match self.objects.get(key(name).as_str()) {
+            Some(seen) => Version::Revision(seen.revision),
+            None => Version::Absent,
+        }
     }
 
     pub fn remove(&mut self, name: &Name) {

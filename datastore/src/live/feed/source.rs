@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use async_lock::Mutex;
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
 use ipam::StoreError;
@@ -15,12 +16,12 @@ use tower::service_fn;
 use super::layers::{Call, Cause, Failure, Link, Reply, Stack};
 use crate::live::connection::Target;
 use crate::live::list::{ListReader, ListRequest, Part};
-use crate::live::object::Shape;
+use crate::live::object::{Name, Shape, path_of};
 use crate::live::page::PageParser;
 use crate::live::protobuf::Schema;
 use crate::live::response::{ApiResponse, Purpose};
 use crate::live::store::{escaped, small_page, unreadable};
-use crate::live::watch::{Broken, Events};
+use crate::live::watch::{Broken, Event, Events};
 
 const EXPIRED: &str = "the resource version has expired";
 
@@ -53,7 +54,10 @@ async fn handle(
             reader.next().await
         }
         Call::Revision => revision(&link).await,
-        Call::Watch { revision, seconds } => return watch(&link, &revision, seconds).await,
+        Call::Watch { revision, seconds } => {
+            let events = watch(&link, None, &revision, seconds).await?;
+            return Ok(Reply::Events(events));
+        }
     };
     part.map(Reply::Part).map_err(|e| match e {
         StoreError::NotServed(_) => Cause::NotServed.because(e.to_string()),
@@ -79,10 +83,34 @@ async fn revision(link: &Link) -> Result<Part, StoreError> {
     })
 }
 
-async fn watch(link: &Link, revision: &str, seconds: u32) -> Result<Reply, Failure> {
+/// Reads one object.
+pub(super) async fn get(link: &Link, name: &Name) -> Result<Vec<u8>, StoreError> {
+    let path = path_of(&link.path, name);
+    let answer = link.connection.read(Purpose::Get, link.kind, &path).await;
+    answer.into_result(Purpose::Get, link.kind)
+}
+
+/// Returns the parameter that selects one object, with a trailing `&`.
+fn field_selector((namespace, name): &Name) -> String {
+    let by_name = format!("fieldSelector=metadata.name%3D{}", escaped(name));
+    if namespace.is_empty() {
+        format!("{by_name}&")
+    } else {
+        format!("{by_name},metadata.namespace%3D{}&", escaped(namespace))
+    }
+}
+
+/// Watches all objects after a revision, or `only` one.
+pub(super) async fn watch(
+    link: &Link,
+    only: Option<&Name>,
+    revision: &str,
+    seconds: u32,
+) -> Result<BoxStream<'static, Result<Event, Failure>>, Failure> {
     let schema = Schema::at(&link.path).filter(|_| link.shape == Shape::Core);
+    let selector = only.map(field_selector).unwrap_or_default();
     let path = &format!(
-        "{}?timeoutSeconds={seconds}&watch=1&allowWatchBookmarks=true&resourceVersion={}",
+        "{}?{selector}timeoutSeconds={seconds}&watch=1&allowWatchBookmarks=true&resourceVersion={}",
         link.path,
         escaped(revision)
     );
@@ -107,7 +135,7 @@ async fn watch(link: &Link, revision: &str, seconds: u32) -> Result<Reply, Failu
     let events = stream::unfold(events, |mut events| async {
         Some((events.next().await?.map_err(broken), events))
     });
-    Ok(Reply::Events(events.boxed()))
+    Ok(events.boxed())
 }
 
 fn refused(answer: &ApiResponse) -> Failure {
