@@ -33,14 +33,13 @@ use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use ipam::{Clock as _, SystemClock};
-use kube::Client;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Interval, interval};
 
 use self::adapter::Step;
 use self::doubts::Doubts;
 use self::known::{Known, Version};
-use self::layers::{Cause, Failure, Link, Signal};
+use self::layers::{Cause, Failure, Link, Signal, Stack};
 pub use self::timings::Timings;
 use super::direct_reads::{self, CONTRADICTED, DirectRead};
 use super::liveness::Dependency;
@@ -91,7 +90,7 @@ enum Reported {
 /// Lists and watches one kind.
 pub struct KindWatcher {
     link: Arc<Link>,
-    client: Client,
+    stack: Stack,
     steps: BoxStream<'static, Result<Step, Failure>>,
     signals: UnboundedReceiver<Signal>,
     known: Known,
@@ -165,15 +164,15 @@ impl KindWatcher {
             highest: 0.into(),
             doubted: false.into(),
         });
-        let client = layers::client(&link);
+        let stack = layers::stack(&link);
         let doubts = Arc::<Doubts>::default();
         Self {
-            steps: adapter::steps(client.clone(), shape, timings.watch_seconds()),
+            steps: adapter::steps(stack.clone(), shape, timings.watch_seconds()),
             direct_reads: direct_reads::subscribe(store.connection(), kind, path),
             losses: doubts.clone().losses(link.clone()),
             doubts,
             link,
-            client,
+            stack,
             signals,
             known: Known::default(),
             out: VecDeque::new(),
@@ -460,7 +459,7 @@ impl KindWatcher {
     /// Replaces the watcher of kube-runtime by one that begins with a list.
     fn restart(&mut self, reason: Relist) {
         let seconds = self.link.timings.watch_seconds();
-        self.steps = adapter::steps(self.client.clone(), self.link.shape, seconds);
+        self.steps = adapter::steps(self.stack.clone(), self.link.shape, seconds);
         self.relist = Some(reason);
         self.errors = 0;
         self.doubts.clear();

@@ -1,10 +1,11 @@
 //! The top of the stack: what the watcher of kube-runtime sends and expects.
 //!
-//! That watcher keeps a whole response in memory and parses only JSON. So it gets each part of a
-//! list as a page of its own, and each event as a line of JSON.
+//! That watcher decides when to list and from which revision to watch, but it accepts only JSON
+//! from an HTTP client. So it gets a placeholder with the revision of each object, while the decoded
+//! object waits in a queue until the watcher yields that placeholder.
 
-use std::borrow::Cow;
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -13,13 +14,10 @@ use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use kube::client::Body;
-use kube::core::{ClusterResourceScope, ObjectMeta};
-use kube::{Api, Client, Resource};
+use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::{Api, Client};
 use kube_runtime::watcher::{self, Config, watcher};
-use serde::{Deserialize, Deserializer};
 use serde_json::json;
-use serde_json::value::RawValue;
-use tower::util::BoxService;
 use tower::{ServiceExt as _, service_fn};
 
 use super::layers::{Call, Cause, Failure, Reply, Stack};
@@ -42,31 +40,36 @@ pub(super) enum Step {
     Deleted(ListedObject),
 }
 
-/// Lists and watches through the layers of `client`, with watches of as many seconds.
+/// The steps whose placeholders the watcher has received and not yet yielded, oldest first.
+#[derive(Clone)]
+struct Queue {
+    shape: Shape,
+    steps: Arc<Mutex<VecDeque<Result<Step, Failure>>>>,
+}
+
+/// Lists and watches through the layers of `stack`, with watches of as many seconds.
 pub(super) fn steps(
-    client: Client,
+    stack: Stack,
     shape: Shape,
     seconds: u32,
 ) -> BoxStream<'static, Result<Step, Failure>> {
+    let queue = Queue {
+        shape,
+        steps: Arc::default(),
+    };
+    // The names are not used, because the layers know the path of their kind.
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Placeholder"));
+    let api = Api::<DynamicObject>::all_with(client(stack, queue.clone()), &resource);
     // The default is a consistent list, and then a watch. The streaming mode would accept outdated
     // objects.
     let config = Config::default().timeout(seconds);
-    match shape {
-        Shape::Core => (watcher(Api::<Object<true>>::all(client), config).map(step)).boxed(),
-        Shape::Row => (watcher(Api::<Object<false>>::all(client), config).map(step)).boxed(),
-    }
-}
-
-fn step<const CORE: bool>(
-    event: watcher::Result<watcher::Event<Object<CORE>>>,
-) -> Result<Step, Failure> {
-    Ok(match event.map_err(|e| failure(&e))? {
-        watcher::Event::Init => Step::Listing,
-        watcher::Event::InitApply(object) => Step::Listed(object.take()?),
-        watcher::Event::InitDone => Step::Complete,
-        watcher::Event::Apply(object) => Step::Changed(object.take()?),
-        watcher::Event::Delete(object) => Step::Deleted(object.take()?),
-    })
+    let steps = watcher(api, config).map(move |event| match event {
+        Ok(watcher::Event::Init) => Ok(Step::Listing),
+        Ok(watcher::Event::InitDone) => Ok(Step::Complete),
+        Ok(_placeholder) => queue.pop(),
+        Err(error) => Err(failure(&error)),
+    });
+    steps.boxed()
 }
 
 /// Returns the failure of the layers that an error of the watcher contains.
@@ -84,77 +87,16 @@ fn failure(error: &watcher::Error) -> Failure {
     ours.unwrap_or_else(|| Cause::Invalid.because(error.to_string()))
 }
 
-/// An object of any kind, decoded as [`Shape::Core`] or [`Shape::Row`].
-#[derive(Clone, Debug)]
-struct Object<const CORE: bool> {
-    /// Only the revision.
-    meta: ObjectMeta,
-    /// The watcher requires `Clone`, but never clones an object.
-    read: Result<Arc<ListedObject>, String>,
+/// Returns a client whose requests are answered by the layers.
+fn client(stack: Stack, queue: Queue) -> Client {
+    let service = service_fn(move |request: Request<Body>| {
+        let call = parse_call(request.uri().query().unwrap_or_default());
+        answer(stack.clone(), queue.clone(), call)
+    });
+    Client::new(service, "default")
 }
 
-impl<const CORE: bool> Object<CORE> {
-    fn take(self) -> Result<ListedObject, Failure> {
-        let object = self.read.map_err(|why| Cause::Invalid.because(why))?;
-        Arc::into_inner(object).ok_or_else(|| Cause::Invalid.because("an object was cloned"))
-    }
-}
-
-impl<'de, const CORE: bool> Deserialize<'de> for Object<CORE> {
-    /// Accepts any JSON: after an error, kube would log the whole page.
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let shape = if CORE { Shape::Core } else { Shape::Row };
-        let read = ListedObject::read(<&RawValue>::deserialize(from)?, shape).map(Arc::new);
-        // Without a revision, the watcher would report that in place of the error.
-        let revision = read.as_ref().map_or("invalid", |object| &object.revision);
-        let meta = ObjectMeta {
-            resource_version: Some(revision.into()),
-            ..ObjectMeta::default()
-        };
-        Ok(Self { meta, read })
-    }
-}
-
-/// The names are not used, because the layers know the path of their kind.
-impl<const CORE: bool> Resource for Object<CORE> {
-    type DynamicType = ();
-    type Scope = ClusterResourceScope;
-
-    fn kind((): &()) -> Cow<'_, str> {
-        "Object".into()
-    }
-
-    fn group((): &()) -> Cow<'_, str> {
-        "".into()
-    }
-
-    fn version((): &()) -> Cow<'_, str> {
-        "v1".into()
-    }
-
-    fn plural((): &()) -> Cow<'_, str> {
-        "objects".into()
-    }
-
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
-    }
-
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.meta
-    }
-}
-
-type Answer = Response<StreamBody<BoxStream<'static, Result<Frame<Bytes>, Failure>>>>;
-
-pub(super) fn service(inner: Stack) -> BoxService<Request<Body>, Answer, Failure> {
-    BoxService::new(service_fn(move |request: Request<Body>| {
-        let call = call(request.uri().query().unwrap_or_default());
-        answer(inner.clone(), call)
-    }))
-}
-
-fn call(query: &str) -> Call {
+fn parse_call(query: &str) -> Call {
     let parameter = |name: &str| {
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         let (_, value) = pairs.find(|(key, _)| *key == name)?;
@@ -172,10 +114,12 @@ fn call(query: &str) -> Call {
     }
 }
 
-async fn answer(inner: Stack, call: Call) -> Result<Answer, Failure> {
-    let texts = match inner.oneshot(call).await? {
-        Reply::Part(part) => stream::iter([Ok(page(&part))]).boxed(),
-        Reply::Events(events) => events.map(|event| event.map(line)).boxed(),
+type Answer = Response<StreamBody<BoxStream<'static, Result<Frame<Bytes>, Failure>>>>;
+
+async fn answer(stack: Stack, queue: Queue, call: Call) -> Result<Answer, Failure> {
+    let texts = match stack.oneshot(call).await? {
+        Reply::Part(part) => stream::iter([Ok(queue.push_part(part))]).boxed(),
+        Reply::Events(events) => events.map(move |e| Ok(queue.push_event(e?))).boxed(),
     };
     // The response ends with its first failure.
     let frames = stream::unfold(Some(texts), |texts| async {
@@ -187,25 +131,51 @@ async fn answer(inner: Stack, call: Call) -> Result<Answer, Failure> {
     Ok(Response::new(StreamBody::new(frames.boxed())))
 }
 
-fn page(part: &Part) -> String {
-    let metadata = match &part.revision {
-        Some(revision) => json!({ "resourceVersion": revision }),
-        None => json!({ "continue": "next" }),
-    };
-    let items: Vec<&str> = part.items.iter().map(|item| item.get()).collect();
-    format!(r#"{{"metadata":{metadata},"items":[{}]}}"#, items.join(","))
+impl Queue {
+    fn steps(&self) -> MutexGuard<'_, VecDeque<Result<Step, Failure>>> {
+        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pop(&self) -> Result<Step, Failure> {
+        let step = self.steps().pop_front();
+        step.unwrap_or_else(|| Err(Cause::Invalid.because("a placeholder has no object")))
+    }
+
+    /// Queues the objects of a part of a list, and returns a page of their placeholders. Each part
+    /// is a page of its own, because the watcher reads a response to its end.
+    fn push_part(&self, part: Part) -> String {
+        let metadata = match &part.revision {
+            Some(revision) => json!({ "resourceVersion": revision }),
+            None => json!({ "continue": "next" }),
+        };
+        let placeholders = vec![r#"{"metadata":{}}"#; part.items.len()].join(",");
+        for item in part.items {
+            let object = ListedObject::read(&item, self.shape);
+            let object = object.map_err(|why| Cause::Invalid.because(why));
+            self.steps().push_back(object.map(Step::Listed));
+        }
+        format!(r#"{{"metadata":{metadata},"items":[{placeholders}]}}"#)
+    }
+
+    /// Queues the object of an event, and returns the line of its placeholder.
+    fn push_event(&self, event: Event) -> String {
+        let (item, step): (_, fn(ListedObject) -> Step) = match event {
+            Event::Put(item) => (item, Step::Changed),
+            Event::Gone(item) => (item, Step::Deleted),
+            Event::Bookmark(revision) => return placeholder_line("BOOKMARK", &revision),
+        };
+        let object = ListedObject::read(&item, self.shape);
+        // Without a revision, the watcher would report that in place of the error.
+        let revision = object.as_ref().map_or("invalid", |object| &object.revision);
+        let line = placeholder_line("MODIFIED", revision);
+        let object = object.map_err(|why| Cause::Invalid.because(why));
+        self.steps().push_back(object.map(step));
+        line
+    }
 }
 
-/// The type comes first, so that the object is decoded from the text of the line.
-fn line(event: Event) -> String {
-    let (what, object) = match event {
-        Event::Put(object) => ("MODIFIED", object.to_string()),
-        Event::Gone(object) => ("DELETED", object.to_string()),
-        Event::Bookmark(revision) => {
-            let metadata = json!({ "resourceVersion": revision });
-            let object = json!({ "apiVersion": "v1", "kind": "Object", "metadata": metadata });
-            ("BOOKMARK", object.to_string())
-        }
-    };
-    format!("{{\"type\":\"{what}\",\"object\":{object}}}\n")
+fn placeholder_line(event_type: &str, revision: &str) -> String {
+    let metadata = json!({ "resourceVersion": revision });
+    let object = format!(r#"{{"apiVersion":"v1","kind":"Placeholder","metadata":{metadata}}}"#);
+    format!("{{\"type\":\"{event_type}\",\"object\":{object}}}\n")
 }

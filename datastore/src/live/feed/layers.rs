@@ -2,7 +2,7 @@
 //!
 //! | layer, from the top | job |
 //! |---|---|
-//! | `adapter` | speaks HTTP and JSON with the watcher |
+//! | `adapter` | answers the requests of the watcher, and passes the objects around it |
 //! | `revisions` | notices a revision that goes backwards |
 //! | `deadlines` | limits every wait, and reports signs of life |
 //! | `source` | sends the requests, and decodes the responses as they arrive |
@@ -12,13 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use kube::Client;
 use tokio::sync::mpsc::UnboundedSender;
 use tower::layer::layer_fn;
 use tower::util::BoxCloneService;
 use tower::{Layer, ServiceBuilder, service_fn};
 
-use super::{Timings, adapter, deadlines, revisions, source};
+use super::{Timings, deadlines, revisions, source};
 use crate::live::connection::Connection;
 use crate::live::list::Part;
 use crate::live::object::Shape;
@@ -154,12 +153,10 @@ where
     })
 }
 
-/// Returns a client that serves the list and the watch of one kind.
-pub(super) fn client(link: &Arc<Link>) -> Client {
-    let stack = ServiceBuilder::new()
-        .layer(layer_fn(adapter::service))
+/// Returns the layers beneath the adapter, which serve the list and the watch of one kind.
+pub(super) fn stack(link: &Arc<Link>) -> Stack {
+    ServiceBuilder::new()
         .layer(layer(link, revisions::handle))
         .layer(layer(link, deadlines::handle))
-        .service(source::service(link));
-    Client::new(stack, "default")
+        .service(source::service(link))
 }
