@@ -1,6 +1,7 @@
 //! Extraction of the facts that are kept of pods, nodes, VMs and VM instances.
 
 mod host;
+pub(crate) mod protobuf;
 mod pruned;
 
 use std::collections::BTreeMap;

@@ -3,13 +3,12 @@
 //!
 //! A response is recognised by its first bytes, so a server that answers in JSON needs no setting.
 
-mod objects;
-
 use prost::Message;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::page::{PageEnd, Progress};
+use crate::facts::protobuf::{Node, Pod};
 
 /// First bytes of an object or a list.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
@@ -43,8 +42,8 @@ impl Schema {
     /// Converts an object without an envelope.
     pub fn to_json(self, object: &[u8]) -> Result<Box<RawValue>, String> {
         match self {
-            Self::Pod => converted::<objects::Pod>(object),
-            Self::Node => converted::<objects::Node>(object),
+            Self::Pod => converted::<Pod>(object),
+            Self::Node => converted::<Node>(object),
         }
     }
 }

@@ -11,7 +11,7 @@ use prost::Message;
 use serde::{Serialize, Serializer};
 
 #[derive(Message, Serialize)]
-pub(super) struct Pod {
+pub(crate) struct Pod {
     #[prost(message, required, tag = "1")]
     metadata: Metadata,
     #[prost(message, required, tag = "2")]
@@ -21,7 +21,7 @@ pub(super) struct Pod {
 }
 
 #[derive(Message, Serialize)]
-pub(super) struct Node {
+pub(crate) struct Node {
     #[prost(message, required, tag = "1")]
     metadata: Metadata,
     #[prost(message, required, tag = "2")]
