@@ -1,10 +1,12 @@
 //! The fields of pods and nodes that are read, with their numbers in `k8s.io/api`.
 //!
-//! Each message is serialised as the API server would send these fields in JSON, so facts are
-//! extracted by one piece of code for both encodings. A test fails if a field of
-//! [`CoreObject`](crate::facts::CoreObject) is missing here.
+//! A message becomes a [`CoreObject`](super::CoreObject), so one piece of code extracts the facts
+//! from both encodings. For dumps, it is serialised as the API server would send these fields in
+//! JSON. A test fails if a field of `CoreObject` is missing in either.
 //!
 //! Texts that the API server does not validate are bytes, because they need not be UTF-8.
+
+mod convert;
 
 use chrono::{DateTime, SecondsFormat};
 use prost::Message;
@@ -197,16 +199,20 @@ impl Time {
     fn is_unset(&self) -> bool {
         self.seconds.is_none()
     }
-}
 
-impl Serialize for Time {
     /// A time that is out of range becomes a text that is no time, as in JSON.
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let seconds = self.seconds.unwrap_or_default();
-        to.serialize_str(&match DateTime::from_timestamp(seconds, 0) {
+    fn to_text(&self) -> Option<String> {
+        let seconds = self.seconds?;
+        Some(match DateTime::from_timestamp(seconds, 0) {
             Some(time) => time.to_rfc3339_opts(SecondsFormat::Secs, true),
             None => seconds.to_string(),
         })
+    }
+}
+
+impl Serialize for Time {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.to_text().serialize(to)
     }
 }
 

@@ -11,10 +11,10 @@ use ipam::StoreError;
 use ipam::error::chain;
 use kube::client::Body;
 use serde_json::Value;
-use serde_json::value::RawValue;
 use tokio::time::timeout;
 
 use super::connection::{Connection, Target};
+use super::item::Item;
 use super::object::Shape;
 use super::page::{PageEnd, PageParser};
 use super::protobuf::Schema;
@@ -53,9 +53,9 @@ pub(super) struct ListRequest<'a> {
     pub shape: Shape,
 }
 
-/// Some items of a list, as JSON.
+/// Some items of a list.
 pub(super) struct Part {
-    pub items: Vec<Box<RawValue>>,
+    pub items: Vec<Item>,
     /// Revision of the list, in its last part.
     pub revision: Option<String>,
 }
@@ -166,7 +166,7 @@ impl ListReader {
         Ok(self.part(page))
     }
 
-    async fn page(&mut self, token: &str) -> Result<(Vec<Box<RawValue>>, PageEnd), StoreError> {
+    async fn page(&mut self, token: &str) -> Result<(Vec<Item>, PageEnd), StoreError> {
         let (path, selector) = (&self.path, &self.selector);
         let path = match self.limit {
             Some(limit) => format!("{path}?limit={limit}{selector}{token}"),
@@ -183,7 +183,7 @@ impl ListReader {
         })
     }
 
-    fn part(&mut self, (items, end): (Vec<Box<RawValue>>, PageEnd)) -> Part {
+    fn part(&mut self, (items, end): (Vec<Item>, PageEnd)) -> Part {
         let revision = end.next.is_none().then_some(end.resource_version);
         self.position = end.next.map_or(Position::Start, Position::Page);
         Part { items, revision }

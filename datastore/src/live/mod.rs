@@ -10,7 +10,7 @@
 //! | `list`, `page` | one list, read in the cheapest way, and the parser of its responses |
 //! | `watch` | the events of the response to a watch request |
 //! | `protobuf` | pods and nodes in protobuf |
-//! | [`object`] | objects of lists and watches |
+//! | `item`, [`object`] | objects of lists and watches, as they arrive and decoded |
 //! | [`feed`] | list and watch of one kind |
 //! | [`direct_reads`] | what reads of single objects tell the watches |
 //! | `kinds` | decoding of the events of one kind |
@@ -42,6 +42,7 @@ mod fake;
 pub mod feed;
 pub mod follow;
 pub mod installed;
+mod item;
 mod kinds;
 mod list;
 pub mod liveness;

@@ -72,14 +72,18 @@ impl ListedObject {
             }
             Shape::Row => Self::fields(fields(text)?, |map| Content::Row(map, text.to_owned())),
         };
-        if object.name.1.is_empty() {
+        object.require_name()
+    }
+
+    pub(super) fn require_name(self) -> Result<Self, String> {
+        if self.name.1.is_empty() {
             Err("an object has no name".into())
         } else {
-            Ok(object)
+            Ok(self)
         }
     }
 
-    fn core(mut core: CoreObject) -> Self {
+    pub(super) fn core(mut core: CoreObject) -> Self {
         let (mut name, mut revision) = (Name::default(), String::new());
         if let Some(metadata) = &mut core.metadata {
             name = (

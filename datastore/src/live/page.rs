@@ -4,6 +4,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::item::Item;
 use super::protobuf::{ListParser, MAGIC, Schema};
 
 /// Maximum length of an item or an event in bytes. The API server stores objects of at most a few
@@ -26,7 +27,7 @@ pub(super) struct PageEnd {
 /// What was parsed and not yet returned.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    pub items: Vec<Box<RawValue>>,
+    pub items: Vec<Item>,
     pub end: PageEnd,
 }
 
@@ -86,7 +87,7 @@ impl PageParser {
     }
 
     /// Returns the items that are complete.
-    pub fn items(&mut self) -> Result<Vec<Box<RawValue>>, String> {
+    pub fn items(&mut self) -> Result<Vec<Item>, String> {
         let (mut buffer, mut parsed) = (std::mem::take(&mut self.buffer), 0);
         while let Some(size) = self.step(&buffer[parsed..])? {
             parsed += size;
@@ -100,7 +101,7 @@ impl PageParser {
     }
 
     /// Returns the remaining items and the metadata, after the last byte of the response.
-    pub fn finish(mut self) -> Result<(Vec<Box<RawValue>>, PageEnd), String> {
+    pub fn finish(mut self) -> Result<(Vec<Item>, PageEnd), String> {
         let items = self.items()?;
         let is_complete = match &self.expected {
             Expected::Protobuf(parser) => parser.is_complete() && self.buffer.is_empty(),
@@ -151,7 +152,7 @@ impl PageParser {
             Expected::Item => {
                 let (item, rest) = value::<&RawValue>(text)?;
                 let next = either(Expected::Item, b']', Expected::AfterField, rest)?;
-                self.found.items.push(item.to_owned());
+                self.found.items.push(Item::Json(item.to_owned()));
                 Some(next)
             }
             Expected::AfterField => either(Expected::Field, b'}', Expected::End, text),
@@ -196,8 +197,8 @@ pub(super) mod tests {
             items.extend(parser.items()?);
         }
         let (rest, end) = parser.finish()?;
-        let items = items.iter().chain(&rest);
-        Ok((items.map(ToString::to_string).collect(), end))
+        let text = |item: Item| item.into_json().expect("JSON").to_string();
+        Ok((items.into_iter().chain(rest).map(text).collect(), end))
     }
 
     #[test]

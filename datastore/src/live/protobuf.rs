@@ -1,5 +1,5 @@
-//! Pods and nodes in the protobuf encoding of Kubernetes, converted to JSON with only the fields
-//! that are read. The API server needs a quarter of the CPU time of JSON to send them.
+//! Lists and watches of pods and nodes in the protobuf encoding of Kubernetes. The API server needs
+//! a quarter of the CPU time of JSON to send them.
 //!
 //! A response is recognised by its first bytes, so a server that answers in JSON needs no setting.
 
@@ -7,8 +7,8 @@ use prost::Message;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::item::Item;
 use super::page::{PageEnd, Progress};
-use crate::facts::protobuf::{Node, Pod};
 
 /// First bytes of an object or a list.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
@@ -39,21 +39,17 @@ impl Schema {
         schema.map(|_| "application/vnd.kubernetes.protobuf, application/json")
     }
 
-    /// Converts an object without an envelope.
-    pub fn to_json(self, object: &[u8]) -> Result<Box<RawValue>, String> {
+    /// Decodes an object without an envelope.
+    fn decode(self, object: &[u8]) -> Result<Item, String> {
         match self {
-            Self::Pod => converted::<Pod>(object),
-            Self::Node => converted::<Node>(object),
+            Self::Pod => decoded(object).map(Item::Pod),
+            Self::Node => decoded(object).map(Item::Node),
         }
     }
 }
 
 fn decoded<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {
     M::decode(bytes).map_err(|e| e.to_string())
-}
-
-fn converted<M: Message + Default + Serialize>(bytes: &[u8]) -> Result<Box<RawValue>, String> {
-    to_raw_value(&decoded::<M>(bytes)?).map_err(|e| e.to_string())
 }
 
 /// The envelope of an object, `runtime.Unknown`.
@@ -78,9 +74,13 @@ struct Status {
     code: i32,
 }
 
+fn status_as_json(bytes: &[u8]) -> Result<Box<RawValue>, String> {
+    to_raw_value(&decoded::<Status>(bytes)?).map_err(|e| e.to_string())
+}
+
 /// Converts the body of an error response; `None` if it is not protobuf.
 pub(super) fn status(body: &[u8]) -> Option<Box<RawValue>> {
-    converted::<Status>(&unwrapped(body).ok()?).ok()
+    status_as_json(&unwrapped(body).ok()?).ok()
 }
 
 #[derive(Message)]
@@ -98,12 +98,12 @@ struct RawExtension {
 }
 
 /// Returns the type and the object of a frame of a watch.
-pub(super) fn event(schema: Schema, frame: &[u8]) -> Result<(String, Box<RawValue>), String> {
+pub(super) fn event(schema: Schema, frame: &[u8]) -> Result<(String, Item), String> {
     let event: WatchEvent = decoded(frame)?;
     let object = unwrapped(&event.object.raw)?;
     let object = match event.what.as_str() {
-        "ERROR" => converted::<Status>(&object),
-        _ => schema.to_json(&object),
+        "ERROR" => status_as_json(&object).map(Item::Json),
+        _ => schema.decode(&object),
     };
     Ok((event.what, object?))
 }
@@ -161,7 +161,7 @@ impl ListParser {
             self.left = Some(left.ok_or("an item is longer than its list")?);
             match key {
                 Ok(FIELD_1) => found.end = page_end(decoded(value)?),
-                Ok(FIELD_2) => found.items.push(self.schema.to_json(value)?),
+                Ok(FIELD_2) => found.items.push(self.schema.decode(value)?),
                 _ => {}
             }
         } else if key == Ok(FIELD_2) {

@@ -118,7 +118,10 @@ impl KubeStore {
         loop {
             match reader.next().await {
                 Ok(part) => {
-                    part.items.iter().for_each(|item| f(Some(item)));
+                    for item in part.items {
+                        let text = item.into_json().map_err(|e| unreadable(request.kind, &e))?;
+                        f(Some(&text));
+                    }
                     if let Some(revision) = part.revision {
                         return Ok(revision);
                     }

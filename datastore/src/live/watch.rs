@@ -5,8 +5,10 @@ use std::io::BufRead as _;
 use http_body_util::BodyExt as _;
 use kube::client::Body;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::item::Item;
 use super::page::LONGEST;
 use super::protobuf::{self, Schema};
 
@@ -26,9 +28,9 @@ pub(super) struct Events {
 #[derive(Debug)]
 pub(super) enum Event {
     /// An object was added or modified.
-    Put(Box<RawValue>),
+    Put(Item),
     /// An object was deleted.
-    Gone(Box<RawValue>),
+    Gone(Item),
     /// All events up to this revision were delivered.
     Bookmark(String),
 }
@@ -114,7 +116,7 @@ impl Events {
     }
 
     /// Takes the type and the object of the next complete event.
-    fn take(&mut self) -> Option<Result<(String, Box<RawValue>), String>> {
+    fn take(&mut self) -> Option<Result<(String, Item), String>> {
         loop {
             // A frame of protobuf begins with its length, whose first byte is no character of JSON.
             let is_frame = *self.buffer.get(self.start)? < b'\t';
@@ -124,7 +126,7 @@ impl Events {
             let line = self.line()?;
             if !line.trim_ascii().is_empty() {
                 let line = serde_json::from_slice::<Line>(line).map_err(|e| e.to_string());
-                return Some(line.map(|line| (line.what, line.object)));
+                return Some(line.map(|line| (line.what, Item::Json(line.object))));
             }
         }
     }
@@ -151,7 +153,11 @@ impl Events {
     }
 }
 
-fn event((what, object): (String, Box<RawValue>)) -> Result<Event, Broken> {
+fn parse<T: DeserializeOwned>(item: Item) -> serde_json::Result<T> {
+    serde_json::from_str(item.into_json()?.get())
+}
+
+fn event((what, object): (String, Item)) -> Result<Event, Broken> {
     let unreadable = |e: serde_json::Error| {
         Broken::NotAnEvent(format!(
             "a watch event of type {what} cannot be decoded: {e}"
@@ -161,7 +167,7 @@ fn event((what, object): (String, Box<RawValue>)) -> Result<Event, Broken> {
         "ADDED" | "MODIFIED" => Ok(Event::Put(object)),
         "DELETED" => Ok(Event::Gone(object)),
         "BOOKMARK" => {
-            let mark: Mark = serde_json::from_str(object.get()).map_err(unreadable)?;
+            let mark: Mark = parse(object).map_err(unreadable)?;
             match mark.metadata.resource_version {
                 // A watch without a revision would skip everything since the last event.
                 revision if revision.is_empty() => {
@@ -171,7 +177,7 @@ fn event((what, object): (String, Box<RawValue>)) -> Result<Event, Broken> {
             }
         }
         "ERROR" => {
-            let status: Status = serde_json::from_str(object.get()).map_err(unreadable)?;
+            let status: Status = parse(object).map_err(unreadable)?;
             Err(Broken::Error(status.code, status.message))
         }
         other => Err(Broken::NotAnEvent(format!(
@@ -187,12 +193,13 @@ pub(super) mod tests {
     /// Describes the events of a response that arrives in pieces of `size` bytes.
     pub fn described(body: &[u8], schema: Option<Schema>, size: usize) -> Vec<String> {
         let (mut events, mut all) = (Events::new(Body::empty(), schema), Vec::new());
+        let text = |item: Item| item.into_json().expect("JSON");
         for piece in body.chunks(size) {
             events.receive(piece);
             while let Some(found) = events.take() {
                 all.push(match found.map_err(Broken::NotAnEvent).and_then(event) {
-                    Ok(Event::Put(object)) => format!("put {object}"),
-                    Ok(Event::Gone(object)) => format!("gone {object}"),
+                    Ok(Event::Put(object)) => format!("put {}", text(object)),
+                    Ok(Event::Gone(object)) => format!("gone {}", text(object)),
                     Ok(Event::Bookmark(revision)) => format!("bookmark {revision}"),
                     Err(Broken::Error(code, message)) => format!("error {code} {message}"),
                     Err(_) => "invalid".into(),

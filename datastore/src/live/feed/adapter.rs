@@ -150,7 +150,7 @@ impl Queue {
         };
         let placeholders = vec![r#"{"metadata":{}}"#; part.items.len()].join(",");
         for item in part.items {
-            let object = ListedObject::read(&item, self.shape);
+            let object = item.into_object(self.shape);
             let object = object.map_err(|why| Cause::Invalid.because(why));
             self.steps().push_back(object.map(Step::Listed));
         }
@@ -164,7 +164,7 @@ impl Queue {
             Event::Gone(item) => (item, Step::Deleted),
             Event::Bookmark(revision) => return placeholder_line("BOOKMARK", &revision),
         };
-        let object = ListedObject::read(&item, self.shape);
+        let object = item.into_object(self.shape);
         // Without a revision, the watcher would report that in place of the error.
         let revision = object.as_ref().map_or("invalid", |object| &object.revision);
         let line = placeholder_line("MODIFIED", revision);

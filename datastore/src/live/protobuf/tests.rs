@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::facts::{CoreObject, pruned};
+use crate::live::object::Shape;
 use crate::live::page::tests::parsed;
 use crate::live::watch::tests::described;
 
@@ -176,6 +177,15 @@ fn read(kind: &str, mut object: Value) -> (String, Value) {
     (facts, pruned(&object))
 }
 
+fn to_json(schema: Schema, bytes: &[u8]) -> serde_json::Result<Box<RawValue>> {
+    schema.decode(bytes).expect("decodes").into_json()
+}
+
+/// Returns everything that a watch keeps of an item.
+fn watched(item: Item) -> String {
+    format!("{:#?}", item.into_object(Shape::Core))
+}
+
 fn json(text: &str) -> Value {
     serde_json::from_str(text).expect("JSON")
 }
@@ -185,7 +195,7 @@ fn json(text: &str) -> Value {
 fn examples_have_every_field_that_is_read() {
     let (mut all, mut present) = (BTreeSet::new(), BTreeSet::new());
     for (schema, kind, object) in examples() {
-        let converted = schema.to_json(&encoded(kind, &object)).expect("decodes");
+        let converted = to_json(schema, &encoded(kind, &object)).expect("decodes");
         let found = read(kind, json(converted.get()));
         assert_eq!(found, read(kind, object));
         let fields = found.0.lines().filter(|line| line.starts_with(' '));
@@ -223,6 +233,30 @@ proptest! {
             );
         }
     }
+
+    #[test]
+    fn watch_gets_the_same_object_from_protobuf_as_from_json(
+        keep in vec(proptest::bool::weighted(0.8), 200),
+        text in "[\\PC\\n\"\\\\]{0,200}",
+    ) {
+        for (schema, kind, whole) in examples() {
+            let mut varied = whole.clone();
+            vary(&mut varied, &mut keep.iter().copied(), &text);
+            for object in [whole, varied] {
+                let from_protobuf = schema.decode(&encoded(kind, &object)).expect("decodes");
+                let from_json = Item::Json(to_raw_value(&object).expect("JSON"));
+                prop_assert_eq!(watched(from_protobuf), watched(from_json));
+            }
+        }
+    }
+}
+
+#[test]
+fn watch_reads_an_annotation_that_is_not_utf8_as_in_json() {
+    let entry = [field(1, b"note"), field(2, b"a\xffb")].concat();
+    let metadata = [field(1, b"a"), field(12, &entry)].concat();
+    let pod = Schema::Pod.decode(&field(1, &metadata)).expect("decodes");
+    assert!(watched(pod).contains("\"note\": \"a\u{fffd}b\""));
 }
 
 #[test]
@@ -238,7 +272,7 @@ fn truncated_list_never_lacks_items() {
 #[test]
 fn annotation_that_is_not_utf8_is_read_as_in_json() {
     let entry = [field(1, b"note"), field(2, b"a\xffb")].concat();
-    let converted = Schema::Pod.to_json(&field(1, &field(12, &entry)));
+    let converted = to_json(Schema::Pod, &field(1, &field(12, &entry)));
     let annotations = &json(converted.expect("decodes").get())["metadata"]["annotations"];
     assert_eq!(annotations["note"], "a\u{fffd}b");
 }

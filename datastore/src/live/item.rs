@@ -1,0 +1,37 @@
+//! An object of a list or a watch, in the encoding in which it has arrived.
+
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::object::{ListedObject, Shape};
+use crate::facts::protobuf::{Node, Pod};
+
+/// An object in JSON, or the fields that are read of a pod or node in protobuf.
+#[derive(Debug)]
+pub(super) enum Item {
+    Json(Box<RawValue>),
+    Pod(Box<Pod>),
+    Node(Box<Node>),
+}
+
+impl Item {
+    /// Decodes the object. Protobuf is requested only for [`Shape::Core`].
+    ///
+    /// # Errors
+    /// The item is not an object, or the object has no name.
+    pub fn into_object(self, shape: Shape) -> Result<ListedObject, String> {
+        match self {
+            Self::Json(text) => ListedObject::read(&text, shape),
+            Self::Pod(pod) => ListedObject::core((*pod).into()).require_name(),
+            Self::Node(node) => ListedObject::core((*node).into()).require_name(),
+        }
+    }
+
+    /// Returns the object as JSON, the format of dumps.
+    pub fn into_json(self) -> serde_json::Result<Box<RawValue>> {
+        match self {
+            Self::Json(text) => Ok(text),
+            Self::Pod(pod) => to_raw_value(&pod),
+            Self::Node(node) => to_raw_value(&node),
+        }
+    }
+}
