@@ -203,20 +203,12 @@ impl Observer {
             let text = format!("The mode has changed to {}", new.mode.as_str());
             say(EventReason::ModeChanged, false, text);
         }
-        match (old.paused, new.paused) {
-            (false, true) => {
-                say(
-                    EventReason::ReleasesPaused,
-                    false,
-                    "Releases and repairs are suspended".into(),
-                );
-            }
-            (true, false) => say(
-                EventReason::ReleasesUnpaused,
-                false,
-                "Releases and repairs continue".into(),
-            ),
-            _ => {}
+        if new.paused && !old.paused {
+            let text = "Releases and repairs are suspended".into();
+            say(EventReason::ReleasesPaused, false, text);
+        } else if old.paused && !new.paused {
+            let text = "Releases and repairs continue".into();
+            say(EventReason::ReleasesUnpaused, false, text);
         }
         self.page.show_zeros(new.zeros);
         self.events.set_interval(new.events.interval);

@@ -121,7 +121,7 @@ impl PageChunks {
 
     /// Writes one line per node of a pool, sorted by node: its value, or 0 for a seeded node
     /// without a value.
-    fn of_a_pool(
+    fn write_pool(
         &self,
         out: &mut String,
         series: Series,
@@ -199,7 +199,7 @@ impl Iterator for PageChunks {
                 return None;
             };
             let mut out = String::new();
-            self.of_a_pool(&mut out, *series, &pool, of(&self.report), *seeded);
+            self.write_pool(&mut out, *series, &pool, of(&self.report), *seeded);
             return Some(out);
         }
         let entry = ORDER.get(self.next)?;

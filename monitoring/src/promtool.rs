@@ -35,7 +35,7 @@ impl Variant {
 /// series names a pod.
 pub fn scraped(series: &str) -> Value {
     let (name, labels, values) = parts(series);
-    of_replica(name, labels, "a", values)
+    replica_series(name, labels, "a", values)
 }
 
 /// Returns the name, labels and values of a series.
@@ -52,7 +52,7 @@ fn names_replica(labels: &str) -> bool {
     labels.contains(",pod=") || labels.starts_with("pod=")
 }
 
-fn of_replica(name: &str, labels: &str, replica: &str, values: &str) -> Value {
+fn replica_series(name: &str, labels: &str, replica: &str, values: &str) -> Value {
     let pod = if names_replica(labels) {
         String::new()
     } else {
@@ -66,11 +66,11 @@ fn of_replica(name: &str, labels: &str, replica: &str, values: &str) -> Value {
 /// Returns the same series for a second replica `b`, which must not affect the result: 1 if the
 /// query takes the minimum over the replicas or looks for a replica with 0, and otherwise 0. `None`
 /// if the series names its replica.
-fn of_second(query: &str, series: &str) -> Option<Value> {
+fn second_replica_series(query: &str, series: &str) -> Option<Value> {
     let (name, labels, _) = parts(series);
     let looks_for_zero = query.starts_with(name) && query.ends_with("== 0");
     let value = u8::from(looks_for_zero || query.contains(&format!("m({name}")));
-    (!names_replica(labels)).then(|| of_replica(name, labels, "b", &format!("{value}x2000")))
+    (!names_replica(labels)).then(|| replica_series(name, labels, "b", &format!("{value}x2000")))
 }
 
 /// Returns the promtool test of a case: each variant of its alert fires for the first time at the
@@ -87,10 +87,9 @@ fn test(case: &Case, query: &str, variants: &[Variant]) -> Value {
             "exp_samples": [{ "labels": "{}", "value": u8::from(case.fires) }],
         })
     };
-    let series = case
-        .series
-        .iter()
-        .flat_map(|series| std::iter::once(scraped(series)).chain(of_second(query, series)));
+    let series = case.series.iter().flat_map(|series| {
+        std::iter::once(scraped(series)).chain(second_replica_series(query, series))
+    });
     json!({
         "name": format!("{}: {}", case.alert, case.what),
         "interval": "1m",

@@ -77,7 +77,7 @@ impl Observer {
         set(
             ConditionType::Paused,
             state.policy.paused,
-            suspended(config_file),
+            pause_message(config_file),
         );
         for why in self.counters.forbidden.values() {
             self.events.say(
@@ -91,7 +91,7 @@ impl Observer {
             ConditionType::DependenciesResponding,
             self.status.dependencies.condition(now.wall),
         );
-        self.dangers(state, pass, became_active);
+        self.report_dangers(state, pass, became_active);
         self.report_zero_grace(state, became_active);
         self.report_gate(pass, now);
     }
@@ -118,7 +118,12 @@ impl Observer {
 
     /// Conditions that hold releases back or make them unsafe. An event is sent when such a
     /// condition begins.
-    fn dangers(&mut self, state: &StateSnapshot<'_>, pass: &PassReport, became_active: bool) {
+    fn report_dangers(
+        &mut self,
+        state: &StateSnapshot<'_>,
+        pass: &PassReport,
+        became_active: bool,
+    ) {
         let mut set = |name, status, message: String| {
             self.conditions.set(name, status, message, state.now.wall)
         };
@@ -184,11 +189,10 @@ impl Observer {
     }
 
     fn report_brake(&mut self, brake: BrakeState, text: &str) {
-        let due = text;
         match brake {
             BrakeState::Engaged => {
                 tracing::warn!(
-                    what = due,
+                    what = text,
                     "circuit breaker engaged, stopping releases; to permit them, set brake.allow"
                 );
                 let how = "If they are correct, permit them with brake.allow in the configuration";
@@ -198,7 +202,7 @@ impl Observer {
             }
             BrakeState::Allowed(n) => {
                 tracing::warn!(
-                    what = due,
+                    what = text,
                     left = n,
                     "circuit breaker engaged, brake.allow permits some releases"
                 );
@@ -287,7 +291,7 @@ impl Observer {
 }
 
 /// Returns the message of the condition `Paused`.
-fn suspended(config_file: &FollowedConfig) -> String {
+fn pause_message(config_file: &FollowedConfig) -> String {
     let until = match config_file.suspension() {
         Some(_) => " until the configuration file is corrected",
         None => "",

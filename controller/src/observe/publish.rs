@@ -44,7 +44,7 @@ impl Observer {
             Samples::default()
         };
         if self.counters.was_active {
-            zeros(state.view, &mut out);
+            init_pool_counters(state.view, &mut out);
         }
         out.extend(self.counters.samples(&self.totals, active));
         out.extend(source.samples());
@@ -143,7 +143,7 @@ impl Observer {
                 .as_ref()
                 .filter(|why| why.unready())
                 .map(ToString::to_string),
-            brake: brake(state),
+            brake: brake_json(state),
             next_due: pass.next_due,
             queue: source.queue(),
             config: show::list(&show::lines(&config_file.values, view.settings())),
@@ -152,7 +152,7 @@ impl Observer {
 }
 
 /// Returns the state of the circuit breaker as JSON.
-fn brake(state: &StateSnapshot<'_>) -> Value {
+fn brake_json(state: &StateSnapshot<'_>) -> Value {
     let (brake, policy) = (&state.ledger.brake, state.policy);
     let (name, left) = match brake.state() {
         BrakeState::Clear => ("Clear", None),
@@ -174,7 +174,7 @@ fn brake(state: &StateSnapshot<'_>) -> Value {
 
 /// Initialises the counters of each pool with 0, so that the first increment is visible as an
 /// increase.
-fn zeros(view: &View, out: &mut Samples) {
+fn init_pool_counters(view: &View, out: &mut Samples) {
     for pool in view.pools() {
         for leak in Leak::ALL {
             out.set(&series::RECLAIMED, &[&pool.key, leak.rule()], 0.0);

@@ -85,11 +85,14 @@ impl TransitionTracker {
                 .get(name)
                 .copied()
                 .unwrap_or(EventReason::PoolRecovered);
-            let state = match () {
-                () if counts.available == 0 => EventReason::PoolFull,
-                () if fill >= threshold => EventReason::PoolNearlyFull,
-                () if fill < threshold - RECOVERY_MARGIN => EventReason::PoolRecovered,
-                () => before,
+            let state = if counts.available == 0 {
+                EventReason::PoolFull
+            } else if fill >= threshold {
+                EventReason::PoolNearlyFull
+            } else if fill < threshold - RECOVERY_MARGIN {
+                EventReason::PoolRecovered
+            } else {
+                before
             };
             if state != before {
                 let percent = (fill * 100.0).floor();

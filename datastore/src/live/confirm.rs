@@ -1,4 +1,4 @@
-//! The second look at a live cluster, which confirms leaks and findings.
+//! The second read at a live cluster, which confirms leaks and findings.
 //!
 //! Lists show different moments, and the start or end of a pod takes several writes. So a healthy
 //! cluster always has some objects that look like a leak or a finding, though never the same ones
@@ -7,9 +7,9 @@
 //! # Guarantees
 //!
 //! * Every suspect is confirmed or dropped. If the objects cannot be read, there is no result.
-//! * There are at most two looks. Each reads few objects of a kind by name, and many with one list.
-//!   With many suspects there is only one look.
-//! * While pods start or end, the last look is five seconds after the latest list began.
+//! * There are at most two such reads. Each gets few objects of a kind by name, and many with one list.
+//!   With many suspects there is only one.
+//! * While pods start or end, the last read is five seconds after the latest list began.
 
 mod claims;
 mod objects;
@@ -42,9 +42,9 @@ use crate::dump::Dump;
 use crate::update::{ResourceKind, Update};
 use crate::wire::Wire as _;
 
-/// Time from the first read to the first look, in which a call of the CNI plugin usually ends.
+/// Time from the first read to the second, in which a call of the CNI plugin usually ends.
 const SOON: Duration = Duration::from_millis(500);
-/// Time from the first read to the last look at a busy cluster. It covers a call of the plugin that
+/// Time from the first read to the last read at a busy cluster. It covers a call of the plugin that
 /// has to retry, a status that the kubelet writes late, and the two seconds that it gives to the
 /// containers of a pod that was deleted by force.
 const SETTLED: Duration = Duration::from_secs(5);
@@ -84,7 +84,7 @@ pub struct Suspects {
     changed: usize,
 }
 
-/// The result of a second look.
+/// The result of a second read.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Confirmed {
@@ -133,7 +133,7 @@ impl Suspects {
     /// # Errors
     /// The objects cannot be read again.
     pub async fn confirm(self, store: &KubeStore, age: Duration) -> Result<Confirmed, StoreError> {
-        self.looks(store, &Inventory::new(), age).await
+        self.read_until_settled(store, &Inventory::new(), age).await
     }
 
     /// Confirms the findings, and all leaks of a cluster that was read into `dump` and `cache`. If
@@ -167,12 +167,12 @@ impl Suspects {
         let time = cache.time();
         cache.set_time(Some(Time::MAX_UTC));
         self.leaks = leaks(cache);
-        let confirmed = self.looks(store, cache, age).await;
+        let confirmed = self.read_until_settled(store, cache, age).await;
         cache.set_time(time);
         confirmed
     }
 
-    async fn looks(
+    async fn read_until_settled(
         mut self,
         store: &KubeStore,
         cache: &Inventory,
@@ -180,16 +180,16 @@ impl Suspects {
     ) -> Result<Confirmed, StoreError> {
         let after = |time: Duration| timeout(time.saturating_sub(age), pending::<()>());
         let (soon, settled) = (after(SOON), after(SETTLED));
-        let mut is_done = !self.needs_a_look();
+        let mut is_done = !self.needs_second_read();
         let (rows, objects) = self.wanted(cache);
         if !is_done && age < SETTLED && rows.most().max(objects.most()) <= self.few {
             drop(soon.await);
-            self.look(store, cache).await?;
-            is_done = !self.needs_a_look() || !self.is_busy && self.changed == 0;
+            self.read_again(store, cache).await?;
+            is_done = !self.needs_second_read() || !self.is_busy && self.changed == 0;
         }
         if !is_done {
             drop(settled.await);
-            self.look(store, cache).await?;
+            self.read_again(store, cache).await?;
         }
         Ok(Confirmed {
             findings: self.findings.into_iter().map(|(f, _)| f).collect(),
@@ -200,7 +200,7 @@ impl Suspects {
     }
 
     /// Returns whether any suspect depends on objects that can be read again.
-    fn needs_a_look(&self) -> bool {
+    fn needs_second_read(&self) -> bool {
         let mut findings = self.findings.iter();
         !self.leaks.is_empty() || findings.any(|(f, all)| f.subject.is_some() || !all.is_empty())
     }
@@ -232,7 +232,7 @@ impl Suspects {
     }
 
     /// Reads the objects of all suspects again, and drops those that no longer hold.
-    async fn look(&mut self, store: &KubeStore, cache: &Inventory) -> Result<(), StoreError> {
+    async fn read_again(&mut self, store: &KubeStore, cache: &Inventory) -> Result<(), StoreError> {
         let (rows, objects) = self.wanted(cache);
         let objects = objects.read(store, self.few, &self.pools, self.now);
         let (mut rows, objects) = futures::try_join!(rows.read(store, self.few), objects)?;
@@ -247,7 +247,7 @@ impl Suspects {
             holds = holds || is_still_conflict((finding.kind, &claims), &rows, &objects).await;
             self.findings.extend(holds.then_some((finding, claims)));
         }
-        self.look_at_leaks(cache, &rows, &objects).await;
+        self.judge_leaks_again(cache, &rows, &objects).await;
         self.changed += before - self.leaks.len() - self.findings.len();
         Ok(())
     }
@@ -269,7 +269,7 @@ impl Suspects {
         }
     }
 
-    async fn look_at_leaks(
+    async fn judge_leaks_again(
         &mut self,
         cache: &Inventory,
         rows: &CurrentRows,

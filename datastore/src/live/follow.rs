@@ -43,8 +43,10 @@ pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of further checks that must confirm another API group before the cached state is
 /// invalidated.
 const DISCOVERY_CONFIRMATIONS: u32 = 2;
-/// First and longest pause before undecodable or incomplete objects are read again.
-const REREAD: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
+/// First pause before undecodable or incomplete objects are read again.
+const FIRST_REREAD_PAUSE: Duration = Duration::from_secs(10);
+/// Longest such pause.
+const LONGEST_REREAD_PAUSE: Duration = Duration::from_secs(600);
 /// Deadline for reading them. Meanwhile, no event of their kind is processed.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Error that invalidates all cached state: the caller must discard it and start a new
@@ -248,12 +250,12 @@ async fn watch_kind(
             .events()
             .ready_chunks(WAKE_BATCH)
     );
-    let (mut pause, mut rereads) = (REREAD.0, interval(REREAD.0));
+    let (mut pause, mut rereads) = (FIRST_REREAD_PAUSE, interval(FIRST_REREAD_PAUSE));
     loop {
         // Webhooks do not convert the kinds of Kubernetes itself.
         let in_doubt = decoder.doubtful().next().is_some() && !path.starts_with("/api/");
         if !in_doubt {
-            pause = REREAD.0;
+            pause = FIRST_REREAD_PAUSE;
             rereads.reset_after(pause);
         }
         let (events, is_reread) = tokio::select! {
@@ -264,7 +266,7 @@ async fn watch_kind(
             _ = rereads.tick(), if in_doubt => {
                 let names = decoder.doubtful().cloned().collect();
                 let events = reread(&store, watched, &names).await;
-                pause = REREAD.1.min(2 * pause);
+                pause = LONGEST_REREAD_PAUSE.min(2 * pause);
                 rereads.reset_after(pause);
                 (events, true)
             }

@@ -2,6 +2,7 @@
 
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::malformed::Malformed;
 use super::object::{ListedObject, Shape};
 use crate::facts::protobuf::{Node, Pod};
 
@@ -18,11 +19,11 @@ impl Item {
     ///
     /// # Errors
     /// The item is not an object, or the object has no name.
-    pub fn into_object(self, shape: Shape) -> Result<ListedObject, String> {
+    pub fn into_object(self, shape: Shape) -> Result<ListedObject, Malformed> {
         match self {
             Self::Json(text) => ListedObject::read(&text, shape),
-            Self::Pod(pod) => ListedObject::core((*pod).into()).require_name(),
-            Self::Node(node) => ListedObject::core((*node).into()).require_name(),
+            Self::Pod(pod) => ListedObject::from_core((*pod).into()).require_name(),
+            Self::Node(node) => ListedObject::from_core((*node).into()).require_name(),
         }
     }
 

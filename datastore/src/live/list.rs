@@ -15,8 +15,9 @@ use tokio::time::timeout;
 
 use super::connection::{Connection, Target};
 use super::item::Item;
+use super::malformed::Malformed;
 use super::object::Shape;
-use super::page::{PageEnd, PageParser};
+use super::page::{Page, PageParser};
 use super::protobuf::Schema;
 use super::response::Purpose;
 use super::store::{escaped, unreadable};
@@ -58,6 +59,17 @@ pub(super) struct Part {
     pub items: Vec<Item>,
     /// Revision of the list, in its last part.
     pub revision: Option<String>,
+}
+
+/// Why a response with all items cannot be read to its end.
+#[derive(Debug, thiserror::Error)]
+enum BrokenResponse {
+    #[error("the response has stalled")]
+    Stalled,
+    #[error("{}", chain(.0))]
+    Connection(kube::Error),
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
 }
 
 enum Position {
@@ -132,8 +144,8 @@ impl ListReader {
 
     async fn first(&mut self) -> Result<Part, StoreError> {
         let page = self.page("").await?;
-        let remaining = page.1.remaining_item_count.unwrap_or_default();
-        let size = (self.page_size / page.0.len().max(1) as u64).saturating_mul(remaining);
+        let remaining = page.end.remaining_item_count.unwrap_or_default();
+        let size = (self.page_size / page.items.len().max(1) as u64).saturating_mul(remaining);
         let needed = if size <= LARGEST_BUILT {
             CACHES_LISTS
         } else {
@@ -166,7 +178,7 @@ impl ListReader {
         Ok(self.part(page))
     }
 
-    async fn page(&mut self, token: &str) -> Result<(Vec<Item>, PageEnd), StoreError> {
+    async fn page(&mut self, token: &str) -> Result<Page, StoreError> {
         let (path, selector) = (&self.path, &self.selector);
         let path = match self.limit {
             Some(limit) => format!("{path}?limit={limit}{selector}{token}"),
@@ -178,12 +190,12 @@ impl ListReader {
         let mut parser = PageParser::new(self.schema());
         self.page_size = parser.receive(&answer.into_result(Purpose::List, self.kind)?) as u64;
         parser.finish().map_err(|why| match self.schema() {
-            Some(_) => self.fall_back_to_json(&why),
+            Some(_) => self.fall_back_to_json(&why.to_string()),
             None => unreadable(self.kind, &why),
         })
     }
 
-    fn part(&mut self, (items, end): (Vec<Item>, PageEnd)) -> Part {
+    fn part(&mut self, Page { items, end }: Page) -> Part {
         let revision = end.next.is_none().then_some(end.resource_version);
         self.position = end.next.map_or(Position::Start, Position::Page);
         Part { items, revision }
@@ -194,18 +206,21 @@ impl ListReader {
         mut body: Body,
         mut parser: Box<PageParser>,
     ) -> Result<Part, StoreError> {
-        let has_ended = timeout(PART_TIMEOUT, receive(&mut body, &mut parser)).await;
-        let part = match has_ended.unwrap_or_else(|_| Err("the response has stalled".into())) {
-            Ok(true) => parser.finish().map(|page| self.part(page)),
-            Ok(false) => parser.items().map(|items| {
-                self.position = Position::Within(body, parser);
-                let revision = None;
-                Part { items, revision }
-            }),
-            Err(why) => Err(why),
-        };
+        let received = timeout(PART_TIMEOUT, receive(&mut body, &mut parser)).await;
+        let has_ended = received.unwrap_or(Err(BrokenResponse::Stalled));
+        let part = has_ended.and_then(|has_ended| {
+            if has_ended {
+                return Ok(self.part(parser.finish()?));
+            }
+            let items = parser.items()?;
+            self.position = Position::Within(body, parser);
+            Ok(Part {
+                items,
+                revision: None,
+            })
+        });
         part.map_err(|why| {
-            self.fall_back_to_pages(&why);
+            self.fall_back_to_pages(&why.to_string());
             StoreError::Conflict
         })
     }
@@ -223,11 +238,11 @@ impl ListReader {
 }
 
 /// Receives the bytes of a part. Returns whether the response has ended.
-async fn receive(body: &mut Body, parser: &mut PageParser) -> Result<bool, String> {
+async fn receive(body: &mut Body, parser: &mut PageParser) -> Result<bool, BrokenResponse> {
     // An incomplete item is parsed again, so the amount doubles if it is long.
     let enough = PART.max(2 * parser.receive(&[]));
     while let Some(frame) = body.frame().await {
-        let data = frame.map_err(|e| chain(&e))?.into_data();
+        let data = frame.map_err(BrokenResponse::Connection)?.into_data();
         if parser.receive(&data.unwrap_or_default()) >= enough {
             return Ok(false);
         }

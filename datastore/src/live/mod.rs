@@ -9,6 +9,7 @@
 //! | [`discovery`] | detection of the API group that the cluster uses |
 //! | `list`, `page` | one list, read in the cheapest way, and the parser of its responses |
 //! | `watch` | the events of the response to a watch request |
+//! | `malformed` | why the response to a list or a watch cannot be read |
 //! | `protobuf` | pods and nodes in protobuf |
 //! | `item`, [`object`] | objects of lists and watches, as they arrive and decoded |
 //! | [`feed`] | list and watch of one kind |
@@ -47,6 +48,7 @@ mod kinds;
 mod list;
 pub mod liveness;
 pub mod lookup;
+mod malformed;
 pub mod narrow;
 pub mod object;
 mod page;

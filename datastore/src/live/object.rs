@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::malformed::Malformed;
 use super::store::escaped;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
@@ -60,30 +61,32 @@ impl ListedObject {
     ///
     /// # Errors
     /// The text is not an object, or the object has no name.
-    pub(super) fn read(text: &RawValue, shape: Shape) -> Result<Self, String> {
+    pub(super) fn read(text: &RawValue, shape: Shape) -> Result<Self, Malformed> {
         let object = match shape {
             Shape::Core => {
                 match CoreObject::deserialize(&mut serde_json::Deserializer::from_str(text.get())) {
-                    Ok(core) => Self::core(core),
-                    Err(e) => {
-                        Self::fields(fields(text)?, |map| Content::Unclear(map, e.to_string()))
-                    }
+                    Ok(core) => Self::from_core(core),
+                    Err(e) => Self::from_fields(serde_json::from_str(text.get())?, |map| {
+                        Content::Unclear(map, e.to_string())
+                    }),
                 }
             }
-            Shape::Row => Self::fields(fields(text)?, |map| Content::Row(map, text.to_owned())),
+            Shape::Row => Self::from_fields(serde_json::from_str(text.get())?, |map| {
+                Content::Row(map, text.to_owned())
+            }),
         };
         object.require_name()
     }
 
-    pub(super) fn require_name(self) -> Result<Self, String> {
+    pub(super) fn require_name(self) -> Result<Self, Malformed> {
         if self.name.1.is_empty() {
-            Err("an object has no name".into())
+            Err(Malformed::NoName)
         } else {
             Ok(self)
         }
     }
 
-    pub(super) fn core(mut core: CoreObject) -> Self {
+    pub(super) fn from_core(mut core: CoreObject) -> Self {
         let (mut name, mut revision) = (Name::default(), String::new());
         if let Some(metadata) = &mut core.metadata {
             name = (
@@ -99,7 +102,7 @@ impl ListedObject {
         }
     }
 
-    fn fields(
+    fn from_fields(
         map: Map<String, Value>,
         content: impl FnOnce(Map<String, Value>) -> Content,
     ) -> Self {

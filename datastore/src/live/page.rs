@@ -5,11 +5,15 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::item::Item;
+use super::malformed::{LONGEST, Malformed};
 use super::protobuf::{ListParser, MAGIC, Schema};
 
-/// Maximum length of an item or an event in bytes. The API server stores objects of at most a few
-/// MiB.
-pub(super) const LONGEST: usize = 64 << 20;
+/// The last items of a response, and its metadata.
+#[derive(Debug)]
+pub(super) struct Page {
+    pub items: Vec<Item>,
+    pub end: PageEnd,
+}
 
 /// Metadata of a page.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
@@ -87,21 +91,21 @@ impl PageParser {
     }
 
     /// Returns the items that are complete.
-    pub fn items(&mut self) -> Result<Vec<Item>, String> {
+    pub fn items(&mut self) -> Result<Vec<Item>, Malformed> {
         let (mut buffer, mut parsed) = (std::mem::take(&mut self.buffer), 0);
         while let Some(size) = self.step(&buffer[parsed..])? {
             parsed += size;
         }
         buffer.drain(..parsed);
         if buffer.len() > LONGEST {
-            return Err(format!("no valid item within {LONGEST} bytes"));
+            return Err(Malformed::ItemTooLong);
         }
         self.buffer = buffer;
         Ok(std::mem::take(&mut self.found.items))
     }
 
     /// Returns the remaining items and the metadata, after the last byte of the response.
-    pub fn finish(mut self) -> Result<(Vec<Item>, PageEnd), String> {
+    pub fn finish(mut self) -> Result<Page, Malformed> {
         let items = self.items()?;
         let is_complete = match &self.expected {
             Expected::Protobuf(parser) => parser.is_complete() && self.buffer.is_empty(),
@@ -109,20 +113,20 @@ impl PageParser {
             _ => false,
         };
         if !is_complete {
-            return Err("the response is not a complete list of objects".into());
+            return Err(Malformed::IncompleteList);
         }
         // A response without a revision is not from an API server, and its lack of items proves
         // nothing.
         let mut end = self.found.end;
         if end.resource_version.is_empty() {
-            return Err("missing field `metadata.resourceVersion`".into());
+            return Err(Malformed::NoRevision);
         }
         end.next = end.next.filter(|next| !next.is_empty());
-        Ok((items, end))
+        Ok(Page { items, end })
     }
 
     /// Parses the next piece. Returns its size, or `None` if `bytes` do not begin with a valid one.
-    fn step(&mut self, bytes: &[u8]) -> Result<Option<usize>, String> {
+    fn step(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         match (&mut self.expected, self.schema) {
             (Expected::Protobuf(parser), _) => parser.step(bytes, &mut self.found),
             (Expected::Start, Some(schema)) if bytes.starts_with(MAGIC) => {
@@ -190,13 +194,13 @@ pub(super) mod tests {
         body: &[u8],
         schema: Option<Schema>,
         size: usize,
-    ) -> Result<(Vec<String>, PageEnd), String> {
+    ) -> Result<(Vec<String>, PageEnd), Malformed> {
         let (mut parser, mut items) = (PageParser::new(schema), Vec::new());
         for piece in body.chunks(size) {
             parser.receive(piece);
             items.extend(parser.items()?);
         }
-        let (rest, end) = parser.finish()?;
+        let Page { items: rest, end } = parser.finish()?;
         let text = |item: Item| item.into_json().expect("JSON").to_string();
         Ok((items.into_iter().chain(rest).map(text).collect(), end))
     }

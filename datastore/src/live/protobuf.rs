@@ -8,7 +8,9 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::item::Item;
+use super::malformed::Malformed;
 use super::page::{PageEnd, Progress};
+use super::watch::RawEvent;
 
 /// First bytes of an object or a list.
 pub(super) const MAGIC: &[u8] = b"k8s\0";
@@ -40,7 +42,7 @@ impl Schema {
     }
 
     /// Decodes an object without an envelope.
-    fn decode(self, object: &[u8]) -> Result<Item, String> {
+    fn decode(self, object: &[u8]) -> Result<Item, Malformed> {
         match self {
             Self::Pod => decoded(object).map(Item::Pod),
             Self::Node => decoded(object).map(Item::Node),
@@ -48,8 +50,8 @@ impl Schema {
     }
 }
 
-fn decoded<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {
-    M::decode(bytes).map_err(|e| e.to_string())
+fn decoded<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {
+    M::decode(bytes).map_err(Malformed::Protobuf)
 }
 
 /// The envelope of an object, `runtime.Unknown`.
@@ -59,9 +61,9 @@ struct Envelope {
     raw: Vec<u8>,
 }
 
-fn unwrapped(bytes: &[u8]) -> Result<Vec<u8>, String> {
-    let envelope = bytes.strip_prefix(MAGIC);
-    Ok(decoded::<Envelope>(envelope.ok_or("an object is not encoded as protobuf")?)?.raw)
+fn unwrapped(bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
+    let envelope = bytes.strip_prefix(MAGIC).ok_or(Malformed::NoEnvelope)?;
+    Ok(decoded::<Envelope>(envelope)?.raw)
 }
 
 #[derive(Message, Serialize)]
@@ -74,8 +76,8 @@ struct Status {
     code: i32,
 }
 
-fn status_as_json(bytes: &[u8]) -> Result<Box<RawValue>, String> {
-    to_raw_value(&decoded::<Status>(bytes)?).map_err(|e| e.to_string())
+fn status_as_json(bytes: &[u8]) -> Result<Box<RawValue>, Malformed> {
+    Ok(to_raw_value(&decoded::<Status>(bytes)?)?)
 }
 
 /// Converts the body of an error response; `None` if it is not protobuf.
@@ -98,14 +100,17 @@ struct RawExtension {
 }
 
 /// Returns the type and the object of a frame of a watch.
-pub(super) fn event(schema: Schema, frame: &[u8]) -> Result<(String, Item), String> {
+pub(super) fn event(schema: Schema, frame: &[u8]) -> Result<RawEvent, Malformed> {
     let event: WatchEvent = decoded(frame)?;
     let object = unwrapped(&event.object.raw)?;
     let object = match event.what.as_str() {
         "ERROR" => status_as_json(&object).map(Item::Json),
         _ => schema.decode(&object),
     };
-    Ok((event.what, object?))
+    Ok(RawEvent {
+        what: event.what,
+        object: object?,
+    })
 }
 
 #[derive(Message)]
@@ -138,7 +143,7 @@ impl ListParser {
     }
 
     /// Parses the next field. Returns its size, or `None` if `bytes` do not contain all of it.
-    pub fn step(&mut self, bytes: &[u8], found: &mut Progress) -> Result<Option<usize>, String> {
+    pub fn step(&mut self, bytes: &[u8], found: &mut Progress) -> Result<Option<usize>, Malformed> {
         let mut rest = bytes;
         let mut number = || prost::decode_length_delimiter(&mut rest).ok();
         let (Some(key), Some(length)) = (number(), number()) else {
@@ -146,7 +151,7 @@ impl ListParser {
         };
         // The envelope and the list have only fields with a length.
         if key & 7 != 2 {
-            return Err(format!("unexpected protobuf field {}", key >> 3));
+            return Err(Malformed::UnexpectedField(key >> 3));
         }
         let (header, key) = (bytes.len() - rest.len(), u8::try_from(key));
         if self.left.is_none() && key == Ok(FIELD_2) {
@@ -158,14 +163,14 @@ impl ListParser {
         };
         if let Some(left) = self.left.filter(|left| *left > 0) {
             let left = left.checked_sub(header + length);
-            self.left = Some(left.ok_or("an item is longer than its list")?);
+            self.left = Some(left.ok_or(Malformed::ItemExceedsList)?);
             match key {
                 Ok(FIELD_1) => found.end = page_end(decoded(value)?),
                 Ok(FIELD_2) => found.items.push(self.schema.decode(value)?),
                 _ => {}
             }
         } else if key == Ok(FIELD_2) {
-            return Err("an item follows the end of its list".into());
+            return Err(Malformed::ItemAfterList);
         }
         Ok(Some(header + length))
     }

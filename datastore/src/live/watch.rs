@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::item::Item;
-use super::page::LONGEST;
+use super::malformed::{LONGEST, Malformed};
 use super::protobuf::{self, Schema};
 
 /// Events of a watch that the server accepted.
@@ -44,6 +44,12 @@ pub(super) enum Broken {
     NotAnEvent(String),
     /// The server ends the watch with this status and message.
     Error(u16, String),
+}
+
+/// An event whose type is not interpreted yet.
+pub(super) struct RawEvent {
+    pub what: String,
+    pub object: Item,
 }
 
 #[derive(Deserialize)]
@@ -116,7 +122,7 @@ impl Events {
     }
 
     /// Takes the type and the object of the next complete event.
-    fn take(&mut self) -> Option<Result<(String, Item), String>> {
+    fn take(&mut self) -> Option<Result<RawEvent, Malformed>> {
         loop {
             // A frame of protobuf begins with its length, whose first byte is no character of JSON.
             let is_frame = *self.buffer.get(self.start)? < b'\t';
@@ -125,8 +131,7 @@ impl Events {
             }
             let line = self.line()?;
             if !line.trim_ascii().is_empty() {
-                let line = serde_json::from_slice::<Line>(line).map_err(|e| e.to_string());
-                return Some(line.map(|line| (line.what, Item::Json(line.object))));
+                return Some(parse_line(line));
             }
         }
     }
@@ -153,11 +158,19 @@ impl Events {
     }
 }
 
+fn parse_line(line: &[u8]) -> Result<RawEvent, Malformed> {
+    let line: Line = serde_json::from_slice(line)?;
+    Ok(RawEvent {
+        what: line.what,
+        object: Item::Json(line.object),
+    })
+}
+
 fn parse<T: DeserializeOwned>(item: Item) -> serde_json::Result<T> {
     serde_json::from_str(item.into_json()?.get())
 }
 
-fn event((what, object): (String, Item)) -> Result<Event, Broken> {
+fn event(RawEvent { what, object }: RawEvent) -> Result<Event, Broken> {
     let unreadable = |e: serde_json::Error| {
         Broken::NotAnEvent(format!(
             "a watch event of type {what} cannot be decoded: {e}"
@@ -193,11 +206,12 @@ pub(super) mod tests {
     /// Describes the events of a response that arrives in pieces of `size` bytes.
     pub fn described(body: &[u8], schema: Option<Schema>, size: usize) -> Vec<String> {
         let (mut events, mut all) = (Events::new(Body::empty(), schema), Vec::new());
+        let invalid = |why: Malformed| Broken::NotAnEvent(why.to_string());
         let text = |item: Item| item.into_json().expect("JSON");
         for piece in body.chunks(size) {
             events.receive(piece);
             while let Some(found) = events.take() {
-                all.push(match found.map_err(Broken::NotAnEvent).and_then(event) {
+                all.push(match found.map_err(invalid).and_then(event) {
                     Ok(Event::Put(object)) => format!("put {}", text(object)),
                     Ok(Event::Gone(object)) => format!("gone {}", text(object)),
                     Ok(Event::Bookmark(revision)) => format!("bookmark {revision}"),

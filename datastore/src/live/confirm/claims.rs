@@ -45,7 +45,7 @@ pub(super) fn claims(finding: &Finding, cache: &Inventory, pools: &[Row<PoolKind
         _ if finding.subject.is_some() || kind == BadObject => {}
         "IP" => {
             if let Ok(ip) = name.parse() {
-                claims = of_address(ip, kind, cache, pools);
+                claims = address_claims(ip, kind, cache, pools);
                 claims.extend(pods.map(|pod| Claim::Reports(pod, ip)));
             }
         }
@@ -71,7 +71,7 @@ pub(super) fn claims(finding: &Finding, cache: &Inventory, pools: &[Row<PoolKind
 }
 
 /// Returns the claims about the allocations of an address, and about its nodes and Services.
-fn of_address(
+fn address_claims(
     ip: IpAddr,
     kind: FindingKind,
     cache: &Inventory,
@@ -80,7 +80,7 @@ fn of_address(
     let mut claims = Vec::new();
     let mut nodes = cache.node_reporters(ip).to_vec();
     // The block of a new address may be new, too.
-    let of_pools = pools.iter().filter_map(|pool| {
+    let possible_blocks = pools.iter().filter_map(|pool| {
         let is_inside = pool
             .value
             .cidr
@@ -91,7 +91,7 @@ fn of_address(
     });
     let mut blocks: Vec<IpNet> = cache.blocks_with(ip).map(|(_, b)| b.cidr).collect();
     if blocks.is_empty() {
-        blocks.extend(of_pools);
+        blocks.extend(possible_blocks);
     }
     for cidr in blocks
         .into_iter()

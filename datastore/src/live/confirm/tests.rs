@@ -1,4 +1,4 @@
-//! Tests the second look, and the dump of `collect`, with a server whose objects change between
+//! Tests the second read, and the dump of `collect`, with a server whose objects change between
 //! its responses.
 
 use futures::executor::block_on;

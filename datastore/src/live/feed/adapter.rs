@@ -151,7 +151,7 @@ impl Queue {
         let placeholders = vec![r#"{"metadata":{}}"#; part.items.len()].join(",");
         for item in part.items {
             let object = item.into_object(self.shape);
-            let object = object.map_err(|why| Cause::Invalid.because(why));
+            let object = object.map_err(|why| Cause::Invalid.because(why.to_string()));
             self.steps().push_back(object.map(Step::Listed));
         }
         format!(r#"{{"metadata":{metadata},"items":[{placeholders}]}}"#)
@@ -168,7 +168,7 @@ impl Queue {
         // Without a revision, the watcher would report that in place of the error.
         let revision = object.as_ref().map_or("invalid", |object| &object.revision);
         let line = placeholder_line("MODIFIED", revision);
-        let object = object.map_err(|why| Cause::Invalid.because(why));
+        let object = object.map_err(|why| Cause::Invalid.because(why.to_string()));
         self.steps().push_back(object.map(step));
         line
     }

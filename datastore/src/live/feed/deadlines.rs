@@ -24,9 +24,12 @@ const SHORTEST_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of watches that are shortened after an idle one was cut.
 const SHORTENED: u32 = 100;
 
-/// The duration in seconds that the next watches have at most, and their number.
+/// A limit on the duration of the next watches.
 #[derive(Clone, Default)]
-pub(super) struct Shortened(u32, u32);
+pub(super) struct Shortened {
+    max_seconds: u32,
+    watches_left: u32,
+}
 
 /// A watch that the server has accepted.
 struct Watch {
@@ -63,8 +66,12 @@ pub(super) async fn handle(
     let is_trial = context.link.doubted.load(Relaxed) && seconds > TRIAL_SECONDS;
     if is_trial {
         seconds = TRIAL_SECONDS;
-    } else if let Shortened(most, left @ 1..) = &mut *context.state() {
-        (seconds, *left) = (seconds.min(*most), *left - 1);
+    } else {
+        let mut shortened = context.state();
+        if shortened.watches_left > 0 {
+            seconds = seconds.min(shortened.max_seconds);
+            shortened.watches_left -= 1;
+        }
     }
     let began = now().await;
     let events = match inner.oneshot(Call::Watch { revision, seconds }).await? {
@@ -112,7 +119,10 @@ impl Watch {
         let idle = age.saturating_sub(last);
         if failure.cause == Cause::Unavailable && idle >= SHORTEST_IDLE_TIMEOUT {
             let seconds = u32::try_from(idle.as_secs() * 3 / 4).unwrap_or(u32::MAX);
-            *self.context.state() = Shortened(seconds, SHORTENED);
+            *self.context.state() = Shortened {
+                max_seconds: seconds,
+                watches_left: SHORTENED,
+            };
         }
         Some(Err(failure))
     }

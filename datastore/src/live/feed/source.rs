@@ -76,10 +76,10 @@ async fn revision(link: &Link) -> Result<Part, StoreError> {
     let answer = link.connection.read(Purpose::List, link.kind, &path).await;
     let mut parser = PageParser::new(None);
     parser.receive(&answer.into_result(Purpose::List, link.kind)?);
-    let (_, end) = parser.finish().map_err(|e| unreadable(link.kind, &e))?;
+    let page = parser.finish().map_err(|e| unreadable(link.kind, &e))?;
     Ok(Part {
         items: Vec::new(),
-        revision: Some(end.resource_version),
+        revision: Some(page.end.resource_version),
     })
 }
 
