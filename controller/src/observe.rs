@@ -130,9 +130,11 @@ impl Observer {
     /// so that they are correct even while the loop is busy or hangs.
     pub fn depend_on(&mut self, dependencies: Dependencies) {
         self.status.dependencies = dependencies.clone();
-        let (status, clocks) = (self.status.clone(), self.clocks);
+        let status = self.status.clone();
+        let clocks = self.clocks;
         self.page.ask_at_scrape(move || {
-            let (passive, mut samples) = (!status.is_leader(), dependencies.samples(clocks.now()));
+            let passive = !status.is_leader();
+            let mut samples = dependencies.samples(clocks.now());
             if passive {
                 samples.count(&series::LEADER, &[], 0_u64);
             }
@@ -144,8 +146,10 @@ impl Observer {
     /// synced, and the gauges of the cluster are removed.
     pub fn lose_cluster(&mut self, why: &str) {
         self.page.withdraw();
-        (self.cluster, self.counted) = (Samples::default(), None);
-        let (mut out, synced) = (self.page.further().for_standby(), ConditionType::Synced);
+        self.cluster = Samples::default();
+        self.counted = None;
+        let mut out = self.page.further().for_standby();
+        let synced = ConditionType::Synced;
         // Alerts and dashboards need these series even if no pass has published them yet.
         out.set(&series::BUILD, &publish::build_labels(), 1.0);
         for kind in ResourceKind::ALL {
@@ -226,7 +230,8 @@ impl Observer {
         source: &impl UpdateSource,
         config_file: &FollowedConfig,
     ) {
-        let (policy, now) = (state.policy, state.now);
+        let policy = state.policy;
+        let now = state.now;
         pass.events
             .iter()
             .for_each(|e| log::action(e, self.simulated));
@@ -246,7 +251,8 @@ impl Observer {
         if !policy.active {
             self.page.withdraw();
             // A replica that leads again must not export what it counted the last time.
-            (self.cluster, self.counted) = (Samples::default(), None);
+            self.cluster = Samples::default();
+            self.counted = None;
         } else if pass.not_ready.is_none() {
             self.page.publish(usage(state.view, state.ledger));
             // These gauges are expensive, and scrapes are rarer than passes.
@@ -307,10 +313,8 @@ impl Observer {
     /// Sends the events that are due. Events for which the queue has no room are dropped and
     /// counted.
     fn send(&mut self, now: Time) {
-        let (active, enabled) = (
-            self.was_active == Some(true),
-            self.event_settings.enabled && !self.simulated,
-        );
+        let active = self.was_active == Some(true);
+        let enabled = self.event_settings.enabled && !self.simulated;
         for event in self.events.take(now) {
             if enabled
                 && (active || event.reason.is_of_any_replica())

@@ -223,7 +223,8 @@ impl MetricsPage {
     /// until a report is published.
     pub fn pieces(&self) -> impl Iterator<Item = String> + Send + use<> {
         let zeros = !self.without_zeros.load(Ordering::Relaxed);
-        let (mut further, mut report) = (self.further(), self.latest());
+        let mut further = self.further();
+        let mut report = self.latest();
         if let Some(ScrapeHook(hook)) = self.at_scrape.get() {
             let AtScrape { passive, samples } = hook();
             let mut all = if passive {
@@ -232,14 +233,12 @@ impl MetricsPage {
                 (*further).clone()
             };
             all.extend(samples);
-            (further, report) = (
-                Arc::new(all),
-                if passive {
-                    report.map(|r| counters(&r))
-                } else {
-                    report
-                },
-            );
+            further = Arc::new(all);
+            report = if passive {
+                report.map(|r| counters(&r))
+            } else {
+                report
+            };
         }
         let ten = report
             .into_iter()

@@ -131,10 +131,12 @@ fn what_is_asked_at_a_scrape_takes_the_place_of_what_was_published() {
     samples.count(&further::FINDINGS, &["overlap", "error"], 3_u64);
     page.publish_further(samples);
     let passive = Arc::new(AtomicBool::new(false));
-    let (shared, silence) = (passive.clone(), Arc::new(Mutex::new(0.0)));
+    let shared = passive.clone();
+    let silence = Arc::new(Mutex::new(0.0));
     let grows = silence.clone();
     page.ask_at_scrape(move || {
-        let (passive, mut samples) = (shared.load(Ordering::Relaxed), Samples::default());
+        let passive = shared.load(Ordering::Relaxed);
+        let mut samples = Samples::default();
         samples.set(
             &further::SILENCE,
             &["lease"],

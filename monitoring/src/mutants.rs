@@ -93,7 +93,8 @@ fn replaced(text: &str, at: usize, length: usize, new: &str) -> String {
 /// Returns the words outside of quotes with their positions.
 fn words(query: &str) -> Vec<(usize, &str)> {
     let mut words = Vec::new();
-    let (mut start, mut quoted) = (None, false);
+    let mut start = None;
+    let mut quoted = false;
     for (at, c) in query.char_indices().chain([(query.len(), ' ')]) {
         quoted ^= c == '"';
         let inside = !quoted && (c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | ':'));

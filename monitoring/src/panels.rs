@@ -306,7 +306,9 @@ pub struct Dashboard {
 impl Dashboard {
     /// Returns the dashboard as JSON for Grafana.
     pub fn json(&self) -> Value {
-        let (mut panels, mut y, mut id) = (Vec::new(), 0, 0);
+        let mut panels = Vec::new();
+        let mut y = 0;
+        let mut id = 0;
         let mut next = || {
             id += 1;
             id
@@ -317,13 +319,17 @@ impl Dashboard {
                 "gridPos": { "h": 1, "w": 24, "x": 0, "y": y }, "panels": [] }),
             );
             y += 1;
-            let (mut x, mut height) = (0, 0);
+            let mut x = 0;
+            let mut height = 0;
             for panel in row {
                 if x + panel.width > 24 {
-                    (x, y, height) = (0, y + height, 0);
+                    x = 0;
+                    y += height;
+                    height = 0;
                 }
                 panels.push(panel.json(next(), x, y));
-                (x, height) = (x + panel.width, height.max(panel.height()));
+                x += panel.width;
+                height = height.max(panel.height());
             }
             y += height;
         }

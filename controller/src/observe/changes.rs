@@ -256,7 +256,8 @@ impl Observer {
                         "The operator is ready again",
                     );
                 }
-                (self.closed, self.was_ready) = (None, true);
+                self.closed = None;
+                self.was_ready = true;
             }
             (Some(_), None) => self.closed = Some((now.steady, false)),
             (Some(why), Some((since, told)))

@@ -257,7 +257,9 @@ impl EventAggregator {
         text: impl Into<String>,
     ) {
         let pile = self.piles.entry((regarding, reason)).or_default();
-        (pile.warning, pile.action, pile.text) = (warning, None, Some(text.into()));
+        pile.warning = warning;
+        pile.action = None;
+        pile.text = Some(text.into());
     }
 
     /// Returns the events that may be sent now.

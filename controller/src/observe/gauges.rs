@@ -281,10 +281,8 @@ impl<'a> Gauges<'a> {
             else {
                 continue;
             };
-            let (pool, state) = (
-                self.view.cache.pool_text(cidr),
-                self.state(block, slot, entry),
-            );
+            let pool = self.view.cache.pool_text(cidr);
+            let state = self.state(block, slot, entry);
             out.add(&series::LEAKS, &[pool, state.as_str()], 1.0);
             if !state.is_held() && state != LeakState::WithNode {
                 let since = oldest.entry(pool).or_insert(entry.since);

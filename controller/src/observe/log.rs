@@ -57,9 +57,13 @@ pub fn escape_controls(text: &str) -> String {
 /// `simulated` is true on a dump, where no cluster is changed.
 pub fn action(e: &ActionEvent, simulated: bool) {
     let would = e.preview;
-    let (ip, block) = (e.ip.map(|ip| ip.to_string()), e.block.as_deref());
-    let (handle, node, owner) = (e.handle.as_deref(), e.node.as_deref(), e.owner.as_deref());
-    let (action, message) = (e.action.as_str(), e.action.sentence(would || simulated));
+    let ip = e.ip.map(|ip| ip.to_string());
+    let block = e.block.as_deref();
+    let handle = e.handle.as_deref();
+    let node = e.node.as_deref();
+    let owner = e.owner.as_deref();
+    let action = e.action.as_str();
+    let message = e.action.sentence(would || simulated);
     let legacy_message = crate::compat::legacy_message(e.action, would);
     let Some(trail) = &e.trail else {
         let ips: Vec<String> = e.ips.iter().map(ToString::to_string).collect();
@@ -77,7 +81,9 @@ pub fn action(e: &ActionEvent, simulated: bool) {
         );
         return;
     };
-    let (seq, pool, evidence) = (trail.seq, trail.pool.as_str(), trail.evidence.as_str());
+    let seq = trail.seq;
+    let pool = trail.pool.as_str();
+    let evidence = trail.evidence.as_str();
     let since = trail.since.map(to_rfc3339);
     tracing::info!(
         action,

@@ -102,7 +102,8 @@ impl Observer {
         source: &impl UpdateSource,
         config_file: &FollowedConfig,
     ) {
-        let (view, policy) = (state.view, state.policy);
+        let view = state.view;
+        let policy = state.policy;
         let why = |kind: &ResourceKind| match view.sync(*kind) {
             Some(SyncState::NotServed) if kind.optional() => None,
             _ => view.lacks(*kind),
@@ -153,7 +154,8 @@ impl Observer {
 
 /// Returns the state of the circuit breaker as JSON.
 fn brake_json(state: &StateSnapshot<'_>) -> Value {
-    let (brake, policy) = (&state.ledger.brake, state.policy);
+    let brake = &state.ledger.brake;
+    let policy = state.policy;
     let (name, left) = match brake.state() {
         BrakeState::Clear => ("Clear", None),
         BrakeState::Engaged => ("Engaged", None),

@@ -328,7 +328,8 @@ mod tests {
             sender.try_send(note(about, reason)).expect("room");
         }
         let unsent = Arc::new(AtomicU64::default());
-        let (c, n) = (connection.clone(), unsent.clone());
+        let c = connection.clone();
+        let n = unsent.clone();
         server.tasks.spawn(async move {
             let limits = (Duration::from_millis(50), Duration::from_millis(100));
             let me = Identity {

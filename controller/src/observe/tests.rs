@@ -255,7 +255,8 @@ async fn healthy_cluster_has_good_conditions_and_is_ready() {
     test.operator.set_skew(Some(TimeDelta::zero()));
     test.pass().await;
     let line = |condition: &ConditionType| {
-        let (name, normal) = (condition.as_str(), u8::from(condition.normal()));
+        let name = condition.as_str();
+        let normal = u8::from(condition.normal());
         format!("ipam_operator_condition{{condition=\"{name}\"}} {normal}")
     };
     let lines: Vec<String> = ConditionType::ALL.iter().map(line).collect();

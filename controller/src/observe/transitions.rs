@@ -97,7 +97,9 @@ impl TransitionTracker {
             if state != before {
                 let percent = (fill * 100.0).floor();
                 // These allocations include leaked addresses.
-                let (usable, allocated, cooling) = (counts.usable(), counts.in_use, counts.cooling);
+                let usable = counts.usable();
+                let allocated = counts.in_use;
+                let cooling = counts.cooling;
                 let text = format!(
                     "{percent} % of {usable} usable addresses are assigned \
                      ({allocated} allocated, {cooling} in cooldown)"

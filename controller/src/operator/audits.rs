@@ -137,9 +137,11 @@ impl Operator {
             self.index_repair.delay_first(now.steady + delay);
         }
         if wanted && self.audit.is_none() && self.index_repair.due(now.steady) {
-            let (store, cluster) = (ipam.store().clone(), source.cluster());
+            let store = ipam.store().clone();
+            let cluster = source.cluster();
             let read = if cluster.is_some() {
-                let (bad, missing) = (source.bad(), source.missing());
+                let bad = source.bad();
+                let missing = source.missing();
                 async move { AuditSnapshot::read_once(&store, bad, missing).await }.boxed()
             } else {
                 IndexRepair::read(store, &*source)

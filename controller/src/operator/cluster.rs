@@ -87,14 +87,16 @@ impl Cluster {
                     let mut operator = Operator::new(View::live(), &context.config);
                     operator.view.me.clone_from(&self.me);
                     operator.ledger.journal = context.leadership.journal().clone();
-                    (operator.ledger.reclaimed, operator.ledger.done) = (reclaimed, totals);
+                    operator.ledger.reclaimed = reclaimed;
+                    operator.ledger.done = totals;
                     tracing::info!(%group, "watching the cluster");
                     let recheck = ClusterRecheck {
                         connection: own,
                         at_once: context.config.max_in_flight,
                     };
                     let ended = operator.passes(&ipam, &recheck, &mut source, context).await;
-                    (reclaimed, totals) = (operator.ledger.reclaimed, operator.ledger.done);
+                    reclaimed = operator.ledger.reclaimed;
+                    totals = operator.ledger.done;
                     let Ended::Invalidated(why) = ended else {
                         return;
                     };

@@ -123,14 +123,12 @@ impl Session {
     pub fn fast_forward(&mut self, start: Time) -> Document {
         let clock = Arc::new(SimClock::new(start));
         let ipam = Ipam::new(self.dump.store.clone(), clock.clone());
-        let (mut events, mut summary) = (
-            Vec::<ActionEvent>::new(),
-            Summary {
-                simulated: true,
-                start: to_rfc3339(start),
-                ..Summary::default()
-            },
-        );
+        let mut events = Vec::<ActionEvent>::new();
+        let mut summary = Summary {
+            simulated: true,
+            start: to_rfc3339(start),
+            ..Summary::default()
+        };
         let mut passes = 0;
         loop {
             let now = clock.now();

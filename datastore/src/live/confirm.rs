@@ -179,7 +179,8 @@ impl Suspects {
         age: Duration,
     ) -> Result<Confirmed, StoreError> {
         let after = |time: Duration| timeout(time.saturating_sub(age), pending::<()>());
-        let (soon, settled) = (after(SOON), after(SETTLED));
+        let soon = after(SOON);
+        let settled = after(SETTLED);
         let mut is_done = !self.needs_second_read();
         let (rows, objects) = self.wanted(cache);
         if !is_done && age < SETTLED && rows.most().max(objects.most()) <= self.few {
@@ -206,7 +207,8 @@ impl Suspects {
     }
 
     fn wanted(&self, cache: &Inventory) -> (WantedRows, WantedObjects) {
-        let (mut rows, mut objects) = (WantedRows::default(), WantedObjects::default());
+        let mut rows = WantedRows::default();
+        let mut objects = WantedObjects::default();
         for (finding, claims) in &self.findings {
             rows.finding(finding);
             claims.iter().for_each(|c| c.want(&mut rows, &mut objects));
@@ -332,7 +334,8 @@ fn leaks(cache: &Inventory) -> Vec<LeakSuspect> {
             if let Some(leak) = judge(&cache.allocation(block, slot), cache).leak()
                 && let Ok(cidr) = BlockCidr::new(block.cidr)
             {
-                let (ordinal, place) = (slot.ordinal, (cidr, block.ip(slot)));
+                let ordinal = slot.ordinal;
+                let place = (cidr, block.ip(slot));
                 leaks.push(LeakSuspect {
                     at: AllocRef { block: id, ordinal },
                     place,

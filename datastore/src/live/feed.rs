@@ -206,7 +206,8 @@ impl KindWatcher {
 
     /// Waits for the next thing that happens. What has arrived takes precedence over the timers.
     async fn advance(&mut self) {
-        let (pause, steps) = (&mut self.pause, &mut self.steps);
+        let pause = &mut self.pause;
+        let steps = &mut self.steps;
         let step = async {
             if let Some(timer) = pause {
                 timer.tick().await;
@@ -329,7 +330,8 @@ impl KindWatcher {
     /// Records that a watch works.
     fn recovered(&mut self) {
         self.heard();
-        (self.failure, self.errors) = (None, 0);
+        self.failure = None;
+        self.errors = 0;
         self.report(Reported::Synced);
     }
 
@@ -399,7 +401,8 @@ impl KindWatcher {
         if cause == Cause::NotServed {
             return self.not_served();
         }
-        let (is_first, was_watching) = (self.doubt(&why), self.relist.is_none());
+        let is_first = self.doubt(&why);
+        let was_watching = self.relist.is_none();
         self.errors += u32::from(cause == Cause::Refused);
         self.outage |= cause == Cause::Unavailable;
         let relist = match cause {

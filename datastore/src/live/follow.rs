@@ -250,7 +250,8 @@ async fn watch_kind(
             .events()
             .ready_chunks(WAKE_BATCH)
     );
-    let (mut pause, mut rereads) = (FIRST_REREAD_PAUSE, interval(FIRST_REREAD_PAUSE));
+    let mut pause = FIRST_REREAD_PAUSE;
+    let mut rereads = interval(FIRST_REREAD_PAUSE);
     loop {
         // Webhooks do not convert the kinds of Kubernetes itself.
         let in_doubt = decoder.doubtful().next().is_some() && !path.starts_with("/api/");
@@ -303,7 +304,8 @@ async fn reread(
     watched: ResourceKind,
     names: &BTreeSet<Name>,
 ) -> Vec<FeedEvent> {
-    let ((kind, path), shape) = (place(watched, store.group()), shape(watched));
+    let (kind, path) = place(watched, store.group());
+    let shape = shape(watched);
     let mut events = Vec::new();
     let mut take = |text: &RawValue| {
         let object = ListedObject::read(text, shape).ok();
@@ -347,7 +349,8 @@ async fn check_group(
     notify: Arc<Notify>,
 ) {
     let mut ticks = interval(every);
-    let (mut other, mut failures) = (None, 0);
+    let mut other = None;
+    let mut failures = 0;
     loop {
         let by_time = tokio::select! {
             _ = ticks.tick() => true,

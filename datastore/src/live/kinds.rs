@@ -458,7 +458,8 @@ struct Core(ResourceKind);
 
 impl Core {
     fn update(&self, (namespace, name): &Name, seen: Lookup<&CoreObject>) -> Option<Update> {
-        let (namespace, name) = (namespace.clone(), name.clone());
+        let namespace = namespace.clone();
+        let name = name.clone();
         Some(match self.0 {
             ResourceKind::Pod => Update::Pod(namespace, name, seen.map(CoreObject::pod)),
             ResourceKind::Node => Update::Node(name, seen.map(CoreObject::node)),

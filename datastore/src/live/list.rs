@@ -154,7 +154,8 @@ impl ListReader {
         let is_long = remaining >= MANY && !self.connection.is_paged(self.kind);
         if is_long && version(self.connection.clone()).await >= Some(needed) {
             let path = format!("{}?{}", self.path, self.selector.trim_start_matches('&'));
-            let (connection, target) = (self.connection.clone(), self.target(&path));
+            let connection = self.connection.clone();
+            let target = self.target(&path);
             match connection.open_list(self.kind, target).await {
                 Ok(body) => {
                     drop(page);
@@ -179,13 +180,15 @@ impl ListReader {
     }
 
     async fn page(&mut self, token: &str) -> Result<Page, StoreError> {
-        let (path, selector) = (&self.path, &self.selector);
+        let path = &self.path;
+        let selector = &self.selector;
         let path = match self.limit {
             Some(limit) => format!("{path}?limit={limit}{selector}{token}"),
             None if token.is_empty() => format!("{path}?resourceVersion=0{selector}"),
             None => format!("{path}?{selector}{token}"),
         };
-        let (connection, target) = (self.connection.clone(), self.target(&path));
+        let connection = self.connection.clone();
+        let target = self.target(&path);
         let answer = connection.read_page(self.kind, target).await;
         let mut parser = PageParser::new(self.schema());
         self.page_size = parser.receive(&answer.into_result(Purpose::List, self.kind)?) as u64;

@@ -87,7 +87,8 @@ impl ListedObject {
     }
 
     pub(super) fn from_core(mut core: CoreObject) -> Self {
-        let (mut name, mut revision) = (Name::default(), String::new());
+        let mut name = Name::default();
+        let mut revision = String::new();
         if let Some(metadata) = &mut core.metadata {
             name = (
                 metadata.namespace.take().unwrap_or_default(),
@@ -112,7 +113,8 @@ impl ListedObject {
                 .unwrap_or_default()
                 .to_owned()
         };
-        let (name, revision) = ((text("namespace"), text("name")), text("resourceVersion"));
+        let name = (text("namespace"), text("name"));
+        let revision = text("resourceVersion");
         Self {
             name,
             revision,

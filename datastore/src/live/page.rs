@@ -92,7 +92,8 @@ impl PageParser {
 
     /// Returns the items that are complete.
     pub fn items(&mut self) -> Result<Vec<Item>, Malformed> {
-        let (mut buffer, mut parsed) = (std::mem::take(&mut self.buffer), 0);
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let mut parsed = 0;
         while let Some(size) = self.step(&buffer[parsed..])? {
             parsed += size;
         }
@@ -195,7 +196,8 @@ pub(super) mod tests {
         schema: Option<Schema>,
         size: usize,
     ) -> Result<(Vec<String>, PageEnd), Malformed> {
-        let (mut parser, mut items) = (PageParser::new(schema), Vec::new());
+        let mut parser = PageParser::new(schema);
+        let mut items = Vec::new();
         for piece in body.chunks(size) {
             parser.receive(piece);
             items.extend(parser.items()?);

@@ -153,7 +153,8 @@ impl ListParser {
         if key & 7 != 2 {
             return Err(Malformed::UnexpectedField(key >> 3));
         }
-        let (header, key) = (bytes.len() - rest.len(), u8::try_from(key));
+        let header = bytes.len() - rest.len();
+        let key = u8::try_from(key);
         if self.left.is_none() && key == Ok(FIELD_2) {
             self.left = Some(length);
             return Ok(Some(header));

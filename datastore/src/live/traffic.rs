@@ -232,9 +232,8 @@ mod tests {
 
     #[test]
     fn skew_is_the_median_of_five_responses() {
-        let (traffic, skew) = (Traffic::default(), |t: &Traffic| {
-            t.skew_at(NOW + TimeDelta::seconds(9), at(9))
-        });
+        let traffic = Traffic::default();
+        let skew = |t: &Traffic| t.skew_at(NOW + TimeDelta::seconds(9), at(9));
         [90, 0, 90, -3]
             .into_iter()
             .zip(0..)

@@ -205,7 +205,8 @@ pub(super) mod tests {
 
     /// Describes the events of a response that arrives in pieces of `size` bytes.
     pub fn described(body: &[u8], schema: Option<Schema>, size: usize) -> Vec<String> {
-        let (mut events, mut all) = (Events::new(Body::empty(), schema), Vec::new());
+        let mut events = Events::new(Body::empty(), schema);
+        let mut all = Vec::new();
         let invalid = |why: Malformed| Broken::NotAnEvent(why.to_string());
         let text = |item: Item| item.into_json().expect("JSON");
         for piece in body.chunks(size) {

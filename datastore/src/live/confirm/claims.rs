@@ -39,8 +39,10 @@ pub(super) enum Claim {
 /// kind of IPAM need no claims: they do not come from a comparison of two lists.
 pub(super) fn claims(finding: &Finding, cache: &Inventory, pools: &[Row<PoolKind>]) -> Vec<Claim> {
     use FindingKind::*;
-    let (mut claims, name) = (Vec::new(), &finding.object.name);
-    let (kind, pods) = (finding.kind, finding.pods.iter().cloned());
+    let mut claims = Vec::new();
+    let name = &finding.object.name;
+    let kind = finding.kind;
+    let pods = finding.pods.iter().cloned();
     match finding.object.kind.as_str() {
         _ if finding.subject.is_some() || kind == BadObject => {}
         "IP" => {

@@ -164,7 +164,8 @@ impl WantedObjects {
                 let (key, facts) = services::facts(&service);
                 all.insert(key, facts);
             };
-            let (kind, path) = (services::KIND, services::PATH);
+            let kind = services::KIND;
+            let path = services::PATH;
             store.each_trimmed(kind, path, &mut take).await?;
             all.trust = Trust::Full;
         }
@@ -234,7 +235,8 @@ impl CurrentObjects {
             }
             OwnerClass::Vm(Some(vm)) => {
                 let (ns, name) = cache.vm_name(vm);
-                let (vm, vmi) = (get(&self.vms, ns, name), get(&self.vmis, ns, name));
+                let vm = get(&self.vms, ns, name);
+                let vmi = get(&self.vmis, ns, name);
                 updates.extend(vm.map(|f| Update::Vm(ns.into(), name.into(), f.map(|()| ()))));
                 updates.extend(vmi.map(|f| Update::Vmi(ns.into(), name.into(), f.map(|f| *f))));
             }

@@ -98,7 +98,8 @@ fn target(request: &ReceivedRequest) -> (String, Option<String>) {
     );
     let what = request.what.replace("%2D", "-");
     let mut parts = what.split('?').next().expect("a path").rsplit('/');
-    let (last, before) = (parts.next().expect("a path"), parts.next().expect("a path"));
+    let last = parts.next().expect("a path");
+    let before = parts.next().expect("a path");
     match what.contains('?') {
         true => (last.into(), None),
         false => (before.into(), Some(last.into())),
@@ -126,7 +127,8 @@ struct Outcome {
 }
 
 fn findings(dump: &Dump, cache: &Inventory) -> Vec<Finding> {
-    let (rows, bad) = (dump.rows(), dump.bad.clone());
+    let rows = dump.rows();
+    let bad = dump.bad.clone();
     let snapshot = block_on(AuditSnapshot::read_once(&rows, bad, dump.missing));
     audit(&snapshot.expect("read"), Some(cache), now())
 }
@@ -165,10 +167,13 @@ impl<'a> Changing<'a> {
         &self,
         work: impl AsyncFnOnce(KubeStore) -> T,
     ) -> (T, Vec<(String, Duration)>) {
-        let (mut server, start) = (Server::new(), fake::now().await);
-        let (mut listed, mut requests) = (BTreeSet::new(), Vec::new());
+        let mut server = Server::new();
+        let start = fake::now().await;
+        let mut listed = BTreeSet::new();
+        let mut requests = Vec::new();
         let answer = |request: &ReceivedRequest| {
-            let ((plural, name), time) = (target(request), request.at - start);
+            let (plural, name) = target(request);
+            let time = request.at - start;
             let world = if name.is_none() && listed.insert(plural.clone()) {
                 (self.first)(&plural)
             } else {
@@ -218,7 +223,8 @@ impl<'a> Changing<'a> {
     /// Writes a dump as `collect` does, and returns its problems a day later.
     async fn collected(&self) -> Vec<String> {
         let read = async |store: KubeStore| CollectedCluster::read(&store, now(), &mut || {}).await;
-        let (read, mut items) = (self.serve(read).await.0.expect("read"), Vec::new());
+        let read = self.serve(read).await.0.expect("read");
+        let mut items = Vec::new();
         let metadata = read.objects(None, &mut |object| items.push(object));
         let list = json!({"apiVersion": "v1", "kind": "List", "items": items,
             "metadata": metadata.expect("objects")});
@@ -266,7 +272,8 @@ fn timeline() -> Vec<(World, bool)> {
 
 #[tokio::test(start_paused = true)]
 async fn lists_of_any_moments_show_only_the_real_problems() {
-    let (states, mut changed) = (timeline(), 0);
+    let states = timeline();
+    let mut changed = 0;
     let last = states.len() - 1;
     let pairs = (0..=last).flat_map(|blocks| (0..=last).map(move |pods| (blocks, pods)));
     for (blocks, pods) in pairs.filter(|(blocks, pods)| blocks.abs_diff(*pods) <= 7) {
@@ -310,7 +317,8 @@ async fn only_suspects_cost_requests_and_only_a_busy_cluster_is_waited_for() {
         (World::new(), 4, SOON),
         (World::new().busy(), 8, SETTLED),
     ] {
-        let (first, later) = (|_: &str| world.clone(), |_| world.clone());
+        let first = |_: &str| world.clone();
+        let later = |_| world.clone();
         let outcome = Changing::new(&first, &later).checked().await;
         let last = outcome
             .requests
@@ -323,14 +331,17 @@ async fn only_suspects_cost_requests_and_only_a_busy_cluster_is_waited_for() {
 
 #[tokio::test(start_paused = true)]
 async fn many_suspects_cost_one_list_of_each_kind_and_all_are_looked_at() {
-    let (mut before, mut after) = (World::new(), World::new());
+    let mut before = World::new();
+    let mut after = World::new();
     for at in (4..200).step_by(4) {
-        let (gone, orphan) = (format!("gone-{at}"), format!("orphan-{at}"));
+        let gone = format!("gone-{at}");
+        let orphan = format!("orphan-{at}");
         before = before.affinity(at, "confirmed").block(at, &[&gone]);
         before = before.handle(&gone, at).handle(&orphan, at);
         after = after.affinity(at, "confirmed").block(at, &[]);
     }
-    let (first, later) = (|_: &str| before.clone(), |_| after.clone());
+    let first = |_: &str| before.clone();
+    let later = |_| after.clone();
     let outcome = Changing::new(&first, &later).checked().await;
     assert_eq!(outcome.problems, PLANTED);
     assert_eq!(outcome.changed, 2 * 49);
@@ -345,7 +356,8 @@ async fn many_suspects_cost_one_list_of_each_kind_and_all_are_looked_at() {
 #[tokio::test(start_paused = true)]
 async fn a_user_who_may_only_list_gets_the_same_result() {
     let states = timeline();
-    let (first, later) = (|_: &str| states[8].0.clone(), |_| states[10].0.clone());
+    let first = |_: &str| states[8].0.clone();
+    let later = |_| states[10].0.clone();
     let mut server = Changing::new(&first, &later);
     server.may_get = false;
     let outcome = server.checked().await;
@@ -390,7 +402,8 @@ async fn a_pod_without_a_network_may_report_its_address_until_its_deletion_is_ov
             pod["metadata"]["annotations"] = json!({"cni.projectcalico.org/podIP": ""});
             pod["status"]["containerStatuses"] = json!([{"state": {"running": {}}}]);
         });
-        let (first, later) = (|_: &str| world.clone(), |_| world.clone());
+        let first = |_: &str| world.clone();
+        let later = |_| world.clone();
         let server = Changing::new(&first, &later);
         assert_eq!(server.checked().await.problems, PLANTED[..problems]);
         assert_eq!(server.collected().await, PLANTED[..problems]);
@@ -405,7 +418,8 @@ async fn a_release_that_is_under_way_does_not_become_a_leak_of_the_dump() {
         pod["metadata"]["deletionTimestamp"] = NOW.into();
         pod["metadata"]["annotations"] = json!({"cni.projectcalico.org/podIP": ""});
     });
-    let (first, later) = (|_: &str| ending.clone(), |_| states[10].0.clone());
+    let first = |_: &str| ending.clone();
+    let later = |_| states[10].0.clone();
     assert_eq!(Changing::new(&first, &later).collected().await, PLANTED);
 }
 
@@ -466,7 +480,8 @@ async fn the_leaks_of_a_pod_whose_sandbox_keeps_failing_are_confirmed() {
             pod["metadata"]["annotations"] = json!({"cni.projectcalico.org/containerID": current});
         })
     };
-    let (first, later) = (|_: &str| attempts(2), |_| attempts(3));
+    let first = |_: &str| attempts(2);
+    let later = |_| attempts(3);
     let outcome = Changing::new(&first, &later).checked().await;
     assert_eq!(
         outcome.problems,
@@ -502,8 +517,10 @@ async fn a_conflict_is_confirmed_although_its_address_goes_from_pod_to_pod() {
         (given("p", ""), "used-by-other"),
         (given("p", "10.0.0.4"), "used-twice"),
     ] {
-        let (first, later) = (|_: &str| before.clone(), |_| given("q", ""));
-        let (server, want) = (Changing::new(&first, &later), format!("{kind} 10.0.0.4"));
+        let first = |_: &str| before.clone();
+        let later = |_| given("q", "");
+        let server = Changing::new(&first, &later);
+        let want = format!("{kind} 10.0.0.4");
         assert!(server.checked().await.problems.contains(&want), "{want}");
         assert!(server.collected().await.contains(&want), "dump: {want}");
     }

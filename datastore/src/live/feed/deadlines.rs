@@ -96,13 +96,15 @@ pub(super) async fn handle(
 impl Watch {
     /// Returns the next event; `last` is the age of the watch at the previous one.
     async fn next(&mut self, last: Duration) -> Option<Result<Event, Failure>> {
-        let (link, limit) = (self.context.link.clone(), self.duration + LATE);
+        let link = self.context.link.clone();
+        let limit = self.duration + LATE;
         let Ok(event) = timeout(limit, self.events.next()).await else {
             let why = format!("no event or bookmark received for {} s", limit.as_secs());
             return Some(Err(Cause::Unavailable.because(why)));
         };
         // The clocks of two machines may run at slightly different rates.
-        let (age, on_time) = (self.began.elapsed(), self.duration.mul_f32(0.95));
+        let age = self.began.elapsed();
+        let on_time = self.duration.mul_f32(0.95);
         let failure = match event {
             Some(Err(failure)) => failure,
             None if age < on_time => Cause::Unavailable.because("the watch ended early"),

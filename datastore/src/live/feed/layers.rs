@@ -143,7 +143,8 @@ where
     S: Clone + Default + Send + 'static,
     F: Future<Output = Result<Reply, Failure>> + Send + 'static,
 {
-    let (link, state) = (link.clone(), Arc::default());
+    let link = link.clone();
+    let state = Arc::default();
     let context = Context { link, state };
     layer_fn(move |inner: Stack| {
         let context = context.clone();

@@ -69,7 +69,8 @@ pub(super) async fn handle(
 fn is_due(context: &Context<Checks>, revision: &str) -> bool {
     let mut checks = context.state();
     if checks.revision != revision {
-        (checks.revision, checks.watches) = (revision.into(), 0);
+        checks.revision = revision.into();
+        checks.watches = 0;
     }
     checks.watches += 1;
     checks.outage || checks.watches > QUIET_WATCHES

@@ -114,7 +114,8 @@ pub(super) async fn watch(
         link.path,
         escaped(revision)
     );
-    let (accept, limit) = (Schema::accept(schema), link.timings.start);
+    let accept = Schema::accept(schema);
+    let limit = link.timings.start;
     // The deadline is here, so that a request without a response is counted.
     let answer = timeout(limit, link.connection.open(Target { path, accept })).await;
     let answer = answer.unwrap_or_else(|_| {

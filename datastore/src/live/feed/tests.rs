@@ -43,8 +43,9 @@ impl Lab {
     }
 
     fn of(kind: &'static str) -> Self {
-        let (server, (out, events), mut task) =
-            (Server::new(), mpsc::unbounded_channel(), JoinSet::new());
+        let server = Server::new();
+        let (out, events) = mpsc::unbounded_channel();
+        let mut task = JoinSet::new();
         let watcher = KindWatcher::new(server.store(), kind, "/pods", Shape::Row);
         task.spawn(watcher.events().for_each(move |event| {
             let out = out.clone();
@@ -332,7 +333,8 @@ async fn pauses_grow_until_an_event_if_only_trial_watches_succeed() {
 /// Answers watches in the same way until the kind is listed again, and returns their number.
 async fn falls_silent(answer: fn(ReceivedRequest) -> Box<dyn Send>) -> usize {
     let (mut lab, watch) = Lab::synced().await;
-    let (since, mut kept) = (now().await, Vec::new());
+    let since = now().await;
+    let mut kept = Vec::new();
     drop(watch);
     let list = loop {
         let request = lab.server.request().await;
@@ -523,7 +525,8 @@ async fn invalid_event_triggers_a_relist() {
 
 #[tokio::test(start_paused = true)]
 async fn expired_revision_interrupts_only_if_a_change_was_missed() {
-    let (a, b) = (object("a", 5), object("b", 11));
+    let a = object("a", 5);
+    let b = object("b", 11);
     for (objects, events) in [
         (vec![a.clone()], &["put a"][..]),
         (vec![object("a", 11)], &[EXPIRED, "put a", "synced"]),
@@ -562,7 +565,9 @@ async fn revisions_that_always_expire_cause_relists_with_backoff() {
 #[tokio::test(start_paused = true)]
 async fn list_delivers_objects_page_by_page_and_deletions_at_the_end() {
     let mut lab = Lab::new();
-    let (a, b, c) = (object("a", 5), object("b", 11), object("c", 25));
+    let a = object("a", 5);
+    let b = object("b", 11);
+    let c = object("c", 25);
     lab.asked(LIST).await.page("20", "t1", &[b]).await;
     let second = lab.asked("GET /pods?limit=500&continue=t1").await;
     assert_eq!(lab.take(1).await, ["put b"]);

@@ -31,10 +31,8 @@ fn watcher() -> (ClusterWatcher, mpsc::Sender<Message>) {
 }
 
 fn bad_block(n: usize) -> DecodedEvent {
-    let (cidr, name) = (
-        format!("10.{}.{}.0/26", n / 256, n % 256),
-        format!("10-{}-{}-0-26", n / 256, n % 256),
-    );
+    let cidr = format!("10.{}.{}.0/26", n / 256, n % 256);
+    let name = format!("10-{}-{}-0-26", n / 256, n % 256);
     let attributes: Vec<_> = (0..64)
         .map(|i| json!({"handle_id": format!("k8s-pod-network.{n}-{i}"), "secondary": {}}))
         .collect();
@@ -161,7 +159,8 @@ async fn quarantine_of_a_thousand_blocks_is_computed_once_and_in_time() {
             .map_err(drop)
             .expect("room")
     });
-    let (clock, mut updates) = (MonotonicClock::start(), Vec::new());
+    let clock = MonotonicClock::start();
+    let mut updates = Vec::new();
     watcher
         .drain(&mut |update| updates.push(update))
         .expect("the cache stays valid");
@@ -232,7 +231,8 @@ async fn watching(
     kind: ResourceKind,
     object: serde_json::Value,
 ) -> (mpsc::Receiver<Message>, (JoinSet<()>, BodySender)) {
-    let ((out, messages), mut tasks) = (mpsc::channel(CAPACITY), JoinSet::new());
+    let (out, messages) = mpsc::channel(CAPACITY);
+    let mut tasks = JoinSet::new();
     let timings = Timings {
         silence: Duration::from_secs(1800),
         ..Timings::default()
@@ -309,8 +309,10 @@ async fn settings_without_their_main_field_are_read_again() {
 async fn cluster_is_watched_despite_undecodable_objects_and_unserved_kinds() {
     let mut server = Server::new();
     let mut watcher = ClusterWatcher::new(&server.store(), Some(DISCOVERY_INTERVAL), true);
-    let (mut known, mut pods, mut holds, mut rounds) =
-        (Vec::new(), Vec::new(), None::<Quarantine>, 0);
+    let mut known = Vec::new();
+    let mut pods = Vec::new();
+    let mut holds = None::<Quarantine>;
+    let mut rounds = 0;
     let work = async {
         while known.len() < ResourceKind::ALL.len()
             || holds.as_ref().is_none_or(|holds| holds.all_handles)
@@ -383,7 +385,9 @@ async fn groups_are(
 
 #[tokio::test(start_paused = true)]
 async fn confirmed_change_of_the_api_group_invalidates_the_cache() {
-    let (mut server, notify, mut task) = (Server::new(), Arc::new(Notify::new()), JoinSet::new());
+    let mut server = Server::new();
+    let notify = Arc::new(Notify::new());
+    let mut task = JoinSet::new();
     let (out, mut messages) = mpsc::channel(CAPACITY);
     task.spawn(check_group(
         server.store(),
@@ -391,7 +395,8 @@ async fn confirmed_change_of_the_api_group_invalidates_the_cache() {
         out,
         notify.clone(),
     ));
-    let (old, new) = (&["crd.projectcalico.org"][..], &["projectcalico.org"][..]);
+    let old = &["crd.projectcalico.org"][..];
+    let new = &["projectcalico.org"][..];
     for (groups, expected) in [
         (new, &[][..]),
         (old, &["Some(V1)"]),

@@ -93,10 +93,8 @@ fn opt_out_remains_valid_while_the_object_cannot_be_decoded() {
         json!({"metadata": {"name": "p",
         "annotations": annotations}, "spec": spec})
     };
-    let (good, yes) = (
-        json!({"cidr": "10.0.0.0/16"}),
-        json!({DO_NOT_RELEASE: "true"}),
-    );
+    let good = json!({"cidr": "10.0.0.0/16"});
+    let yes = json!({DO_NOT_RELEASE: "true"});
     assert_eq!(
         put(&mut pools, &pool(good.clone(), yes.clone())),
         ["pool", "opt-out true"]

@@ -35,7 +35,8 @@ fn version(minor: &str) -> (u16, String) {
 
 /// Returns the names of the listed pods, and the requests.
 async fn listed(answers: &[(u16, String)]) -> (String, Vec<String>) {
-    let (mut server, mut names) = (Server::new(), String::new());
+    let mut server = Server::new();
+    let mut names = String::new();
     let store = server.store();
     let take = &mut |pod: Value| names.extend(pod["metadata"]["name"].as_str());
     let list = store.each("Pod", PODS, "", Freshness::Latest, take);
@@ -150,16 +151,15 @@ async fn failed_long_response_is_not_requested_again_for_that_kind() {
         let mut server = Server::new();
         let store = server.store();
         let start = [first(1000), version("33")];
-        let (whole, pages) = (
-            [&start[..], &[last("ab")]].concat(),
-            vec![first(1000), last("b")],
-        );
+        let whole = [&start[..], &[last("ab")]].concat();
+        let pages = vec![first(1000), last("b")];
         for (kind, answers) in [
             ("Pod", [&start[..], &failure[..]].concat()),
             ("Pod", if is_remembered { pages } else { whole.clone() }),
             ("Other", whole),
         ] {
-            let (count, take) = (answers.len(), &mut |_: Value| ());
+            let count = answers.len();
+            let take = &mut |_: Value| ();
             let list = store.each(kind, PODS, "", Freshness::Latest, take);
             let (done, requests) = server.answering(answers, list).await;
             assert_eq!((done, requests.len()), (Ok("9".into()), count));

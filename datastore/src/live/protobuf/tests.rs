@@ -171,7 +171,8 @@ fn vary(value: &mut Value, keep: &mut impl Iterator<Item = bool>, text: &str) {
 
 /// Returns everything that is read of an object, and what a dump keeps of it.
 fn read(kind: &str, mut object: Value) -> (String, Value) {
-    (object["apiVersion"], object["kind"]) = ("v1".into(), kind.into());
+    object["apiVersion"] = "v1".into();
+    object["kind"] = kind.into();
     let core = CoreObject::deserialize(&object).expect("decodes");
     let facts = format!("{core:#?} {:?} {:?}", core.pod(), core.node());
     (facts, pruned(&object))
@@ -193,7 +194,8 @@ fn json(text: &str) -> Value {
 /// A field that is added to `CoreObject` must be added to the examples, and then to the messages.
 #[test]
 fn examples_have_every_field_that_is_read() {
-    let (mut all, mut present) = (BTreeSet::new(), BTreeSet::new());
+    let mut all = BTreeSet::new();
+    let mut present = BTreeSet::new();
     for (schema, kind, object) in examples() {
         let converted = to_json(schema, &encoded(kind, &object)).expect("decodes");
         let found = read(kind, json(converted.get()));
