@@ -341,6 +341,15 @@ groups:
     for: 10m
     labels:
       severity: warning
+  - alert: IPAMReclaimingDisabled
+    annotations:
+      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration, so pools may fill up. Run `ipamctl check --only leaked` to see the leaked addresses. Set `gc.leakGracePeriod` in the configuration of ipam-operator to `15m` to release them, or to `0s` to keep them.
+      runbook_url: docs/runbooks.md#ipamreclaimingdisabled
+      summary: ipam-operator releases no leaked addresses on existing nodes{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
+    expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"}) == 1
+    for: 15m
+    labels:
+      severity: warning
   - alert: IPAMOtherCollectorActive
     annotations:
       description: kube-controllers ignores the audit mode, pause, circuit breaker and opt-outs of ipam-operator. Run `kubectl get deploy -A -l k8s-app=calico-kube-controllers` to find it, and disable its garbage collection.
