@@ -19,6 +19,8 @@ pub struct HostFacts {
     pub windows: bool,
     /// Whether a provider runs the pods of the node somewhere else, without a CNI plugin.
     pub is_virtual: bool,
+    /// Whether the node has the condition `Ready` with another status than `True`.
+    pub is_not_ready: bool,
     /// `status.allocatable.pods`: how many pods the kubelet accepts; `None` if unknown.
     pub max_pods: Option<u32>,
     /// Keys and values, each followed by [`END`]. A map would take three times the memory.

@@ -5,6 +5,7 @@
 //! decision.
 
 mod again;
+mod any_finding;
 pub(crate) mod confirm;
 mod finding;
 mod handles;
@@ -14,6 +15,7 @@ mod pools;
 mod read;
 mod rows;
 pub(crate) mod scope;
+mod services;
 mod unclear;
 mod used;
 
@@ -22,12 +24,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipam_accounting::Inventory;
 
 pub use self::again::{CurrentRows, WantedRows};
+pub use self::any_finding::{AnyFinding, AnyFindingKind};
 pub use self::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity, SubjectRow};
 pub use self::nodes::{Installation, TunnelPools};
 pub use self::read::AuditSnapshot;
 pub use self::scope::{IpamScope, OtherIpam};
 pub use self::unclear::MissingKinds;
 use crate::block::released_ahead;
+use crate::capacity::Capacity;
 use crate::clock::Time;
 pub use crate::compat::audit::*;
 use crate::model::ClusterKind;
@@ -43,17 +47,38 @@ pub fn audit(snapshot: &AuditSnapshot, cluster: Option<&Inventory>, now: Time) -
 }
 
 /// Returns the findings of [`audit`], and also the nodes and pools that can get or give no address
-/// in this installation of Calico.
+/// in this installation of Calico. These are the findings of [`audit_all`] that have a
+/// [`FindingKind`].
 pub fn audit_installation(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
     installation: &Installation,
     now: Time,
 ) -> Vec<Finding> {
-    let (mut findings, scope) = findings(snapshot, Some(cluster), installation.is_canal, now);
-    pools::pools(snapshot, cluster, &scope, &mut findings);
-    nodes::nodes(snapshot, cluster, &scope, installation, now, &mut findings);
-    findings.into_iter().collect()
+    let all = audit_all(snapshot, cluster, installation, now);
+    all.iter().filter_map(AnyFinding::to_basic).collect()
+}
+
+/// Returns the findings of all kinds about an installation of Calico, sorted and without duplicates.
+pub fn audit_all(
+    snapshot: &AuditSnapshot,
+    cluster: &Inventory,
+    installation: &Installation,
+    now: Time,
+) -> Vec<AnyFinding> {
+    let (mut basic, scope) = findings(snapshot, Some(cluster), installation.is_canal, now);
+    nodes::nodes(snapshot, cluster, &scope, installation, now, &mut basic);
+    let mut all: BTreeSet<AnyFinding> = basic.into_iter().map(AnyFinding::from).collect();
+    let capacity = &snapshot.capacity;
+    all.extend(pools::pools(&snapshot.pools, capacity, cluster, &scope));
+    all.extend(services::used_cluster_ips(snapshot, cluster));
+    all.into_iter().collect()
+}
+
+/// Returns the findings of [`audit_all`] about pools, for a cluster that has the pools, reservations
+/// and blocks of `planned`.
+pub fn audit_pools(planned: &Capacity, cluster: &Inventory, scope: &IpamScope) -> Vec<AnyFinding> {
+    pools::pools(planned.pool_rows(), planned, cluster, scope)
 }
 
 fn findings(

@@ -17,6 +17,12 @@ pub struct ServiceFacts {
     pub ingress: Vec<IpAddr>,
     /// Addresses that the specification names.
     pub requested: Vec<IpAddr>,
+    /// Addresses that Kubernetes has given the Service inside the cluster.
+    pub cluster_ips: Vec<IpAddr>,
+    /// Names or CIDRs of the pools that annotations request from Calico.
+    pub annotated_pools: Vec<String>,
+    /// Addresses that an annotation requests from Calico.
+    pub annotated_addresses: Vec<IpAddr>,
 }
 
 /// The known Services of a cluster.
@@ -35,6 +41,12 @@ impl Services {
         self.by_address
             .extend(addresses.map(|ip| (*ip, key.clone())));
         self.by_name.insert(key, facts);
+    }
+
+    /// Returns all Services, sorted by their keys `namespace/name`.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &ServiceFacts)> {
+        let all = self.by_name.iter();
+        all.map(|(key, facts)| (key.as_str(), facts))
     }
 
     /// Returns the namespace of each Service.
@@ -112,6 +124,11 @@ impl Inventory {
     /// Replaces the known Services.
     pub fn set_services(&mut self, services: Services) {
         self.services = services;
+    }
+
+    /// Returns the known Services.
+    pub fn services(&self) -> &Services {
+        &self.services
     }
 
     /// Returns the Service, as `namespace/name`, to which an address is allocated.

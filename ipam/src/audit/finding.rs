@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use super::any_finding::AnyFinding;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{AffinityKind, BlockKind, HandleKind};
 use crate::store::{Kind as _, Revision, UndecodableObject};
@@ -248,21 +249,7 @@ impl Finding {
 
     /// Returns the fields for outputs: `kind`, `severity`, `object` and `message`.
     pub fn fields(&self) -> BTreeMap<&'static str, String> {
-        let Self {
-            kind,
-            object,
-            message,
-            subject: _,
-            pods: _,
-        } = self;
-        let severity = kind.severity().to_string();
-        [
-            ("kind", kind.name().into()),
-            ("severity", severity),
-            ("object", object.to_string()),
-            ("message", message.clone()),
-        ]
-        .into()
+        AnyFinding::from(self.clone()).fields()
     }
 
     /// Returns the block that a repair of the finding would delete, if any.

@@ -1,74 +1,118 @@
-//! Finds pools that cannot assign addresses, or that would assign those of nodes.
+//! Finds pools that cannot assign addresses, or that would assign those of nodes or Services.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::NodeFacts;
 
-use super::finding::{Finding, FindingKind, ObjectName};
-use super::read::AuditSnapshot;
+use super::any_finding::{AnyFinding, AnyFindingKind};
+use super::finding::{FindingKind, ObjectName};
 use super::scope::IpamScope;
 use super::some_names;
+use crate::capacity::Capacity;
 use crate::model::{Pool, PoolKind};
 use crate::order::BlockOrder;
 use crate::pools::{Enabled, Family, deselects, enabled};
 use crate::selector::Selector;
-use crate::store::Kind as _;
+use crate::store::{Kind as _, Row};
 
-/// Adds the findings about pools.
+/// Returns the findings about pools. `capacity` has the reservations and blocks.
 pub(super) fn pools(
-    snapshot: &AuditSnapshot,
+    rows: &[Row<PoolKind>],
+    capacity: &Capacity,
     cluster: &Inventory,
     scope: &IpamScope,
-    findings: &mut BTreeSet<Finding>,
-) {
-    let finding = |kind, pool: &str, message: String| {
-        Finding::new(kind, ObjectName::new(PoolKind::NAME, pool), message)
-    };
-    for row in &snapshot.pools {
+) -> Vec<AnyFinding> {
+    let mut findings = Vec::new();
+    for row in rows {
         let why = defect(&row.value).filter(|_| !row.value.disabled && !row.value.deleting);
-        findings.extend(why.map(|why| finding(FindingKind::PoolUnusable, &row.key, why)));
+        let kind = AnyFindingKind::Basic(FindingKind::PoolUnusable);
+        findings.extend(why.map(|why| about_pool(kind, &row.key, why)));
     }
     if scope.of_cluster().is_some() {
-        return;
+        return findings;
     }
     let nodes = cluster.live_nodes().filter(|node| !scope.is_virtual(*node));
     let mut nodes: Vec<(&str, &NodeFacts)> = nodes
         .filter_map(|node| Some((cluster.node_text(node), cluster.node_facts(node)?)))
         .collect();
     nodes.sort_by_key(|(name, _)| *name);
-    let pools = [Family::V4, Family::V6].map(|family| enabled(&snapshot.pools, family));
+    let others = OtherAddresses {
+        capacity,
+        cluster,
+        nodes,
+    };
+    let pools = [Family::V4, Family::V6].map(|family| enabled(rows, family));
     for pool in pools.iter().flatten() {
-        // An allocation keeps an address from being assigned, and has its own finding if a pod or
-        // tunnel uses it.
-        let is_exposed = |ip: &&IpAddr| {
-            pool.cidr.contains(*ip)
-                && !snapshot.capacity.reserved().contains(**ip)
-                && cluster.allocations_at(**ip).next().is_none()
-        };
-        let exposed = nodes.iter().filter_map(|(name, facts)| {
-            let ip = facts.host.addresses.iter().find(is_exposed)?;
-            Some(format!("{name} ({ip})"))
-        });
-        let exposed: Vec<String> = exposed.collect();
-        if !exposed.is_empty() && is_used(pool, cluster, &nodes) {
-            let what = match exposed.len() {
-                1 => "the address of node",
-                _ => "the addresses of the nodes",
-            };
-            let message = format!("can assign {what} {}", some_names(&exposed));
-            findings.insert(finding(FindingKind::PoolContainsNodes, &pool.name, message));
-        }
+        let exposed = [others.exposed_nodes(pool), others.exposed_services(pool)];
+        let exposed = exposed.into_iter().flatten();
+        findings.extend(exposed.filter(|_| others.is_used(pool)));
     }
+    findings
 }
 
-/// Returns whether addresses are assigned from a pool. A pool that selects no node may only exist
-/// to exempt a network from NAT.
-fn is_used(pool: &Enabled, cluster: &Inventory, nodes: &[(&str, &NodeFacts)]) -> bool {
-    let selects = |(_, node): &(&str, &NodeFacts)| !deselects(pool, &node.host.labels());
-    !pool.pool.manual && nodes.iter().any(selects)
-        || cluster.blocks().any(|(_, b)| pool.cidr.contains(&b.cidr))
+fn about_pool(kind: AnyFindingKind, pool: &str, message: String) -> AnyFinding {
+    AnyFinding::new(kind, ObjectName::new(PoolKind::NAME, pool), message)
+}
+
+/// The addresses of a cluster that no pool may assign.
+struct OtherAddresses<'a> {
+    capacity: &'a Capacity,
+    cluster: &'a Inventory,
+    nodes: Vec<(&'a str, &'a NodeFacts)>,
+}
+
+impl OtherAddresses<'_> {
+    /// Describes an object with the first of its addresses that a pool can assign, if there is one.
+    fn exposed(&self, pool: &Enabled, name: &str, addresses: &[IpAddr]) -> Option<String> {
+        // An allocation keeps an address from being assigned, and has its own finding if a pod or
+        // tunnel uses it.
+        let ip = addresses.iter().find(|ip| {
+            pool.cidr.contains(*ip)
+                && !self.capacity.reserved().contains(**ip)
+                && self.cluster.allocations_at(**ip).next().is_none()
+        })?;
+        Some(format!("{name} ({ip})"))
+    }
+
+    fn exposed_nodes(&self, pool: &Enabled) -> Option<AnyFinding> {
+        let nodes = self.nodes.iter();
+        let exposed: Vec<String> = nodes
+            .filter_map(|(name, facts)| self.exposed(pool, name, &facts.host.addresses))
+            .collect();
+        let what = match exposed.len() {
+            0 => return None,
+            1 => "the address of node",
+            _ => "the addresses of the nodes",
+        };
+        let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
+        let message = format!("can assign {what} {}", some_names(&exposed));
+        Some(about_pool(kind, &pool.name, message))
+    }
+
+    fn exposed_services(&self, pool: &Enabled) -> Option<AnyFinding> {
+        let services = self.cluster.services().iter();
+        let exposed: Vec<String> = services
+            .filter_map(|(name, facts)| self.exposed(pool, name, &facts.cluster_ips))
+            .collect();
+        let what = match exposed.len() {
+            0 => return None,
+            1 => "the cluster IP of Service",
+            _ => "the cluster IPs of the Services",
+        };
+        let kind = AnyFindingKind::PoolContainsServices;
+        let message = format!("can assign {what} {}", some_names(&exposed));
+        Some(about_pool(kind, &pool.name, message))
+    }
+
+    /// Returns whether addresses are assigned from a pool. A pool that selects no node may only
+    /// exist to exempt a network from NAT.
+    fn is_used(&self, pool: &Enabled) -> bool {
+        let selects = |(_, node): &(&str, &NodeFacts)| !deselects(pool, &node.host.labels());
+        let mut blocks = self.capacity.block_values();
+        !pool.pool.manual && self.nodes.iter().any(selects)
+            || blocks.any(|block| pool.cidr.contains(&block.cidr.net()))
+    }
 }
 
 /// Returns why a pool cannot assign addresses.
@@ -78,9 +122,10 @@ fn defect(pool: &Pool) -> Option<String> {
         Err(text) => return Some(format!("its CIDR {text:?} cannot be parsed")),
     };
     if BlockOrder::ascending(cidr, size).next().is_none() {
-        return Some(match size < cidr.prefix_len() {
-            true => format!("{cidr} is smaller than one of its blocks (blockSize {size})"),
-            false => format!("blockSize {size} is not possible for {cidr}"),
+        return Some(if size < cidr.prefix_len() {
+            format!("{cidr} is smaller than one of its blocks (blockSize {size})")
+        } else {
+            format!("blockSize {size} is not possible for {cidr}")
         });
     }
     let selectors = [

@@ -45,6 +45,17 @@ pub(super) fn used(
     }
 }
 
+/// Returns the namespaces and names of the pods that report an address, sorted.
+pub(super) fn reporting_pods(cluster: &Inventory, ip: IpAddr) -> Vec<(String, String)> {
+    let mut pods: Vec<(String, String)> = cluster
+        .reporters(ip)
+        .map(|pod| cluster.pod_name(pod))
+        .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
+        .collect();
+    pods.sort_unstable();
+    pods
+}
+
 /// The address space of the cluster.
 struct Space {
     /// Addresses of enabled pools.
@@ -117,7 +128,7 @@ impl Used<'_> {
                     let message = format!("reported by {reporter}, allocated to {owner}{hint}");
                     findings.insert(
                         Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
-                            .by(self.pods(allocation.ip)),
+                            .by(reporting_pods(self.cluster, allocation.ip)),
                     );
                 }
                 if allocation.class == OwnerClass::Tunnel
@@ -157,7 +168,7 @@ impl Used<'_> {
                     let users = Reporter::join(&users, " and ");
                     let message = format!("is the address of node {name}, and reported by {users}");
                     let finding = Finding::of_address(FindingKind::NodeAddressUsed, ip, message);
-                    findings.insert(finding.by(self.pods(ip)));
+                    findings.insert(finding.by(reporting_pods(self.cluster, ip)));
                 }
             }
         }
@@ -271,7 +282,9 @@ impl Used<'_> {
                 reporters(),
                 self.fixed_hint(ip)
             );
-            findings.insert(Finding::of_address(kind, ip, message).by(self.pods(ip)));
+            findings.insert(
+                Finding::of_address(kind, ip, message).by(reporting_pods(self.cluster, ip)),
+            );
         }
         if !self.is_foreign(ip) {
             self.placed(ip, allocated.is_some(), findings);
@@ -295,7 +308,9 @@ impl Used<'_> {
                 ),
             };
             let message = format!("reported by {}, {state}", reporters());
-            findings.insert(Finding::of_address(kind, ip, message).by(self.pods(ip)));
+            findings.insert(
+                Finding::of_address(kind, ip, message).by(reporting_pods(self.cluster, ip)),
+            );
         } else if (self.space.complete || self.scope.is_lost)
             && !is_exempt()
             && self
@@ -321,7 +336,8 @@ impl Used<'_> {
             );
             let message = format!("reported by {}, and {place}", reporters());
             findings.insert(
-                Finding::of_address(FindingKind::OutsidePools, ip, message).by(self.pods(ip)),
+                Finding::of_address(FindingKind::OutsidePools, ip, message)
+                    .by(reporting_pods(self.cluster, ip)),
             );
         }
     }
@@ -357,18 +373,6 @@ impl Used<'_> {
             return false;
         };
         primary(facts).contains(&ip)
-    }
-
-    /// Returns the namespaces and names of the pods that report an address, sorted.
-    fn pods(&self, ip: IpAddr) -> Vec<(String, String)> {
-        let mut pods: Vec<(String, String)> = self
-            .cluster
-            .reporters(ip)
-            .map(|pod| self.cluster.pod_name(pod))
-            .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
-            .collect();
-        pods.sort_unstable();
-        pods
     }
 
     /// Describes the owner of an allocation.

@@ -1,0 +1,108 @@
+//! Findings of all kinds. Programs may match [`FindingKind`] exhaustively and write a [`Finding`] as
+//! a literal, so new kinds and fields belong here.
+
+use std::collections::BTreeMap;
+
+use super::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity};
+
+/// Any kind of inconsistency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum AnyFindingKind {
+    /// A kind that a [`Finding`] can have, too.
+    Basic(FindingKind),
+    /// A pod or a tunnel uses the cluster IP of a Service.
+    ServiceAddressUsed,
+    /// An enabled pool contains cluster IPs of Services that are not reserved.
+    PoolContainsServices,
+}
+
+impl AnyFindingKind {
+    /// Returns all kinds.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let basic = FindingKind::ALL.iter().copied().map(Self::Basic);
+        basic.chain([Self::ServiceAddressUsed, Self::PoolContainsServices])
+    }
+
+    /// Returns the name of the kind in outputs.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Basic(kind) => kind.name(),
+            Self::ServiceAddressUsed => "service-address-used",
+            Self::PoolContainsServices => "pool-contains-services",
+        }
+    }
+
+    /// Returns the severity of findings of this kind.
+    pub fn severity(self) -> Severity {
+        match self {
+            Self::Basic(kind) => kind.severity(),
+            Self::ServiceAddressUsed => Severity::Error,
+            Self::PoolContainsServices => Severity::Warning,
+        }
+    }
+}
+
+/// An inconsistency of any kind that an audit found.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct AnyFinding {
+    /// Kind of the inconsistency.
+    pub kind: AnyFindingKind,
+    /// Object or address that the finding is about.
+    pub object: ObjectName,
+    /// Human-readable description.
+    pub message: String,
+    /// Row that a repair would change, as the audit saw it; `None` if nothing can be repaired.
+    pub subject: Option<FindingSubject>,
+    /// Namespaces and names of the pods that report the affected address.
+    pub pods: Vec<(String, String)>,
+}
+
+impl AnyFinding {
+    pub(super) fn new(kind: AnyFindingKind, object: ObjectName, message: String) -> Self {
+        Self {
+            kind,
+            object,
+            message,
+            subject: None,
+            pods: Vec::new(),
+        }
+    }
+
+    /// Returns the same as a [`Finding`], if its kind is a [basic](AnyFindingKind::Basic) one.
+    pub fn to_basic(&self) -> Option<Finding> {
+        let AnyFindingKind::Basic(kind) = self.kind else {
+            return None;
+        };
+        Some(Finding {
+            kind,
+            object: self.object.clone(),
+            message: self.message.clone(),
+            subject: self.subject.clone(),
+            pods: self.pods.clone(),
+        })
+    }
+
+    /// Returns the fields for outputs: `kind`, `severity`, `object` and `message`.
+    pub fn fields(&self) -> BTreeMap<&'static str, String> {
+        BTreeMap::from([
+            ("kind", self.kind.name().into()),
+            ("severity", self.kind.severity().to_string()),
+            ("object", self.object.to_string()),
+            ("message", self.message.clone()),
+        ])
+    }
+}
+
+impl From<Finding> for AnyFinding {
+    fn from(finding: Finding) -> Self {
+        Self {
+            kind: AnyFindingKind::Basic(finding.kind),
+            object: finding.object,
+            message: finding.message,
+            subject: finding.subject,
+            pods: finding.pods,
+        }
+    }
+}

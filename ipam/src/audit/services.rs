@@ -1,0 +1,38 @@
+//! Compares the cluster IPs of Services with the addresses that pods and nodes report.
+
+use std::net::IpAddr;
+
+use ipam_accounting::Inventory;
+use ipam_accounting::inventory::Reporter;
+use ipam_accounting::set::Ranges;
+
+use super::any_finding::{AnyFinding, AnyFindingKind};
+use super::finding::ObjectName;
+use super::read::AuditSnapshot;
+use super::used::reporting_pods;
+
+/// Returns a finding for each cluster IP that a pod or tunnel uses as well.
+pub(super) fn used_cluster_ips(snapshot: &AuditSnapshot, cluster: &Inventory) -> Vec<AnyFinding> {
+    let rows = snapshot.pools.iter();
+    let pools: Ranges = rows.filter_map(|row| row.value.cidr.clone().ok()).collect();
+    // A secondary network that Calico does not manage may use any range.
+    let is_ours = |ip: IpAddr| pools.contains(ip) || cluster.blocks_with(ip).next().is_some();
+    let mut findings = Vec::new();
+    for (service, facts) in cluster.services().iter() {
+        for &ip in &facts.cluster_ips {
+            let users = cluster.reporter_names(ip);
+            if users.is_empty() || !is_ours(ip) {
+                continue;
+            }
+            let users = Reporter::join(&users, " and ");
+            findings.push(AnyFinding {
+                kind: AnyFindingKind::ServiceAddressUsed,
+                object: ObjectName::of_address(ip),
+                message: format!("is the cluster IP of Service {service}, and reported by {users}"),
+                subject: None,
+                pods: reporting_pods(cluster, ip),
+            });
+        }
+    }
+    findings
+}
