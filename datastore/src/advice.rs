@@ -1,13 +1,29 @@
 //! What a user can do about each kind of finding, and about an engaged circuit breaker.
 
 use chrono::{DateTime, SubsecRound as _, TimeDelta, Utc};
-use ipam::audit::FindingKind;
+use ipam::audit::{AnyFindingKind, FindingKind};
 
 use crate::text::to_rfc3339;
 
 /// Advice for findings that index repair corrects.
 const REPAIR: &str =
     "the operator's index repair corrects this; without the operator, run `ipamctl repair`";
+
+/// Returns what can be done about a finding of any kind.
+pub fn advice_for_any(kind: AnyFindingKind) -> &'static str {
+    match kind {
+        AnyFindingKind::Basic(kind) => advice(kind),
+        AnyFindingKind::ServiceAddressUsed => {
+            "add the Service CIDR of the cluster to an IPReservation, then restart the pod; for a \
+             tunnel, remove its annotation from the Node and restart calico-node there"
+        }
+        AnyFindingKind::PoolContainsServices => {
+            "add the Service CIDR of the cluster to an IPReservation"
+        }
+        // A test requires advice for every kind.
+        _ => "",
+    }
+}
 
 /// Returns what can be done about a finding.
 pub fn advice(kind: FindingKind) -> &'static str {
@@ -91,4 +107,16 @@ pub fn advice(kind: FindingKind) -> &'static str {
 pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
     let until = to_rfc3339((now + TimeDelta::hours(1)).trunc_subsecs(0));
     format!("brake: {{allow: {{upTo: {addresses}, until: \"{until}\"}}}}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_of_finding_has_advice() {
+        for kind in AnyFindingKind::all() {
+            assert_ne!(advice_for_any(kind), "", "{}", kind.name());
+        }
+    }
 }

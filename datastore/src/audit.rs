@@ -1,13 +1,13 @@
 //! Audits of a cluster that take its version of Calico and the modes of its pools into account.
 
-use ipam::audit::{AuditSnapshot, Finding, Installation, TunnelPools, audit_installation};
+use ipam::audit::{AnyFinding, AuditSnapshot, Finding, Installation, TunnelPools, audit_all};
 use ipam::model::{Config, PoolKind};
 use ipam::{Inventory, Row, Time};
 use serde_json::Value;
 
 use crate::capabilities::{Capabilities, Feature};
 
-/// Returns all findings about a cluster. `config` is `None` if the IPAM configuration is unknown.
+/// Returns those of [`all_findings`] that have a [`FindingKind`](ipam::audit::FindingKind).
 pub fn audit_cluster(
     snapshot: &AuditSnapshot,
     cache: &Inventory,
@@ -15,12 +15,24 @@ pub fn audit_cluster(
     config: Option<Config>,
     now: Time,
 ) -> Vec<Finding> {
+    let all = all_findings(snapshot, cache, calico, config, now);
+    all.iter().filter_map(AnyFinding::to_basic).collect()
+}
+
+/// Returns all findings about a cluster. `config` is `None` if the IPAM configuration is unknown.
+pub fn all_findings(
+    snapshot: &AuditSnapshot,
+    cache: &Inventory,
+    calico: &Capabilities,
+    config: Option<Config>,
+    now: Time,
+) -> Vec<AnyFinding> {
     let mut installation = Installation::default();
     installation.config = config;
     installation.is_canal = calico.is_canal();
     installation.takes_over = calico.has(Feature::EmptyBlockTakeOver);
     installation.tunnel_pools = tunnel_pools(&snapshot.pools);
-    audit_installation(snapshot, cache, &installation, now)
+    audit_all(snapshot, cache, &installation, now)
 }
 
 /// Returns the pools by their encapsulation; `None` if a row lacks its stored object.

@@ -145,6 +145,17 @@ struct Status {
     /// Any value, because no verdict depends on it: a node must not become undecodable for it.
     #[serde(default)]
     allocatable: Option<serde_json::Value>,
+    #[serde(default)]
+    conditions: Option<Vec<Condition>>,
+}
+
+/// The fields take any value, because YAML reads a `True` without quotes as a boolean.
+#[derive(Debug, Deserialize)]
+struct Condition {
+    #[serde(default, rename = "type")]
+    kind: serde_json::Value,
+    #[serde(default)]
+    status: serde_json::Value,
 }
 
 #[derive(Debug, Deserialize)]

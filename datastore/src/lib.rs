@@ -21,6 +21,7 @@
 //! | [`facts`] | the facts extracted from pods, nodes, VMs and VM instances |
 //! | [`requests`] | the pods that wait for an address, and what their annotations request |
 //! | [`workloads`] | the controllers of pods, and what their templates request |
+//! | [`networks`] | the pools and addresses that CNI configurations and secondary networks request |
 //! | [`update`] | changes that watches and dumps report to a cache |
 //! | `bad` | quarantine of objects that cannot be decoded |
 //! | [`opt_outs`] | objects whose addresses must not be released |
@@ -47,6 +48,7 @@ pub mod input;
 pub mod live;
 pub mod migration;
 pub mod names;
+pub mod networks;
 
 pub mod opt_outs;
 #[doc(hidden)]
@@ -60,8 +62,8 @@ pub mod update;
 pub mod wire;
 pub mod workloads;
 
-pub use advice::{advice, brake_allowance};
-pub use audit::{audit_cluster, tunnel_pools};
+pub use advice::{advice, advice_for_any, brake_allowance};
+pub use audit::{all_findings, audit_cluster, tunnel_pools};
 pub use compat::group::*;
 pub use dump::{Dump, DumpError, load};
 pub use explained::compat::restore_251a9ad;

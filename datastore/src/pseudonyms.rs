@@ -14,6 +14,7 @@ use crate::facts::{
     NETWORK_STATUS, NETWORKS, NETWORKS_STATUS, NODE_LABELS, asks_for_networks, without_names,
 };
 use crate::group::ApiGroup;
+use crate::networks::{ATTACHMENT, CONFIG_MAP, only_addresses};
 use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey};
 use crate::requests::KEYS as REQUESTS;
 use crate::wire::{MANAGED_BY, V3_METADATA, Wire, decode, encode, is_of_tigera_operator};
@@ -53,6 +54,9 @@ impl Pseudonyms {
             Some("Pod") => "pod",
             Some("Service") => "service",
             Some(POD_TEMPLATE) => "template",
+            Some(ATTACHMENT) => "network",
+            // A dump has only ConfigMaps whose names are the same in every cluster.
+            Some(CONFIG_MAP) => return object,
             _ => "vm",
         };
         let old = object["metadata"]["name"]
@@ -91,7 +95,9 @@ impl Pseudonyms {
                 let Value::String(text) = value else { continue };
                 match key.as_str() {
                     NETWORK_STATUS | NETWORKS_STATUS => *text = without_names(text),
-                    NETWORKS if asks_for_networks(text) => *text = self.name("network", text),
+                    NETWORKS if asks_for_networks(text) => {
+                        *text = only_addresses(text).unwrap_or_else(|| self.name("network", text));
+                    }
                     // A valid request names only pools, families and addresses.
                     key if REQUESTS.contains(&key)
                         && !text.is_empty()

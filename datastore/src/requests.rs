@@ -8,7 +8,8 @@ use std::net::IpAddr;
 use ipam_accounting::facts::PodFacts;
 
 use crate::capabilities::Capabilities;
-use crate::facts::CoreObject;
+use crate::facts::{CoreObject, NETWORKS};
+use crate::networks::{Networks, only_addresses};
 use crate::workloads::{Template, Workload};
 
 /// Annotations of a pod or namespace with a list of IPv4 pools, and of IPv6 pools.
@@ -64,8 +65,15 @@ pub struct RequestAnnotations(BTreeMap<&'static str, String>);
 
 impl RequestAnnotations {
     pub(crate) fn among<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let secondary = value(NETWORKS).and_then(only_addresses);
+        let secondary = secondary.map(|addresses| (NETWORKS, addresses));
         let value = |key| Some((key, value(key).filter(|v| !v.is_empty())?.into()));
-        Self(KEYS.into_iter().filter_map(value).collect())
+        Self(
+            KEYS.into_iter()
+                .filter_map(value)
+                .chain(secondary)
+                .collect(),
+        )
     }
 
     fn of(object: &CoreObject) -> Self {
@@ -147,6 +155,7 @@ pub struct PodRequests {
     /// Names of pods, each followed by [`END`]. A list would take three times the memory.
     groups: BTreeMap<PodGroup, String>,
     pub(crate) templates: BTreeSet<Template>,
+    pub(crate) networks: Networks,
     pub(crate) has_undecodable_namespace: bool,
 }
 

@@ -22,8 +22,9 @@ use crate::snapshot::{ClusterClient, note_changed};
 #[command(after_long_help = "\
 The file contains Calico's IPAM objects, and of pods, nodes, namespaces and virtual machines only the \
      fields that ipamctl reads: names, node, owners, addresses, phase, whether containers run, and a \
-     few annotations. If a pool is disabled, it also has the annotations by which workloads request \
-     pools or addresses. The file contains no Secrets, environment variables or commands.")]
+     few annotations. Of Services and CNI configurations it has the addresses and the names of \
+     pools. If a pool is disabled, it also has the annotations by which workloads request pools or \
+     addresses. The file contains no Secrets, environment variables or commands.")]
 pub struct CollectArgs {
     /// File to write. `-` writes to standard output.
     #[arg(value_name = "FILE")]

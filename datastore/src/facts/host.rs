@@ -17,6 +17,8 @@ pub(super) const WIREGUARD: [&str; 2] = [
 ];
 /// Type of the entries of `status.addresses` that are read.
 pub(super) const INTERNAL: &str = "InternalIP";
+/// Type of the entry of `status.conditions` that is read.
+pub(super) const READY: &str = "Ready";
 /// Labels by which providers mark their virtual nodes.
 const VIRTUAL: [(&str, &str); 3] = [
     ("type", "virtual-kubelet"),
@@ -50,6 +52,9 @@ impl CoreObject {
         }
         let allocatable = self.status.as_ref().and_then(|s| s.allocatable.as_ref());
         host.max_pods = allocatable.and_then(|resources| whole_number(&resources["pods"]));
+        let mut conditions = self.status.iter().flat_map(|s| &s.conditions).flatten();
+        let ready = conditions.find(|condition| condition.kind == READY);
+        host.is_not_ready = ready.is_some_and(|c| c.status != "True" && c.status != true);
         host
     }
 }

@@ -169,6 +169,19 @@ struct NodeStatus {
     #[prost(message, repeated, tag = "2")]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "resources")]
     allocatable: Vec<Resource>,
+    #[prost(message, repeated, tag = "4")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<NodeCondition>,
+}
+
+#[derive(Message, Serialize)]
+struct NodeCondition {
+    #[prost(bytes = "vec", tag = "1")]
+    #[serde(serialize_with = "text", rename = "type")]
+    kind: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    #[serde(serialize_with = "text")]
+    status: Vec<u8>,
 }
 
 #[derive(Message)]

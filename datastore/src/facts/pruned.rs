@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::host::{INTERNAL, OWN_ADDRESSES, WIREGUARD};
+use super::host::{INTERNAL, OWN_ADDRESSES, READY, WIREGUARD};
 use super::{
     AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
     NODE_LABELS, POD_IP, POD_IPS, SOURCES, TUNNELS,
@@ -119,6 +119,10 @@ pub fn pruned(object: &Value) -> Value {
         if let Some(pods) = object["status"]["allocatable"].get("pods") {
             status["allocatable"] = json!({ "pods": pods });
         }
+        let conditions = object["status"]["conditions"].as_array().into_iter();
+        if let Some(ready) = conditions.flatten().find(|c| c["type"] == READY) {
+            status["conditions"] = json!([some(ready, &["type", "status"])]);
+        }
         out.insert("status".into(), status);
     }
     out.into()
@@ -154,6 +158,8 @@ mod tests {
             "containers": [{"env": [{"name": "PASSWORD", "value": "secret"}]}]});
         let status = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}],
             "allocatable": {"pods": "110", "example.com/secret": "1"},
+            "conditions": [{"type": "secret", "status": "True"},
+                {"type": READY, "status": "Unknown", "message": "secret"}],
             "addresses": [{"type": "Hostname", "address": "secret"},
                 {"type": INTERNAL, "address": "192.0.2.1"}],
             "containerStatuses": [{"state": {"running": {"startedAt": "secret"}}}]});
@@ -169,6 +175,7 @@ mod tests {
                 assert_eq!(a.node(), b.node());
                 let host = b.node().host;
                 assert_eq!((host.addresses.len(), host.pod_cidrs.len()), (2, 1));
+                assert!(host.is_not_ready);
                 assert_eq!((host.wireguard, host.max_pods), ([true, false], Some(110)));
             }
             if kind == "Pod" {

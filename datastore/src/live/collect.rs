@@ -16,14 +16,16 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use self::settle::Settling;
+use super::networks::networks;
 use super::object::fields;
-use super::selection::Kinds;
+use super::selection::{EVERY_SERVICE, Kinds};
 use super::snapshot::{ClusterRead, KindList, lists};
 use super::store::{KubeStore, unreadable};
 use super::templates::{collect_templates, is_drained};
 use crate::dump::Mark;
 use crate::facts::pruned;
 use crate::group::ApiGroup;
+use crate::networks::Networks;
 use crate::pseudonyms::Pseudonyms;
 use crate::services;
 use crate::update::Update;
@@ -32,7 +34,7 @@ use crate::workloads::POD_TEMPLATE;
 /// Passes every object that a dump needs to `each`. Pods, nodes and VMs contain only the fields that
 /// are read. With `pseudonyms`, names of nodes, namespaces, pods and VMs are replaced.
 ///
-/// The objects show only leaks and findings that a [second look](super::confirm) has confirmed:
+/// The objects show only leaks and findings that a [second read](super::confirm) has confirmed:
 /// allocations that were being made or released during the read are left out.
 ///
 /// # Errors
@@ -59,7 +61,7 @@ pub async fn collect_list(
     read.objects(pseudonyms, each)
 }
 
-/// The texts of the objects of one kind, compressed: they wait in memory until the second look has
+/// The texts of the objects of one kind, compressed: they wait in memory until the second read has
 /// ended. Each ends with a zero byte, which JSON never contains.
 type Texts = DeflateEncoder<Vec<u8>>;
 
@@ -72,6 +74,7 @@ pub struct CollectedCluster {
     edits: settle::Edits,
     /// The templates of workloads, if a pool is being drained and the user may list them.
     templates: Option<Vec<Value>>,
+    networks: Networks,
 }
 
 impl CollectedCluster {
@@ -99,7 +102,7 @@ impl CollectedCluster {
             written.expect("writes to memory succeed");
             progress();
         };
-        let mut read = ClusterRead::of(Kinds::ALL);
+        let mut read = ClusterRead::of(Kinds::ALL.with(EVERY_SERVICE));
         read.is_lenient = true;
         let sink = &mut |update: Update| update.apply(&mut cache);
         let dump = read.tapped(store, sink, &tap).await.map_err(|(_, e)| e)?;
@@ -110,6 +113,7 @@ impl CollectedCluster {
             let texts = texts.remove(list.kind);
             kinds.extend(dump.is_complete(list.kind).then_some((list, texts)));
         }
+        let has_services = dump.is_complete(services::KIND);
         let objects = Settling {
             dump,
             cache,
@@ -117,19 +121,25 @@ impl CollectedCluster {
             now,
         };
         let edits = objects.edits(store).await?;
-        let templates = match needs_templates.into_inner() {
-            true => collect_templates(store).await?,
-            false => None,
+        let templates = if needs_templates.into_inner() {
+            collect_templates(store).await?
+        } else {
+            None
         };
+        let mut networks = networks(store).await?;
+        if !has_services {
+            networks.unread.insert(services::KIND.into());
+        }
         Ok(Self {
             group,
             kinds,
             edits,
             templates,
+            networks,
         })
     }
 
-    /// Returns the number of leaks and findings that the second look did not confirm.
+    /// Returns the number of leaks and findings that the second read did not confirm.
     pub fn changed(&self) -> usize {
         self.edits.changed
     }
@@ -167,6 +177,9 @@ impl CollectedCluster {
             for object in templates {
                 each(core(pseudonyms, object));
             }
+        }
+        for object in self.networks.to_objects() {
+            each(core(pseudonyms, object));
         }
         Ok(mark.metadata())
     }
@@ -241,7 +254,8 @@ mod tests {
         let done = server
             .during(collect_list(&store, None, each), answer)
             .await;
-        let mark = "BlockAffinity=0,IPAMBlock=1,IPAMHandle=0,IPPool=0,Namespace=0,Node=0,Pod=1";
+        let mark = "BlockAffinity=0,IPAMBlock=1,IPAMHandle=0,IPPool=0,Namespace=0,Node=0,Pod=1,\
+                    Service=0";
         let metadata = json!({"annotations": {"ipam-operator/objects": mark}});
         assert_eq!(done, Ok(metadata), "virtual machines are not served");
         let block = json!({"apiVersion": "projectcalico.org/v3", "kind": "IPAMBlock",

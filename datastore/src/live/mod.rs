@@ -25,6 +25,7 @@
 //! | [`installed`] | the configuration files of installed operators, for `ipamctl` |
 //! | [`address_requests`] | pools and addresses that pending pods request in annotations |
 //! | [`templates`] | pools and addresses that workloads request for future pods |
+//! | [`networks`] | pools that CNI configurations name |
 //! | [`presence`] | why a server has no IPAM objects, for `ipamctl` |
 //! | [`recheck`] | the last reading of owners and nodes before a release |
 //! | [`confirm`] | the second look that confirms leaks and findings |
@@ -50,6 +51,7 @@ pub mod liveness;
 pub mod lookup;
 mod malformed;
 pub mod narrow;
+pub mod networks;
 pub mod object;
 mod page;
 pub mod presence;
@@ -76,6 +78,6 @@ pub use kinds::of_kind;
 pub use liveness::{Dependency, Liveness};
 pub use lookup::{controllers_settings, lookup, uid};
 pub use object::{Content, Shape};
-pub use selection::Kinds;
+pub use selection::{EVERY_SERVICE, Kinds};
 pub use snapshot::{ClusterRead, snapshot};
 pub use store::KubeStore;

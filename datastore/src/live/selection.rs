@@ -5,6 +5,9 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kinds(u16);
 
+/// Services, also if no block has an address of one.
+pub const EVERY_SERVICE: Kinds = Kinds(1 << 10).with(Kinds::SERVICES);
+
 impl Kinds {
     /// Only what is always read.
     pub const NONE: Self = Self(0);

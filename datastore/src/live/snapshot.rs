@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::kinds::place;
 use super::object::{fields, lean_row};
-use super::selection::Kinds;
+use super::selection::{EVERY_SERVICE, Kinds};
 use super::store::{KubeStore, unreadable};
 use crate::dump::{Dump, DumpError, Loader, Packed};
 use crate::facts::CoreObject;
@@ -140,6 +140,7 @@ impl ClusterRead {
         tap: Tap<'_>,
     ) -> Result<Dump, ListError> {
         let mut loader = Loader::new(sink);
+        loader.needs_services = self.kinds.has(EVERY_SERVICE);
         let (mut first, mut after_blocks) = (Vec::new(), Vec::new());
         for list in lists(store.group()) {
             if !self.kinds.selects(list.kind) {
@@ -239,7 +240,7 @@ impl<'sink> Reader<'_, 'sink> {
             (Err(StoreError::NotServed(_)), _) if self.is_lenient || !list.is_required => {}
             (Err(StoreError::Forbidden(_)), _) if kind == services::KIND => {
                 let why = "listing Services is forbidden, so the addresses of load balancers are \
-                           not judged";
+                           not judged, and pools are not compared with cluster IPs";
                 self.objects().loader.notes.push(why.into());
             }
             (Err(e), _) => return Err((kind, e)),

@@ -16,12 +16,13 @@ use super::super::objects::{Contents, contents, flaw_of_other, hash};
 use super::super::places::Place;
 use super::super::rows::{is_left, row_hash};
 use super::{Before, CORE, Loader, TWICE};
-use crate::facts::CoreObject;
+use crate::facts::{CoreObject, NETWORKS};
 use crate::group::ApiGroup;
 use crate::input::flaw::{Flaw, FlawKind};
 use crate::input::parse::typed;
 use crate::input::piece::{Head, TextFormat};
 use crate::live::of_kind;
+use crate::networks::{Networks, may_configure};
 use crate::opt_out::{OptOut, StrayKey};
 use crate::requests::Requester;
 use crate::services;
@@ -128,7 +129,10 @@ fn core_object(
     let is_row = ApiGroup::of(core.api_version.as_deref()?).is_some();
     let is_list = core.kind.as_deref()?.ends_with("List");
     let is_service = core.kind.as_deref() == Some(services::KIND);
-    let may_request = has_template(core.kind.as_deref()?) && text.contains("cni.projectcalico.org");
+    let name = core.metadata.as_ref().and_then(|m| m.name.as_deref());
+    let may_request = has_template(core.kind.as_deref()?)
+        && (text.contains("cni.projectcalico.org") || text.contains(NETWORKS))
+        || may_configure(core.kind.as_deref()?, name.unwrap_or_default());
     (!is_row && !is_list && !is_service && !may_request).then_some(core)
 }
 
@@ -136,6 +140,11 @@ fn decode_object(
     object: Map<String, Value>,
     leave: Option<&Place>,
 ) -> Result<DecodedObject, String> {
+    if let Some(networks) = Networks::from_object(&object) {
+        return Ok(DecodedObject::other(move |loader| {
+            loader.requests.networks.merge(networks)
+        }));
+    }
     let Some(template) = Template::of(&object) else {
         return decode_by_kind(object, leave);
     };

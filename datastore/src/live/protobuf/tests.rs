@@ -23,7 +23,8 @@ const NUMBERS: &str = "
     spec: containers=2 nodeName=10 hostNetwork=11 hostPID=12 podCIDR=1 providerID=3 podCIDRs=7
     containers: name=1 image=2
     status: phase=1 hostIP=5 podIP=6 containerStatuses=8 initContainerStatuses=10 podIPs=12
-    status: ephemeralContainerStatuses=13 addresses=5 volumesInUse=9 allocatable=2
+    status: ephemeralContainerStatuses=13 addresses=5 volumesInUse=9 allocatable=2 conditions=4
+    conditions: type=1 status=2
     podIPs: ip=1
     addresses: type=1 address=2
     containerStatuses: name=1 state=2 lastState=3
@@ -147,7 +148,8 @@ fn examples() -> [(Schema, &'static str, Value); 2] {
             "providerID": "TEXT"},
         "status": {"volumesInUse": ["g"], "allocatable": {"cpu": "4", "pods": "110"}, "addresses": [
             {"type": "InternalIP", "address": "192.0.2.1"},
-            {"type": "Hostname", "address": "TEXT"}]}});
+            {"type": "Hostname", "address": "TEXT"}],
+            "conditions": [{"type": "Ready", "status": "Unknown"}]}});
     [(Schema::Pod, "Pod", pod), (Schema::Node, "Node", node)]
 }
 
