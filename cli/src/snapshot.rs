@@ -11,7 +11,7 @@ use std::fs::File;
 use std::future::Future;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use ipam::audit::{Finding, IpamScope};
+use ipam::audit::{AnyFinding, AnyFindingKind, IpamScope};
 use ipam::model::{ClusterKind, Config, ConfigKind, PoolKind};
 use ipam::{Row, RowEvent, Table};
 use ipam_accounting::facts::OwnerClass;
@@ -21,14 +21,16 @@ use ipam_accounting::{Inventory, Time};
 use ipam_datastore::capabilities::Capabilities;
 use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
 use ipam_datastore::live::discovery::{discover, with_served_schemas};
-use ipam_datastore::live::{Access, ClusterRead, ConnectError, Connection, Endpoint, Kinds};
+use ipam_datastore::live::{
+    Access, ClusterRead, ConnectError, Connection, EVERY_SERVICE, Endpoint, Kinds,
+};
 use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_datastore::release_rules::Obstacle;
 use ipam_datastore::wire::ClusterDetails;
 use ipam_datastore::{ApiGroup, Dump, KubeStore, Update};
 use tokio::runtime::Runtime;
 
-pub(crate) use self::confirm::note_changed;
+pub(crate) use self::confirm::{basic_findings, note_changed};
 pub(crate) use self::group::{LEFT_BEHIND, is_our_lock};
 pub use self::narrow::FullArgs;
 pub(crate) use self::narrow::{LEAK_COUNTS, Need, OF_ASSIGNMENTS, Question, unjudged};
@@ -428,14 +430,20 @@ pub(crate) fn audited(
     complete: &[CompleteKind],
     now: impl FnOnce(&Loaded) -> Time,
     for_report: bool,
-) -> Result<(Loaded, Vec<Finding>, Time), Error> {
+) -> Result<(Loaded, Vec<AnyFinding>, Time), Error> {
+    let kinds = Kinds::ALL.with(EVERY_SERVICE);
     let mut loaded = match source.from.is_empty() {
-        true => read_with(connect(source)?, ClusterRead::of(Kinds::ALL))?,
+        true => read_with(connect(source)?, ClusterRead::of(kinds))?,
         false => loaded(source, complete)?,
     };
     let now = now(&loaded);
     loaded.cache.set_time(Some(now));
-    let findings = loaded.confirm_with(loaded.audit(now)?, for_report)?;
+    let mut findings = loaded.audit(now)?;
+    let confirmed = loaded.confirm_with(basic_findings(&findings), for_report)?;
+    // A pool that overlaps the Services is no passing state, so these findings need no second read.
+    findings.retain(|finding| !matches!(finding.kind, AnyFindingKind::Basic(_)));
+    findings.extend(confirmed.into_iter().map(AnyFinding::from));
+    findings.sort();
     Ok((loaded, findings, now))
 }
 

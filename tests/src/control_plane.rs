@@ -280,7 +280,7 @@ impl ControlPlane {
             "--authorization-mode=RBAC".into(),
             "--disable-admission-plugins=ServiceAccount".into(),
             "--endpoint-reconciler-type=none".into(),
-            "--service-cluster-ip-range=10.0.0.0/24".into(),
+            "--service-cluster-ip-range=198.18.0.0/24".into(),
             format!("--audit-policy-file={}", key("audit.yaml")),
             format!("--audit-log-path={}", key("audit.log")),
         ];

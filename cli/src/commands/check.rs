@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use ipam::audit::{Finding, ObjectName, Severity, count};
+use ipam::audit::{AnyFinding, Finding, ObjectName, Severity, count};
 use ipam::model::BlockKind;
 use ipam::{Attribute, BlockCidr, Clock as _, Row};
 use ipam_accounting::facts::Attrs;
@@ -30,7 +30,7 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, as_optional_text, as_text, name_of};
 use crate::progress::Progress;
 use crate::releasable::UnitStates;
-use crate::snapshot::{Loaded, audited};
+use crate::snapshot::{Loaded, audited, basic_findings};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `check`.
@@ -220,13 +220,13 @@ impl Problem {
         }
     }
 
-    fn of_finding(finding: &Finding) -> Self {
+    pub(crate) fn of_finding(finding: &AnyFinding) -> Self {
         Self {
             kind: finding.kind.name(),
             severity: finding.kind.severity(),
             object: finding.object.clone(),
             message: finding.message.clone(),
-            advice: ipam_datastore::advice(finding.kind),
+            advice: ipam_datastore::advice_for_any(finding.kind),
             allocation: None,
         }
     }
@@ -401,7 +401,7 @@ pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
 pub(crate) struct Checked {
     pub loaded: Loaded,
     /// The findings that the filters select.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<AnyFinding>,
     pub now: Time,
 }
 
@@ -418,6 +418,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
     opt_outs.warn();
     let limits = args.judging.limits();
     if let Some(path) = &args.report {
+        let findings = basic_findings(&findings);
         report::write(&loaded, &findings, &limits, now, path, &args.source.files())?;
         doubts::warn_of_absent_nodes(&loaded);
     }
@@ -438,11 +439,13 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
         }
     })?;
     problems.sort_by_key(|p| p.allocation.as_ref().map(|a| a.ip));
-    let findings: Vec<Finding> = findings
+    let findings: Vec<AnyFinding> = findings
         .into_iter()
         .filter(|finding| args.filter.selects_finding(&loaded, finding))
         .collect();
-    summary.findings = count(&findings);
+    for finding in &findings {
+        *summary.findings.entry(finding.kind.name()).or_default() += 1;
+    }
     problems.extend(findings.iter().map(Problem::of_finding));
     let not_judged = uncertain.not_judged(&loaded);
     summary.not_judged.clone_from(&not_judged.0);

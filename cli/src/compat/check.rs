@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::BlockCidr;
-use ipam::audit::Finding;
+use ipam::audit::AnyFinding;
 use ipam_accounting::facts::Attrs;
 use serde::Serialize;
 
@@ -76,7 +76,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<CommandResult, Error> {
     }
     let (result, checked) = checked(args)?;
     if print(reopened(&result.text))? && print_allocations(args, &checked)? {
-        let findings: Vec<_> = checked.findings.iter().map(Finding::fields).collect();
+        let findings: Vec<_> = checked.findings.iter().map(AnyFinding::fields).collect();
         let findings = serde_json::to_string(&findings)?;
         print(&format!(",\n  \"findings\": {findings}\n}}\n"))?;
     }

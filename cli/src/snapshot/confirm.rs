@@ -1,11 +1,11 @@
 //! Audits of the loaded objects, and the second look that confirms what a cluster seems to show.
 
 use futures::executor::block_on;
-use ipam::audit::{AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AuditSnapshot, Finding};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
-use ipam_datastore::audit_cluster;
+use ipam_datastore::all_findings;
 use ipam_datastore::live::confirm::Suspects;
 
 use super::Loaded;
@@ -24,6 +24,11 @@ pub(crate) fn note_changed(changed: usize, effect: &str) {
     }
 }
 
+/// Returns the findings that a second read can confirm, and that a repair or report can use.
+pub(crate) fn basic_findings(all: &[AnyFinding]) -> Vec<Finding> {
+    all.iter().filter_map(AnyFinding::to_basic).collect()
+}
+
 impl Loaded {
     /// Audits the objects. The findings of a cluster are confirmed by reading their objects again,
     /// so that changes during the first read are not reported.
@@ -31,7 +36,7 @@ impl Loaded {
     /// # Errors
     /// The objects cannot be read.
     pub fn findings(&self, now: Time) -> Result<Vec<Finding>, StoreError> {
-        let findings = self.audit(now)?;
+        let findings = basic_findings(&self.audit(now)?);
         let Some(cluster) = &self.cluster else {
             return Ok(findings);
         };
@@ -43,12 +48,12 @@ impl Loaded {
     }
 
     /// Returns the findings of the objects as they were read.
-    pub(super) fn audit(&self, now: Time) -> Result<Vec<Finding>, StoreError> {
+    pub(super) fn audit(&self, now: Time) -> Result<Vec<AnyFinding>, StoreError> {
         let _progress = Progress::new("checking the IPAM objects");
         let (bad, missing) = (self.dump.bad.clone(), self.dump.missing);
         let snapshot = block_on(AuditSnapshot::read_once(&self.rows(), bad, missing))?;
         let (calico, config) = (self.capabilities(), self.known_config());
-        Ok(audit_cluster(&snapshot, &self.cache, calico, config, now))
+        Ok(all_findings(&snapshot, &self.cache, calico, config, now))
     }
 
     /// Confirms the leaks of a cluster together with these findings, and returns the confirmed

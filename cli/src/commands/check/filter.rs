@@ -1,7 +1,7 @@
 //! Selection of the problems that `check` shows.
 
 use clap::Args;
-use ipam::audit::{Finding, FindingKind, SubjectRow};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, SubjectRow};
 use ipam_accounting::inventory::{BlockOwner, NO_POOL};
 use ipam_accounting::{Verdict, VerdictKind};
 use ipam_datastore::names::cidr_name;
@@ -44,7 +44,7 @@ fn kind(text: &str) -> Result<String, String> {
     let text = text.trim().to_lowercase();
     let is = |name: &str| name == text;
     let known = Verdict::all().any(|v| is(v.kind().as_str()) || is(v.rule()))
-        || FindingKind::ALL.iter().any(|kind| is(kind.name()));
+        || AnyFindingKind::all().any(|kind| is(kind.name()));
     if known {
         Ok(text)
     } else {
@@ -110,7 +110,7 @@ impl FilterArgs {
     }
 
     /// Returns whether a finding is selected.
-    pub(super) fn selects_finding(&self, loaded: &Loaded, finding: &Finding) -> bool {
+    pub(super) fn selects_finding(&self, loaded: &Loaded, finding: &AnyFinding) -> bool {
         if self.only == Some(Part::Leaked) || !self.kind(&[finding.kind.name()]) {
             return false;
         }
@@ -143,7 +143,7 @@ fn owner(loaded: &Loaded, cidr: IpNet) -> Option<String> {
 }
 
 /// Returns the blocks that a finding concerns.
-fn blocks(loaded: &Loaded, finding: &Finding) -> Vec<IpNet> {
+fn blocks(loaded: &Loaded, finding: &AnyFinding) -> Vec<IpNet> {
     match finding.subject.as_ref().map(|subject| &subject.row) {
         Some(SubjectRow::Block(cidr) | SubjectRow::Affinity(_, cidr)) => return vec![cidr.net()],
         Some(SubjectRow::Handle(_, blocks)) => return blocks.iter().map(|b| b.net()).collect(),
@@ -153,7 +153,7 @@ fn blocks(loaded: &Loaded, finding: &Finding) -> Vec<IpNet> {
     let cache = &loaded.cache;
     if matches!(
         finding.kind,
-        FindingKind::SandboxesLeft | FindingKind::NodeNameUnknown
+        AnyFindingKind::Basic(FindingKind::SandboxesLeft | FindingKind::NodeNameUnknown)
     ) {
         let pods = finding
             .pods
