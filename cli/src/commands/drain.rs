@@ -8,15 +8,18 @@
 //! * On a cluster, that takes two reads. The second begins after the pool was seen disabled, so it
 //!   cannot miss an address that was assigned between two lists of the first. If a pod waits for
 //!   an address, it begins only after an assignment that saw the pool enabled has had time to end.
-//! * No command that disables the pool or restarts a pod is printed while other pools lack room.
+//! * No command that disables the pool or restarts a pod is printed while other pools lack room
+//!   or would assign the addresses of nodes or Services, or while pods hang for an unknown reason.
 
 mod commands;
 mod doubts;
+mod hanging;
 mod pool;
 mod residents;
 mod room;
 mod steps;
 mod text;
+mod texts;
 
 use std::time::Duration;
 
@@ -24,8 +27,10 @@ use clap::Args;
 use ipam::Time;
 use ipam::error::chain;
 use ipam_accounting::plural::quantity;
-use ipam_datastore::live::Kinds;
+use ipam_datastore::live::networks::networks;
 use ipam_datastore::live::templates::templates;
+use ipam_datastore::live::{EVERY_SERVICE, Kinds};
+use ipam_datastore::networks::{Networks, networks_in_files};
 use ipam_datastore::workloads::POD_TEMPLATE;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -45,6 +50,9 @@ use crate::watch::{WatchArgs, pause, watched_until_solved};
 
 /// Time in which a call of the CNI plugin ends, even if it has to retry.
 const ASSIGNMENT: Duration = Duration::from_secs(5);
+
+/// The kinds that are read of a cluster. A Service may use or name a pool without an allocation.
+const KINDS: Kinds = Kinds::VERDICTS.with(EVERY_SERVICE);
 
 /// Arguments of `drain`.
 #[derive(Debug, Args)]
@@ -155,6 +163,13 @@ fn read_templates(args: &DrainArgs, loaded: &Loaded) -> Templates {
     }
 }
 
+fn read_networks(loaded: &Loaded) -> Result<Networks, Error> {
+    Ok(match &loaded.cluster {
+        Some(cluster) => cluster.wait(networks(&cluster.store))?,
+        None => networks_in_files(&loaded.dump.requests).clone(),
+    })
+}
+
 /// Returns why a pool is known not to be ready for its deletion.
 fn reasons(pool: &Drained, residents: &Residents) -> Vec<String> {
     let mut reasons = Vec::from_iter((!pool.is_closed).then(|| "it is not disabled".to_owned()));
@@ -163,9 +178,15 @@ fn reasons(pool: &Drained, residents: &Residents) -> Vec<String> {
         reasons.push(format!("{n} allocated or in use"));
     }
     let requests = residents.all.iter().filter(|r| r.addresses.is_empty());
-    if let n @ 1.. = requests.count() {
-        let n = quantity(n, "object requests", "objects request");
+    let (services, others): (Vec<&Resident>, Vec<&Resident>) =
+        requests.partition(|r| r.remedy == Remedy::ServiceAnnotation);
+    if !others.is_empty() {
+        let n = quantity(others.len(), "object requests", "objects request");
         reasons.push(format!("{n} it for future pods"));
+    }
+    if !services.is_empty() {
+        let n = quantity(services.len(), "Service requests", "Services request");
+        reasons.push(format!("{n} it or one of its addresses"));
     }
     reasons
 }
@@ -177,19 +198,32 @@ fn assess(
 ) -> Result<(Vec<Resident>, DrainSummary), Error> {
     let pool = Drained::find(args, loaded)?;
     let templates = read_templates(args, loaded);
-    let residents = Residents::find(loaded, &pool, &templates);
+    let networks = read_networks(loaded)?;
+    let residents = Residents::find(loaded, &pool, &templates, &networks);
     let doubts = doubts::doubts(loaded, &pool);
+    let mut unseen = doubts::unseen_requests(loaded, &pool, &networks);
+    unseen.extend(templates.doubt.clone());
     let mut reasons = reasons(&pool, &residents);
-    let verdict = match reasons.is_empty() {
-        false => DrainVerdict::Unsafe,
-        true if doubts.is_empty() && templates.doubt.is_none() => DrainVerdict::Safe,
-        true => DrainVerdict::Unknown,
+    let verdict = if !reasons.is_empty() {
+        DrainVerdict::Unsafe
+    } else if doubts.is_empty() && unseen.is_empty() {
+        DrainVerdict::Safe
+    } else {
+        DrainVerdict::Unknown
     };
-    let room = match doubts.is_empty() {
-        true => room::elsewhere(loaded, &pool, &residents.moves, now)?,
-        false => None,
+    let room = if doubts.is_empty() {
+        room::elsewhere(loaded, &pool, &residents.moves, now)?
+    } else {
+        None
     };
-    let plan = steps::Plan::new(args, loaded, &pool, &residents.all);
+    let plan = steps::Plan {
+        args,
+        loaded,
+        pool: &pool,
+        residents: &residents,
+        networks: &networks,
+        hanging: &hanging::hanging_pods(loaded, &pool, now),
+    };
     let steps = match verdict {
         DrainVerdict::Safe => plan.deletion(),
         // Commands that rest on a part of the facts could do harm.
@@ -197,7 +231,7 @@ fn assess(
         DrainVerdict::Unknown => Vec::new(),
         DrainVerdict::Unsafe => plan.drain(room.as_ref()),
     };
-    reasons.extend(doubts.into_iter().chain(templates.doubt.clone()));
+    reasons.extend(doubts.into_iter().chain(unseen));
     let summary = DrainSummary {
         pool: pool.name.clone(),
         cidr: pool.cidr.to_string(),
@@ -225,7 +259,7 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
         assess(args, loaded, now)
     };
     watched_until_solved(&args.watch, || {
-        let mut first = loaded_kinds(&args.source, &args.judging.complete, Kinds::VERDICTS)?;
+        let mut first = loaded_kinds(&args.source, &args.judging.complete, KINDS)?;
         let (mut residents, mut summary) = look(&mut first)?;
         let is_live = args.source.from.is_empty();
         if summary.verdict == DrainVerdict::Safe && is_live {
@@ -234,7 +268,7 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
                 cluster.wait(pause(ASSIGNMENT));
             }
             drop(first);
-            let mut second = read_every_allocation(&args.source.cluster, Kinds::VERDICTS)?;
+            let mut second = read_every_allocation(&args.source.cluster, KINDS)?;
             (residents, summary) = look(&mut second)?;
         }
         let text = |screen: &_| text::text(&residents, &summary, is_live, screen);

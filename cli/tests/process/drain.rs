@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, annotated, text};
 use crate::shell::{NOW, dump, golden, name, run, session};
 use crate::simulate::{listed, refuses};
 
-const DRAIN: &str = "drain old --skip-templates";
+pub const DRAIN: &str = "drain old --skip-templates";
 const OLD: &str = r#"["old"]"#;
 
 /// A cluster whose pool `old` is disabled and empty.
@@ -23,11 +23,11 @@ pub fn drained() -> Cluster {
     cluster.with(json!({"metadata": {"namespace": "other"}}))
 }
 
-fn enabled(cluster: Cluster) -> Cluster {
+pub fn enabled(cluster: Cluster) -> Cluster {
     cluster.change("IPPool", json!({"spec": {"disabled": false}}))
 }
 
-fn owned(version: &str, kind: &str, name: &str) -> Value {
+pub fn owned(version: &str, kind: &str, name: &str) -> Value {
     let owner = json!({"apiVersion": version, "kind": kind, "name": name, "controller": true});
     json!({"metadata": {"ownerReferences": [owner], "labels": {"pod-template-hash": "7d9c"}}})
 }
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// Adds a workload without pods.
-    fn workload(self, version: &str, kind: &str, name: &str, template: Value) -> Self {
+    pub fn workload(self, version: &str, kind: &str, name: &str, template: Value) -> Self {
         let spec = match kind {
             "CronJob" => json!({"jobTemplate": {"spec": {"template": template}}}),
             _ => json!({ "template": template }),
@@ -59,17 +59,24 @@ pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the commands of all steps, without the one that checks again.
-pub fn commands(list: &Value) -> Vec<&str> {
+pub fn commands_with_probe(list: &Value) -> Vec<&str> {
     let all = items(&list["summary"]["steps"]).flat_map(|step| items(&step["commands"]));
     all.map(text)
         .filter(|c| !c.starts_with("ipamctl drain"))
         .collect()
 }
 
+/// Returns those of the commands that are not about the pod that proves that new pods start.
+pub fn commands(list: &Value) -> Vec<&str> {
+    let mut all = commands_with_probe(list);
+    all.retain(|command| !command.contains("ipamctl-probe"));
+    all
+}
+
 /// Asserts that the pool must not be deleted because of exactly one resident, given as `remedy
 /// kind/name`, and asserts the commands.
 #[track_caller]
-fn is_kept_by(cluster: &Cluster, resident: &str, want: &[&str]) {
+pub fn is_kept_by(cluster: &Cluster, resident: &str, want: &[&str]) {
     let (list, code) = listed(Some(cluster), DRAIN);
     let line = |item: &Value| {
         let [remedy, kind, name] = ["remedy", "kind", "name"].map(|f| text(&item[f]));
@@ -86,7 +93,7 @@ fn is_kept_by(cluster: &Cluster, resident: &str, want: &[&str]) {
 
 /// Asserts that there is neither a verdict nor a command, for a reason with this text.
 #[track_caller]
-fn is_in_doubt(cluster: &Cluster, command: &str, why: &str) {
+pub fn is_in_doubt(cluster: &Cluster, command: &str, why: &str) {
     let (list, code) = listed(Some(cluster), command);
     let summary = &list["summary"];
     assert_eq!(
@@ -343,7 +350,7 @@ fn nothing_is_disabled_or_restarted_while_other_pools_lack_room() {
 }
 
 /// Returns the descriptions of all steps.
-fn advice(list: &Value) -> Vec<&str> {
+pub fn advice(list: &Value) -> Vec<&str> {
     let steps = items(&list["summary"]["steps"]);
     steps.map(|step| text(&step["description"])).collect()
 }
@@ -378,7 +385,7 @@ fn no_pod_is_replaced_that_would_get_no_address_of_the_other_family() {
     let (list, _) = listed(Some(&both), DRAIN);
     assert_eq!(commands(&list), [""; 0]);
     assert!(
-        advice(&list)[1].contains("(template-annotation)"),
+        advice(&list)[2].contains("(template-annotation)"),
         "{list:#}"
     );
 }
@@ -415,14 +422,22 @@ fn the_first_step_names_what_pods_would_lose_in_their_next_pool() {
         cluster.0.retain(|pool| pool["metadata"]["name"] != "new");
         let same = cluster.pool("new", "10.1.0.0/28").with(spec);
         let (list, _) = listed(Some(&same), DRAIN);
-        assert!(advice(&list)[0].contains("(no-controller)"), "{list:#}");
+        assert!(!advice(&list).concat().contains("has another"), "{list:#}");
     }
 }
 
 #[test]
 fn the_deletion_tells_of_blocks_that_it_leaves_behind() {
     let empty_block = drained().block("10.0.0.0/29", "a", &[]);
-    for (cluster, stays) in [(drained(), false), (empty_block, true)] {
+    let mut native = empty_block.clone();
+    native.0.retain(|object| object["kind"] != "IPAMConfig");
+    for object in native.0.iter_mut().filter(|o| o["apiVersion"] != "v1") {
+        object["apiVersion"] = "projectcalico.org/v3".into();
+        if object["kind"] == "BlockAffinity" {
+            object["spec"]["deleted"] = false.into();
+        }
+    }
+    for (cluster, stays) in [(drained(), false), (empty_block, true), (native, true)] {
         let (list, _) = listed(Some(&cluster), DRAIN);
         assert_eq!(
             advice(&list)[1].contains("1 empty block"),

@@ -14,7 +14,8 @@ use ipam_tests::control_plane::tool;
 use serde_json::{Value, json};
 
 use crate::cluster::{annotated, text};
-use crate::drain::{commands, items};
+use crate::drain::{commands, commands_with_probe, items};
+use crate::drain_hazards::{cni_config, last_of_its_family};
 use crate::shell::{folder, result};
 
 const OLD: &str = "10.2.0.0/27";
@@ -26,7 +27,8 @@ const LIMITS: Limits = Limits {
     assign: Duration::from_secs(900),
 };
 
-/// Runs a command as a user who confirms releases, and returns its output and exit status.
+/// Runs a command as a user who confirms releases, and who replaces the pool by the next one in an
+/// editor. Returns its output and exit status.
 async fn shell(command: &str) -> (String, i32) {
     let script = format!(
         "kubectl() {{ timeout 300 '{}' --cache-dir \"$HOME\" \"$@\"; }}\n\
@@ -37,6 +39,7 @@ async fn shell(command: &str) -> (String, i32) {
     let run = move || {
         let (_dir, home) = folder();
         let mut bash = Command::new("bash");
+        bash.env("KUBE_EDITOR", "sed -i s,10.2.0.0,10.3.0.0,");
         // Only the options of the command lead to the cluster.
         bash.args(["-c", &script]).env("HOME", &home);
         bash.env("KUBECONFIG", home.join("none"))
@@ -69,9 +72,10 @@ fn residents(list: &Value) -> Vec<String> {
 }
 
 async fn create(cluster: &TestCluster, kind: &str, name: &str, replicas: u32, names_pool: bool) {
-    let mut template = match names_pool {
-        true => annotated("ipv4pools", &json!([OLD]).to_string()),
-        false => json!({}),
+    let mut template = if names_pool {
+        annotated("ipv4pools", &json!([OLD]).to_string())
+    } else {
+        json!({})
     };
     template["metadata"]["labels"] = json!({ "app": name });
     template["spec"] = json!({"containers": [{"name": "x", "image": "x"}],
@@ -112,8 +116,8 @@ async fn until_all_run_in(cluster: &TestCluster, start: &str) {
 
 /// Returns the kubeconfig of a user who may not list workloads.
 async fn without_workloads(cluster: &TestCluster) -> String {
-    let rule = json!({"apiGroups": ["", "projectcalico.org", "kubevirt.io"], "resources": ["*"],
-        "verbs": ["get", "list"]});
+    let rule = json!({"apiGroups": ["", "projectcalico.org", "kubevirt.io", "k8s.cni.cncf.io"],
+        "resources": ["*"], "verbs": ["get", "list"]});
     let role = json!({"metadata": {"name": "reader"}, "rules": [rule]});
     let binding = json!({"metadata": {"name": "reader"},
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "reader"},
@@ -126,6 +130,78 @@ async fn without_workloads(cluster: &TestCluster) -> String {
     crate::permissions::authorized(&plane, "system:serviceaccount:shop:default").await;
     let access = plane.access_as(&plane.token_of("shop", "default").await);
     access.kubeconfig.expect("a file").display().to_string()
+}
+
+const CALICO_NODE: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets";
+
+/// Creates a CNI configuration and a secondary network that name the pool, and a calico-node that
+/// selects no node.
+async fn install_networks(cluster: &TestCluster) {
+    let config = cni_config(&json!([OLD]).to_string());
+    let labels = json!({"app": "calico-node"});
+    let env = json!([{"name": "CALICO_IPV4POOL_CIDR", "value": OLD}]);
+    let pod =
+        json!({"nodeSelector": labels, "containers": [{"name": "x", "image": "x", "env": env}]});
+    let daemon = json!({"metadata": {"name": "calico-node"}, "spec": {
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod}}});
+    let map =
+        json!({"metadata": {"name": "calico-config"}, "data": {"cni_network_config": config}});
+    let plural = "network-attachment-definitions";
+    let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
+    let definition = json!({"metadata": {"name": format!("{plural}.k8s.cni.cncf.io")}, "spec": {
+        "group": "k8s.cni.cncf.io", "scope": "Namespaced",
+        "names": {"plural": plural, "kind": "NetworkAttachmentDefinition"},
+        "versions": [{"name": "v1", "served": true, "storage": true,
+            "schema": {"openAPIV3Schema": schema}}]}});
+    for (path, object) in [
+        (CALICO_NODE, daemon),
+        ("/api/v1/namespaces/kube-system/configmaps", map),
+        (
+            "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+            definition,
+        ),
+    ] {
+        cluster.send(Method::POST, path, object).await;
+    }
+    let path = format!("/apis/k8s.cni.cncf.io/v1/namespaces/shop/{plural}");
+    let is_served = async || cluster.get(&path).await.is_some();
+    cluster.until("Multus is installed", is_served).await;
+    let attachment = json!({"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
+        "metadata": {"name": "side"}, "spec": { "config": config }});
+    cluster.send(Method::POST, &path, attachment).await;
+}
+
+/// Follows a plan until its first pod has started, and then takes the way back.
+async fn turn_back(cluster: &TestCluster, drain: &str) {
+    let (list, _) = listed(drain).await;
+    let mut steps = items(&list["summary"]["steps"]);
+    let disable = steps.find(|step| text(&step["description"]).starts_with("Disable"));
+    let probe = steps.next().expect("a step after it");
+    let pool = "/apis/projectcalico.org/v3/ippools/old";
+    shell(text(&disable.expect("a step")["commands"][0])).await;
+    assert_eq!(cluster.read(pool).await["spec"]["disabled"], true);
+    for command in items(&probe["commands"])
+        .take(2)
+        .chain(items(&probe["wayBack"]))
+    {
+        shell(text(command)).await;
+    }
+    assert_ne!(cluster.read(pool).await["spec"]["disabled"], true);
+}
+
+/// Runs the commands that precede the deletion of the last pool of a family.
+async fn switch_off_default_pools(cluster: &TestCluster, access: &str) {
+    let drain = "drain only6 --skip-templates";
+    let (list, _) = crate::simulate::listed(Some(&last_of_its_family()), drain);
+    for command in &commands(&list)[..2] {
+        shell(&format!("{command} {access}")).await;
+    }
+    let daemon = cluster.read(&format!("{CALICO_NODE}/calico-node")).await;
+    assert_eq!(
+        daemon["spec"]["template"]["spec"]["containers"][0]["env"],
+        json!([{"name": "NO_DEFAULT_POOLS", "value": "true"}])
+    );
 }
 
 async fn start() -> TestCluster {
@@ -148,6 +224,7 @@ async fn start() -> TestCluster {
             .send(Method::POST, "/api/v1/namespaces", namespace)
             .await;
     }
+    install_networks(&cluster).await;
     create(&cluster, "Deployment", "web", 3, false).await;
     create(&cluster, "StatefulSet", "db", 2, true).await;
     create(&cluster, "Deployment", "scaled-down", 0, true).await;
@@ -172,6 +249,8 @@ async fn the_printed_commands_drain_a_pool_until_it_can_be_deleted() {
 
     let (list, code) = listed(&drain).await;
     let mut want = vec![
+        "cni-configuration ConfigMap 0",
+        "cni-configuration NetworkAttachmentDefinition 0",
         "namespace-annotation Namespace 0",
         "restart Deployment 3",
         "template-annotation CronJob 0",
@@ -190,14 +269,16 @@ async fn the_printed_commands_drain_a_pool_until_it_can_be_deleted() {
 
     // Nodes prefer `old` for as long as it is enabled.
     cluster.add_pool("second", "10.3.0.0/27@29", "shop").await;
+    turn_back(&cluster, &drain).await;
     cluster
         .agents()
         .inject(PluginFault::DelLost, 100, "shop/web");
     let mut ran = Vec::new();
     let follow = async || {
         let (list, code) = listed(&drain).await;
-        for command in commands(&list).into_iter().filter(|_| code != 0) {
-            assert!(!command.contains(" delete "), "{list:#}");
+        for command in commands_with_probe(&list).into_iter().filter(|_| code != 0) {
+            let deletes = command.contains(" delete ") && !command.contains("pod/ipamctl-probe");
+            assert!(!deletes, "{list:#}");
             assert_eq!(shell(command).await.1, 0, "{command}");
             ran.push(command.to_owned());
         }
@@ -205,6 +286,8 @@ async fn the_printed_commands_drain_a_pool_until_it_can_be_deleted() {
     };
     cluster.until("the verdict is safe", follow).await;
     let count = |part: &str| ran.iter().filter(|command| command.contains(part)).count();
+    assert_eq!(count(" edit "), 2, "{ran:#?}");
+    assert!(count("wait pod/ipamctl-probe") > 0, "{ran:#?}");
     assert!(count("ipamctl release") > 0, "{ran:#?}");
     assert_eq!(count("rollout restart deployment/web"), 1, "{ran:#?}");
 
@@ -237,5 +320,6 @@ async fn the_printed_commands_drain_a_pool_until_it_can_be_deleted() {
         "{scale} && kubectl {access} -n shop rollout status deployment/scaled-down"
     ))
     .await;
+    switch_off_default_pools(&cluster, &access).await;
     assert_eq!(cluster.checker().errors(), [""; 0]);
 }

@@ -19,7 +19,7 @@ use crate::drain::drained;
 use crate::shell::{folder, run};
 
 /// Returns the response of a server that has these objects.
-fn response(cluster: &Cluster, path: &str) -> (StatusCode, String) {
+pub fn response(cluster: &Cluster, path: &str) -> (StatusCode, String) {
     if path.starts_with("/apis/projectcalico.org") || path.contains("apiextensions") {
         let status = json!({"kind": "Status", "code": 404, "reason": "NotFound"});
         return (StatusCode::NOT_FOUND, status.to_string());
@@ -33,6 +33,27 @@ fn response(cluster: &Cluster, path: &str) -> (StatusCode, String) {
     }
     let list = json!({"metadata": {"resourceVersion": "1"}, "items": items});
     (StatusCode::OK, list.to_string())
+}
+
+/// Runs the program against a mock, and returns its output, its notes and its exit status.
+pub async fn run_against(app: Router, args: &'static [&str]) -> (String, String, Option<i32>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let server = format!("http://{}", listener.local_addr().expect("bound"));
+    let config = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
+        "clusters": [{"name": "c", "cluster": { "server": server }}],
+        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
+        "users": [{"name": "u", "user": {}}]});
+    let (_dir, path) = folder();
+    let file = path.join("kubeconfig").display().to_string();
+    std::fs::write(&file, config.to_string()).expect("written");
+    let program = move || {
+        let group = "--api-group=crd.projectcalico.org/v1";
+        run(&[args, &[group, "--kubeconfig", &file]].concat())
+    };
+    tokio::select! {
+        never = serve(listener, app, None, PortLimits::default()) => match never {},
+        done = tokio::task::spawn_blocking(program) => done.expect("ends"),
+    }
 }
 
 /// Runs `drain` on a cluster in which a pod starts in the pool, just before a list of blocks for
@@ -49,35 +70,20 @@ async fn raced(
             drop(timeout(Duration::from_millis(300), pending::<()>()).await);
             has_started.store(true, SeqCst);
         }
-        match has_started.load(SeqCst) {
-            true => response(&drained().resident(), uri.path()),
-            false => response(before, uri.path()),
+        if has_started.load(SeqCst) {
+            response(&drained().resident(), uri.path())
+        } else {
+            response(before, uri.path())
         }
     });
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let server = format!("http://{}", listener.local_addr().expect("bound"));
-    let config = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
-        "clusters": [{"name": "c", "cluster": { "server": server }}],
-        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
-        "users": [{"name": "u", "user": {}}]});
-    let (_dir, path) = folder();
-    let file = path.join("kubeconfig").display().to_string();
-    std::fs::write(&file, config.to_string()).expect("written");
-    let drain = move || {
-        let group = "--api-group=crd.projectcalico.org/v1";
-        run(&["drain", "old", "-o", "json", group, "--kubeconfig", &file])
-    };
-    let (out, err, code) = tokio::select! {
-        never = serve(listener, app, None, PortLimits::default()) => match never {},
-        done = tokio::task::spawn_blocking(drain) => done.expect("ends"),
-    };
+    let (out, err, code) = run_against(app, &["drain", "old", "-o", "json"]).await;
     let list: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{err}"));
     let items = list["items"].as_array().expect("a list").iter();
     (items.map(|r| text(&r["remedy"]).into()).collect(), code)
 }
 
 /// A cluster in which no pod waits for an address.
-fn quiet() -> Cluster {
+pub fn quiet() -> Cluster {
     let mut cluster = drained();
     cluster.0.retain(|o| o["metadata"]["name"] != "elsewhere");
     cluster

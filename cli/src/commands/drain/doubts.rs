@@ -1,9 +1,11 @@
 //! What keeps the objects from proving that a pool is unused.
 
 use ipam::model::AffinityKind;
+use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
+use ipam_datastore::networks::Networks;
 
 use super::pool::Drained;
 use crate::commands::lock::lock_remedy;
@@ -39,6 +41,47 @@ pub(super) fn doubts(loaded: &Loaded, pool: &Drained) -> Vec<String> {
     }
     doubts.extend(other_ipam(loaded, pool));
     doubts
+}
+
+/// Returns the doubts about what Services and CNI configurations request. They allow the steps that
+/// empty the pool, but not its deletion.
+pub(super) fn unseen_requests(loaded: &Loaded, pool: &Drained, networks: &Networks) -> Vec<String> {
+    let mut doubts = Vec::new();
+    let mut unread = Vec::from_iter(networks.unread.iter().map(String::as_str));
+    if loaded.cluster.is_some() && !loaded.dump.is_complete("Service") {
+        unread.push("Service");
+    }
+    if !unread.is_empty() {
+        doubts.push(format!(
+            "objects of kind {} may use or name the pool, and reading them was forbidden: read the \
+             cluster with the permissions that docs/security.md lists for `drain`",
+            unread.join(", ")
+        ));
+    }
+    if pool.allows(Use::LoadBalancer) && !unread.contains(&"Service") && lacks_services(loaded) {
+        doubts.push(
+            "the pool is for load balancers, and the dump may lack Services or their annotations: \
+             use the cluster, or a new dump of `ipamctl collect`"
+                .into(),
+        );
+    }
+    for config in networks.configs.iter().filter(|c| c.pools.is_none()) {
+        doubts.push(format!(
+            "ipv4_pools or ipv6_pools in {} {}/{} is not a list of names and CIDRs, and may stand \
+             for the pool: correct it",
+            config.kind, config.namespace, config.name
+        ));
+    }
+    doubts
+}
+
+/// Returns whether a dump may lack Services, or what they request. Every load balancer has a cluster
+/// IP, except in the dumps of earlier releases, which have no annotations either.
+fn lacks_services(loaded: &Loaded) -> bool {
+    let services = loaded.cache.services();
+    let mut all = services.iter();
+    services.trust != Trust::Full
+        || all.any(|(_, facts)| facts.is_load_balancer && facts.cluster_ips.is_empty())
 }
 
 /// Returns which objects seem to be missing.

@@ -4,9 +4,10 @@ use std::net::IpAddr;
 
 use ipam::Row;
 use ipam::model::PoolKind;
-use ipam::pools::{Family, PoolState, enabled};
+use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
 use ipam_datastore::capabilities::CalicoRelease;
+use ipam_datastore::networks::secondary_addresses;
 use ipam_datastore::requests::{
     ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations,
 };
@@ -62,9 +63,10 @@ impl Drained {
         let release = loaded.capabilities().release();
         let is_old = release.is_some() && release < CalicoRelease::parse("v3.29");
         let can_be_disabled = !(is_managed && is_old);
-        let is_closed = match can_be_disabled {
-            true => row.value.disabled,
-            false => row.value.node_selector.trim() == NO_NODE,
+        let is_closed = if can_be_disabled {
+            row.value.disabled
+        } else {
+            row.value.node_selector.trim() == NO_NODE
         };
         let open = FAMILIES.into_iter().flat_map(|f| enabled(&pools, f));
         Ok(Self {
@@ -89,20 +91,37 @@ impl Drained {
         self.cidr.contains(&ip)
     }
 
+    pub fn allows(&self, purpose: Use) -> bool {
+        let uses = &self.row.value.allowed_uses;
+        uses.iter().any(|allowed| allowed == purpose.as_str())
+    }
+
+    /// Returns whether an entry of a list of pools is the name or the CIDR of this pool.
+    pub fn is_named_by(&self, entry: &str) -> bool {
+        entry == self.name
+            || entry
+                .parse()
+                .is_ok_and(|cidr: IpNet| cidr.trunc() == self.cidr)
+    }
+
+    /// Returns whether all entries of a list of pools name an enabled one.
+    pub fn are_enabled(&self, entries: &[String]) -> bool {
+        let is_enabled = |cidr: &IpNet| self.enabled.contains(&cidr.trunc());
+        named_pools(&self.pools, entries).is_ok_and(|cidrs| cidrs.iter().all(is_enabled))
+    }
+
     /// Returns whether annotations request a certain address of the pool.
     pub fn has_fixed(&self, annotations: &RequestAnnotations) -> bool {
         let entries = [ADDRESSES, NO_IPAM, FLOATING].map(|key| annotations.list(key));
-        let mut ips = entries.iter().flatten().filter_map(|entry| address(entry));
+        let ips = entries.iter().flatten().filter_map(|entry| address(entry));
+        let mut ips = ips.chain(secondary_addresses(annotations));
         ips.any(|ip| self.contains(ip))
     }
 
     /// Returns the changes after which annotations no longer name the pool. A list that names a
     /// disabled pool is refused as a whole, whatever else it names.
     pub fn edits(&self, annotations: &RequestAnnotations) -> Edits {
-        let is_this = |entry: &String| {
-            let named = named_pools(std::slice::from_ref(&self.row), std::slice::from_ref(entry));
-            named.is_ok_and(|cidrs| cidrs.iter().any(|cidr| cidr.trunc() == self.cidr))
-        };
+        let is_this = |entry: &String| self.is_named_by(entry);
         let edit = |key| {
             let mut list = annotations.list(key);
             let at = list.iter().position(is_this)?;
@@ -127,16 +146,10 @@ impl Drained {
     ) -> Option<PodRequest> {
         let namespace = namespace.map(|annotations| self.edited(annotations));
         let request = self.edited(pod).request(namespace.as_ref()).ok()?;
-        if let PodRequest::Any { pools, .. } = &request {
-            for names in pools {
-                let named = named_pools(&self.pools, names).ok()?;
-                if !named
-                    .iter()
-                    .all(|cidr| self.enabled.contains(&cidr.trunc()))
-                {
-                    return None;
-                }
-            }
+        if let PodRequest::Any { pools, .. } = &request
+            && !self.are_enabled(&pools.concat())
+        {
+            return None;
         }
         Some(request)
     }

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
-use ipam_accounting::{Evidence as _, judge};
+use ipam_accounting::{Evidence as _, Inventory, judge};
+use ipam_datastore::networks::Networks;
 use ipam_datastore::requests::PodGroup;
 use ipam_datastore::workloads::{Template, Workload};
 use schemars::JsonSchema;
@@ -17,10 +18,14 @@ use crate::output::Item;
 use crate::releasable::UnitStates;
 use crate::snapshot::Loaded;
 
-/// What moves a user of a pool to another one.
+/// What moves a user of a pool to another one, in the order of the steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Remedy {
+    /// The pods or tunnels are on nodes that are not ready.
+    NodeNotReady,
+    /// A CNI configuration names the pool.
+    CniConfiguration,
     /// An annotation requests a certain address of the pool.
     FixedAddress,
     /// An annotation names the pool, and no template that can be changed has it.
@@ -30,6 +35,8 @@ pub enum Remedy {
     InvalidAnnotation,
     /// The address is that of a secondary network, whose configuration may name the pool.
     SecondaryNetwork,
+    /// An annotation of a Service names the pool or one of its addresses.
+    ServiceAnnotation,
     /// An annotation of the namespace names the pool.
     NamespaceAnnotation,
     /// An annotation of the workload's template names the pool.
@@ -68,7 +75,20 @@ impl Remedy {
     /// Returns whether a new pod would hang once the pool is disabled, so that no command may
     /// replace the pods.
     pub(super) fn forbids_restart(self) -> bool {
-        self <= Self::SecondaryNetwork
+        (Self::FixedAddress..=Self::SecondaryNetwork).contains(&self)
+    }
+
+    /// Returns whether the remedy ends pods, and relies on new ones to start.
+    pub(super) fn replaces_pods(self) -> bool {
+        matches!(
+            self,
+            Self::TemplateAnnotation
+                | Self::Restart
+                | Self::DeletePods
+                | Self::NoController
+                | Self::StaticPod
+                | Self::VirtualMachine
+        )
     }
 }
 
@@ -131,6 +151,24 @@ pub(super) struct Moves<'a> {
     pub load_balancers: usize,
 }
 
+impl<'a> Moves<'a> {
+    fn add_pod(&mut self, group: &'a PodGroup, pod: &PodFacts) {
+        let Some(node) = pod.node else { return };
+        *self.pods.entry((node, group)).or_default() += 1;
+        let primary = || pod.ips.iter().take(pod.primary.into());
+        if primary().any(IpAddr::is_ipv4) && primary().any(IpAddr::is_ipv6) {
+            self.dual_stack.insert(node);
+        }
+    }
+}
+
+/// A workload with its namespace.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct WorkloadName<'a> {
+    pub namespace: &'a str,
+    pub workload: &'a Workload,
+}
+
 /// All users of a pool.
 pub(super) struct Residents<'a> {
     /// Sorted by remedy, namespace, kind and name.
@@ -138,6 +176,13 @@ pub(super) struct Residents<'a> {
     /// Number of their addresses.
     pub addresses: usize,
     pub moves: Moves<'a>,
+    /// Workloads whose rollout would wait for a pod on a node that is not ready.
+    pub stalled: BTreeSet<WorkloadName<'a>>,
+}
+
+pub(super) fn is_not_ready(cache: &Inventory, node: NodeId) -> bool {
+    let facts = cache.node_facts(node);
+    facts.is_some_and(|facts| facts.host.is_not_ready)
 }
 
 /// Returns whether `kubectl rollout restart` replaces the pods of a workload.
@@ -159,10 +204,16 @@ struct Search<'a> {
     of_pods: BTreeMap<PodId, BTreeSet<IpAddr>>,
     moves: Moves<'a>,
     units: UnitStates,
+    stalled: BTreeSet<WorkloadName<'a>>,
 }
 
 impl<'a> Residents<'a> {
-    pub fn find(loaded: &'a Loaded, pool: &'a Drained, templates: &'a Templates) -> Self {
+    pub fn find(
+        loaded: &'a Loaded,
+        pool: &'a Drained,
+        templates: &'a Templates,
+        networks: &Networks,
+    ) -> Self {
         let mut groups = loaded.dump.requests.groups();
         let mut search = Search {
             has_controllers: loaded.cluster.is_some() || groups.any(|(g, _)| g.workload.is_some()),
@@ -174,6 +225,7 @@ impl<'a> Residents<'a> {
             of_pods: BTreeMap::new(),
             moves: Moves::default(),
             units: UnitStates::new(),
+            stalled: BTreeSet::new(),
         };
         for (_, block) in loaded
             .cache
@@ -185,6 +237,8 @@ impl<'a> Residents<'a> {
         }
         search.reports();
         search.requests();
+        search.requests_of_services();
+        search.requests_of_networks(networks);
         for (group, names) in loaded.dump.requests.groups() {
             search.group(group, names);
         }
@@ -205,12 +259,14 @@ impl<'a> Residents<'a> {
             all: search.found.into_values().collect(),
             addresses,
             moves: search.moves,
+            stalled: search.stalled,
         }
     }
 }
 
 impl<'a> Search<'a> {
-    fn of(
+    /// Returns the entry for a remedy and an object, and creates it if necessary.
+    fn resident(
         &mut self,
         remedy: Remedy,
         [namespace, kind, name]: [&str; 3],
@@ -232,11 +288,11 @@ impl<'a> Search<'a> {
 
     /// Returns the entry with a namespace, kind and name.
     fn entry(&mut self, remedy: Remedy, object: [&str; 3]) -> &mut Resident {
-        self.of(remedy, object, None)
+        self.resident(remedy, object, None)
     }
 
     fn workload(&mut self, remedy: Remedy, namespace: &str, workload: &Workload) -> &mut Resident {
-        self.of(
+        self.resident(
             remedy,
             [namespace, &workload.kind, &workload.name],
             Some(workload),
@@ -245,6 +301,11 @@ impl<'a> Search<'a> {
 
     fn of_node(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
         let name = self.loaded.cache.node_text(node).to_owned();
+        let remedy = if is_not_ready(&self.loaded.cache, node) {
+            Remedy::NodeNotReady
+        } else {
+            remedy
+        };
         let entry = self.entry(remedy, ["", "Node", ""]);
         entry.addresses.insert(ip);
         entry.members.insert(name);
@@ -325,10 +386,36 @@ impl<'a> Search<'a> {
                     .extend(tunnels.map(|t| (*node, t.tunnel.into())));
             }
         }
-        let services = self.loaded.dump.services.clone().into_addresses();
-        for (ip, service) in services.iter().filter(|(ip, _)| pool.contains(**ip)) {
-            self.used.insert(*ip);
-            self.of_service(service, *ip);
+        for (service, facts) in cache.services().iter() {
+            let addresses = facts.ingress.iter().chain(&facts.requested);
+            for ip in addresses.filter(|ip| pool.contains(**ip)) {
+                self.used.insert(*ip);
+                self.of_service(service, *ip);
+            }
+        }
+    }
+
+    /// Adds the load balancers whose annotations request the pool or one of its addresses.
+    fn requests_of_services(&mut self) {
+        let pool = self.pool;
+        for (service, facts) in self.loaded.cache.services().iter() {
+            let names_pool = facts.annotated_pools.iter().any(|p| pool.is_named_by(p));
+            let names_address = facts.annotated_addresses.iter().any(|a| pool.contains(*a));
+            if facts.is_load_balancer && (names_pool || names_address) {
+                let (namespace, name) = service.split_once('/').unwrap_or_default();
+                self.entry(Remedy::ServiceAnnotation, [namespace, "Service", name]);
+            }
+        }
+    }
+
+    /// Adds the CNI configurations that name the pool.
+    fn requests_of_networks(&mut self, networks: &Networks) {
+        for config in &networks.configs {
+            let mut named = config.pools.iter().flatten();
+            if named.any(|entry| self.pool.is_named_by(entry)) {
+                let object = [config.namespace.as_str(), config.kind, &config.name];
+                self.entry(Remedy::CniConfiguration, object);
+            }
         }
     }
 
@@ -409,9 +496,10 @@ impl<'a> Search<'a> {
             .workload
             .as_ref()
             .filter(|w| w.kind == "VirtualMachineInstance");
-        let requested = match group.is_deleted {
-            true => None,
-            false => self.remedy_of_annotations(group),
+        let requested = if group.is_deleted {
+            None
+        } else {
+            self.remedy_of_annotations(group)
         };
         let inherited = self.loaded.dump.requests.namespaces().get(namespace);
         let hangs = (self.pool.next_request(&group.annotations, inherited)).is_none();
@@ -422,6 +510,17 @@ impl<'a> Search<'a> {
             let Lookup::Seen(pod) = cache.pod(id) else {
                 continue;
             };
+            let unready_node = pod.node.filter(|node| is_not_ready(cache, *node));
+            // A Deployment does not wait for its old pods to end.
+            if let Some(workload) = &group.workload
+                && unready_node.is_some()
+                && !workload.is("apps", "Deployment")
+            {
+                self.stalled.insert(WorkloadName {
+                    namespace,
+                    workload,
+                });
+            }
             let addresses = self.of_pods.remove(&id).unwrap_or_default();
             if addresses.is_empty() && requested.is_none() {
                 continue;
@@ -433,16 +532,17 @@ impl<'a> Search<'a> {
                 Some(remedy) => remedy,
                 None => self.remedy_of_pod(group, pod),
             };
-            let moves = !addresses.is_empty() && !group.is_deleted;
-            if let Some(node) = pod
-                .node
-                .filter(|_| moves && remedy != Remedy::SecondaryNetwork)
+            if !addresses.is_empty() && !group.is_deleted && remedy != Remedy::SecondaryNetwork {
+                self.moves.add_pod(group, pod);
+            }
+            if let Some(node) = unready_node
+                && !addresses.is_empty()
+                && !remedy.forbids_restart()
             {
-                *self.moves.pods.entry((node, group)).or_default() += 1;
-                let primary = || pod.ips.iter().take(pod.primary.into());
-                if primary().any(IpAddr::is_ipv4) && primary().any(IpAddr::is_ipv6) {
-                    self.moves.dual_stack.insert(node);
+                for ip in addresses {
+                    self.of_node(Remedy::NodeNotReady, node, ip);
                 }
+                continue;
             }
             let entry = match (vm, &group.workload) {
                 (Some(vm), _) if !vm.name.is_empty() => {

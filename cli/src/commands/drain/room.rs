@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipam::audit::{AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::{Capacity, Demand, Survey};
 use ipam::model::{Pool, PoolKind};
-use ipam::pools::{Family, Use};
+use ipam::pools::{Family, Use, enabled};
 use ipam::{Row, Time};
 use ipam_accounting::facts::NodeId;
 use ipam_datastore::tunnel_pools;
@@ -14,6 +15,7 @@ use serde::Serialize;
 use super::pool::Drained;
 use super::residents::Moves;
 use crate::Error;
+use crate::commands::check::Problem;
 use crate::commands::stuck::named_pools;
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
 use crate::snapshot::Loaded;
@@ -27,6 +29,9 @@ pub struct RoomElsewhere {
     /// The addresses that are missing. A node on which nothing moves is listed with one, if it has
     /// no other pool for its next pod.
     pub shortfalls: Vec<Shortfall>,
+    /// What `check` would find about the pools that take over.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Problem>,
 }
 
 /// Returns the numbers of pods by node and by what they request once their annotations are changed.
@@ -45,9 +50,10 @@ fn requests(loaded: &Loaded, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(Nod
         };
         let labels = dump.namespaces.get(&group.namespace).filter(|_| selects);
         let labels = labels.cloned().unwrap_or_default();
-        let usual: &[Family] = match moves.dual_stack.contains(node) {
-            true => &FAMILIES,
-            false => &[],
+        let usual: &[Family] = if moves.dual_stack.contains(node) {
+            &FAMILIES
+        } else {
+            &[]
         };
         // A pod with a fixed address needs one of any other pool.
         let pods = Pods::of(request, labels.clone(), usual).unwrap_or(Pods {
@@ -62,7 +68,8 @@ fn requests(loaded: &Loaded, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(Nod
 /// Returns why a new pod would get no address of a family other than that of the drained pool. One
 /// is enough, because the old pod gives its own back.
 fn other_family(
-    (survey, pools): (&mut Survey, &[Row<PoolKind>]),
+    survey: &mut Survey,
+    pools: &[Row<PoolKind>],
     host: &Host,
     pods: &Pods,
     drained: Family,
@@ -76,13 +83,20 @@ fn other_family(
 }
 
 /// Returns the nodes that have room for a pod only as long as the pool is enabled.
-fn dependent(loaded: &Loaded, family: Family, states: [&Capacity; 2], now: Time) -> Vec<Shortfall> {
+fn dependent_nodes(
+    loaded: &Loaded,
+    family: Family,
+    before: &Capacity,
+    after: &Capacity,
+    now: Time,
+) -> Vec<Shortfall> {
     let (cache, scope) = (&loaded.cache, loaded.scope());
-    let demand = Demand::of(cache, &scope, states[0].pool_rows());
+    let demand = Demand::of(cache, &scope, before.pool_rows());
     if !demand.families().contains(&family) {
         return Vec::new();
     }
-    let [mut before, mut after] = states.map(|c| c.clone().for_any_namespace().survey(now));
+    let mut before = before.clone().for_any_namespace().survey(now);
+    let mut after = after.clone().for_any_namespace().survey(now);
     let nodes = cache.live_nodes().filter(|n| scope.of_node(*n).is_none());
     let lost = nodes.filter_map(|node| {
         let host = Host::of(cache, node)?;
@@ -93,6 +107,27 @@ fn dependent(loaded: &Loaded, family: Family, states: [&Capacity; 2], now: Time)
         is_lost.then(|| Shortfall::new(&host, Use::Workload, family, 1, room.reason()))
     });
     lost.collect()
+}
+
+/// Audits the pools that take over, in the state `after` the drain. Those are the pools to which
+/// pods move, or all of the family if no pod does.
+fn harmful_pools(
+    loaded: &Loaded,
+    pool: &Drained,
+    room: &RoomElsewhere,
+    after: &Capacity,
+) -> Vec<Problem> {
+    let of_family = enabled(after.pool_rows(), pool.family());
+    let takes_over = |name: &String| {
+        let is_target = pool.target.as_ref().is_some_and(|(to, _)| to == name);
+        let is_candidate = room.pods.is_empty() && of_family.iter().any(|p| p.name == *name);
+        is_target || is_candidate || room.pods.contains_key(name)
+    };
+    let mut findings = audit_pools(after, &loaded.cache, &loaded.scope());
+    // A pool that cannot assign addresses does no harm, and shows as a lack of room.
+    findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
+    findings.retain(|f| takes_over(&f.object.name));
+    findings.iter().map(Problem::of_finding).collect()
 }
 
 /// Moves everything in a copy of the IPAM objects. Returns `None` if the pool is disabled, and
@@ -117,7 +152,7 @@ pub(super) fn elsewhere(
         ..pool.row.value.clone()
     };
     after.put_pool(&pool.name, disabled);
-    let mut dependent = dependent(loaded, family, [&before, &after], now);
+    let mut dependent = dependent_nodes(loaded, family, &before, &after, now);
     let tunnels = tunnel_pools(before.pool_rows()).unwrap_or_default();
     let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
     let mut placement = Placement::new(after, tunnels, now);
@@ -145,7 +180,8 @@ pub(super) fn elsewhere(
             continue;
         };
         dependent.extend(other_family(
-            (&mut survey, before.pool_rows()),
+            &mut survey,
+            before.pool_rows(),
             &host,
             &pods,
             family,
@@ -165,7 +201,9 @@ pub(super) fn elsewhere(
         moves.load_balancers,
     );
 
-    room.shortfalls = placement.finish().1;
+    let (after, shortfalls) = placement.finish();
+    room.findings = harmful_pools(loaded, pool, &room, &after);
+    room.shortfalls = shortfalls;
     let mut named: BTreeSet<String> = room.shortfalls.iter().map(|s| s.node.clone()).collect();
     room.shortfalls.extend(
         dependent

@@ -37,7 +37,7 @@ fn table(residents: &[Resident], screen: &Screen) -> String {
                 .unwrap_or_else(|| "-".into()),
             object,
             resident.addresses.len().to_string(),
-            resident.remedy.texts()[0].into(),
+            resident.remedy.text().name.into(),
             members.join(","),
         ]);
     }
@@ -86,6 +86,12 @@ fn steps(steps: &[Step], screen: &Screen) -> String {
         let mark = format!("{number}. ");
         out += &item(&mark, &step.description, screen);
         for command in &step.commands {
+            out += &command.lines(mark.len() + 2, screen.width);
+        }
+        if !step.way_back.is_empty() {
+            out += &screen.fold("The way back, only in that case:", mark.len());
+        }
+        for command in &step.way_back {
             out += &command.lines(mark.len() + 2, screen.width);
         }
     }

@@ -26,7 +26,8 @@ const MAX_BLOCKS: usize = 600_000;
     after_long_help = "\
 Pools, reservations and settings change first. Then the pods that wait for an address get one, the \
      new nodes join and are filled one after the other, and the further pods start. The exit status \
-     is 2 if a pod or tunnel gets no address; with --cidr, if that is so for every block size."
+     is 2 if a pod or tunnel gets no address, or if `check` would have a new finding about a pool; \
+     with --cidr, if addresses are missing with every block size."
 )]
 pub struct SimulateArgs {
     /// Add this number of nodes, at most 10000.

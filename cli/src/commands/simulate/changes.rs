@@ -91,8 +91,10 @@ pub(super) struct Changed {
 /// What became of the allocations of the cluster.
 #[derive(Default)]
 pub(super) struct Allocations {
-    /// The block of each address that is borrowed, before and after the changes.
-    pub borrowed: [Vec<IpNet>; 2],
+    /// The block of each address that is borrowed before the changes.
+    pub borrowed_before: Vec<IpNet>,
+    /// The block of each of these addresses that stays.
+    pub borrowed_after: Vec<IpNet>,
     /// Number of leaked addresses that were released.
     pub reclaimed: usize,
     /// Tunnels of disabled pools, by node and type, with their pool.
@@ -262,7 +264,7 @@ impl Changed {
                 all.inhabited.extend(disabled.filter(|_| is_of_pod));
                 let is_reclaimed = args.reclaim_leaks && is_leaked && is_open();
                 let lent = is_borrowed(block, slot).then_some(block.cidr);
-                all.borrowed[0].extend(lent);
+                all.borrowed_before.extend(lent);
                 all.reclaimed += usize::from(is_reclaimed);
                 match recreated {
                     Some(pool) if !is_leaked => all.assign_again(pool, block, slot),
@@ -271,7 +273,7 @@ impl Changed {
                         all.tunnels.extend(tunnel);
                         freed.push(block.ip(slot));
                     }
-                    None => all.borrowed[1].extend(lent),
+                    None => all.borrowed_after.extend(lent),
                 }
             }
         }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use ipam::Time;
+use ipam::audit::{AnyFinding, audit_pools};
 use ipam::capacity::{Capacity, Demand, NamespaceRequest};
 use ipam::pools::{Family, Use, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, NodeId, TUNNEL_TYPES};
 use ipam_accounting::plural::{quantity, readable};
-use ipam_datastore::live::Kinds;
+use ipam_datastore::live::{EVERY_SERVICE, Kinds};
 use ipam_datastore::requests::RequestAnnotations;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -19,6 +20,7 @@ use super::changes::Changed;
 use super::figures::{PoolFigures, figures};
 use super::refused;
 use crate::Error;
+use crate::commands::check::Problem;
 use crate::commands::stuck::named_pools;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, note, number, text as column};
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
@@ -77,6 +79,9 @@ pub struct SimulationSummary {
     /// The first node that lacks an address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_failure: Option<Shortfall>,
+    /// What `check` would find about the pools after the changes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Problem>,
 }
 
 /// The nodes and pods, existing and new.
@@ -275,11 +280,11 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
     if args.namespace.is_some() && args.add_nodes.or(args.add_pods).is_none() {
         return refused("--namespace is for new pods: add --add-pods or --add-nodes");
     }
-    let kinds = match args.reclaim_leaks || !args.block_size.is_empty() {
-        true => Kinds::VERDICTS,
+    let mut kinds = Kinds::VERDICTS.with(EVERY_SERVICE);
+    if !args.reclaim_leaks && args.block_size.is_empty() {
         // Only leaks depend on these.
-        false => Kinds::VERDICTS.without(Kinds::VMS).without(Kinds::SERVICES),
-    };
+        kinds = kinds.without(Kinds::VMS);
+    }
     let loaded = loaded_kinds(&args.source, &args.judging.complete, kinds)?;
     let missing = loaded.dump.missing;
     if missing.pools || missing.blocks {
@@ -339,8 +344,17 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     all.place(args, &mut placement)?;
     let (after, shortfalls) = placement.finish();
 
-    let [old, new] =
-        [(&before, 0), (&after, 1)].map(|(c, at)| figures(c, &allocations.borrowed[at]));
+    let findings = audit_pools(&after, &loaded.cache, &scope);
+    let known = audit_pools(&before, &loaded.cache, &scope);
+    let is_known = |f: &AnyFinding| {
+        known
+            .iter()
+            .any(|k| k.kind == f.kind && k.object == f.object)
+    };
+    let adds_findings = !findings.iter().all(is_known);
+
+    let old = figures(&before, &allocations.borrowed_before);
+    let new = figures(&after, &allocations.borrowed_after);
     let sums = |pools: &BTreeMap<String, PoolFigures>| ClusterFigures {
         borrowed: pools.values().map(|pool| pool.borrowed).sum(),
         routes: pools.values().map(|pool| pool.routes).sum(),
@@ -364,12 +378,13 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
         },
         reclaimed: allocations.reclaimed,
         first_failure: shortfalls.into_iter().next(),
+        findings: findings.iter().map(Problem::of_finding).collect(),
     };
     let pools = side_by_side(&after, old, new);
     let text = |screen: &Screen| text(args, &pools, &summary, screen);
     let result = CommandResult {
         text: args.output.render_with(&pools, Some(&summary), text)?,
-        problems: summary.first_failure.is_some(),
+        problems: summary.first_failure.is_some() || adds_findings,
     };
     let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
     Ok(not_judged.append_to(result, &args.output))
@@ -441,8 +456,9 @@ fn text(
         number("BEFORE", 0),
         number("AFTER", 0),
     ]);
-    let mut row = |name: &str, of: fn(&ClusterFigures) -> usize| {
-        let [before, after] = [&summary.before, &summary.after].map(|f| of(f).to_string());
+    let mut row = |name: &str, figure: fn(&ClusterFigures) -> usize| {
+        let before = figure(&summary.before).to_string();
+        let after = figure(&summary.after).to_string();
         totals.row([name.into(), before, after]);
     };
     row("Nodes", |f| f.nodes);
@@ -468,5 +484,18 @@ fn text(
             quantity(n, "node has", "nodes have")
         ),
     };
-    out + &screen.fold(&result, 0)
+    out += &screen.fold(&result, 0);
+    for finding in &summary.findings {
+        let Problem {
+            severity,
+            kind,
+            object,
+            message,
+            advice,
+            ..
+        } = finding;
+        out += &screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
+        out += &screen.fold(&format!("Remedy: {advice}"), 4);
+    }
+    out
 }

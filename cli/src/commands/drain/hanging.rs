@@ -1,0 +1,47 @@
+//! Pods that get no address although nothing that is known of them explains it. They are the only
+//! sign of a CNI configuration on a node that names a disabled pool.
+
+use ipam::Time;
+use ipam::pools::Use;
+use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::{Lookup, UnixSeconds};
+use ipam_datastore::requests::PodRequest;
+
+use super::pool::Drained;
+use super::residents::is_not_ready;
+use crate::snapshot::Loaded;
+
+/// Seconds for which a pod may be without an address before it counts as hanging.
+const HANGS_AFTER: u32 = 60;
+
+/// Returns the pods that hang, as `namespace/name`.
+pub(super) fn hanging_pods<'a>(loaded: &'a Loaded, pool: &Drained, now: Time) -> Vec<&'a str> {
+    if !pool.allows(Use::Workload) {
+        return Vec::new();
+    }
+    let cache = &loaded.cache;
+    let requests = &loaded.dump.requests;
+    let scope = loaded.scope();
+    let hanging = requests.waiting().filter_map(|(namespace, name)| {
+        let id = cache.pod_id(namespace, name)?;
+        let Lookup::Seen(pod) = cache.pod(id) else {
+            return None;
+        };
+        let node = pod.node?;
+        let is_old = UnixSeconds::of(now)?.since(pod.created?) > HANGS_AFTER;
+        let has_address = !pod.ips.is_empty() && !cache.pod_allocations(id).is_empty();
+        let can_start = cache.node_facts(node).is_some()
+            && !is_not_ready(cache, node)
+            && scope.of_node(node).is_none();
+        // A pod whose own request fails says nothing about others, and the plan may correct it.
+        let is_servable = match requests.of(namespace, name).ok()? {
+            PodRequest::Any { pools, .. } => {
+                let names = pools.concat();
+                pool.are_enabled(&names) && !names.iter().any(|name| pool.is_named_by(name))
+            }
+            PodRequest::Fixed(_) | PodRequest::Unallocated(_) => false,
+        };
+        (is_old && !has_address && can_start && is_servable).then(|| cache.pod_text(id))
+    });
+    hanging.collect()
+}

@@ -1,0 +1,135 @@
+//! The steps around disabling the pool, which stops all new pods if something unseen names it.
+
+use ipam::pools::{PoolState, Use};
+use ipam_accounting::plural::quantity;
+use ipam_datastore::networks::CONFIG_MAP;
+use ipam_datastore::requests::POOLS;
+use serde_json::json;
+
+use super::super::commands::Command;
+use super::super::pool::NO_NODE;
+use super::{Plan, Step, step};
+
+/// Name of the pod that shows whether new pods start.
+const PROBE: &str = "ipamctl-probe";
+/// Its image, which does nothing.
+const PROBE_IMAGE: &str = "registry.k8s.io/pause:3.10";
+
+impl Plan<'_> {
+    fn patch_disabled(&self, is_disabled: bool) -> Command {
+        let patch = json!({"spec": {"disabled": is_disabled}}).to_string();
+        let command = self.kubectl().words("patch").name(&self.pool_object());
+        command.words("--type merge -p").json(&patch)
+    }
+
+    /// Returns the command that undoes [`Self::disable`]. A deletion cannot be undone.
+    fn reopen(&self) -> Option<Command> {
+        if self.pool.state == PoolState::Deleting {
+            None
+        } else if self.pool.is_managed {
+            Some(self.edit_installation())
+        } else {
+            Some(self.patch_disabled(false))
+        }
+    }
+
+    /// Returns a warning, unless the CNI configurations that the cluster stores were read.
+    pub(super) fn warn_of_unseen_configurations(&self) -> Option<Step> {
+        let configs = &self.networks.configs;
+        let are_seen = self.networks.unread.is_empty()
+            && configs.iter().any(|config| config.kind == CONFIG_MAP)
+            && configs.iter().all(|config| config.pools.is_some());
+        let description = "Check that no CNI configuration names the pool in ipv4_pools or \
+             ipv6_pools, in /etc/cni/net.d on the nodes or in a NetworkAttachmentDefinition: this \
+             command could not see them all. If one does, change it now, or its new pods will hang.";
+        (!are_seen && self.pool.allows(Use::Workload)).then(|| step(description, []))
+    }
+
+    pub(super) fn disable(&self) -> Step {
+        if !self.pool.is_managed {
+            let description = "Disable the pool. Running pods keep their addresses.";
+            return step(description, [self.patch_disabled(true)]);
+        }
+        let setting;
+        let result;
+        if self.pool.can_be_disabled {
+            setting = "disableNewAllocations: true".into();
+            result = "{.spec.disabled}=true".into();
+        } else {
+            setting = format!("nodeSelector: \"{NO_NODE}\"");
+            result = format!("{{.spec.nodeSelector}}={NO_NODE}");
+        }
+        let description = format!(
+            "The Tigera operator manages the pool, and would undo a direct change. Set `{setting}` \
+             for {} in spec.calicoNetwork.ipPools of the Installation, or in the Helm values that \
+             it comes from. Go on only when the pool has changed: the operator needs Calico's API \
+             server for that.",
+            self.pool.cidr
+        );
+        let wait = self.kubectl().words("wait").name(&self.pool_object());
+        let wait = wait.json(&format!("--for=jsonpath={result}"));
+        step(description, [self.edit_installation(), wait])
+    }
+
+    /// Returns a namespace that names no pool, because an annotation overrides the CNI
+    /// configuration. One whose pods move is preferred, because pools may select namespaces.
+    fn probe_namespace(&self) -> &str {
+        let namespaces = self.loaded.dump.requests.namespaces();
+        let names_no_pool = |name: &&str| {
+            let annotations = namespaces.get(*name);
+            annotations.is_some_and(|own| POOLS.iter().all(|key| own.list(key).is_empty()))
+        };
+        let moving = self.residents.moves.pods.keys();
+        let moving = moving.map(|(_, group)| group.namespace.as_str());
+        let others = ["default"]
+            .into_iter()
+            .chain(namespaces.keys().map(String::as_str));
+        let first = moving.filter(names_no_pool).min();
+        first
+            .or_else(|| others.into_iter().find(names_no_pool))
+            .unwrap_or("default")
+    }
+
+    /// Returns the step that starts one pod, if the pool is one for pods.
+    pub(super) fn prove_that_pods_start(&self) -> Option<Step> {
+        if !self.pool.allows(Use::Workload) {
+            return None;
+        }
+        let kubectl = || self.kubectl().option("-n", self.probe_namespace());
+        let run = kubectl().words(&format!("run {PROBE} --restart Never"));
+        let run = run.option("--image", PROBE_IMAGE);
+        let wait = kubectl().words(&format!(
+            "wait pod/{PROBE} --for condition=Ready --timeout 2m"
+        ));
+        let delete = kubectl().words(&format!("delete pod/{PROBE} --now --ignore-not-found"));
+        let description = "Prove that a new pod starts; any image and settings that your cluster \
+             accepts will do. If it gets no address, restart nothing and take the way back.";
+        Some(Step {
+            way_back: self.reopen().into_iter().chain([delete.clone()]).collect(),
+            ..step(description, [run, wait, delete])
+        })
+    }
+
+    /// Returns the step that replaces all restarts while pods hang.
+    pub(super) fn investigate_hanging_pods(&self) -> Option<Step> {
+        let first = self.hanging.first()?;
+        let which = match self.hanging.len() - 1 {
+            0 => format!("Pod {first} has"),
+            more => format!("Pod {first} and {} have", quantity(more, "other", "others")),
+        };
+        let mut description = format!(
+            "{which} had no address for more than a minute, so a replaced pod may not start \
+             either. Restart nothing until these pods run or are gone."
+        );
+        let mut way_back = Vec::new();
+        if self.pool.is_closed {
+            description += " If their events name the pool, a CNI configuration still does: \
+                 correct it, or take the way back.";
+            way_back.extend(self.reopen());
+        }
+        Some(Step {
+            way_back,
+            ..step(description, [self.ipamctl("stuck")])
+        })
+    }
+}

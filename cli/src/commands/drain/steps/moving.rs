@@ -1,0 +1,172 @@
+//! The steps and commands for the remedies of the residents.
+
+use std::collections::BTreeSet;
+
+use ipam_datastore::networks::CONFIG_MAP;
+use ipam_datastore::workloads::Workload;
+use serde_json::{Value, json};
+
+use super::super::commands::Command;
+use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
+use super::{Plan, Step, step};
+
+/// Maximum number of addresses in one command.
+const ADDRESSES_PER_COMMAND: usize = 500;
+
+impl Resident {
+    fn workload_name(&self) -> Option<WorkloadName<'_>> {
+        Some(WorkloadName {
+            namespace: &self.namespace,
+            workload: self.workload.as_ref()?,
+        })
+    }
+
+    fn loses_an_annotation(&self) -> bool {
+        self.edits.iter().any(|(_, value)| value.is_none())
+    }
+}
+
+impl<'a> Plan<'a> {
+    fn for_workload(&self, verb: &str, name: WorkloadName<'_>) -> Command {
+        let Workload { kind, group, .. } = name.workload;
+        let kind = kind.to_lowercase();
+        let object = match group.as_str() {
+            "" | "apps" | "batch" => format!("{kind}/{}", name.workload.name),
+            group => format!("{kind}.{group}/{}", name.workload.name),
+        };
+        let command = self.kubectl().option("-n", name.namespace);
+        command.words(verb).name(&object)
+    }
+
+    /// Returns the workloads with a remedy whose pods may be replaced.
+    fn replaceable(&self, remedy: Remedy) -> Vec<(&'a Resident, WorkloadName<'a>)> {
+        let residents = self.residents.all.iter();
+        let held = residents.filter(|resident| resident.remedy.forbids_restart());
+        let held = BTreeSet::from_iter(held.filter_map(Resident::workload_name));
+        self.residents_with(remedy)
+            .filter_map(|resident| Some((resident, resident.workload_name()?)))
+            .filter(|(_, name)| !held.contains(name))
+            .collect()
+    }
+
+    fn can_roll_out(&self, name: WorkloadName<'a>) -> bool {
+        rolls(name.workload) && !self.residents.stalled.contains(&name)
+    }
+
+    fn edit_configurations(&self) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for config in self.residents_with(Remedy::CniConfiguration) {
+            let edit = self.kubectl().option("-n", &config.namespace).words("edit");
+            if config.kind == CONFIG_MAP {
+                commands.push(edit.name(&format!("configmap/{}", config.name)));
+                commands.push(self.for_calico_node("rollout restart"));
+                commands.push(self.for_calico_node("rollout status"));
+            } else {
+                let kind = "network-attachment-definitions.k8s.cni.cncf.io";
+                commands.push(edit.name(&format!("{kind}/{}", config.name)));
+            }
+        }
+        commands
+    }
+
+    fn annotate_namespace(&self, namespace: &Resident) -> Command {
+        let command = self.kubectl().words("annotate --overwrite");
+        let command = command.name(&format!("namespace/{}", namespace.name));
+        (namespace.edits.iter()).fold(command, |command, (key, value)| match value {
+            Some(value) => command.json(&format!("{key}={value}")),
+            None => command.words(&format!("{key}-")),
+        })
+    }
+
+    fn patch_templates(&self) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for (resident, name) in self.replaceable(Remedy::TemplateAnnotation) {
+            let edits = resident.edits.iter();
+            let edits = Value::from_iter(edits.map(|(key, value)| (*key, json!(value))));
+            let template = json!({"metadata": {"annotations": edits}});
+            let path = name.workload.template_path().iter().rev();
+            let patch = path.fold(template, |inner, key| json!({ *key: inner }));
+            let command = self.for_workload("patch", name).words("--type merge -p");
+            commands.push(command.json(&patch.to_string()));
+            if self.can_roll_out(name) {
+                commands.push(self.for_workload("rollout status", name));
+            }
+        }
+        commands
+    }
+
+    /// A changed template replaces the pods by itself, but they may come back to the pool if it is
+    /// still enabled and they name no other.
+    fn restart_workloads(&self) -> Vec<Command> {
+        let mut all = self.replaceable(Remedy::TemplateAnnotation);
+        all.retain(|(resident, _)| {
+            !self.pool.is_closed && resident.loses_an_annotation() && !resident.members.is_empty()
+        });
+        all.extend(self.replaceable(Remedy::Restart));
+        let names = BTreeSet::from_iter(all.into_iter().map(|(_, name)| name));
+        let mut commands = Vec::new();
+        for name in names.into_iter().filter(|name| self.can_roll_out(*name)) {
+            commands.push(self.for_workload("rollout restart", name));
+            commands.push(self.for_workload("rollout status", name));
+        }
+        commands
+    }
+
+    fn remedy_commands(&self, remedy: Remedy) -> Vec<Command> {
+        let addresses = || {
+            self.residents_with(remedy)
+                .flat_map(|r| &r.addresses)
+                .map(ToString::to_string)
+        };
+        match remedy {
+            Remedy::CniConfiguration => self.edit_configurations(),
+            Remedy::NamespaceAnnotation => {
+                let namespaces = self.residents_with(remedy);
+                namespaces.map(|r| self.annotate_namespace(r)).collect()
+            }
+            Remedy::TemplateAnnotation => self.patch_templates(),
+            Remedy::Restart => self.restart_workloads(),
+            // Directly after the pool is disabled, calico-node is about to move them.
+            Remedy::Tunnel if self.pool.is_closed && addresses().next().is_some() => {
+                vec![self.for_calico_node("rollout restart")]
+            }
+            Remedy::Leaked => (Vec::from_iter(addresses()).chunks(ADDRESSES_PER_COMMAND))
+                .map(|ips| {
+                    ips.iter()
+                        .fold(self.ipamctl("release"), |c, ip| c.words(ip))
+                })
+                .collect(),
+            Remedy::Kept | Remedy::Unknown => Vec::from_iter(
+                addresses()
+                    .next()
+                    .map(|ip| self.ipamctl("explain").words(&ip)),
+            ),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the step for a remedy, if anything needs it.
+    pub(super) fn remedy_step(&self, remedy: Remedy) -> Option<Step> {
+        let commands = self.remedy_commands(remedy);
+        // Without a command, the step would advise a restart of the workloads that are held.
+        let is_manual = remedy != Remedy::Restart && self.residents_with(remedy).next().is_some();
+        if commands.is_empty() && !is_manual {
+            return None;
+        }
+        let text = remedy.text();
+        let mut description = format!("{} ({}).", text.instruction, text.name);
+        let is_edit = matches!(
+            remedy,
+            Remedy::NamespaceAnnotation | Remedy::TemplateAnnotation
+        );
+        if is_edit
+            && self
+                .residents_with(remedy)
+                .any(Resident::loses_an_annotation)
+        {
+            description +=
+                " Without the annotation, pods get an address of any pool; --to names one instead.";
+        }
+        Some(step(description, commands))
+    }
+}
