@@ -38,7 +38,7 @@ pub(crate) struct Host {
 
 impl Host {
     /// Returns a node of the cluster, if it exists and can be decoded.
-    pub fn of(cache: &Inventory, node: NodeId) -> Option<Self> {
+    pub fn from_node(cache: &Inventory, node: NodeId) -> Option<Self> {
         let host = &cache.node_facts(node)?.host;
         Some(Self {
             name: cache.node_text(node).into(),
@@ -78,7 +78,7 @@ pub(crate) struct Pods {
 impl Pods {
     /// Returns pods with a request, which get the `usual` families unless it chooses. Returns `None`
     /// if they request fixed addresses.
-    pub fn of(request: PodRequest, namespace: Labels, usual: &[Family]) -> Option<Self> {
+    pub fn from_request(request: PodRequest, namespace: Labels, usual: &[Family]) -> Option<Self> {
         let PodRequest::Any { pools, families } = request else {
             return None;
         };
@@ -131,17 +131,22 @@ impl Shortfall {
 
     /// Returns a sentence, without a capital and a full stop.
     pub(crate) fn describe(&self) -> String {
-        let (node, family, reason) = (&self.node, self.family, &self.reason);
-        let of = |one, many| match self.missing == self.wanted {
-            true => quantity(self.wanted, one, many),
-            false => format!("{} of {} {many}", self.missing, self.wanted),
+        let node = &self.node;
+        let family = self.family;
+        let reason = &self.reason;
+        let count = |one, many| {
+            if self.missing == self.wanted {
+                quantity(self.wanted, one, many)
+            } else {
+                format!("{} of {} {many}", self.missing, self.wanted)
+            }
         };
         let what = if self.is_of_pods() {
-            of("pod", "pods")
+            count("pod", "pods")
         } else if self.purpose == Use::Tunnel.as_str() {
             "its tunnel".into()
         } else {
-            let what = of("load balancer", "load balancers");
+            let what = count("load balancer", "load balancers");
             return format!("there is no {family} address for {what}: {reason}");
         };
         format!("node {node} gets no {family} address for {what}: {reason}")
@@ -162,7 +167,8 @@ pub(crate) struct Placement {
 
 impl Placement {
     pub fn new(capacity: Capacity, tunnels: TunnelPools, now: Time) -> Self {
-        let (progress, pools) = (Progress::new("addresses assigned"), capacity.pool_rows());
+        let progress = Progress::new("addresses assigned");
+        let pools = capacity.pool_rows();
         Self {
             enabled: FAMILIES.map(|family| enabled(pools, family)).concat(),
             pools: pools.to_vec(),
@@ -181,7 +187,7 @@ impl Placement {
         placed
     }
 
-    fn record(&mut self, host: &Host, (purpose, family): (Use, Family), n: usize, got: &Placed) {
+    fn record(&mut self, host: &Host, purpose: Use, family: Family, n: usize, got: &Placed) {
         self.shortfalls
             .extend(got.shortage.as_ref().map(|why| Shortfall {
                 missing: n - got.ips.len(),
@@ -190,17 +196,24 @@ impl Placement {
     }
 
     /// Assigns `n` addresses from the pools that are `named`, or else from any.
-    pub fn addresses(&mut self, host: &Host, need: (Use, Family), named: &[IpNet], n: usize) {
-        let request = host.request(need.0).pools(need.1, named);
-        let placed = self.assign(host, &request, need.1, n);
-        self.record(host, need, n, &placed);
+    pub fn addresses(
+        &mut self,
+        host: &Host,
+        purpose: Use,
+        family: Family,
+        named: &[IpNet],
+        n: usize,
+    ) {
+        let request = host.request(purpose).pools(family, named);
+        let placed = self.assign(host, &request, family, n);
+        self.record(host, purpose, family, n, &placed);
     }
 
     /// Assigns the addresses of `n` pods, and returns them.
     pub fn pods(&mut self, host: &Host, pods: &Pods, mut n: usize) -> Vec<IpAddr> {
         let mut ips = Vec::new();
         for &family in &pods.families {
-            let got = self.of_family(host, pods, family, n);
+            let got = self.assign_to_pods(host, pods, family, n);
             // A pod without its first address asks for no second, and one without the second gives
             // the first back.
             n = got.len();
@@ -210,7 +223,13 @@ impl Placement {
         ips
     }
 
-    fn of_family(&mut self, host: &Host, pods: &Pods, family: Family, n: usize) -> Vec<IpAddr> {
+    fn assign_to_pods(
+        &mut self,
+        host: &Host,
+        pods: &Pods,
+        family: Family,
+        n: usize,
+    ) -> Vec<IpAddr> {
         let names = &pods.pools[usize::from(family == Family::V6)];
         let named = match named_pools(&self.pools, names) {
             Ok(named) => named,
@@ -223,7 +242,7 @@ impl Placement {
         };
         let request = host.request(Use::Workload).pools(family, &named);
         let placed = self.assign(host, &request.namespace(pods.namespace.clone()), family, n);
-        self.record(host, (Use::Workload, family), n, &placed);
+        self.record(host, Use::Workload, family, n, &placed);
         placed.ips
     }
 
@@ -246,7 +265,7 @@ impl Placement {
             Some(Shortage::Refused(ipam::Error::Pool(_)))
         );
         if has_pool {
-            self.record(host, (Use::Tunnel, family), 1, &placed);
+            self.record(host, Use::Tunnel, family, 1, &placed);
         }
         has_pool
     }
@@ -267,11 +286,11 @@ impl Placement {
 
 /// Parses the name or the CIDR of a pool.
 pub(crate) fn pool_or_cidr(text: &str) -> Result<String, String> {
-    match text.contains('/') && text.trim().starts_with(|c: char| c.is_ascii_digit())
-        || text.contains(':')
-    {
-        true => cidr(text).map(|cidr| cidr.to_string()),
-        false => pool_name(text),
+    let is_ipv4 = text.contains('/') && text.trim().starts_with(|c: char| c.is_ascii_digit());
+    if is_ipv4 || text.contains(':') {
+        cidr(text).map(|cidr| cidr.to_string())
+    } else {
+        pool_name(text)
     }
 }
 

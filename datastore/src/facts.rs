@@ -244,7 +244,8 @@ impl CoreObject {
     /// Extracts the facts of a pod. Addresses are collected from all sources, not only from the
     /// first that has any: an additional address can only keep an allocation in use.
     pub fn pod(&self) -> PodFacts<String> {
-        let (spec, status) = (self.spec.as_ref(), self.status.as_ref());
+        let spec = self.spec.as_ref();
+        let status = self.status.as_ref();
         let mut facts = PodFacts {
             node: spec.and_then(|s| text(&s.node_name)).map(Into::into),
             host_network: spec.and_then(|s| s.host_network).unwrap_or(false),

@@ -241,7 +241,8 @@ impl Pseudonyms {
         let id = sanitise(id);
         if let Some((namespace, vm)) = vm_of_handle(id) {
             let network = id.split(".vmi.").next().unwrap_or_default();
-            let (namespace, vm) = (self.name("namespace", namespace), self.name("vm", vm));
+            let namespace = self.name("namespace", namespace);
+            let vm = self.name("vm", vm);
             return format!("{network}.vmi.{namespace}.{vm}");
         }
         if let Some((tunnel, node)) = id.split_once(TUNNEL) {
@@ -302,7 +303,8 @@ mod tests {
     use crate::facts::CoreObject;
 
     fn row(names: &Pseudonyms, object: &Value) -> Value {
-        let (kind, fields) = (object["kind"].as_str().expect("a kind"), object.as_object());
+        let kind = object["kind"].as_str().expect("a kind");
+        let fields = object.as_object();
         let row = names.row(kind, ApiGroup::V1, fields.expect("an object").clone());
         row.expect("can be decoded")
     }
@@ -318,7 +320,8 @@ mod tests {
             "unallocated": [], "attributes": [entry]}});
         let handle = json!({"kind": "IPAMHandle", "metadata": {"name": "secret.web-secret"},
             "spec": {"handleID": "secret.web-secret", "block": {"10.0.0.0/32": 1}}});
-        let (block, handle) = (row(&names, &block), row(&names, &handle));
+        let block = row(&names, &block);
+        let handle = row(&names, &handle);
         let id = &block["spec"]["attributes"][0]["handle_id"];
         assert_eq!(*id, handle["spec"]["handleID"]);
         assert_eq!(block["spec"]["attributes"][0]["secondary"]["type"], "other");

@@ -10,16 +10,34 @@ pub(crate) const TEMPLATE_HASH: &str = "pod-template-hash";
 /// Kind under which `collect` writes the template of any workload.
 pub const POD_TEMPLATE: &str = "PodTemplate";
 
-/// Kinds with a template for pods, as `apiVersion`, kind and plural name.
-pub(crate) const KINDS: [(&str, &str, &str); 8] = [
-    ("apps/v1", "Deployment", "deployments"),
-    ("apps/v1", "StatefulSet", "statefulsets"),
-    ("apps/v1", "DaemonSet", "daemonsets"),
-    ("apps/v1", "ReplicaSet", "replicasets"),
-    ("batch/v1", "CronJob", "cronjobs"),
-    ("batch/v1", "Job", "jobs"),
-    ("v1", "ReplicationController", "replicationcontrollers"),
-    ("kubevirt.io/v1", "VirtualMachine", "virtualmachines"),
+/// A kind with a template for pods.
+pub(crate) struct WorkloadKind {
+    /// `apiVersion`.
+    pub version: &'static str,
+    pub kind: &'static str,
+    pub plural: &'static str,
+}
+
+impl WorkloadKind {
+    const fn new(version: &'static str, kind: &'static str, plural: &'static str) -> Self {
+        Self {
+            version,
+            kind,
+            plural,
+        }
+    }
+}
+
+/// All kinds with a template for pods.
+pub(crate) const KINDS: [WorkloadKind; 8] = [
+    WorkloadKind::new("apps/v1", "Deployment", "deployments"),
+    WorkloadKind::new("apps/v1", "StatefulSet", "statefulsets"),
+    WorkloadKind::new("apps/v1", "DaemonSet", "daemonsets"),
+    WorkloadKind::new("apps/v1", "ReplicaSet", "replicasets"),
+    WorkloadKind::new("batch/v1", "CronJob", "cronjobs"),
+    WorkloadKind::new("batch/v1", "Job", "jobs"),
+    WorkloadKind::new("v1", "ReplicationController", "replicationcontrollers"),
+    WorkloadKind::new("kubevirt.io/v1", "VirtualMachine", "virtualmachines"),
 ];
 
 /// An object that creates pods in its namespace.
@@ -90,15 +108,16 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// Returns whether objects of a kind may have a [`Template`].
 pub(crate) fn has_template(kind: &str) -> bool {
-    kind == POD_TEMPLATE || KINDS.iter().any(|(_, known, _)| *known == kind)
+    kind == POD_TEMPLATE || KINDS.iter().any(|known| known.kind == kind)
 }
 
 impl Template {
     /// Extracts the template of a workload, or one that `collect` has written. Returns `None` if it
     /// requests nothing, or if no pod will be made from it.
-    pub(crate) fn of(object: &Map<String, Value>) -> Option<Self> {
+    pub(crate) fn from_object(object: &Map<String, Value>) -> Option<Self> {
         let field = |name: &str| object.get(name).unwrap_or(&Value::Null);
-        let (version, kind) = (text(field("apiVersion")), text(field("kind")));
+        let version = text(field("apiVersion"));
+        let kind = text(field("kind"));
         let metadata = field("metadata");
         let owner = items(&metadata["ownerReferences"]).find(|o| o["controller"] == true);
         let (workload, template) = if (version, kind) == ("v1", POD_TEMPLATE) {
@@ -106,7 +125,9 @@ impl Template {
             let workload = Workload::new(text(version?), text(kind?), text(name?));
             (workload, field("template"))
         } else {
-            KINDS.iter().find(|k| (k.0, k.1) == (version, kind))?;
+            KINDS
+                .iter()
+                .find(|k| k.version == version && k.kind == kind)?;
             let workload = Workload::new(version, kind, text(&metadata["name"]));
             let path = workload.template_path()[1..].iter();
             (workload, path.fold(field("spec"), |at, name| &at[name]))
@@ -175,7 +196,7 @@ mod tests {
     }
 
     fn template(object: &Value) -> Option<Template> {
-        Template::of(object.as_object().expect("an object"))
+        Template::from_object(object.as_object().expect("an object"))
     }
 
     #[test]
@@ -214,7 +235,8 @@ mod tests {
             "spec": {"template": {"metadata": {"annotations": annotations}}}});
         let whole = template(&deployment).expect("requests a pool");
         assert_eq!(template(&whole.to_object()).as_ref(), Some(&whole));
-        let (pod, hidden) = (names.core(pruned(&pod)), names.core(whole.to_object()));
+        let pod = names.core(pruned(&pod));
+        let hidden = names.core(whole.to_object());
         assert!(
             !format!("{pod}{hidden}").contains("secret"),
             "{pod}{hidden}"

@@ -83,7 +83,9 @@ fn write(
     drop(progress);
     let effect = "; the dump lacks the allocations and pods concerned, even if they are in use";
     note_changed(read.changed(), effect);
-    let (mut out, mut done, mut written) = (BufWriter::new(out), Ok(()), 0);
+    let mut out = BufWriter::new(out);
+    let mut done = Ok(());
+    let mut written = 0;
     let progress = Progress::new("objects written");
     let failed = |e| Error::File(String::new(), e);
     out.write_all(b"{\"apiVersion\":\"v1\",\"kind\":\"List\",\"items\":[")

@@ -547,7 +547,8 @@ fn both_commands_fit_80_columns() {
 /// The example of `room` has a test of its own.
 #[test]
 fn the_manual_shows_what_the_commands_print() {
-    let (page, start) = ("docs/capacity.md", "```text\n$ ipamctl ");
+    let page = "docs/capacity.md";
+    let start = "```text\n$ ipamctl ";
     let text = std::fs::read_to_string(crate::shell::repo(page)).expect("found");
     let mut parts = text.split(start);
     let mut made = parts.next().expect("an introduction").to_owned();

@@ -60,7 +60,8 @@ fn gives(
     first: &str,
 ) -> Value {
     let (list, code) = listed(Some(cluster), &format!("simulate {changes}"));
-    let (items, summary) = (list["items"].as_array().expect("a list"), &list["summary"]);
+    let items = list["items"].as_array().expect("a list");
+    let summary = &list["summary"];
     let found = Vec::from_iter(items.iter().map(|pool| figures(&pool["after"])));
     let failure = ["node", "reason"]
         .map(|f| text(&summary["firstFailure"][f]))

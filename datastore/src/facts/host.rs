@@ -29,7 +29,8 @@ const VIRTUAL: [(&str, &str); 3] = [
 impl CoreObject {
     /// Extracts the facts of a node that audits read. What cannot be parsed is left out.
     pub(super) fn host(&self) -> HostFacts {
-        let (mut host, labels) = (HostFacts::default(), self.node_labels());
+        let mut host = HostFacts::default();
+        let labels = self.node_labels();
         let has = |(key, value): (&str, &str)| labels.get(key).is_some_and(|v| v == value);
         host.windows = labels
             .get("kubernetes.io/os")

@@ -46,10 +46,10 @@ const METADATA: [&str; 6] = [
 ];
 
 /// Returns these fields of an object, as far as they exist.
-fn some(of: &Value, fields: &[&str]) -> Map<String, Value> {
+fn selected_fields(object: &Value, fields: &[&str]) -> Map<String, Value> {
     let there = fields
         .iter()
-        .filter_map(|field| Some((field, of.get(field)?)));
+        .filter_map(|field| Some((field, object.get(field)?)));
     there
         .map(|(field, value)| ((*field).to_owned(), value.clone()))
         .collect()
@@ -58,10 +58,10 @@ fn some(of: &Value, fields: &[&str]) -> Map<String, Value> {
 /// Returns an object with only the fields that this crate reads. In particular, the result contains
 /// no environment variables, commands or volumes.
 pub fn pruned(object: &Value) -> Value {
-    let mut metadata = some(&object["metadata"], &METADATA);
+    let mut metadata = selected_fields(&object["metadata"], &METADATA);
     let read: Vec<&str> = ANNOTATIONS.iter().chain(&TUNNELS).copied().collect();
     let mut annotations = resembling(&object["metadata"]["annotations"]);
-    annotations.extend(some(&object["metadata"]["annotations"], &read));
+    annotations.extend(selected_fields(&object["metadata"]["annotations"], &read));
     // A public key would identify the node, and only its presence is read.
     for key in WIREGUARD {
         if let Some(value) = annotations.get_mut(key).filter(|value| **value != "") {
@@ -79,7 +79,7 @@ pub fn pruned(object: &Value) -> Value {
     {
         labels.as_object().cloned().unwrap_or_default()
     } else {
-        let kept = some(labels, &[MIGRATION, TEMPLATE_HASH]).into_iter();
+        let kept = selected_fields(labels, &[MIGRATION, TEMPLATE_HASH]).into_iter();
         kept.chain(resembling(labels)).collect()
     };
     if !labels.is_empty() {
@@ -88,15 +88,20 @@ pub fn pruned(object: &Value) -> Value {
     if let Some(owners) = object["metadata"]["ownerReferences"].as_array() {
         let owners: Value = owners
             .iter()
-            .map(|o| Value::from(some(o, &["apiVersion", "kind", "name", "controller"])))
+            .map(|o| {
+                Value::from(selected_fields(
+                    o,
+                    &["apiVersion", "kind", "name", "controller"],
+                ))
+            })
             .collect();
         metadata.insert("ownerReferences".into(), owners);
     }
-    let mut out = some(object, &["apiVersion", "kind"]);
+    let mut out = selected_fields(object, &["apiVersion", "kind"]);
     out.insert("metadata".into(), metadata.into());
     if object["kind"] == "Pod" {
-        let spec = some(&object["spec"], &["nodeName", "hostNetwork"]);
-        let mut status = some(&object["status"], &["phase", "podIP", "podIPs"]);
+        let spec = selected_fields(&object["spec"], &["nodeName", "hostNetwork"]);
+        let mut status = selected_fields(&object["status"], &["phase", "podIP", "podIPs"]);
         for field in [
             "containerStatuses",
             "initContainerStatuses",
@@ -110,7 +115,7 @@ pub fn pruned(object: &Value) -> Value {
         out.insert("status".into(), status.into());
     }
     if object["kind"] == "Node" {
-        let spec = some(&object["spec"], &["podCIDR", "podCIDRs"]);
+        let spec = selected_fields(&object["spec"], &["podCIDR", "podCIDRs"]);
         let addresses = object["status"]["addresses"].as_array().into_iter();
         let internal = addresses.flatten().filter(|a| a["type"] == INTERNAL);
         let internal: Value = internal.cloned().collect();
@@ -121,7 +126,7 @@ pub fn pruned(object: &Value) -> Value {
         }
         let conditions = object["status"]["conditions"].as_array().into_iter();
         if let Some(ready) = conditions.flatten().find(|c| c["type"] == READY) {
-            status["conditions"] = json!([some(ready, &["type", "status"])]);
+            status["conditions"] = json!([selected_fields(ready, &["type", "status"])]);
         }
         out.insert("status".into(), status);
     }
@@ -169,7 +174,8 @@ mod tests {
             let less = pruned(&whole);
             assert!(!less.to_string().contains("secret"), "{less}");
             let read = |object: &Value| CoreObject::deserialize(object).expect("decodes");
-            let (a, b) = (read(&whole), read(&less));
+            let a = read(&whole);
+            let b = read(&less);
             assert_eq!((a.vmi(), a.opt_out()), (b.vmi(), b.opt_out()), "{kind}");
             if kind == "Node" {
                 assert_eq!(a.node(), b.node());

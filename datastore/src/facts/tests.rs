@@ -352,7 +352,8 @@ fn a_pod_with_too_many_addresses_is_unclear() {
         let annotations = json!({POD_IP: "10.0.1.0", POD_IPS: ips[1..].join(",")});
         pod(json!({"metadata": {"annotations": annotations}, "status": {"podIP": "10.0.0.0"}}))
     };
-    let (most, more) = (with(254), with(255));
+    let most = with(254);
+    let more = with(255);
     assert_eq!((most.ips.len(), most.unclear), (MAX_ADDRESSES, false));
     assert_eq!((more.ips.len(), more.unclear), (MAX_ADDRESSES, true));
     assert!(more.ips.contains(&"10.0.0.0".parse().expect("an address")));

@@ -108,7 +108,8 @@ impl CollectedCluster {
         let dump = read.tapped(store, sink, &tap).await.map_err(|(_, e)| e)?;
         cache.set_services(dump.services.clone());
         let (mut texts, _) = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
-        let (group, mut kinds) = (store.group(), Vec::new());
+        let group = store.group();
+        let mut kinds = Vec::new();
         for list in lists(group) {
             let texts = texts.remove(list.kind);
             kinds.extend(dump.is_complete(list.kind).then_some((list, texts)));

@@ -141,7 +141,8 @@ impl ClusterRead {
     ) -> Result<Dump, ListError> {
         let mut loader = Loader::new(sink);
         loader.needs_services = self.kinds.has(EVERY_SERVICE);
-        let (mut first, mut after_blocks) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut after_blocks = Vec::new();
         for list in lists(store.group()) {
             if !self.kinds.selects(list.kind) {
                 loader.unread(list.kind);
@@ -162,7 +163,8 @@ impl ClusterRead {
                 latest: None,
             }),
         };
-        let (reader_ref, after_blocks) = (&reader, &after_blocks);
+        let reader_ref = &reader;
+        let after_blocks = &after_blocks;
         let mut all = Vec::new();
         for list in &first {
             let read = async move {
@@ -214,7 +216,8 @@ impl<'sink> Reader<'_, 'sink> {
     }
 
     async fn list(&self, list: &KindList) -> Result<(), ListError> {
-        let (kind, mut failed) = (list.kind, None);
+        let kind = list.kind;
+        let mut failed = None;
         if kind == services::KIND && !self.objects().loader.needs_services {
             return Ok(());
         }
@@ -258,7 +261,8 @@ struct Objects<'sink> {
 
 impl Objects<'_> {
     fn take(&mut self, list: &KindList, group: ApiGroup, item: &RawValue) -> Result<(), String> {
-        let (kind, loader) = (list.kind, &mut self.loader);
+        let kind = list.kind;
+        let loader = &mut self.loader;
         if let Some(packed) = &mut self.packed {
             if kind == BlockKind::NAME
                 && let Some(row) = lean_row(item, group)
@@ -286,7 +290,8 @@ impl Objects<'_> {
         }
         match serde_json::from_str::<CoreObject>(item.get()) {
             Ok(mut core) => {
-                (core.api_version, core.kind) = (Some(list.version.into()), Some(kind.into()));
+                core.api_version = Some(list.version.into());
+                core.kind = Some(kind.into());
                 loader.core(&core);
             }
             Err(e) => loader.bad_core(kind, &whole()?, &FieldError::new("object", e.to_string())),
@@ -366,9 +371,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn kinds_that_are_not_read_are_incomplete_without_a_note() {
         let mut server = Server::new();
-        let (store, mut asked) = (server.store(), Vec::new());
+        let store = server.store();
+        let mut asked = Vec::new();
         let mut block = empty_block();
-        (block["allocations"][0], block["unallocated"]) = (0.into(), json!([1, 2, 3]));
+        block["allocations"][0] = 0.into();
+        block["unallocated"] = json!([1, 2, 3]);
         let owner = json!({"namespace": "ns", "pod": "p", "vmi-name": "v", "vm-name": "v"});
         block["attributes"] = json!([{"handle_id": "h", "secondary": owner}]);
         let answer = |request: &ReceivedRequest| {
@@ -384,7 +391,8 @@ mod tests {
             "clusterinformations ipamblocks ipamconfigurations kubecontrollersconfigurations";
         assert_eq!(asked.join(" "), want);
         assert_eq!(dump.notes, [""; 0]);
-        let (missing, known) = (dump.missing, &dump.completeness);
+        let missing = dump.missing;
+        let known = &dump.completeness;
         assert!(!missing.blocks && missing.handles && missing.affinities && missing.pools);
         assert!(known.pods == Trust::Nothing && !known.nodes && !known.vms && !known.affinities);
         let cidr = "10.0.0.0/30".parse().expect("a block");
@@ -419,7 +427,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn objects_are_as_old_as_the_list_that_was_answered_last() {
         let mut server = Server::new();
-        let (store, mut last) = (server.store(), MonotonicClock::start());
+        let store = server.store();
+        let mut last = MonotonicClock::start();
         let answer = |_: &ReceivedRequest| {
             last = MonotonicClock::start();
             (200, page("9", "", &[]))

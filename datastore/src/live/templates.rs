@@ -5,7 +5,7 @@ use ipam::store::Freshness;
 use serde_json::{Map, Value};
 
 use super::store::KubeStore;
-use crate::workloads::{KINDS, Template};
+use crate::workloads::{KINDS, Template, WorkloadKind};
 
 /// Lists all kinds of workloads, and returns the templates that request pools or addresses.
 ///
@@ -13,14 +13,19 @@ use crate::workloads::{KINDS, Template};
 /// A kind that the server serves cannot be listed.
 pub async fn templates(store: &KubeStore) -> Result<Vec<Template>, StoreError> {
     let mut found = Vec::new();
-    for (version, kind, plural) in KINDS {
+    for WorkloadKind {
+        version,
+        kind,
+        plural,
+    } in KINDS
+    {
         let root = if version == "v1" { "api" } else { "apis" };
         let path = format!("/{root}/{version}/{plural}");
         let mut take = |mut object: Map<String, Value>| {
             // Items of a list do not name their kind.
             object.insert("apiVersion".into(), version.into());
             object.insert("kind".into(), kind.into());
-            found.extend(Template::of(&object));
+            found.extend(Template::from_object(&object));
         };
         let listed = store.each(kind, &path, "", Freshness::Latest, &mut take);
         match listed.await {

@@ -119,7 +119,8 @@ impl WantedRows {
         let asked: BTreeSet<u32> = asked.collect();
         for (index, entry) in (0..).zip(&mut row.value.attributes) {
             if !asked.contains(&index) {
-                (entry.active, entry.alternate) = (Attrs::new(), Attrs::new());
+                entry.active = Attrs::new();
+                entry.alternate = Attrs::new();
                 entry.handle.take_if(|handle| {
                     !is_windows_handle(handle) && !self.handles.contains(&HandleId::new(handle))
                 });

@@ -98,7 +98,8 @@ impl HandleTable {
         let mut held: Vec<u32> = handles.map(|h| self.names.acquire(sanitise(h))).collect();
         held.sort_unstable();
         for of_one in held.chunk_by(|a, b| a == b) {
-            let (handle, held) = (of_one[0], index(of_one.len()));
+            let handle = of_one[0];
+            let held = index(of_one.len());
             let counts = self.counts_of(handle as usize);
             match self.counts[counts].iter_mut().find(|c| c.block == block) {
                 Some(count) => count.held += held,
@@ -216,7 +217,8 @@ impl HandleTable {
             .filter(|(cidr, ..)| clear(*cidr))
             .collect();
         let cidrs: BTreeSet<BlockCidr> = known.iter().map(|(cidr, ..)| *cidr).collect();
-        let (id, seen) = (self.id(handle), self.revision(handle as usize));
+        let id = self.id(handle);
+        let seen = self.revision(handle as usize);
         let name = ObjectName::of_handle(&id);
         let subject = || SubjectRow::Handle(id.clone(), cidrs.iter().copied().collect());
         if !held && !unclear.all_blocks && named.iter().all(|c| clear(*c)) {

@@ -116,7 +116,8 @@ pub(super) fn nodes(
         let Some(facts) = cluster.node_facts(id) else {
             continue;
         };
-        let (name, labels) = (cluster.node_text(id), facts.host.labels());
+        let name = cluster.node_text(id);
+        let labels = facts.host.labels();
         let node = Node {
             id,
             name,
@@ -238,7 +239,8 @@ impl NodeCheck<'_> {
     /// Checks that a node has or can get the address of a tunnel that it needs, and has none of a
     /// tunnel that it does not need.
     fn tunnel(&mut self, node: &Node<'_>, tunnel: usize, modes: &TunnelPools) {
-        let (cluster, (mode, family)) = (self.cluster, TUNNELS[tunnel]);
+        let cluster = self.cluster;
+        let (mode, family) = TUNNELS[tunnel];
         let mut reported = node.facts.tunnels.iter();
         let is_reported = reported.any(|t| usize::from(t.tunnel) == tunnel);
         let pools = self.tunnel_pools(node, tunnel, modes);
@@ -254,7 +256,8 @@ impl NodeCheck<'_> {
         let slots = cluster.allocations_of(node.id);
         let slots = slots.filter(|(_, _, slot)| slot.tunnel() == Some(tunnel));
         let allocated: Vec<IpAddr> = slots.map(|(_, block, slot)| block.ip(slot)).collect();
-        let (name, kind) = (node.name, TUNNEL_TYPES[tunnel]);
+        let name = node.name;
+        let kind = TUNNEL_TYPES[tunnel];
         if pools.is_empty() {
             let message = format!("allocated to node {name} as {kind}, which it no longer needs");
             let unused = |ip| Finding::of_address(FindingKind::TunnelUnused, ip, message.clone());

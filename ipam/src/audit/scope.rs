@@ -115,7 +115,9 @@ impl IpamScope {
         if may_be_served || running().any(|pod| is_served(cluster, pod)) {
             return None;
         }
-        let (mut all, mut host_local, mut plugin) = (0, 0, 0);
+        let mut all = 0;
+        let mut host_local = 0;
+        let mut plugin = 0;
         for (_, pod) in running().filter(|(_, pod)| !self.is_exempt(pod)) {
             let Some(ip) = primary(pod).first() else {
                 continue;

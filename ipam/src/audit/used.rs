@@ -30,7 +30,7 @@ pub(super) fn used(
         snapshot,
         cluster,
         scope,
-        space: Space::of(snapshot),
+        space: Space::from_snapshot(snapshot),
     };
     used.allocations(findings);
     used.node_addresses(findings);
@@ -72,9 +72,9 @@ struct Space {
 }
 
 impl Space {
-    fn of(snapshot: &AuditSnapshot) -> Self {
+    fn from_snapshot(snapshot: &AuditSnapshot) -> Self {
         let bad = |kind: &'static str| snapshot.bad.iter().filter(move |b| b.kind == kind);
-        let of = |all: bool| {
+        let ranges = |all: bool| {
             snapshot
                 .pools
                 .iter()
@@ -84,8 +84,8 @@ impl Space {
         };
         let readable = snapshot.pools.iter().all(|p| p.value.cidr.is_ok());
         Self {
-            enabled: of(false),
-            pools: of(true),
+            enabled: ranges(false),
+            pools: ranges(true),
             complete: !snapshot.pools.is_empty()
                 && !snapshot.missing.pools
                 && readable
@@ -124,7 +124,8 @@ impl Used<'_> {
                 // An address with several reporters has a finding of its own.
                 if foreign && let [reporter] = self.cluster.reporter_names(allocation.ip).as_slice()
                 {
-                    let (owner, hint) = (self.owner(slot), self.fixed_hint(allocation.ip));
+                    let owner = self.owner(slot);
+                    let hint = self.fixed_hint(allocation.ip);
                     let message = format!("reported by {reporter}, allocated to {owner}{hint}");
                     findings.insert(
                         Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
@@ -255,10 +256,8 @@ impl Used<'_> {
 
     /// Checks an address that a pod or node reports.
     fn reported(&self, ip: IpAddr, findings: &mut BTreeSet<Finding>) {
-        let (pods, nodes) = (
-            self.cluster.reporters(ip).count(),
-            self.cluster.node_reporters(ip).len(),
-        );
+        let pods = self.cluster.reporters(ip).count();
+        let nodes = self.cluster.node_reporters(ip).len();
         let reporters = || Reporter::join(&self.cluster.reporter_names(ip), " and ");
         let allocated = self
             .cluster
@@ -299,18 +298,17 @@ impl Used<'_> {
             if is_allocated || self.space.unclear(ip) || self.is_ending(ip) {
                 return;
             }
-            let (kind, state) = match is_exempt() {
-                false => (FindingKind::UsedUnallocated, "not allocated"),
-                true if self.snapshot.capacity.reserved().contains(ip) => return,
-                true => (
-                    FindingKind::UsedUnreserved,
-                    "which bypasses IPAM, and not reserved",
-                ),
+            let finding = if !is_exempt() {
+                let message = format!("reported by {}, not allocated", reporters());
+                Finding::of_address(FindingKind::UsedUnallocated, ip, message)
+            } else if self.snapshot.capacity.reserved().contains(ip) {
+                return;
+            } else {
+                let state = "which bypasses IPAM, and not reserved";
+                let message = format!("reported by {}, {state}", reporters());
+                Finding::of_address(FindingKind::UsedUnreserved, ip, message)
             };
-            let message = format!("reported by {}, {state}", reporters());
-            findings.insert(
-                Finding::of_address(kind, ip, message).by(reporting_pods(self.cluster, ip)),
-            );
+            findings.insert(finding.by(reporting_pods(self.cluster, ip)));
         } else if (self.space.complete || self.scope.is_lost)
             && !is_exempt()
             && self
@@ -323,17 +321,15 @@ impl Used<'_> {
                 .pools
                 .iter()
                 .find(|p| p.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)));
-            let place = disabled.map_or_else(
-                || match self.scope.is_lost {
-                    true => {
-                        "in no pool; nodes have tunnel addresses, so pools and blocks may have \
-                             been lost: restore them before you restart any pod"
-                            .into()
-                    }
-                    false => "in no pool".into(),
-                },
-                |pool| format!("in pool {}, which is disabled", pool.key),
-            );
+            let place = match disabled {
+                Some(pool) => format!("in pool {}, which is disabled", pool.key),
+                None if self.scope.is_lost => {
+                    "in no pool; nodes have tunnel addresses, so pools and blocks may have been \
+                     lost: restore them before you restart any pod"
+                        .into()
+                }
+                None => "in no pool".into(),
+            };
             let message = format!("reported by {}, and {place}", reporters());
             findings.insert(
                 Finding::of_address(FindingKind::OutsidePools, ip, message)

@@ -49,7 +49,8 @@ impl Command {
 
     /// Returns the command in lines that fit a width, if its parts do.
     pub fn lines(&self, indent: usize, width: Option<usize>) -> String {
-        let (mut out, mut line) = (String::new(), " ".repeat(indent - 1));
+        let mut out = String::new();
+        let mut line = " ".repeat(indent - 1);
         for part in &self.0 {
             let is_full = width.is_some_and(|width| line.len() + part.len() + 3 > width);
             if is_full && !line.trim().is_empty() {

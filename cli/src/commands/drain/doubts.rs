@@ -175,7 +175,8 @@ fn undecodable(loaded: &Loaded, pool: &Drained) -> Option<String> {
 
 /// Returns why a pool matters although Calico's IPAM does not assign its addresses.
 fn other_ipam(loaded: &Loaded, pool: &Drained) -> Option<String> {
-    let (cache, other) = (&loaded.cache, loaded.scope().of_cluster()?);
+    let cache = &loaded.cache;
+    let other = loaded.scope().of_cluster()?;
     let nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
     let mut ranges = nodes.flat_map(|facts| &facts.host.pod_cidrs);
     let is_used = ranges.any(|range| overlap(*range, pool.cidr))

@@ -121,7 +121,8 @@ impl Item for Resident {
     const KIND: &'static str = "Resident";
 
     fn name(&self) -> String {
-        let (kind, name) = (self.kind.to_lowercase(), &self.name);
+        let kind = self.kind.to_lowercase();
+        let name = &self.name;
         match self.namespace.as_str() {
             _ if name.is_empty() => String::new(),
             "" => format!("{kind}/{name}"),
@@ -365,7 +366,8 @@ impl<'a> Search<'a> {
 
     /// Adds the addresses that pods, nodes and Services report, with or without an allocation.
     fn reports(&mut self) {
-        let (cache, pool) = (&self.loaded.cache, self.pool);
+        let cache = &self.loaded.cache;
+        let pool = self.pool;
         for (ip, _) in cache.reported().filter(|(ip, _)| pool.contains(*ip)) {
             self.used.insert(ip);
             for pod in cache.reporters(ip) {
@@ -421,7 +423,8 @@ impl<'a> Search<'a> {
 
     /// Adds the namespaces and templates that request the pool for future pods.
     fn requests(&mut self) {
-        let (pool, templates) = (self.pool, self.templates);
+        let pool = self.pool;
+        let templates = self.templates;
         for (name, annotations) in self.loaded.dump.requests.namespaces() {
             let edits = pool.edits(annotations);
             if !edits.is_empty() {
@@ -491,7 +494,8 @@ impl<'a> Search<'a> {
 
     /// Adds the pods of a group that have an address of the pool, or request one.
     fn group(&mut self, group: &'a PodGroup, names: impl Iterator<Item = &'a str>) {
-        let (cache, namespace) = (&self.loaded.cache, group.namespace.as_str());
+        let cache = &self.loaded.cache;
+        let namespace = group.namespace.as_str();
         let vm = group
             .workload
             .as_ref()

@@ -37,7 +37,8 @@ pub struct RoomElsewhere {
 /// Returns the numbers of pods by node and by what they request once their annotations are changed.
 /// Pods that would not start anyway are left out: no command replaces them.
 fn requests(loaded: &Loaded, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(NodeId, Pods), usize> {
-    let (dump, mut counts) = (&loaded.dump, BTreeMap::new());
+    let dump = &loaded.dump;
+    let mut counts = BTreeMap::new();
     // Without such a selector, the pods of all namespaces can be assigned together.
     let selects = loaded
         .pools()
@@ -56,7 +57,7 @@ fn requests(loaded: &Loaded, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(Nod
             &[]
         };
         // A pod with a fixed address needs one of any other pool.
-        let pods = Pods::of(request, labels.clone(), usual).unwrap_or(Pods {
+        let pods = Pods::from_request(request, labels.clone(), usual).unwrap_or(Pods {
             namespace: labels,
             ..Pods::default()
         });
@@ -90,7 +91,8 @@ fn dependent_nodes(
     after: &Capacity,
     now: Time,
 ) -> Vec<Shortfall> {
-    let (cache, scope) = (&loaded.cache, loaded.scope());
+    let cache = &loaded.cache;
+    let scope = loaded.scope();
     let demand = Demand::of(cache, &scope, before.pool_rows());
     if !demand.families().contains(&family) {
         return Vec::new();
@@ -99,7 +101,7 @@ fn dependent_nodes(
     let mut after = after.clone().for_any_namespace().survey(now);
     let nodes = cache.live_nodes().filter(|n| scope.of_node(*n).is_none());
     let lost = nodes.filter_map(|node| {
-        let host = Host::of(cache, node)?;
+        let host = Host::from_node(cache, node)?;
         let request = host.request(Use::Workload);
         let room = after.node(&request, family, host.labels.clone());
         let is_lost =
@@ -145,7 +147,9 @@ pub(super) fn elsewhere(
     {
         return Ok(None);
     }
-    let (cache, family, before) = (&loaded.cache, pool.family(), loaded.capacity()?);
+    let cache = &loaded.cache;
+    let family = pool.family();
+    let before = loaded.capacity()?;
     let mut after = before.clone();
     let disabled = Pool {
         disabled: true,
@@ -158,7 +162,7 @@ pub(super) fn elsewhere(
     let mut placement = Placement::new(after, tunnels, now);
 
     for (node, tunnel) in &moves.tunnels {
-        let Some(host) = Host::of(cache, *node) else {
+        let Some(host) = Host::from_node(cache, *node) else {
             continue;
         };
         // calico-node removes a tunnel for which no enabled pool has an address, even if pods need it.
@@ -176,7 +180,7 @@ pub(super) fn elsewhere(
     let mut survey = before.survey(now);
     for ((node, mut pods), count) in requests(loaded, pool, moves) {
         // A pod of a departed node is replaced somewhere else, or not at all.
-        let Some(host) = Host::of(cache, node) else {
+        let Some(host) = Host::from_node(cache, node) else {
             continue;
         };
         dependent.extend(other_family(
@@ -196,7 +200,8 @@ pub(super) fn elsewhere(
     let balancers = Host::of_load_balancers();
     placement.addresses(
         &balancers,
-        (Use::LoadBalancer, family),
+        Use::LoadBalancer,
+        family,
         &[],
         moves.load_balancers,
     );

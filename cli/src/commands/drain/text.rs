@@ -118,7 +118,9 @@ pub(super) fn text(
     is_live: bool,
     screen: &Screen,
 ) -> String {
-    let (pool, cidr, state) = (&summary.pool, &summary.cidr, summary.state);
+    let pool = &summary.pool;
+    let cidr = &summary.cidr;
+    let state = summary.state;
     let parts = [
         Some(screen.fold(&format!("Pool {pool} ({cidr}) is {state}."), 0)),
         (!residents.is_empty()).then(|| table(residents, screen)),

@@ -144,7 +144,7 @@ fn selector(text: &str) -> Result<Selector, String> {
 }
 
 /// Splits `[POOL=]VALUE`.
-fn of_pool(text: &str) -> Result<(Option<String>, &str), String> {
+fn split_pool(text: &str) -> Result<(Option<String>, &str), String> {
     match text.split_once('=') {
         Some((pool, value)) => Ok((Some(pool_or_cidr(pool)?), value)),
         None => Ok((None, text)),
@@ -152,12 +152,12 @@ fn of_pool(text: &str) -> Result<(Option<String>, &str), String> {
 }
 
 fn new_pool(text: &str) -> Result<(Option<String>, IpNet), String> {
-    let (name, value) = of_pool(text)?;
+    let (name, value) = split_pool(text)?;
     Ok((name, cidr(value)?.trunc()))
 }
 
 fn pool_selector(text: &str) -> Result<(String, String), String> {
-    match of_pool(text) {
+    match split_pool(text) {
         // Otherwise the first sign of `==` would have ended the name.
         Ok((Some(pool), value)) if !value.starts_with('=') && !pool.ends_with('!') => {
             selector(value).map(|_| (pool, value.into()))
@@ -167,7 +167,7 @@ fn pool_selector(text: &str) -> Result<(String, String), String> {
 }
 
 fn block_size(text: &str) -> Result<(Option<String>, u8), String> {
-    let (pool, value) = of_pool(text)?;
+    let (pool, value) = split_pool(text)?;
     match integer::<u8>(value.trim().trim_start_matches('/')) {
         Ok(size @ (20..=32 | 116..=128)) => Ok((pool, size)),
         _ => Err(

@@ -71,17 +71,19 @@ impl Plan {
             let checked = |size| check_block_size(self.cidr, size).map(|()| size);
             return args.block_size.iter().map(|(_, n)| checked(*n)).collect();
         }
-        let (bits, needed) = (self.cidr.max_prefix_len(), self.pods.div_ceil(self.nodes));
+        let bits = self.cidr.max_prefix_len();
+        let needed = self.pods.div_ceil(self.nodes);
         let whole = (needed + self.tunnels).next_power_of_two().ilog2() as u8;
         let most = whole.clamp(8, 12).min(bits - self.cidr.prefix_len());
         Ok((most.min(3)..=most).map(|host| bits - host).collect())
     }
 
-    fn with(&self, empty: &Capacity, size: u8, now: Time) -> BlockSizePlan {
+    fn try_block_size(&self, empty: &Capacity, size: u8, now: Time) -> BlockSizePlan {
         let mut capacity = empty.clone();
         capacity.put_pool(POOL, new_pool(self.cidr, size));
         let of_pool = |capacity: &Capacity| figures(capacity, &[]).remove(POOL).unwrap_or_default();
-        let (blocks, family) = (of_pool(&capacity).free_blocks, Family::of(self.cidr));
+        let blocks = of_pool(&capacity).free_blocks;
+        let family = Family::of(self.cidr);
         let mut placement = Placement::new(capacity, TunnelPools::default(), now);
         let name = |index: usize| format!("node-{}", index + 1);
         for index in 0..self.nodes {
@@ -89,9 +91,9 @@ impl Plan {
                 name: name(index),
                 ..Host::default()
             };
-            placement.addresses(&host, (Use::Tunnel, family), &[], self.tunnels);
+            placement.addresses(&host, Use::Tunnel, family, &[], self.tunnels);
             let pods = share(self.pods, self.nodes, index);
-            placement.addresses(&host, (Use::Workload, family), &[], pods);
+            placement.addresses(&host, Use::Workload, family, &[], pods);
         }
         let (capacity, shortfalls) = placement.finish();
         // The first node has the most pods, and finds nothing to borrow.
@@ -148,7 +150,8 @@ impl Plan {
             },
             quantity(self.tunnels, "tunnel address", "tunnel addresses"),
         );
-        let (head, table) = (screen.fold(&head, 0), table.render(screen));
+        let head = screen.fold(&head, 0);
+        let table = table.render(screen);
         format!(
             "{head}\n{table}\n{failures}{}",
             screen.fold(&advice(rows), 0)
@@ -201,7 +204,7 @@ pub(super) fn run(args: &SimulateArgs, cidr: IpNet) -> Result<CommandResult, Err
     let empty = block_on(Capacity::read(&MemStore::new(), Vec::new()))?;
     let mut empty = empty.with_config(plan.config.clone());
     reserve(&mut empty, &args.reserve, &[cidr])?;
-    let with = |size| plan.with(&empty, size, args.judging.now());
+    let with = |size| plan.try_block_size(&empty, size, args.judging.now());
     let rows: Vec<BlockSizePlan> = sizes.into_iter().map(with).collect();
     Ok(CommandResult {
         text: args

@@ -102,7 +102,16 @@ pub(super) struct Allocations {
     /// Disabled pools in which pods stay.
     inhabited: BTreeSet<IpNet>,
     /// Numbers of addresses that recreated pools must assign again; tunnels come first.
-    again: BTreeMap<(bool, Option<NodeId>, IpNet, Use), usize>,
+    again: BTreeMap<Reassignment, usize>,
+}
+
+/// A request for addresses of a recreated pool. The order of the fields is that of the requests.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Reassignment {
+    is_after_tunnels: bool,
+    node: Option<NodeId>,
+    pool: IpNet,
+    purpose: Use,
 }
 
 impl Changed {
@@ -245,11 +254,14 @@ impl Changed {
 
     /// Frees the addresses that are reclaimed or move.
     pub fn free(&mut self, args: &SimulateArgs, loaded: &Loaded, now: Time) -> Allocations {
-        let (cache, limits) = (&loaded.cache, args.judging.limits());
-        let (mut all, mut freed) = (Allocations::default(), Vec::<IpAddr>::new());
+        let cache = &loaded.cache;
+        let limits = args.judging.limits();
+        let mut all = Allocations::default();
+        let mut freed = Vec::<IpAddr>::new();
         for (id, block) in cache.blocks() {
             let within = |pools: &[IpNet]| pools.iter().copied().find(|p| p.contains(&block.cidr));
-            let (recreated, disabled) = (within(&self.recreated), within(&self.disabled));
+            let recreated = within(&self.recreated);
+            let disabled = within(&self.disabled);
             for slot in &block.slots {
                 let member = cache.member(block, slot, now);
                 let is_leaked = member.verdict.leak().is_some();
@@ -310,14 +322,25 @@ impl Allocations {
             (OwnerClass::Tunnel, _) => (Use::Tunnel, slot.node().or(owner)),
             _ => (Use::Workload, slot.node().or(owner)),
         };
-        let key = (purpose != Use::Tunnel, node, pool, purpose);
+        let key = Reassignment {
+            is_after_tunnels: purpose != Use::Tunnel,
+            node,
+            pool,
+            purpose,
+        };
         *self.again.entry(key).or_default() += 1;
     }
 
     /// Assigns the addresses that have to move.
     pub fn place(&self, loaded: &Loaded, placement: &mut Placement) {
         let cache = &loaded.cache;
-        for ((_, node, pool, purpose), count) in &self.again {
+        for (request, count) in &self.again {
+            let Reassignment {
+                node,
+                pool,
+                purpose,
+                ..
+            } = request;
             // An address in use needs a place, even if its node is unknown.
             let unknown = |name: &str| Host {
                 name: name.into(),
@@ -325,15 +348,15 @@ impl Allocations {
             };
             let host = match node {
                 Some(node) => {
-                    Host::of(cache, *node).unwrap_or_else(|| unknown(cache.node_text(*node)))
+                    Host::from_node(cache, *node).unwrap_or_else(|| unknown(cache.node_text(*node)))
                 }
                 None if *purpose == Use::LoadBalancer => Host::of_load_balancers(),
                 None => unknown("unknown"),
             };
-            placement.addresses(&host, (*purpose, Family::of(*pool)), &[*pool], *count);
+            placement.addresses(&host, *purpose, Family::of(*pool), &[*pool], *count);
         }
         for ((node, tunnel), pool) in &self.tunnels {
-            if let Some(host) = Host::of(cache, *node)
+            if let Some(host) = Host::from_node(cache, *node)
                 && !placement.tunnel(&host, *tunnel)
                 && self.inhabited.contains(pool)
             {

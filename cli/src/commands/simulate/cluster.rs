@@ -113,14 +113,17 @@ fn request(args: &SimulateArgs, loaded: &Loaded, usual: &[Family]) -> Result<Pod
         return Err(Error::NotFound(format!("namespace {name}")));
     }
     match RequestAnnotations::default().request(annotations) {
-        Ok(request) => Ok(Pods::of(request, labels_of(loaded, name), usual).unwrap_or_default()),
+        Ok(request) => {
+            Ok(Pods::from_request(request, labels_of(loaded, name), usual).unwrap_or_default())
+        }
         Err(e) => refused(format!("no pod in namespace {name} can start: {e}")),
     }
 }
 
 /// Counts the pods that wait for any address. Those that request a fixed one are left to `stuck`.
 fn waiting(loaded: &Loaded, usual: &[Family]) -> BTreeMap<(NodeId, Pods), usize> {
-    let (cache, requests) = (&loaded.cache, &loaded.dump.requests);
+    let cache = &loaded.cache;
+    let requests = &loaded.dump.requests;
     let pods = requests.waiting().filter_map(|(namespace, name)| {
         let id = cache.pod_id(namespace, name)?;
         let Lookup::Seen(facts) = cache.pod(id) else {
@@ -140,7 +143,7 @@ fn waiting(loaded: &Loaded, usual: &[Family]) -> BTreeMap<(NodeId, Pods), usize>
         let request = requests.of(namespace, name).ok()?;
         Some((
             facts.node?,
-            Pods::of(request, labels_of(loaded, namespace), usual)?,
+            Pods::from_request(request, labels_of(loaded, namespace), usual)?,
         ))
     });
     let mut counts = BTreeMap::new();
@@ -173,10 +176,11 @@ fn new_nodes(args: &SimulateArgs, loaded: &Loaded, old: &[(NodeId, Host)]) -> Ve
 
 impl<'a> Population<'a> {
     fn new(args: &SimulateArgs, loaded: &'a Loaded, demand: Demand<'a>) -> Result<Self, Error> {
-        let (cache, scope) = (&loaded.cache, loaded.scope());
+        let cache = &loaded.cache;
+        let scope = loaded.scope();
         let nodes = cache.live_nodes().filter(|n| scope.of_node(*n).is_none());
         let nodes: BTreeMap<_, _> = nodes
-            .filter_map(|n| Some((n, Host::of(cache, n)?)))
+            .filter_map(|n| Some((n, Host::from_node(cache, n)?)))
             .collect();
         let is_there = |node: &NodeId| nodes.contains_key(node);
         let pods = cache.live_pods().filter(|(_, pod)| pod.vouches());
@@ -222,7 +226,7 @@ impl<'a> Population<'a> {
             });
         }
         for ((node, pods), count) in &self.waiting {
-            if let Some(host) = Host::of(&self.loaded.cache, *node) {
+            if let Some(host) = Host::from_node(&self.loaded.cache, *node) {
                 placement.pods(&host, pods, *count);
             }
         }
@@ -309,9 +313,11 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
 
 /// Runs the command on a cluster or dump.
 pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
-    let (mut loaded, now) = (load(args)?, args.judging.now());
+    let mut loaded = load(args)?;
+    let now = args.judging.now();
     loaded.cache.set_time(Some(now));
-    let (before, scope) = (loaded.capacity()?, loaded.scope());
+    let before = loaded.capacity()?;
+    let scope = loaded.scope();
     let mut changed = Changed::new(args, &loaded, &before)?;
     let demand = Demand::of(&loaded.cache, &scope, changed.capacity.pool_rows());
     let all = Population::new(args, &loaded, demand)?;

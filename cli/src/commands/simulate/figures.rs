@@ -42,7 +42,8 @@ impl PoolFigures {
 /// Returns the figures of all pools, by name. `borrowed` has the block of each address that was
 /// borrowed before the simulation, because a [`Capacity`] does not keep the owners of addresses.
 pub(super) fn figures(capacity: &Capacity, borrowed: &[IpNet]) -> BTreeMap<String, PoolFigures> {
-    let (tracker, rows) = (capacity.tracker(), capacity.pool_rows());
+    let tracker = capacity.tracker();
+    let rows = capacity.pool_rows();
     let mut by_id = BTreeMap::new();
     for (name, id, _) in tracker.pools() {
         let row = rows.iter().find(|row| row.key == name);

@@ -145,7 +145,7 @@ fn decode_object(
             loader.requests.networks.merge(networks)
         }));
     }
-    let Some(template) = Template::of(&object) else {
+    let Some(template) = Template::from_object(&object) else {
         return decode_by_kind(object, leave);
     };
     let kind = object.get("kind").and_then(Value::as_str);

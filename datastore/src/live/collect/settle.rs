@@ -109,7 +109,8 @@ impl Settling {
         self.cache.set_time(Some(self.now));
         let (findings, pools) = self.findings().await?;
         let suspects = Suspects::new(findings, &self.cache, &pools, self.now);
-        let (dump, cache) = (&mut self.dump, &mut self.cache);
+        let dump = &mut self.dump;
+        let cache = &mut self.cache;
         let confirmed = suspects.with_leaks(store, cache, dump.age()).await?;
         if confirmed.changed == 0 {
             return Ok(Edits::default());
@@ -124,7 +125,8 @@ impl Settling {
         for _ in 0..ROUNDS {
             let (mut findings, _) = self.findings().await?;
             findings.retain(|f| !real.contains(&(f.kind, &f.object)));
-            let (mut is_edited, mut places) = (false, Vec::new());
+            let mut is_edited = false;
+            let mut places = Vec::new();
             for finding in &findings {
                 is_edited |= match finding.object.name.parse() {
                     Ok(ip) if finding.subject.is_none() => {
@@ -136,7 +138,8 @@ impl Settling {
             if !is_edited {
                 break;
             }
-            let (dump, cache) = (&mut self.dump, &mut self.cache);
+            let dump = &mut self.dump;
+            let cache = &mut self.cache;
             blocks.extend(remove_allocations(&places, dump, cache));
             blocks.extend(remove_other_leaks(&confirmed.leaks, dump, cache));
         }
@@ -147,7 +150,8 @@ impl Settling {
     }
 
     async fn findings(&self) -> Result<(Vec<Finding>, Vec<Row<PoolKind>>), StoreError> {
-        let (dump, rows) = (&self.dump, self.dump.rows());
+        let dump = &self.dump;
+        let rows = self.dump.rows();
         let snapshot = AuditSnapshot::read_once(&rows, dump.bad.clone(), dump.missing).await?;
         let calico = dump.capabilities();
         let mut findings = audit_cluster(&snapshot, &self.cache, &calico, None, self.now);
@@ -159,10 +163,8 @@ impl Settling {
     /// reports the address: then both stay. Returns whether anything is left out.
     fn leave_out(&mut self, ip: IpAddr, edits: &mut Edits, places: &mut Vec<Place>) -> bool {
         let cache = &mut self.cache;
-        let (mut pods, mut nodes) = (
-            Vec::from_iter(cache.reporters(ip)),
-            cache.node_reporters(ip).to_vec(),
-        );
+        let mut pods = Vec::from_iter(cache.reporters(ip));
+        let mut nodes = cache.node_reporters(ip).to_vec();
         let before = places.len();
         for (_, block, slot) in cache.allocations_at(ip) {
             let reporters = pods.len() + nodes.len();
