@@ -51,6 +51,11 @@ pub fn web() -> Cluster {
     drained().resident().with(owner)
 }
 
+/// Returns the part of a node with its condition `Ready`.
+fn ready(status: &str) -> Value {
+    json!({"status": {"conditions": [{"type": "Ready", "status": status}]}})
+}
+
 fn plan(cluster: &Cluster) -> Value {
     listed(Some(cluster), DRAIN).0
 }
@@ -143,7 +148,9 @@ fn nothing_is_disabled_or_restarted_while_pods_hang() {
         hanging().with(since(NOW)),
         hanging().with(annotated("ipv4pools", r#"["old"]"#)),
         hanging().with(annotated("ipv4pools", r#"["typo"]"#)),
-        hanging().with(json!({"spec": {"nodeName": "gone"}})),
+        (hanging().with(json!({"spec": {"nodeName": "dead"}})))
+            .node("dead")
+            .with(ready("Unknown")),
     ] {
         assert_order(&plan(&explained), &[RESTART]);
     }
@@ -223,8 +230,6 @@ fn an_address_that_is_requested_on_a_secondary_network_keeps_the_pool() {
 
 #[test]
 fn nothing_waits_for_a_node_that_is_not_ready() {
-    let ready =
-        |status: &str| json!({"status": {"conditions": [{"type": "Ready", "status": status}]}});
     let deleted = || web().with(json!({"metadata": {"deletionTimestamp": NOW}}));
     let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
     let tunnel = drained().block("10.0.0.0/29", "a", &[tunnel]);
