@@ -7,11 +7,11 @@ global:
 
 # -- Replaces the chart name in labels and in the names of objects. Empty: `ipam-operator`.
 nameOverride: ""
-# -- Replaces the full name of all objects. Empty: derived from the names of the release and the
-# chart.
+# -- Replaces the full name of all objects. Empty: derived from the names of the Helm release and
+# the chart.
 fullnameOverride: ""
 # -- Namespace of all namespaced objects, unless a value below sets another one. Empty: the
-# namespace of the release.
+# namespace of the Helm release.
 namespaceOverride: ""
 # -- Labels to add to the objects of the chart and to the pods of the operator.
 commonLabels: {}
@@ -51,7 +51,7 @@ image:
 # -- Content of the operator's configuration file, described in
 # [docs/configuration.md](../../docs/configuration.md). If `mode` is not set, empty or `audit`,
 # the operator reports leaked addresses and releases none. Check its reports, then set
-# `mode: enforce`. An [upgrade from the first release](../../docs/upgrading.md) without `mode` keeps
+# `mode: enforce`. An [upgrade from the first version](../../docs/upgrading.md) without `mode` keeps
 # the mode that was in effect.
 config:
   # mode: audit
@@ -63,7 +63,7 @@ config:
 serviceAccount:
   # -- Create a ServiceAccount.
   create: true
-  # -- Name of the ServiceAccount. Empty: the full name of the release if `serviceAccount.create` is
+  # -- Name of the ServiceAccount. Empty: the full name of the objects if `serviceAccount.create` is
   # true, otherwise `default`.
   name: ""
   # -- Annotations to add to the ServiceAccount.
@@ -414,6 +414,6 @@ extraVolumeMounts: []
 extraContainers: []
 # -- Init containers of the pods.
 extraInitContainers: []
-# -- Additional Kubernetes objects to create with the release. They may contain Helm templates,
+# -- Additional Kubernetes objects to install with the chart. They may contain Helm templates,
 # unless `config.compatibility` is `251a9ad`.
 extraObjects: []

@@ -7,6 +7,8 @@
 //! starts the operator on the forwarded port, `kubectl exec` runs the command here, and
 //! `kubectl logs` only looks up the Deployment.
 
+mod incidents;
+
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -25,6 +27,8 @@ const INSTALL: &str =
 const UNINSTALL: &str = "helm uninstall ipam-operator -n ipam-operator --ignore-not-found";
 /// Default of the admin port, which a program of the developer may be using.
 const ADMIN_PORT: &str = "9095";
+/// Start of a call of the shell function that `docs/operations.md` defines for all pages.
+const SET_VALUE: &str = "set_chart_value ";
 
 fn pages() -> Vec<PathBuf> {
     let mut pages: Vec<PathBuf> = std::fs::read_dir(repo("docs"))
@@ -49,14 +53,25 @@ fn blocks(text: &str) -> Vec<String> {
 /// have arguments.
 fn inline_commands(text: &str) -> Vec<String> {
     let prose: String = text.split("\n```").step_by(2).collect();
-    let programs = ["kubectl ", "helm ", "ipamctl ", "ipam-operator ", "curl "];
+    let programs = [
+        "kubectl ",
+        "helm ",
+        "ipamctl ",
+        "ipam-operator ",
+        "curl ",
+        SET_VALUE,
+    ];
     let spans = prose
         .split('`')
         .skip(1)
         .step_by(2)
         .filter(|span| programs.iter().any(|p| span.starts_with(p)));
     spans
-        .filter(|span| span.split_whitespace().count() > 2 || span.starts_with("ipamctl "))
+        .filter(|span| {
+            span.split_whitespace().count() > 2
+                || span.starts_with("ipamctl ")
+                || span.starts_with(SET_VALUE)
+        })
         .map(str::to_owned)
         .collect()
 }
@@ -136,6 +151,7 @@ impl Shell {
                  exec {helm} \"$@\""
             ),
         );
+        shell.script(SET_VALUE.trim(), &incidents::set_value_script());
         // The test of the image builds it.
         shell.script("docker", "[[ $1 == buildx ]]");
         let kubectl = tool("kubectl").display().to_string();
@@ -250,7 +266,7 @@ async fn documented_commands_succeed() {
             let any = |text: &str| blocks.iter().any(|block| block.contains(text));
             if any("helm install ") || any("helm upgrade --install ") {
                 shell.run_ok(&page, UNINSTALL);
-            } else if any(" -n ipam-operator ") {
+            } else if any(" -n ipam-operator ") || any(SET_VALUE) {
                 // The page is about an operator that is already installed.
                 shell.run_ok(&page, INSTALL);
             }

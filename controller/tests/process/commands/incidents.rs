@@ -1,0 +1,179 @@
+//! Follows the manual through an incident, and checks the effect of its commands.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::Path;
+
+use ipam::{AutoAssign, Ipam, Outcome, Release, SystemClock, Use};
+use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_tests::control_plane::remove;
+
+use super::{SET_VALUE, Shell, blocks, repo, start_cluster};
+
+const OPERATIONS: &str = "docs/operations.md";
+const RUNBOOKS: &str = "docs/runbooks.md";
+
+/// An address of the example whose pod does not exist.
+const LEAKED: &str = "10.48.7.10";
+/// The IPv4 address of the running pod `shop/web-00`, which the runbook uses as its example.
+const IN_USE: &str = "10.48.46.128";
+
+/// Returns the shell code blocks below a heading of the second level.
+fn blocks_below(page: &str, heading: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(repo(page)).expect("found");
+    let mut sections = text.split("\n## ");
+    let section = sections.find(|section| section.lines().next() == Some(heading));
+    blocks(section.unwrap_or_else(|| panic!("{page} has no section {heading}")))
+}
+
+/// Returns a script that defines the manual's function `set_chart_value`, and calls it.
+pub(super) fn set_value_script() -> String {
+    let definition = &blocks_below(OPERATIONS, "Changing one setting")[0];
+    format!("{definition}\n{SET_VALUE}\"$@\"")
+}
+
+/// Runs a script that must succeed, and returns its standard output.
+fn output(shell: &Shell, script: &str) -> String {
+    let done = shell.run(script);
+    let errors = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{script}\n{errors}");
+    String::from_utf8(done.stdout).expect("text")
+}
+
+/// Returns the addresses of the example that an operator with the installed configuration releases.
+fn released_by_operator(shell: &Shell) -> BTreeSet<String> {
+    let script = r"
+        kubectl -n ipam-operator get configmap ipam-operator -o jsonpath='{.data.config\.yaml}' > config.yaml
+        ipam-operator run --config config.yaml --load examples/leaky-cluster.yaml --fast-forward --save after.yaml > /dev/null
+        ipamctl diff examples/leaky-cluster.yaml after.yaml --no-headers";
+    let changes = output(shell, script);
+    let mut released = BTreeSet::new();
+    for line in changes.lines() {
+        if let [ip, "released", ..] = line.split_whitespace().collect::<Vec<_>>()[..] {
+            released.insert(ip.to_owned());
+        }
+    }
+    released
+}
+
+fn manifest(shell: &Shell) -> String {
+    output(shell, "helm get manifest ipam-operator -n ipam-operator")
+}
+
+/// Installs a chart of another version than that of the repository, with the dashboards from its
+/// folder `files`, and moves the repository's chart out of reach.
+fn install_and_remove_the_clone(shell: &Shell) {
+    let script = "
+        helm package charts/ipam-operator --version 0.0.7 --app-version 0.0.7
+        echo 'config: {mode: enforce}' > values.yaml
+        helm install ipam-operator ipam-operator-0.0.7.tgz -n ipam-operator --create-namespace \
+            -f values.yaml --set grafanaDashboard.enabled=true
+        rm ipam-operator-0.0.7.tgz
+        mv charts elsewhere";
+    output(shell, script);
+}
+
+fn follow_the_pause(shell: &Shell) {
+    let [pause, resume] = &blocks_below(OPERATIONS, "Pausing the operator")[..] else {
+        panic!("one block pauses, and one ends the pause");
+    };
+    let upgrade = "helm upgrade ipam-operator elsewhere/ipam-operator -n ipam-operator";
+    install_and_remove_the_clone(shell);
+    let installed = manifest(shell);
+    let leaks = released_by_operator(shell);
+    let nothing = BTreeSet::new();
+    assert!(leaks.contains(LEAKED), "{leaks:?}");
+    assert!(!leaks.contains(IN_USE), "{leaks:?}");
+
+    output(shell, pause);
+    assert_eq!(released_by_operator(shell), nothing);
+    // Image, permissions and the template of the pods are unchanged, so nothing restarts.
+    assert_eq!(manifest(shell).replace("    paused: true\n", ""), installed);
+
+    output(shell, resume);
+    assert_eq!(released_by_operator(shell), leaks);
+
+    output(shell, "helm rollback ipam-operator -n ipam-operator");
+    assert_eq!(released_by_operator(shell), nothing);
+
+    output(shell, "set_chart_value config.gc.leakGracePeriod=30m");
+    assert_eq!(released_by_operator(shell), nothing);
+
+    output(shell, &format!("{upgrade} --reuse-values"));
+    assert_eq!(released_by_operator(shell), nothing);
+
+    // The manual warns of this.
+    output(shell, &format!("{upgrade} -f values.yaml"));
+    assert_eq!(released_by_operator(shell), leaks);
+
+    output(
+        shell,
+        "kubectl -n ipam-operator scale deploy/ipam-operator --replicas=0",
+    );
+    output(shell, "set_chart_value config.mode=audit");
+    assert_eq!(replicas(shell), "0");
+    assert_eq!(released_by_operator(shell), nothing);
+
+    output(shell, "helm uninstall ipam-operator -n ipam-operator");
+    assert!(!shell.run(pause).status.success());
+}
+
+fn replicas(shell: &Shell) -> String {
+    let script = "kubectl -n ipam-operator get deploy ipam-operator -o jsonpath='{.spec.replicas}'";
+    output(shell, script)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn documented_pause_ends_releases_and_keeps_the_installed_chart() {
+    let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
+    let shell = Shell::new(&plane);
+    let followed = tokio::task::spawn_blocking(move || follow_the_pause(&shell));
+    followed.await.expect("done");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn runbook_finds_and_protects_a_wrongly_released_address() {
+    let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
+    let shell = Shell::new(&plane);
+    let [first_aid, reserve] = &blocks_below(RUNBOOKS, "After a wrong release")[..] else {
+        panic!("one block stops and lists, and one reserves");
+    };
+    let check = first_aid.lines().last().expect("a command");
+    shell.run_ok(Path::new(RUNBOOKS), super::INSTALL);
+    output(&shell, "ipamctl configure --ip-cooldown-seconds 0");
+
+    let store = KubeStore::new(plane.connection().await, ApiGroup::V3);
+    let ipam = Ipam::new(store, SystemClock);
+    let ip: IpAddr = IN_USE.parse().expect("an address");
+    let seen = ipam.assignment_attributes(ip).await.expect("allocated");
+    let release = Release::exact(ip, seen.handle.as_deref(), seen.seq, Some(seen.block));
+    let done = ipam.release_ips(&[release]).await.expect("released");
+    assert_eq!(done.outcomes[&ip], Outcome::Released);
+
+    let listed = output(&shell, first_aid);
+    assert!(
+        listed.contains(&format!("used-unallocated: IP/{IN_USE}")),
+        "{listed}"
+    );
+    assert!(listed.contains("shop/web-00"), "{listed}");
+    assert_eq!(replicas(&shell), "0");
+
+    // A request for more addresses than a block has takes all that are free in the node's block.
+    output(&shell, reserve);
+    let request = AutoAssign::new("node-a", Use::Workload)
+        .v4(64)
+        .handle("new");
+    let assigned = ipam.auto_assign(&request).await.expect("assigned");
+    let assigned = assigned.v4.expect("IPv4 was requested").ips;
+    assert_eq!(assigned.len(), 64);
+    assert!(assigned.iter().any(|net| net.contains(&ip)), "{assigned:?}");
+    assert!(assigned.iter().all(|net| net.addr() != ip), "{assigned:?}");
+
+    // No kubelet confirms the end of the pod.
+    let pod = "/api/v1/namespaces/shop/pods/web-00?gracePeriodSeconds=0";
+    remove(&plane.client().await, pod).await;
+    let listed = output(&shell, check);
+    assert!(listed.contains("found 0 problems"), "{listed}");
+}
