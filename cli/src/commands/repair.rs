@@ -44,8 +44,9 @@ pub struct RepairArgs {
     #[command(flatten)]
     pub given: Given,
 
-    /// Time for which an inconsistency must persist before the repair. Unless the datastore is
-    /// locked, the default and the minimum are 15m.
+    /// Time for which an inconsistency must persist before the repair. The default applies only to
+    /// a locked datastore. Without a lock, the command waits 15m, and accepts less only with
+    /// --force.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]
     pub wait: TimeDelta,
 

@@ -182,3 +182,53 @@ async fn repair_without_a_lock_is_as_careful_as_the_operator() {
     assert!(text.contains("warning: the datastore is not"), "{text}");
     assert!(!objects(&lab).await.contains("node-c-10-48-60-0-26"));
 }
+
+/// Returns the minutes for which `repair` waits without the option `--wait`.
+fn default_wait(lab: &Lab) -> u64 {
+    let cli = Cli::parse_from([
+        "ipamctl",
+        "repair",
+        "--yes",
+        "--kubeconfig",
+        &lab.kubeconfig,
+    ]);
+    let Command::Repair(args) = cli.command else {
+        unreachable!("the command is repair")
+    };
+    let run = || {
+        let script = Script {
+            now: Cell::default(),
+            waited: Cell::default(),
+            during: &|| {},
+            after: Cell::new(None),
+        };
+        run_with(&args, &script).expect("repaired");
+        script.waited.get().expect("waited").as_secs() / 60
+    };
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the command starts a runtime of its own"
+    )]
+    let minutes = std::thread::scope(|scope| scope.spawn(run).join());
+    minutes.expect("runs")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn help_names_the_wait_with_and_without_a_lock() {
+    let lab = Lab::new(ApiGroup::V1).await;
+    let unlocked = default_wait(&lab);
+    empty_block(&lab, "10.48.62.0").await;
+    lab.session(&["lock"]);
+    let locked = default_wait(&lab);
+
+    let (help, _, _) = crate::shell::run(&["repair", "--help"]);
+    let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    for statement in [
+        format!("[default: {locked}m]"),
+        "The default applies only to a locked datastore".to_owned(),
+        format!("Without a lock, the command waits {unlocked}m"),
+    ] {
+        assert!(help.contains(&statement), "{statement}: {help}");
+    }
+}
