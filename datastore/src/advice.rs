@@ -6,8 +6,8 @@ use ipam::audit::{AnyFindingKind, FindingKind};
 use crate::text::to_rfc3339;
 
 /// Advice for findings that index repair corrects.
-const REPAIR: &str =
-    "the operator's index repair corrects this; without the operator, run `ipamctl repair`";
+const REPAIR: &str = "run `ipamctl repair`; the operator repairs this only with `mode: enforce` \
+                      and `gc.indexRepair: repair`";
 
 /// Returns what can be done about a finding of any kind.
 pub fn advice_for_any(kind: AnyFindingKind) -> &'static str {
@@ -39,8 +39,9 @@ pub fn advice(kind: FindingKind) -> &'static str {
         | FindingKind::BlockWithoutAffinity
         | FindingKind::DuplicateAffinity => REPAIR,
         FindingKind::BlockUnownedEmpty => {
-            "nothing is urgent: the operator's index repair or `ipamctl repair` deletes the block, \
-             and from Calico v3.32 a node that needs a block takes it over"
+            "nothing is urgent: `ipamctl repair` deletes the block, as does the operator with \
+             `mode: enforce` and `gc.indexRepair: repair`; from Calico v3.32, a node that needs a \
+             block takes it over"
         }
         FindingKind::ReservedAllocated => {
             "nothing, if the reservation is newer than the allocation; otherwise restart the pod"

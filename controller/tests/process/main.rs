@@ -21,6 +21,7 @@ mod page;
 mod ports;
 mod readme;
 mod release;
+mod repair_advice;
 mod restarts;
 mod settling;
 mod stopping;

@@ -15,7 +15,7 @@ pub(super) fn of_allocation(a: &CheckedAllocation) -> &'static str {
             "run `ipamctl release`: with a leak grace period of 0, the operator keeps the address"
         }
         (VerdictKind::Leaked, _) => {
-            "the operator releases the address; without the operator, run `ipamctl release`"
+            "the operator releases the address in enforce mode; otherwise run `ipamctl release`"
         }
         (VerdictKind::Unknown, _) => {
             "run `ipamctl explain` with the address to see what is uncertain"
