@@ -122,7 +122,8 @@ impl Explanation {
             return explanation;
         };
         let verdict = judge(&cache.allocation(block, slot), cache);
-        let (mut others, mut sandbox) = (Vec::new(), Vec::new());
+        let mut others = Vec::new();
+        let mut sandbox = Vec::new();
         for other in slot
             .handle()
             .map(|h| cache.released_with(h))

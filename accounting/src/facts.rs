@@ -552,17 +552,16 @@ mod tests {
         ] {
             assert_eq!(UnixSeconds::parse(text), None, "{text}");
         }
-        let (early, late) = (at(100).expect("fits"), at(700).expect("fits"));
+        let early = at(100).expect("fits");
+        let late = at(700).expect("fits");
         assert_eq!((late.since(early), early.since(late)), (600, 0));
     }
 
     #[test]
     fn an_allocation_time_is_that_of_the_owner_that_counts() {
         let at = |text: &str| attrs(&[("pod", "p"), ("timestamp", text)]);
-        let (one, other) = (
-            at("2026-01-01 00:00:00 +0000 UTC"),
-            at("2026-02-01 00:00:00 +0000 UTC"),
-        );
+        let one = at("2026-01-01 00:00:00 +0000 UTC");
+        let other = at("2026-02-01 00:00:00 +0000 UTC");
         assert_eq!(
             allocated_at(&one, &other),
             UnixSeconds::parse("2026-01-01T00:00:00Z")

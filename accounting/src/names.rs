@@ -67,7 +67,9 @@ impl Names {
                 (self.spans.len() - 1) as u32
             }
         };
-        let (arena, spans, hasher) = (&self.arena, &self.spans, &self.hasher);
+        let arena = &self.arena;
+        let spans = &self.spans;
+        let hasher = &self.hasher;
         self.index
             .insert_unique(hash(hasher, text.as_bytes()), id, |&id| {
                 hash(hasher, slice(arena, spans[id as usize]))
@@ -139,7 +141,8 @@ mod tests {
     #[test]
     fn a_text_has_one_number_until_its_last_user_goes() {
         let mut names = Names::default();
-        let (a, b) = (names.acquire("a"), names.acquire("b"));
+        let a = names.acquire("a");
+        let b = names.acquire("b");
         assert_eq!(names.acquire("a"), a);
         assert!(!names.release(a));
         assert_eq!(names.find("a"), Some(a));

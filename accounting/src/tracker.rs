@@ -492,7 +492,8 @@ fn length(cidr: IpNet) -> (bool, u8) {
 fn to_nets(family: IpNet, first: u128, last: u128) -> Vec<IpNet> {
     match family {
         IpNet::V4(_) => {
-            let (a, b) = ((first as u32).into(), (last as u32).into());
+            let a = (first as u32).into();
+            let b = (last as u32).into();
             ipnet::Ipv4Subnets::new(a, b, 0).map(IpNet::V4).collect()
         }
         IpNet::V6(_) => ipnet::Ipv6Subnets::new(first.into(), last.into(), 0)

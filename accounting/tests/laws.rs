@@ -23,7 +23,8 @@ fn small_net() -> impl Strategy<Value = IpNet> {
 type Model = BTreeSet<(bool, u128)>;
 
 fn addresses(net: IpNet) -> impl Iterator<Item = (bool, u128)> {
-    let (v6, first) = (net.network().is_ipv6(), number(net.network()));
+    let v6 = net.network().is_ipv6();
+    let first = number(net.network());
     (0..size(net)).map(move |o| (v6, first + o))
 }
 
@@ -31,7 +32,8 @@ proptest! {
     #[test]
     fn sets_behave_like_sets_of_addresses(steps in prop::collection::vec((any::<bool>(),
         small_net()), 0..24), asked in small_net()) {
-        let (mut set, mut model) = (AddrSet::new(), Model::new());
+let mut set = AddrSet::new();
+let mut model = Model::new();
         for (add, net) in steps {
             if add {
                 set.insert(net);
@@ -107,7 +109,9 @@ proptest! {
                     y| x.1.prefix_len().cmp(&y.1.prefix_len()).then(y.0.cmp(x.0)));
                 best.is_some_and(|(n, _)| n.as_str() == name)
             };
-            let (mut in_use, mut cooling, mut available) = (0, 0, 0);
+let mut in_use = 0;
+let mut cooling = 0;
+let mut available = 0;
             // For each address in a block: the smallest block that contains the address, and
             // whether the address is free in all blocks.
             let mut blocked: BTreeMap<(bool, u128), (IpNet, bool)> = BTreeMap::new();

@@ -307,7 +307,9 @@ impl Candidate {
         );
         let history = self.leadership.journal().history();
         history::annotate(&mut object, &history);
-        let (api, name, how) = (self.api(), self.name.clone(), PostParams::default());
+        let api = self.api();
+        let name = self.name.clone();
+        let how = PostParams::default();
         let what = match change {
             LeaseChange::Create => "create",
             LeaseChange::Take => "take over",
@@ -341,7 +343,8 @@ impl Candidate {
     /// Otherwise, a standby would notice a missing permission only when it has to take over.
     async fn check_permission(&mut self) {
         let held = self.elector.seen().is_some_and(|r| !r.holder.is_empty());
-        let (api, now) = (self.api(), self.now());
+        let api = self.api();
+        let now = self.now();
         let unchecked = held && !self.permitted && !self.elector.active(now);
         let Some(object) = self.object.as_ref().filter(|_| unchecked) else {
             return;

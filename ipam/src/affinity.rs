@@ -312,13 +312,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             return Ok(Vec::new());
         }
         let config = &self.get_config().await?;
-        let (blocks, conditions) = (
-            &blocks,
-            &ReleaseConditions {
-                must_be_empty,
-                ..ReleaseConditions::default()
-            },
-        );
+        let blocks = &blocks;
+        let conditions = &ReleaseConditions {
+            must_be_empty,
+            ..ReleaseConditions::default()
+        };
         let works = held.into_iter().map(|((owner, cidr), row)| async move {
             let block = blocks.get(cidr).cloned();
             // Blocks and affinities that cannot be decoded are not in the lists as rows: reading

@@ -36,10 +36,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let mut out = self.assign_families(args, &mut handover).await;
         self.undo_prefetched(args, &mut handover).await;
         self.free_if_incomplete(args, &mut out, &mut handover).await;
-        let (handle, count_error) = (
-            args.handle.as_deref().unwrap_or_default(),
-            handover.count_error,
-        );
+        let handle = args.handle.as_deref().unwrap_or_default();
+        let count_error = handover.count_error;
         let families = || [&out.v4, &out.v6].into_iter().flatten();
         let holds = families().any(|result| !result.ips.is_empty() || !result.unknown.is_empty());
         if let Some(why) = families().find_map(|result| result.stopped.clone())

@@ -371,7 +371,8 @@ impl Block {
     ) -> Result<Vec<IpNet>, BlockError> {
         self.check_owner(check)?;
         self.may_assign()?;
-        let (mut taken, mut left) = (Vec::new(), Vec::with_capacity(self.unallocated.len()));
+        let mut taken = Vec::new();
+        let mut left = Vec::with_capacity(self.unallocated.len());
         for &o in &self.unallocated {
             let open =
                 taken.len() < num && self.cidr.ip(o).is_some_and(|ip| !reserved.contains(ip));

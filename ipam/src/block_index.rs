@@ -67,7 +67,8 @@ impl BlockIndex {
 
     /// Records the current state of a block.
     pub(crate) fn put(&mut self, row: Row<BlockKind>) {
-        let (cidr, row) = (row.key, Arc::new(row));
+        let cidr = row.key;
+        let row = Arc::new(row);
         let old = self.blocks.insert(cidr, Some(row.clone())).flatten();
         if let Some(occupied) = self.occupied.get_mut() {
             occupied.insert(cidr.net());
@@ -200,60 +201,61 @@ mod tests {
     use super::*;
 
     proptest! {
-        #[test]
-        fn results_that_are_kept_current_equal_new_ones(
-            changes in prop::collection::vec((0u32..16, 30u8..=32, 0usize..3, any::<bool>()), 0..24),
-        ) {
-            let owners = ["a", "b"].map(|name| Owner::Host(name.into()));
-            let reserved = Ranges::from_iter("10.0.0.4/30".parse::<IpNet>());
-            let results = |index: &BlockIndex| {
-                let room = index.with_room(&reserved).iter().map(|(row, _)| row.clone());
-                let owned = owners.each_ref().map(|owner| index.blocks_of(owner).to_vec());
-                (index.occupied().clone(), owned, room.collect::<Vec<_>>())
-            };
-            let mut index = BlockIndex::default();
-            for (at, prefix, owner, is_full) in changes {
-                let net: IpNet = format!("10.0.0.{at}/{prefix}").parse().expect("a CIDR");
-                let key = BlockCidr::new(net.trunc()).expect("small");
-                let mut value = crate::Block::new(key, None, 0).expect("fits");
-                value.affinity = owners.get(owner).map(ToString::to_string);
-                value.unallocated.retain(|_| !is_full);
-                let (revision, uid) = (crate::Revision("1".into()), crate::Uid("1".into()));
-                index.put(Row { key, value, revision, uid, extra: crate::Extra::NONE });
-                let new = BlockIndex { blocks: index.blocks.clone(), ..BlockIndex::default() };
-                prop_assert_eq!(results(&index), results(&new));
+            #[test]
+            fn results_that_are_kept_current_equal_new_ones(
+                changes in prop::collection::vec((0u32..16, 30u8..=32, 0usize..3, any::<bool>()), 0..24),
+            ) {
+                let owners = ["a", "b"].map(|name| Owner::Host(name.into()));
+                let reserved = Ranges::from_iter("10.0.0.4/30".parse::<IpNet>());
+                let results = |index: &BlockIndex| {
+                    let room = index.with_room(&reserved).iter().map(|(row, _)| row.clone());
+                    let owned = owners.each_ref().map(|owner| index.blocks_of(owner).to_vec());
+                    (index.occupied().clone(), owned, room.collect::<Vec<_>>())
+                };
+                let mut index = BlockIndex::default();
+                for (at, prefix, owner, is_full) in changes {
+                    let net: IpNet = format!("10.0.0.{at}/{prefix}").parse().expect("a CIDR");
+                    let key = BlockCidr::new(net.trunc()).expect("small");
+                    let mut value = crate::Block::new(key, None, 0).expect("fits");
+                    value.affinity = owners.get(owner).map(ToString::to_string);
+                    value.unallocated.retain(|_| !is_full);
+    let revision = crate::Revision("1".into());
+    let uid = crate::Uid("1".into());
+                    index.put(Row { key, value, revision, uid, extra: crate::Extra::NONE });
+                    let new = BlockIndex { blocks: index.blocks.clone(), ..BlockIndex::default() };
+                    prop_assert_eq!(results(&index), results(&new));
+                }
+            }
+
+            /// Compared with a search through all blocks.
+            #[test]
+            fn finds_overlapping_blocks(
+                blocks in prop::collection::btree_set((0u32..64, 26u8..=32), 0..8),
+                (at, prefix) in (0u32..64, 24u8..=32),
+            ) {
+                let net = |at: u32, prefix| {
+                    IpNet::new(std::net::Ipv4Addr::from(0x0a00_0000 + at).into(), prefix)
+                        .expect("a prefix")
+                        .trunc()
+                };
+                let cidrs: Vec<BlockCidr> = blocks
+                    .into_iter()
+                    .map(|(at, prefix)| BlockCidr::new(net(at, prefix)).expect("small"))
+                    .collect();
+                let index = BlockIndex {
+                    blocks: cidrs.iter().map(|cidr| (*cidr, None)).collect(),
+                    ..BlockIndex::default()
+                };
+                let wanted = net(at, prefix);
+                let mut found: Vec<_> = index.overlapping(wanted).collect();
+                found.sort_unstable();
+                let slow: Vec<_> = index
+                    .blocks
+                    .keys()
+                    .copied()
+                    .filter(|cidr| ipam_accounting::set::overlap(cidr.net(), wanted))
+                    .collect();
+                prop_assert_eq!(found, slow);
             }
         }
-
-        /// Compared with a search through all blocks.
-        #[test]
-        fn finds_overlapping_blocks(
-            blocks in prop::collection::btree_set((0u32..64, 26u8..=32), 0..8),
-            (at, prefix) in (0u32..64, 24u8..=32),
-        ) {
-            let net = |at: u32, prefix| {
-                IpNet::new(std::net::Ipv4Addr::from(0x0a00_0000 + at).into(), prefix)
-                    .expect("a prefix")
-                    .trunc()
-            };
-            let cidrs: Vec<BlockCidr> = blocks
-                .into_iter()
-                .map(|(at, prefix)| BlockCidr::new(net(at, prefix)).expect("small"))
-                .collect();
-            let index = BlockIndex {
-                blocks: cidrs.iter().map(|cidr| (*cidr, None)).collect(),
-                ..BlockIndex::default()
-            };
-            let wanted = net(at, prefix);
-            let mut found: Vec<_> = index.overlapping(wanted).collect();
-            found.sort_unstable();
-            let slow: Vec<_> = index
-                .blocks
-                .keys()
-                .copied()
-                .filter(|cidr| ipam_accounting::set::overlap(cidr.net(), wanted))
-                .collect();
-            prop_assert_eq!(found, slow);
-        }
-    }
 }

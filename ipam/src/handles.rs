@@ -127,7 +127,8 @@ impl Counted {
         } else {
             0
         };
-        (self.n, self.row) = (before + n, Some(row));
+        self.n = before + n;
+        self.row = Some(row);
     }
 }
 
@@ -235,7 +236,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             Some(row) => lowered(row, counts),
             None => Ok(Change::Keep(())),
         };
-        let (key, known) = (&handle.key, Some(handle.clone()));
+        let key = &handle.key;
+        let known = Some(handle.clone());
         let mut done = modify_from::<HandleKind, _, _, _, _>(&self.store, key, known, down).await;
         // Addresses that were assigned and released since the row was read are counted in a newer
         // version of the row.

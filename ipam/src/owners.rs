@@ -118,7 +118,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         update.alternate.check("alternate")?;
         let (config, row) = try_join!(self.get_config(), self.block_of(ip))?;
         let row = row.ok_or(Error::NotAssigned(ip))?;
-        let (cidr, handle) = (row.key, HandleId::new(handle));
+        let cidr = row.key;
+        let handle = HandleId::new(handle);
         let change = |row: Option<&Row<BlockKind>>| {
             let mut block = row.ok_or(Error::NotAssigned(ip))?.value.clone();
             block.collect(self.clock.now(), self.frees_after(&config));
@@ -177,7 +178,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         check_handle(handle)?;
         let (config, row) = try_join!(self.get_config(), self.block_of(ip))?;
         let row = row.ok_or(Error::NotAssigned(ip))?;
-        let (cidr, uid, new) = (row.key, row.uid.clone(), HandleId::new(handle));
+        let cidr = row.key;
+        let uid = row.uid.clone();
+        let new = HandleId::new(handle);
         // Checked before the handle is counted, and again in the write.
         let movable = |block: &Block| -> Result<(Option<HandleId>, bool), Error> {
             let old = entry(block, ip)?;

@@ -356,7 +356,8 @@ pub fn qualify(
     all: &[Row<PoolKind>],
     wanted: &PoolRequest<'_>,
 ) -> Result<QualifiedPools, PoolError> {
-    let (family, intended_use) = (wanted.family, wanted.intended_use);
+    let family = wanted.family;
+    let intended_use = wanted.intended_use;
     if let Some(wrong) = wanted.named.iter().find(|n| Family::of(**n) != family) {
         return Err(PoolError::WrongFamily(*wrong, family.number()));
     }

@@ -110,7 +110,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await?
             .filter(|r| sanitise(&r.value.id) == key.as_str());
         let Some(row) = row else { return Ok(None) };
-        let (mut ips, mut error) = (Vec::new(), None);
+        let mut ips = Vec::new();
+        let mut error = None;
         for block in self.read_blocks(row.value.blocks.keys().copied()).await {
             match block {
                 Ok(Some(block)) => ips.extend(block.value.by_handle(&key)),

@@ -202,7 +202,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         releases: &[Release],
         pools: &[Row<PoolKind>],
     ) -> Result<(BTreeMap<BlockCidr, BlockRequest>, Vec<(IpAddr, Outcome)>), Error> {
-        let (mut by_block, mut nowhere) = (BTreeMap::<_, BlockRequest>::new(), Vec::new());
+        let mut by_block = BTreeMap::<_, BlockRequest>::new();
+        let mut nowhere = Vec::new();
         let unplaced: BTreeSet<IpAddr> = releases
             .iter()
             .filter(|r| r.block.is_none())
@@ -239,7 +240,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .filter_map(|ip| Some((*ip, expected_block(*ip, pools)?)))
             .collect();
         let cidrs: BTreeSet<BlockCidr> = computed.values().copied().collect();
-        let (mut all_exist, mut rows) = (computed.len() == ips.len(), BTreeMap::new());
+        let mut all_exist = computed.len() == ips.len();
+        let mut rows = BTreeMap::new();
         for row in self.read_blocks(cidrs.into_iter()).await {
             match row {
                 Ok(Some(row)) => drop(rows.insert(row.key, row)),
@@ -339,7 +341,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let row = row
             .filter(|r| sanitise(&r.value.id) == handle.as_str())
             .ok_or_else(|| Error::HandleNotFound(handle.clone()))?;
-        let (mut ips, mut counts, mut gone, mut failed) = (Vec::new(), Vec::new(), false, None);
+        let mut ips = Vec::new();
+        let mut counts = Vec::new();
+        let mut gone = false;
+        let mut failed = None;
         let mut changed = Vec::new();
         for &cidr in row.value.blocks.keys() {
             let released = modify::<BlockKind, _, _, Infallible, _>(&self.store, &cidr, |row| {

@@ -76,7 +76,8 @@ fn tunnel_type(e: &EntryFacts<'_>) -> u32 {
 
 /// Returns the Service, as `namespace/name`, to whose load balancer an address is allocated.
 fn service(e: &EntryFacts<'_>) -> Option<String> {
-    let (namespace, name) = (e.active.get("namespace")?, e.active.get("service")?);
+    let namespace = e.active.get("namespace")?;
+    let name = e.active.get("service")?;
     Some(format!("{namespace}/{name}"))
 }
 
@@ -98,8 +99,9 @@ impl Inventory {
         let old = id.and_then(|id| self.blocks[id.0 as usize].take());
         let id = id.unwrap_or_else(|| self.new_block(cidr));
         let entries: Vec<Entry> = facts.entries.iter().map(|e| self.enter(e)).collect();
-        let (mut slots, mut cooling, mut cold_since) =
-            (Vec::with_capacity(facts.allocated.len()), 0, None::<Time>);
+        let mut slots = Vec::with_capacity(facts.allocated.len());
+        let mut cooling = 0;
+        let mut cold_since = None::<Time>;
         for &(ordinal, entry, seq) in &facts.allocated {
             let Some(e) = entries.get(entry as usize) else {
                 continue;
@@ -247,7 +249,8 @@ impl Inventory {
     /// Interns the names of an attribute entry once for all addresses that use the entry.
     fn enter(&mut self, e: &EntryFacts<'_>) -> Entry {
         if e.released_at.is_some() {
-            let (allocated, fingerprint) = (None, e.fingerprint);
+            let allocated = None;
+            let fingerprint = e.fingerprint;
             return Entry {
                 tag: Tag::Other,
                 subject: NONE,
@@ -356,7 +359,8 @@ impl Inventory {
     /// Updates the indexes from the old allocations of a block to the new ones; both must be in
     /// ascending order of ordinals.
     fn relink(&mut self, block: BlockId, old: &[Slot], new: &[Slot]) {
-        let (mut o, mut n) = (old.iter().peekable(), new.iter().peekable());
+        let mut o = old.iter().peekable();
+        let mut n = new.iter().peekable();
         loop {
             match (o.peek(), n.peek()) {
                 (None, None) => break,

@@ -79,10 +79,8 @@ impl Inventory {
                 None
             }
         };
-        let (before, after) = (
-            finishes(&self.pod_slots[pod.0 as usize].facts),
-            finishes(facts),
-        );
+        let before = finishes(&self.pod_slots[pod.0 as usize].facts);
+        let after = finishes(facts);
         if before != after {
             if let Some(at) = before {
                 self.finishing.remove(&(at, pod));

@@ -163,7 +163,8 @@ impl Inventory {
     /// Sets the current time by the API server's clock; `None` if unknown. Updates which of the
     /// pods that are being deleted count as finished, and marks the affected blocks as changed.
     pub fn set_time(&mut self, now: Option<Time>) {
-        let (from, to) = (self.time.min(now), self.time.max(now));
+        let from = self.time.min(now);
+        let to = self.time.max(now);
         self.time = now;
         let Some(to) = to.filter(|to| from != Some(*to)) else {
             return;
@@ -201,7 +202,8 @@ impl Inventory {
         let Known::Yes(facts) = &slot.facts else {
             return;
         };
-        let (mut facts, allocs) = (facts.clone(), slot.allocs.clone());
+        let mut facts = facts.clone();
+        let allocs = slot.allocs.clone();
         facts.finish(self.time);
         self.mark_allocations(&allocs);
         self.replace_pod(pod, Known::Yes(facts));

@@ -145,7 +145,8 @@ impl Inventory {
         let first = members.len() == 1;
         let place = self.container_hash(handle);
         if let Some(place) = place.filter(|_| first) {
-            let (handles, hasher) = (&self.handles, &self.hasher);
+            let handles = &self.handles;
+            let hasher = &self.hasher;
             self.containers.insert_unique(place, handle, |other| {
                 hasher.hash_one(container(handles, *other))
             });

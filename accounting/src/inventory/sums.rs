@@ -77,7 +77,8 @@ fn count(sums: &mut Sums, block: &CachedBlock, pool: Option<PoolId>, sign: i64) 
         sign,
     );
     for run in block.slots.chunk_by(|a, b| a.node == b.node) {
-        let (node, in_use) = (run[0].node, run.len() as u64);
+        let node = run[0].node;
+        let in_use = run.len() as u64;
         let borrowed = if node != NONE && node != owner {
             in_use
         } else {

@@ -241,7 +241,8 @@ fn reporters_are_found_while_any_of_them_reports() {
         inv.put_pod("ns", "one", facts(&[ip]));
         inv.put_pod("ns", "two", facts(&[ip]));
     }
-    let (one, two) = (inv.pod_id("ns", "one"), inv.pod_id("ns", "two"));
+    let one = inv.pod_id("ns", "one");
+    let two = inv.pod_id("ns", "two");
     assert_eq!(
         (inv.reporter(ip, one), inv.reporter(ip, two)),
         (one, two),
@@ -312,10 +313,8 @@ fn a_node_is_there_while_its_object_is_understood_or_not() {
 fn absence_proves_something_only_where_the_kind_was_there() {
     let mut inv = Inventory::new();
     put(&mut inv, "10.0.0.0/30", Some("a"), &[(0, "h", "p", "a", 1)]);
-    let (pod, node) = (
-        inv.pod_id("ns", "p").expect("known"),
-        inv.node_id("a").expect("known"),
-    );
+    let pod = inv.pod_id("ns", "p").expect("known");
+    let node = inv.node_id("a").expect("known");
     assert_eq!(
         (inv.pod(pod), inv.node(node)),
         (Lookup::Unsure, Lookup::Unsure)
@@ -444,7 +443,8 @@ fn handles_of_one_container_owner_and_node_form_a_sandbox() {
 #[test]
 fn a_handle_is_held_with_its_sandbox() {
     let mut inv = Inventory::new();
-    let (a, b) = (format!("a.{CONTAINER}"), format!("b.{CONTAINER}"));
+    let a = format!("a.{CONTAINER}");
+    let b = format!("b.{CONTAINER}");
     put(
         &mut inv,
         "10.0.0.0/30",
@@ -588,7 +588,8 @@ fn what_nodes_report_is_known_while_they_exist() {
     };
     inv.put_node("a", facts(&[one, two, one]));
     inv.put_node("b", facts(&[one]));
-    let (a, b) = (inv.node_id("a"), inv.node_id("b"));
+    let a = inv.node_id("a");
+    let b = inv.node_id("b");
     assert_eq!(
         (
             inv.node_reporter(one, a),

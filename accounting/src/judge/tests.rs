@@ -456,10 +456,8 @@ fn an_allocation_much_older_than_a_pod_that_reports_nothing_is_an_earlier_pods()
         created: Some(at(text)),
         ..pod(Some(HERE), &[])
     };
-    let (leaked, kept) = (
-        Verdict::Leaked(Leak::PodRecreated),
-        Verdict::InUse(InUse::NotReportedYet),
-    );
+    let leaked = Verdict::Leaked(Leak::PodRecreated);
+    let kept = Verdict::InUse(InUse::NotReportedYet);
     assert_eq!(
         judge(&allocated, &with_pod(created("2026-01-01T10:10:01Z"))),
         leaked

@@ -132,7 +132,8 @@ fn cooling_is_its_own_state_and_nothing_goes_negative() {
 
 #[test]
 fn blocks_find_their_pool() {
-    let (v4, v6) = (net("192.168.0.0/30"), net("fd00::/122"));
+    let v4 = net("192.168.0.0/30");
+    let v6 = net("fd00::/122");
     let mut tracker = Tracker::default();
     for b in [v4, v6] {
         tracker.put_block(b, BlockUse::new(b, 0, 0, &[]));
@@ -238,7 +239,8 @@ proptest::proptest! {
 
 #[test]
 fn overlapping_blocks_count_an_address_once() {
-    let (outer, inner) = (net("10.0.0.0/26"), net("10.0.0.16/28"));
+    let outer = net("10.0.0.0/26");
+    let inner = net("10.0.0.16/28");
     let mut tracker = Tracker::default();
     tracker.put_pool("p", Some(outer));
     // The first address of the inner block is in use in the outer block, its second in the inner

@@ -93,7 +93,8 @@ fn is_forbidden(result: &kube::Result<Lease>) -> bool {
 /// Returns a patch that sets the fields of the election, and the history. The resource version
 /// makes the patch a compare-and-swap, so there is no patch without one.
 fn merge_patch(lease: &Lease) -> Option<Value> {
-    let (meta, spec) = (&lease.metadata, lease.spec.as_ref()?);
+    let meta = &lease.metadata;
+    let spec = lease.spec.as_ref()?;
     let version = meta.resource_version.as_ref().filter(|v| !v.is_empty())?;
     // A field without a value becomes `null`, which removes it.
     Some(json!({

@@ -117,7 +117,9 @@ impl FollowedConfig {
                     Err(e) => self.reject(e.to_string()),
                     Ok(config) => {
                         let changed = values.changed_from(&self.values);
-                        (self.values, self.rejected, self.taken) = (values, None, now);
+                        self.values = values;
+                        self.rejected = None;
+                        self.taken = now;
                         self.unapplied = None;
                         Reload::Taken(Box::new(config), changed, restart)
                     }

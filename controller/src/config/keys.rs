@@ -327,7 +327,8 @@ impl ValueKind {
                     (false, true) => "0s or ",
                     (false, false) => "",
                 };
-                let (least, most) = (seconds(s.least), seconds(s.most));
+                let least = seconds(s.least);
+                let most = seconds(s.most);
                 format!("{more}a duration from {least} to {most}")
             }
             ValueKind::Names => "a list of names".into(),
@@ -353,9 +354,10 @@ impl Span {
 /// Parses the name of an API group. The inner `None` means that the group is discovered from the
 /// cluster.
 pub fn group(text: &str) -> Option<Option<ApiGroup>> {
-    match text.trim().eq_ignore_ascii_case("auto") {
-        true => Some(None),
-        false => ApiGroup::named(text).ok().map(Some),
+    if text.trim().eq_ignore_ascii_case("auto") {
+        Some(None)
+    } else {
+        ApiGroup::named(text).ok().map(Some)
     }
 }
 
@@ -375,7 +377,9 @@ pub fn allow(value: &Value) -> Option<(u64, ipam_accounting::Time)> {
 
 /// Formats a duration in Go syntax without zero components: `1h30m`, `15m`, `0s`.
 pub fn go_text(d: TimeDelta) -> String {
-    let (h, m, s) = (d.num_hours(), d.num_minutes() % 60, d.num_seconds() % 60);
+    let h = d.num_hours();
+    let m = d.num_minutes() % 60;
+    let s = d.num_seconds() % 60;
     let millis = d.num_milliseconds() % 1000;
     let part = |n: i64, unit: &str| {
         if n == 0 {

@@ -42,7 +42,8 @@ pub fn lines(values: &Values, settings: Option<ControllerSettings>) -> Vec<Line>
             (key.path, &line.value, settings)
         {
             let grace = settings.leak_grace.unwrap_or_default();
-            (line.value, line.source) = (go_text(grace).into(), ValueSource::Cluster);
+            line.value = go_text(grace).into();
+            line.source = ValueSource::Cluster;
             if grace.is_zero() {
                 line.note = "only leaked addresses of departed nodes are released".into();
             }

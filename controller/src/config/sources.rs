@@ -105,7 +105,8 @@ impl Values {
     /// Returns all problems of the sources.
     pub fn gather(given: &Overrides, file: Option<(&str, &str)>) -> Result<Self, ConfigError> {
         let mut wrong = Vec::new();
-        let (mut values, mut notes) = (BTreeMap::new(), BTreeMap::new());
+        let mut values = BTreeMap::new();
+        let mut notes = BTreeMap::new();
         let mut opt_outs = OptOutSettings::default();
         let entries = match file.map(|(path, text)| (path, read(text))) {
             None => BTreeMap::new(),
@@ -132,7 +133,8 @@ impl Values {
                 None => in_file.unwrap_or_else(|| (key.default_value(), ValueSource::Default)),
             };
             let value = key.kind.read(&value).unwrap_or_else(|| {
-                let (path, expected) = (key.path, key.kind.expected());
+                let path = key.path;
+                let expected = key.kind.expected();
                 wrong.push(format!("{path} ({source}): {value} is not {expected}"));
                 Value::Null
             });
@@ -156,10 +158,8 @@ impl Values {
                                     nor crd.projectcalico.org/v1"
                 ));
             }
-            (*value, *source) = (
-                group.into(),
-                ValueSource::Variable("CALICO_API_GROUP".into()),
-            );
+            *value = group.into();
+            *source = ValueSource::Variable("CALICO_API_GROUP".into());
         }
         let datastore = given.variable("DATASTORE_TYPE");
         if let Some(other) = datastore.filter(|t| !t.eq_ignore_ascii_case("kubernetes")) {

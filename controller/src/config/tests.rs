@@ -362,7 +362,8 @@ fn lease_grace_that_leaves_no_time_for_a_renewal_is_reduced() {
 #[test]
 fn opt_outs_that_are_not_in_force_suspend_writes_and_interrupt_a_pass() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (path, now) = (folder.path().join("config.yaml"), Time::UNIX_EPOCH);
+    let path = folder.path().join("config.yaml");
+    let now = Time::UNIX_EPOCH;
     let write = |body: &[u8]| std::fs::write(&path, [HEAD.as_bytes(), body].concat());
     write(b"optOut: {cidrs: [10.0.0.0/33]}").expect("written");
     let (mut configured, config) =

@@ -401,7 +401,8 @@ impl Elector {
             .as_ref()
             .filter(|seen| says(&seen.record) == says(&record))
             .map_or(now, |seen| seen.since);
-        (self.seen, self.current) = (Some(Seen { record, since }), true);
+        self.seen = Some(Seen { record, since });
+        self.current = true;
     }
 
     fn is_ours(&self, record: &Record) -> bool {

@@ -182,7 +182,9 @@ impl Server {
             grace: Duration::from_secs(1),
         };
         let leadership = Leadership::of(&lease, RealClocks::starting_at(None));
-        let (c, l, identity) = (connection.clone(), leadership.clone(), name.to_owned());
+        let c = connection.clone();
+        let l = leadership.clone();
+        let identity = name.to_owned();
         self.server
             .tasks
             .spawn(async move { hold(c, lease, identity, l, stop.notified()).await });
@@ -334,7 +336,8 @@ async fn leadership_ends_in_time_if_the_server_stops_responding() {
         let clock = MonotonicClock::start();
         until("leadership ends", || {
             // With the clock read first, a delay of this test cannot make the replica seem late.
-            let (took, active) = (clock.elapsed(), leadership.active());
+            let took = clock.elapsed();
+            let active = leadership.active();
             assert!(
                 !active || took < Duration::from_secs(3),
                 "{mode:?}: {took:?}, but a standby may take over after three seconds"

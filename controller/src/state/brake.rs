@@ -98,7 +98,8 @@ impl Brake {
 
     /// Disengages the circuit breaker.
     pub fn clear(&mut self) {
-        (self.state, self.calm) = (BrakeState::Clear, None);
+        self.state = BrakeState::Clear;
+        self.calm = None;
     }
 
     /// Records the release of an address that is counted.

@@ -489,7 +489,8 @@ impl Ledger {
 
     /// Removes the counters of pools and nodes that do not exist any more.
     pub fn prune_counters(&mut self, view: &View) {
-        let (cache, tracker) = (&view.cache, &view.cache.tracker);
+        let cache = &view.cache;
+        let tracker = &view.cache.tracker;
         let pools: BTreeSet<&str> = tracker.pools().map(|(name, ..)| name).collect();
         let has_pool = |pool: &str| pool == NO_POOL || pools.contains(pool);
         let has_node = |name: &str| {

@@ -87,7 +87,8 @@ impl UpdateSource for ClusterWatcher {
     }
 
     fn samples(&self) -> Samples {
-        let (numbers, mut out) = (self.numbers(), Samples::default());
+        let numbers = self.numbers();
+        let mut out = Samples::default();
         for ((verb, kind, code), n) in &numbers.requests {
             out.count(&series::REQUESTS, &[verb, &plural(kind), code], *n);
         }

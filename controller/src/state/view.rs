@@ -328,7 +328,8 @@ impl View {
             return None;
         }
         self.at(Gate::Synced).ok()?;
-        let (pools, config) = (self.pools().cloned().collect(), self.ipam_config().ok()?);
+        let pools = self.pools().cloned().collect();
+        let config = self.ipam_config().ok()?;
         let takes_over = self.capabilities.has(Feature::EmptyBlockTakeOver);
         Some((self.room).survey(&self.cache, pools, config, takes_over, now))
     }

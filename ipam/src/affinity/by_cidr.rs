@@ -248,7 +248,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     pub async fn upgrade_host(&self, host: &str) -> Result<usize, Error> {
         check_host(host)?;
         let rows = self.affinities(AffinitySelection::NotIndexed).await?;
-        let (mut done, mut failed) = (0, None);
+        let mut done = 0;
+        let mut failed = None;
         for row in rows.into_iter().filter(|r| r.owner().name() == host) {
             let value = Affinity {
                 indexed: true,
@@ -271,7 +272,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         changed: Vec<(BlockCidr, Option<Owner>)>,
         pools: &[Row<PoolKind>],
     ) -> Vec<(BlockCidr, Error)> {
-        let (mut nodes, mut failed) = (BTreeMap::new(), Vec::new());
+        let mut nodes = BTreeMap::new();
+        let mut failed = Vec::new();
         if !self.gives_up_blocks {
             return failed;
         }

@@ -98,7 +98,8 @@ impl Block {
         let numbered = options.iter().enumerate();
         let last: BTreeMap<IpAddr, usize> = numbered.map(|(at, option)| (option.ip, at)).collect();
         let mut out = BlockRelease::default();
-        let (mut due, mut unused) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut unused = Vec::new();
         for (at, option) in options.iter().enumerate() {
             let ordinal = self.ordinal(option.ip)?;
             if last[&option.ip] != at {

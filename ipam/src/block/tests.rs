@@ -227,10 +227,13 @@ fn clone_is_deep() {
     b.affinity = Some("host:a".into());
     place(&mut b, &[5], of("h"));
     b.claim_time = Some(at(0));
-    let (copy, before) = (b.clone(), format!("{b:?}"));
+    let copy = b.clone();
+    let before = format!("{b:?}");
     b.release(&[any(5)], at(0), TimeDelta::seconds(60))
         .expect("inside");
-    (b.affinity, b.claim_time, b.seq) = (None, None, 7);
+    b.affinity = None;
+    b.claim_time = None;
+    b.seq = 7;
     b.unallocated.clear();
     b.seqs.clear();
     b.attributes[0].active.insert("k".into(), "v".into());

@@ -72,7 +72,8 @@ fn claim(pools: &[(&str, Pool)], ask: &Request<'_>) -> Result<QualifiedPools, Po
         handle: "w".into(),
         note: String::new(),
     });
-    let (node, namespace) = (labels(ask.node), ask.namespace.map(labels));
+    let node = labels(ask.node);
+    let namespace = ask.namespace.map(labels);
     let wanted = PoolRequest {
         family: ask.family,
         intended_use: ask.intended_use,

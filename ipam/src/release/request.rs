@@ -75,7 +75,8 @@ impl Release {
     /// was assigned, because it has no cooldown. Returns `None` if the address is free.
     pub(crate) fn unused(block: &Block, ip: IpAddr) -> Option<Self> {
         let ordinal = block.cidr.ordinal(ip)?;
-        let (entry, seq) = (block.entry(ordinal)?, block.seq_of(ordinal));
+        let entry = block.entry(ordinal)?;
+        let seq = block.seq_of(ordinal);
         let exact = Self::exact(ip, entry.handle.as_deref(), seq, Some(block.cidr));
         let mut release = exact.judged(entry.fingerprint());
         release.option.unused = true;

@@ -72,7 +72,8 @@ fn returns_addresses_with_the_prefix_length_of_their_block() {
                     .pools(Family::V4, &[net(v4.split('@').next().expect("text"))]),
             )
             .expect("assigned");
-        let (g4, g6) = (got.v4.expect("requested"), got.v6.expect("requested"));
+        let g4 = got.v4.expect("requested");
+        let g6 = got.v6.expect("requested");
         assert_eq!(
             (
                 g4.ips[0].prefix_len(),
@@ -530,7 +531,8 @@ fn host_reservations_apply_to_new_blocks() {
                 .pools(Family::V4, &[net(p)]),
         )
     };
-    let (one, two) = (request("100.0.0.0/24", 1)[0], request("200.0.0.0/24", 1)[0]);
+    let one = request("100.0.0.0/24", 1)[0];
+    let two = request("200.0.0.0/24", 1)[0];
     assert!(
         lab.block_of(one)
             .attributes

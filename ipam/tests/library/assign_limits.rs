@@ -477,7 +477,8 @@ fn enforces_the_address_limit_of_a_handle() {
     let blocks = (lab.store.rows::<BlockKind>(), lab.count("h"));
     let again = lab.assign(&capped).expect("assigned");
     for (a, b) in [(first.v4, again.v4), (first.v6, again.v6)] {
-        let (a, b) = (a.expect("requested"), b.expect("requested"));
+        let a = a.expect("requested");
+        let b = b.expect("requested");
         assert_eq!(
             (a.ips[0].addr(), b.ips[0].addr(), b.ips[0].prefix_len()),
             (b.ips[0].addr(), a.ips[0].addr(), b.ips[0].max_prefix_len()),
@@ -510,7 +511,9 @@ fn enforces_the_address_limit_of_a_handle() {
     assert_eq!(lab.count("g"), Some(1));
     // With a limit of two, the third request returns one of the first two addresses.
     let two = want("a", 1).handle("two").max_per_handle(2);
-    let (x, y, z) = (lab.ips(&two)[0], lab.ips(&two)[0], lab.ips(&two)[0]);
+    let x = lab.ips(&two)[0];
+    let y = lab.ips(&two)[0];
+    let z = lab.ips(&two)[0];
     assert!(x != y && (z == x || z == y) && lab.count("two") == Some(2));
     // Without a limit, the second assignment of an address fails.
     let plain = |text: &str| {
@@ -716,7 +719,8 @@ fn does_not_take_over_a_block_after_the_cooldown_was_extended() {
     lab.release(lab.ips(&want("a", 1))[0]);
     lab.wait(61);
     let lists = || lab.store.requests()[&(Verb::List, "IPAMBlock")];
-    let (request, before) = (want("b", 1), lists());
+    let request = want("b", 1);
+    let before = lists();
     let mut call = pin!(lab.ipam.auto_assign(&request));
     go_until(&mut call, || lists() > before);
     // The block was empty according to the configuration that the call has read.

@@ -110,7 +110,8 @@ fn skips_full_blocks_and_respects_the_block_limit() {
 
 #[test]
 fn the_same_snapshot_gives_the_same_address() {
-    let (one, two) = (two_blocks(), two_blocks());
+    let one = two_blocks();
+    let two = two_blocks();
     let snapshot = one.snapshot("host-a");
     let request = want("host-a", 1).snapshot(snapshot);
     assert_eq!(

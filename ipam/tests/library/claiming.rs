@@ -310,7 +310,8 @@ fn does_not_create_an_overlapping_block_after_a_failed_takeover() {
     row.value
         .assign(ip("10.0.0.70"), None, &Default::default(), None)
         .expect("free");
-    (row.value.seq, row.revision) = (1001, Revision("used".into()));
+    row.value.seq = 1001;
+    row.revision = Revision("used".into());
     lab.faulty.race(row);
     assert!(lab.ips(&want("a", 1)).is_empty());
     assert_eq!(cidrs(&lab), REMAINING);
@@ -428,7 +429,8 @@ fn does_not_use_a_configuration_that_was_read_before_the_call() {
     for fresh in [Freshness::Cached, Freshness::Latest] {
         let lab = Lab::new(&["10.0.0.0/24@32"], &["a"]);
         lab.ips(&want("a", 1));
-        let (one, two) = (want("a", 1).fresh(fresh), want("a", 1).fresh(fresh));
+        let one = want("a", 1).fresh(fresh);
+        let two = want("a", 1).fresh(fresh);
         let mut one = pin!(lab.ipam.auto_assign(&one));
         // The first call has read the configuration.
         go(&mut one, 2);
@@ -463,7 +465,8 @@ fn a_claim_keeps_a_pending_affinity_despite_a_concurrent_release() {
         lab.store.requests().contains_key(&(Verb::Get, "IPAMBlock"))
     });
     // The release has found no block. Now another process creates the block.
-    let (other, request) = (lab.client(), want("a", 1));
+    let other = lab.client();
+    let request = want("a", 1);
     let mut claim = pin!(other.auto_assign(&request));
     go_until(&mut claim, || lab.block("10.0.0.0/26").is_some());
     block_on(release).expect("released");

@@ -56,10 +56,8 @@ fn recreate_block(lab: &Lab) {
 fn counts_an_address_again_if_its_block_was_recreated() {
     for explicit in [false, true] {
         let lab = claimed();
-        let (any, this) = (
-            want("a", 1).handle("h"),
-            AssignIp::new(ip("10.0.0.7"), "a").handle("h"),
-        );
+        let any = want("a", 1).handle("h");
+        let this = AssignIp::new(ip("10.0.0.7"), "a").handle("h");
         let mut call = pin!(async {
             if explicit {
                 lab.ipam.assign_ip(&this).await.map(drop)
@@ -176,12 +174,10 @@ fn a_call_at_the_handle_limit_waits_for_the_call_that_reached_it() {
         // Addresses of the other family do not count.
         lab.assign(&AutoAssign::new("a", Use::Workload).v6(1).handle("h"))
             .expect("assigned");
-        let (any, this) = (
-            want("a", 1).handle("h").max_per_handle(1),
-            AssignIp::new(ip("10.0.0.0"), "a")
-                .handle("h")
-                .max_per_handle(1),
-        );
+        let any = want("a", 1).handle("h").max_per_handle(1);
+        let this = AssignIp::new(ip("10.0.0.0"), "a")
+            .handle("h")
+            .max_per_handle(1);
         let [one, two] = [lab.client(), lab.client()];
         let mut one = pin!(one.auto_assign(&any));
         go_until(&mut one, || lab.count("h") == Some(2));

@@ -418,7 +418,8 @@ fn moving_an_address_reports_a_count_that_it_could_not_lower() {
 #[test]
 fn moving_an_address_reports_a_count_of_the_new_handle_that_stays_too_high() {
     let lab = with(Some("a"), None);
-    let (at, owner) = (ip("10.0.0.1"), r("a"));
+    let at = ip("10.0.0.1");
+    let owner = r("a");
     let mut call = pin!(lab.ipam.move_ip_to_handle(at, "new", &owner, None));
     go_until(&mut call, || lab.count("new") == Some(1));
     let other = lab.client();
@@ -439,7 +440,8 @@ fn moving_an_address_reports_a_count_of_the_new_handle_that_stays_too_high() {
 #[test]
 fn moving_an_address_reports_the_handle_that_the_address_left_during_the_call() {
     let lab = with(Some("a"), None);
-    let (at, owner) = (ip("10.0.0.1"), r("a"));
+    let at = ip("10.0.0.1");
+    let owner = r("a");
     let mut call = pin!(lab.ipam.move_ip_to_handle(at, "new", &owner, None));
     go_until(&mut call, || lab.count("new") == Some(1));
     let other = lab.client();

@@ -54,11 +54,10 @@ impl Walk {
     }
 
     fn auto_assign(&mut self) -> bool {
-        let (host, handle) = (
-            HOSTS[self.random.usize(..HOSTS.len())],
-            HANDLES[self.random.usize(..HANDLES.len())],
-        );
-        let (v4, v6) = (1 + self.random.usize(..3), self.random.usize(..2));
+        let host = HOSTS[self.random.usize(..HOSTS.len())];
+        let handle = HANDLES[self.random.usize(..HANDLES.len())];
+        let v4 = 1 + self.random.usize(..3);
+        let v6 = self.random.usize(..2);
         let mut args = AutoAssign::new(host, Use::Workload)
             .v4(v4)
             .v6(v6)
@@ -87,10 +86,8 @@ impl Walk {
     }
 
     fn assign_ip(&mut self) -> bool {
-        let (host, handle) = (
-            HOSTS[self.random.usize(..HOSTS.len())],
-            HANDLES[self.random.usize(..HANDLES.len())],
-        );
+        let host = HOSTS[self.random.usize(..HOSTS.len())];
+        let handle = HANDLES[self.random.usize(..HANDLES.len())];
         let at = ip(&format!("10.0.0.{}", self.random.usize(..32)));
         let args = AssignIp::new(at, host)
             .handle(handle)
@@ -112,7 +109,8 @@ impl Walk {
         };
         let block = self.lab.block_of(ip);
         let seq = block.seq_of(block.cidr.ordinal(ip).expect("inside"));
-        let (old, wrong) = (self.random.usize(..3) == 0, self.random.usize(..4) == 0);
+        let old = self.random.usize(..3) == 0;
+        let wrong = self.random.usize(..4) == 0;
         let named = if wrong { "nobody" } else { &handle };
         let exact = Release::exact(
             ip,

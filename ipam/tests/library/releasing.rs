@@ -608,7 +608,8 @@ fn a_claim_can_be_repeated_but_not_by_another_host() {
 #[test]
 fn deletes_an_affinity_without_a_block_only_at_the_observed_revision() {
     let lab = Lab::new(&["10.0.0.0/16"], &["host-a"]);
-    let (a, at) = (host("host-a"), cidr("10.0.0.0/26"));
+    let a = host("host-a");
+    let at = cidr("10.0.0.0/26");
     let put = |state| {
         lab.put::<AffinityKind>(
             (a.clone(), at),

@@ -94,10 +94,8 @@ fn corrects_a_handle_count_that_is_too_low() {
 fn an_address_is_counted_again_after_its_count_was_corrected() {
     let lab = Lab::with_two_handles();
     lab.change_pool("fd00::/122", |_| {});
-    let (six, both) = (
-        AutoAssign::new("a", Use::Workload).v6(1),
-        want("a", 1).v6(1).handle("both"),
-    );
+    let six = AutoAssign::new("a", Use::Workload).v6(1);
+    let both = want("a", 1).v6(1).handle("both");
     lab.ips(&six);
     let mut first = pin!(lab.ipam.auto_assign(&six));
     let mut second = pin!(lab.ipam.auto_assign(&both));

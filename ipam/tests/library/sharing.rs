@@ -42,7 +42,8 @@ fn concurrent_calls_share_their_reads() {
         counted::<PoolKind>(&lab, Verb::List),
         counted::<BlockKind>(&lab, Verb::Get),
     );
-    let (one, two) = (want("a", 1), want("a", 1));
+    let one = want("a", 1);
+    let two = want("a", 1);
     let (one, two) = block_on(join(lab.ipam.auto_assign(&one), lab.ipam.auto_assign(&two)));
     assert_eq!([ips(one), ips(two)].concat().len(), 2);
     assert_eq!(
@@ -57,7 +58,8 @@ fn concurrent_calls_share_their_reads() {
 #[test]
 fn a_later_call_reads_again() {
     let lab = lab();
-    let (one, two) = (want("a", 1), want("a", 1));
+    let one = want("a", 1);
+    let two = want("a", 1);
     let mut one = pin!(lab.ipam.auto_assign(&one));
     go(&mut one, 2);
     lab.change_pool("10.0.0.0/24", |p| p.disabled = true);
@@ -91,7 +93,8 @@ fn latest_freshness_uses_only_reads_that_started_after_the_call() {
 fn latest_freshness_is_never_met_by_cached_lists() {
     let lab = lab();
     lab.faulty.lag::<ReservationKind>();
-    let (cached, latest) = (want("a", 1), want("a", 1).fresh(Freshness::Latest));
+    let cached = want("a", 1);
+    let latest = want("a", 1).fresh(Freshness::Latest);
     let mut one = pin!(lab.ipam.auto_assign(&cached));
     // The lists of the first call are complete when the others start.
     go(&mut one, 2);
@@ -125,7 +128,8 @@ fn reads_a_block_again_that_was_full() {
         let lab = Lab::new(&["10.0.0.0/30@30"], &["a"]);
         lab.strict(strict);
         lab.ips(&want("a", 3));
-        let (one, two) = (want("a", 1), want("a", 1));
+        let one = want("a", 1);
+        let two = want("a", 1);
         let mut one = pin!(lab.ipam.auto_assign(&one));
         let mut two = pin!(lab.ipam.auto_assign(&two));
         go(&mut one, 1);
@@ -147,7 +151,8 @@ fn reads_a_block_again_that_was_full() {
 fn a_shared_block_is_not_mistaken_for_another_one() {
     let lab = Lab::new(&["10.0.0.0/24@30"], &["a"]);
     lab.put_blocks(2, 2, |_| "a".into());
-    let (one, two) = (want("a", 3), want("a", 1).handle("h"));
+    let one = want("a", 3);
+    let two = want("a", 1).handle("h");
     let (one, two) = block_on(join(lab.ipam.auto_assign(&one), lab.ipam.auto_assign(&two)));
     assert_eq!((ips(one).len(), ips(two)), (3, vec![ip("10.0.0.7")]));
     lab.assert_clean();
@@ -156,7 +161,8 @@ fn a_shared_block_is_not_mistaken_for_another_one() {
 #[test]
 fn retries_if_a_shared_block_has_changed() {
     let lab = lab();
-    let (one, two) = (want("a", 1), want("a", 1).handle("h"));
+    let one = want("a", 1);
+    let two = want("a", 1).handle("h");
     let mut one = pin!(lab.ipam.auto_assign(&one));
     let mut two = pin!(lab.ipam.auto_assign(&two));
     go(&mut one, 1);
@@ -198,7 +204,8 @@ fn cancelled_calls_do_not_block_the_next_call() {
 #[test]
 fn the_next_call_uses_the_block_that_the_previous_call_claimed() {
     let lab = Lab::new(&["10.0.0.0/24"], &["a"]);
-    let (one, two) = (want("a", 1), want("a", 1));
+    let one = want("a", 1);
+    let two = want("a", 1);
     let (one, two) = block_on(join(lab.ipam.auto_assign(&one), lab.ipam.auto_assign(&two)));
     assert_eq!([ips(one), ips(two)].concat().len(), 2);
     assert_eq!(
@@ -215,7 +222,8 @@ fn the_next_call_uses_the_block_that_the_previous_call_claimed() {
 fn reads_the_configuration_again_before_it_claims_a_block() {
     let lab = Lab::new(&["10.0.0.0/24@30"], &["a"]);
     lab.ips(&want("a", 3));
-    let (one, two) = (want("a", 1), want("a", 1));
+    let one = want("a", 1);
+    let two = want("a", 1);
     let mut one = pin!(lab.ipam.auto_assign(&one));
     let mut two = pin!(lab.ipam.auto_assign(&two));
     go(&mut one, 1);
@@ -259,7 +267,9 @@ fn an_explicit_assignment_invalidates_shared_blocks() {
     let lab = lab();
     // The last address of the host's block.
     let at = lab.store.rows::<BlockKind>()[0].key.ip(63).expect("inside");
-    let (one, explicit, two) = (want("a", 1), AssignIp::new(at, "a"), want("a", 1));
+    let one = want("a", 1);
+    let explicit = AssignIp::new(at, "a");
+    let two = want("a", 1);
     let before = counted::<BlockKind>(&lab, Verb::Update);
     let done = block_on(join3(
         lab.ipam.auto_assign(&one),

@@ -317,10 +317,8 @@ fn an_undecodable_pool_is_reported() {
     lab.change_pool("10.0.0.0/30", |pool| pool.node_selector = "has(x)".into());
     let empty = Lab::new(&[], &["a"]);
     spoil_pool(&empty);
-    let (any, named) = (
-        want("a", 1),
-        want("a", 1).pools(Family::V4, &[net("10.0.1.0/30")]),
-    );
+    let any = want("a", 1);
+    let named = want("a", 1).pools(Family::V4, &[net("10.0.1.0/30")]);
     for (lab, request) in [(&lab, &any), (&lab, &named), (&empty, &any)] {
         let refused = lab.assign(request).expect_err("no pool");
         assert!(refused.to_string().contains(why), "{refused}");

@@ -212,7 +212,8 @@ fn block_operations_match_calico_step_by_step() {
         (19, 38),
     ];
     let result_differs = [(6, 35), (14, 5)];
-    let (mut rows, mut differing) = (0, 0);
+    let mut rows = 0;
+    let mut differing = 0;
     for trace in data("block-traces.json").as_array().expect("traces") {
         let seed = trace["seed"].as_u64().expect("a seed");
         let reserved = reserved_set(
@@ -226,7 +227,9 @@ fn block_operations_match_calico_step_by_step() {
         let mut current = block(&trace["start"]);
         for (i, s) in trace["steps"].as_array().expect("steps").iter().enumerate() {
             let at = (seed, i as u64);
-            let (op, args, want) = (s["op"].as_str().expect("a name"), &s["args"], &s["result"]);
+            let op = s["op"].as_str().expect("a name");
+            let args = &s["args"];
+            let want = &s["result"];
             current.seq += 1;
             let before = current.clone();
             let (got, stale) = step(&mut current, op, args, &reserved);

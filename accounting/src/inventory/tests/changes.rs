@@ -129,10 +129,8 @@ fn an_empty_list_of_pods_or_nodes_proves_nothing_and_an_empty_list_of_vms_does()
             nodes: true
         }
     );
-    let (pod, node) = (
-        inv.pod_id("ns", "p").expect("known"),
-        inv.node_id("a").expect("known"),
-    );
+    let pod = inv.pod_id("ns", "p").expect("known");
+    let node = inv.node_id("a").expect("known");
     assert_eq!(
         (inv.pod(pod), inv.node(node)),
         (Lookup::Unsure, Lookup::Unsure)
@@ -192,8 +190,10 @@ proptest! {
         inv.put_pool("p", Some(net("10.0.0.0/28")));
         for (block, owner, held) in steps {
             let cidr = format!("10.0.0.{}/30", block * 4);
-            let (names, owners) = (["x", "y", "z"], ["x", "y", "vm:v", "vm:"]);
-            let (a, b) = (format!("a.{CONTAINER}"), format!("b.{CONTAINER}"));
+let names = ["x", "y", "z"];
+let owners = ["x", "y", "vm:v", "vm:"];
+let a = format!("a.{CONTAINER}");
+let b = format!("b.{CONTAINER}");
             let handles = [a.as_str(), b.as_str(), "z"];
             let named = held.iter().map(|(o, (h, p, n, s))| (*o, handles[*h as usize],
                 owners[*p as usize], names[*n as usize], *s));

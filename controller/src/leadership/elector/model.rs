@@ -295,7 +295,8 @@ impl<'a, C: Chance> World<'a, C> {
             Step::Read => Operation::Read,
             Step::Write(change) => Operation::Write(change),
         };
-        (p.sent, p.call) = (local, call);
+        p.sent = local;
+        p.call = call;
         let mut draft = if let Operation::Write(change) = call {
             Some(p.elector.draft(change, p.wall(now)))
         } else {
@@ -341,10 +342,8 @@ impl<'a, C: Chance> World<'a, C> {
 
     /// Restarts a process with the same identity.
     fn restart(&mut self, i: usize, after: Duration) {
-        let (identity, life) = (
-            self.processes[i].identity.clone(),
-            self.processes[i].life + 1,
-        );
+        let identity = self.processes[i].identity.clone();
+        let life = self.processes[i].life + 1;
         self.processes[i] = self.process(identity, life);
         self.schedule(self.now + after, i, Event::Wake);
     }
@@ -414,7 +413,8 @@ impl<'a, C: Chance> World<'a, C> {
     }
 
     fn answered(&mut self, i: usize, call: Operation, answer: Result<Option<Record>, ()>) {
-        let (fault, now) = (self.fault, self.now);
+        let fault = self.fault;
+        let now = self.now;
         let p = &mut self.processes[i];
         let local = p.local(now);
         let deadline = p.elector.timing.renew_deadline;

@@ -109,7 +109,8 @@ fn annotating_a_lease_does_not_renew_it() {
 #[test]
 fn renewals_are_visible_while_the_wall_clock_is_stopped() {
     let mut e = leader();
-    let (wall, mut seen) = (Time::UNIX_EPOCH, std::collections::BTreeSet::new());
+    let wall = Time::UNIX_EPOCH;
+    let mut seen = std::collections::BTreeSet::new();
     for version in 3..10 {
         let now = at(100.0 + f64::from(version));
         let renewed = e.draft(LeaseChange::Renew, wall).renewed;

@@ -11,10 +11,10 @@ fn retry_delay_doubles_up_to_five_minutes() {
 
 #[test]
 fn nodes_and_affinities_back_off_and_are_forgotten_later() {
-    let (mut ledger, at) = (Ledger::default(), |s| {
-        Time::UNIX_EPOCH + TimeDelta::seconds(s)
-    });
-    let (host, wakes) = (Target::Host("a".into()), TimerKey::Node(NodeId(1)));
+    let mut ledger = Ledger::default();
+    let at = |s| Time::UNIX_EPOCH + TimeDelta::seconds(s);
+    let host = Target::Host("a".into());
+    let wakes = TimerKey::Node(NodeId(1));
     for (now, until) in [(0, 2), (2, 6), (6, 14)] {
         ledger.act(host.clone(), "", at(now), false, Some(wakes));
         assert_eq!(ledger.acted_on(&host, "", at(until - 1)), Some(at(until)));
@@ -47,10 +47,10 @@ fn nodes_and_affinities_back_off_and_are_forgotten_later() {
 
 #[test]
 fn timer_fires_once_at_its_earliest_time() {
-    let (mut timers, at) = (Timers::default(), |s| {
-        Time::UNIX_EPOCH + TimeDelta::seconds(s)
-    });
-    let (a, b) = (TimerKey::Node(NodeId(1)), TimerKey::Node(NodeId(2)));
+    let mut timers = Timers::default();
+    let at = |s| Time::UNIX_EPOCH + TimeDelta::seconds(s);
+    let a = TimerKey::Node(NodeId(1));
+    let b = TimerKey::Node(NodeId(2));
     timers.lower(a, at(5));
     timers.lower(a, at(9));
     timers.lower(b, at(9));
@@ -70,7 +70,8 @@ fn previews_are_kept_while_the_node_has_the_block_or_its_affinity() {
     );
     let blocks = ["10.0.0.0/30", "10.0.0.4/30", "10.0.0.8/30", "10.0.0.12/30"]
         .map(|cidr| cidr.parse().expect("a CIDR"));
-    let (mut ledger, shown) = (Ledger::default(), PreviewedAction::Block("left".into()));
+    let mut ledger = Ledger::default();
+    let shown = PreviewedAction::Block("left".into());
     blocks
         .iter()
         .for_each(|block| assert!(ledger.show(*block, shown.clone(), 1)));
@@ -91,7 +92,8 @@ fn leaks_are_counted_by_block() {
         "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/30 a .0=h:ns/p@a .1=h:ns/p@a \
          .2=h:ns/p@a\nblock 10.0.0.4/30 a",
     );
-    let (mut ledger, now) = (Ledger::default(), Time::UNIX_EPOCH);
+    let mut ledger = Ledger::default();
+    let now = Time::UNIX_EPOCH;
     for (_, block) in view.cache.blocks() {
         let seen = SeenLeak {
             leak: Leak::PodGone,

@@ -172,7 +172,8 @@ fn closed_gates_name_their_reason() {
 #[test]
 fn locked_datastore_and_invalid_ipam_configuration_keep_readiness() {
     let text = String::new;
-    let (locked, invalid) = (NotReady::DatastoreLocked, NotReady::ConfigInvalid(text()));
+    let locked = NotReady::DatastoreLocked;
+    let invalid = NotReady::ConfigInvalid(text());
     assert!(!locked.unready() && !invalid.unready());
     for why in [
         NotReady::NotSynced(text()),
@@ -196,10 +197,8 @@ fn departed_node_stays_opted_out_until_it_returns() {
             }),
         )
     };
-    let (node, namespace) = (
-        |value| annotated(ResourceKind::Node, value),
-        |value| annotated(ResourceKind::Namespace, value),
-    );
+    let node = |value| annotated(ResourceKind::Node, value);
+    let namespace = |value| annotated(ResourceKind::Namespace, value);
     let here = || Update::Node("n".into(), Lookup::Seen(NodeFacts::default()));
     let gone = || Update::Node("n".into(), Lookup::Absent);
     let cases = [

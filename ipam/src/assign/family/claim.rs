@@ -125,9 +125,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
         for cidr in interrupted(assignment).iter().map(|row| row.cidr()) {
             assignment.tried.insert(cidr);
-            match can_finish(assignment, cidr) {
-                true => blocks.push(cidr),
-                false => assignment.forget(cidr),
+            if can_finish(assignment, cidr) {
+                blocks.push(cidr)
+            } else {
+                assignment.forget(cidr)
             }
         }
         let left = check_limits(assignment, Some(assignment.cap()))?;

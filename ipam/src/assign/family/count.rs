@@ -131,7 +131,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if room.limit == Limit::PoolFull && group.has_alternative {
             room.limit = Limit::Selector;
         }
-        (*blocks, group.pools) = (assignment.blocks.unwrap_or_default(), assignment.pools);
+        *blocks = assignment.blocks.unwrap_or_default();
+        group.pools = assignment.pools;
         shared.groups.insert(question, group);
         Ok(room)
     }
@@ -225,11 +226,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         supplies: &[Arc<Supply>],
         begun: &[BlockCidr],
     ) -> NodeRoom {
-        let (now, index) = (self.clock.now(), assignment.index());
+        let now = self.clock.now();
+        let index = assignment.index();
         let mut mine = index.blocks_of(&assignment.owner).to_vec();
         mine.retain(|cidr| assignment.pools.may_use(*cidr));
         let lendable = supplies.iter().map(|supply| supply.lendable);
-        let (mut own, mut others) = (0, lendable.sum::<u128>());
+        let mut own = 0;
+        let mut others = lendable.sum::<u128>();
         for row in mine.iter().filter_map(|cidr| index.get(*cidr)) {
             let free = free(assignment, row, now);
             own += free;
@@ -302,9 +305,10 @@ fn finish_claims(assignment: &mut Assignment<'_>) -> Vec<BlockCidr> {
     }
     for cidr in interrupted(assignment).iter().map(|row| row.cidr()) {
         let is_apart = begun.iter().all(|other| !overlap(other.net(), cidr.net()));
-        match is_apart && can_finish(assignment, cidr) {
-            true => begun.push(cidr),
-            false => assignment.forget(cidr),
+        if is_apart && can_finish(assignment, cidr) {
+            begun.push(cidr)
+        } else {
+            assignment.forget(cidr)
         }
     }
     begun

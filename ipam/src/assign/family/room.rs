@@ -33,9 +33,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 
     fn room_of(&self, assignment: &mut Assignment<'_>, most: usize) -> Room {
-        let (now, mut claimable) = (self.clock.now(), Vec::new());
+        let now = self.clock.now();
+        let mut claimable = Vec::new();
         let limit = self.find_claimable(assignment, most, &mut claimable).err();
-        let (index, pools) = (assignment.index(), &assignment.pools);
+        let index = assignment.index();
+        let pools = &assignment.pools;
         let own = index.blocks_of(&assignment.owner).iter();
         let has_free = own
             .filter(|cidr| pools.may_use(**cidr))

@@ -68,7 +68,8 @@ impl Stock {
     ) -> Self {
         let mut stock = Self::new(pool);
         let order = stock.ascending.clone();
-        let (occupied, reserved) = (assignment.index().occupied(), &assignment.snapshot.reserved);
+        let occupied = assignment.index().occupied();
+        let reserved = &assignment.snapshot.reserved;
         let sets = [occupied, reserved, claimed].into_iter();
         let spans = sets.flat_map(|set| set.within(pool.cidr));
         let ends = spans.chain(earlier.iter().flat_map(Self::spans));
@@ -197,7 +198,8 @@ impl Supply {
             lendable: 0,
             reserved: 0,
         };
-        let (index, reserved) = (assignment.index(), &assignment.snapshot.reserved);
+        let index = assignment.index();
+        let reserved = &assignment.snapshot.reserved;
         let claimed = claimed.iter().map(|cidr| cidr.net()).collect();
         for pool in pools {
             let stock = Stock::unclaimed(assignment, pool, &claimed, &supply.unclaimed);
@@ -222,7 +224,8 @@ impl Supply {
                 Some(at) => {
                     let stock = &mut supply.empty[at];
                     let first = stock.ascending.index_of(number(row.key.net().network()));
-                    let (end, each) = (first + 1, free_when_new(assignment, row.key));
+                    let end = first + 1;
+                    let each = free_when_new(assignment, row.key);
                     stock.push(Run { first, end, each });
                 }
                 None if supply.lends(row.key) => supply.lendable += free(assignment, row, now),
@@ -248,7 +251,8 @@ impl Supply {
 
 /// Returns how many addresses an existing block has to assign.
 pub(super) fn free(assignment: &Assignment<'_>, row: &Row<BlockKind>, now: Time) -> u128 {
-    let (block, reserved) = (&row.value, &assignment.snapshot.reserved);
+    let block = &row.value;
+    let reserved = &assignment.snapshot.reserved;
     let free = if block.may_assign().is_err() {
         0
     } else if block.attributes.iter().any(|a| a.released_at.is_some()) {

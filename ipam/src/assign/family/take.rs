@@ -105,7 +105,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             } else {
                 assignment.strict()
             };
-            let (handle, attrs) = (assignment.args.handle.as_deref(), &assignment.args.attrs);
+            let handle = assignment.args.handle.as_deref();
+            let attrs = &assignment.args.attrs;
             let taken = block
                 .auto_assign(
                     assignment.missing(),

@@ -16,7 +16,8 @@ fn borrowing_skips_reserved_addresses_and_creates_no_block() {
     // One block is full, one has a free address, one has a free address but is reserved, and one is
     // reserved and does not exist.
     lab.reserve("r", &[missing, &blocks[1].0]);
-    let (room, reserved) = (net(&blocks[0].0).network(), net(&blocks[1].0).network());
+    let room = net(&blocks[0].0).network();
+    let reserved = net(&blocks[1].0).network();
     lab.release(room);
     lab.release(reserved);
     assert_eq!(lab.ips(&want("b", 2)), [room]);

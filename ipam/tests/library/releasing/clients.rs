@@ -254,10 +254,8 @@ fn releases_an_address_after_the_block_size_of_its_pool_changed() {
 fn returns_the_reason_of_a_failed_release() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a"]);
     assign(&lab, "10.0.0.1", "a", Some("h"));
-    let (block, why) = (
-        cidr("10.0.0.0/26"),
-        StoreError::Invalid("too many requests".into()),
-    );
+    let block = cidr("10.0.0.0/26");
+    let why = StoreError::Invalid("too many requests".into());
     let fail = || {
         lab.faulty
             .fail_once(row_name::<BlockKind>(&block), why.clone())

@@ -97,7 +97,8 @@ pub(super) struct Exhaustive {
 impl Exhaustive {
     /// Advances to the next combination; returns whether there is one.
     pub(super) fn advance(&mut self) -> bool {
-        (self.at, self.used) = (0, 0);
+        self.at = 0;
+        self.used = 0;
         while let Some(last) = self.path.pop() {
             if last + 1 < FATES.len() {
                 self.path.push(last + 1);

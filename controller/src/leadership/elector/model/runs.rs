@@ -24,7 +24,8 @@ fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn random_runs_never_have_two_leaders_and_soon_have_one() {
-    let (from, runs) = (number("ELECTION_FROM", 1), number("ELECTION_RUNS", 1500));
+    let from = number("ELECTION_FROM", 1);
+    let runs = number("ELECTION_RUNS", 1500);
     let mut events = 0;
     for seed in from..from + runs {
         events += random(seed, None, false).unwrap_or_else(|_| {
@@ -50,7 +51,8 @@ fn all_combinations_of_a_few_failures_keep_one_leader() {
         loop {
             runs += 1;
             if episode(&mut chance, None, (&identities, exists), false).is_err() {
-                (chance.at, chance.used) = (0, 0);
+                chance.at = 0;
+                chance.used = 0;
                 let why =
                     episode(&mut chance, None, (&identities, exists), true).expect_err("fails");
                 panic!("{identities:?} {exists} {:?}: {why}", chance.path);
