@@ -1,6 +1,8 @@
-//! Release of addresses and blocks, claims of CIDRs, the configuration, and upgrades of affinities.
+//! Release of addresses and blocks, and claims of CIDRs.
 
 mod clients;
+mod config;
+mod unlabelled;
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -350,67 +352,6 @@ fn releases_a_block_only_for_its_owner() {
 }
 
 #[test]
-fn stores_and_reads_the_configuration() {
-    let lab = Lab::default();
-    let config = Config {
-        strict_affinity: true,
-        auto_allocate_blocks: false,
-        max_blocks_per_host: 7,
-        vm_address_persistence: false,
-        cooldown_seconds: 30,
-    };
-    assert!(
-        block_on(lab.ipam.get_config_on_windows()).is_err(),
-        "strict affinity is off"
-    );
-    block_on(lab.ipam.set_config(&config)).expect("stored");
-    assert_eq!(block_on(lab.ipam.get_config()), Ok(config.clone()));
-    assert_eq!(
-        block_on(lab.ipam.get_config_on_windows()),
-        Ok(config.clone())
-    );
-    let row = lab.store.rows::<ConfigKind>();
-    let writes = || {
-        lab.store
-            .requests()
-            .into_iter()
-            .filter(|((verb, _), _)| !matches!(verb, Verb::Get | Verb::List))
-            .collect::<Vec<_>>()
-    };
-    let before = writes();
-    assert_eq!(before, [((Verb::Create, "IPAMConfig"), 1)]);
-    block_on(lab.ipam.set_config(&config)).expect("unchanged");
-    assert_eq!(writes(), before, "nothing was written");
-    let wrong = Config {
-        strict_affinity: false,
-        ..config
-    };
-    assert!(matches!(
-        block_on(lab.ipam.set_config(&wrong)),
-        Err(Error::InvalidConfig(_))
-    ));
-    assert_eq!((lab.store.rows::<ConfigKind>(), writes()), (row, before));
-}
-
-#[test]
-fn does_not_overwrite_a_concurrent_change_of_the_configuration() {
-    let lab = Lab::default();
-    lab.strict(true);
-    let wanted = Config {
-        strict_affinity: true,
-        max_blocks_per_host: 7,
-        ..Config::default()
-    };
-    let mut set = pin!(lab.ipam.set_config(&wanted));
-    // The call has read the configuration and is about to write.
-    go(&mut set, 2);
-    lab.config(|c| c.cooldown_seconds = 60);
-    let theirs = lab.store.rows::<ConfigKind>();
-    assert_eq!(block_on(set), Err(Error::Store(StoreError::Conflict)));
-    assert_eq!(lab.store.rows::<ConfigKind>(), theirs);
-}
-
-#[test]
 fn keeps_empty_blocks_with_an_owner_and_deletes_those_without() {
     let lab = Lab::new(&["192.168.0.0/16"], &["n"]);
     lab.put::<BlockKind>(
@@ -442,119 +383,6 @@ fn keeps_empty_blocks_with_an_owner_and_deletes_those_without() {
     );
     assert_eq!((lab.blocks().len(), lab.count("h")), (0, None));
     lab.assert_clean();
-}
-
-#[test]
-fn releases_affinities_without_labels_and_refuses_invalid_host_names() {
-    let lab = Lab::new(&["10.0.0.0/16@24"], &["n"]);
-    let old = |c: &str| {
-        lab.put::<BlockKind>(cidr(c), Block::new(cidr(c), None, 1000).expect("fits"));
-        lab.put::<AffinityKind>(
-            (host("n"), cidr(c)),
-            Affinity {
-                state: AffinityState::Confirmed,
-                indexed: false,
-            },
-        );
-    };
-    old("10.0.0.0/24");
-    old("10.0.1.0/24");
-    let mut used = lab.block("10.0.1.0/24").expect("found");
-    used.assign(ip("10.0.1.7"), None, &Default::default(), None)
-        .expect("free");
-    lab.put::<BlockKind>(cidr("10.0.1.0/24"), used);
-    assert_eq!(
-        block_on(lab.ipam.release_pool_affinities(net("10.0.0.0/16"))),
-        Ok(())
-    );
-    assert_eq!(
-        (lab.rows().len(), lab.blocks()),
-        (0, vec![("10.0.1.0/24".into(), String::new())]),
-        "the block in use is kept without an owner"
-    );
-    for name in ["", "a b"] {
-        let before = lab.store.requests();
-        let refused = block_on(lab.ipam.release_block_affinity(
-            &host(name),
-            cidr("10.0.1.0/24"),
-            ReleaseConditions::default(),
-        ));
-        assert!(matches!(refused, Err(Error::Name(e)) if e.argument == "host"));
-        assert!(matches!(
-            block_on(lab.ipam.remove_host(name)),
-            Err(Error::Name(_))
-        ));
-        assert!(matches!(
-            block_on(lab.ipam.upgrade_host(name)),
-            Err(Error::Name(_))
-        ));
-        assert_eq!(lab.requests_since(&before), 0, "nothing was read");
-    }
-}
-
-#[test]
-fn a_failed_upgrade_of_one_affinity_does_not_stop_the_others() {
-    let lab = Lab::new(&["10.10.0.0/16"], &["host-a"]);
-    let blocks = ["10.10.0.0/26", "10.10.0.64/26", "10.10.0.128/26"];
-    for c in blocks {
-        lab.put::<AffinityKind>(
-            (host("host-a"), cidr(c)),
-            Affinity {
-                state: AffinityState::Confirmed,
-                indexed: false,
-            },
-        );
-    }
-    lab.faulty.fail_once(
-        row_name::<AffinityKind>(&(host("host-a"), cidr(blocks[0]))),
-        StoreError::Invalid("no".into()),
-    );
-    assert_eq!(
-        block_on(lab.ipam.upgrade_host("host-a")),
-        Err(Error::Store(StoreError::Invalid("no".into())))
-    );
-    let indexed = || {
-        lab.store
-            .rows::<AffinityKind>()
-            .iter()
-            .filter(|r| r.value.indexed)
-            .count()
-    };
-    assert_eq!(indexed(), 2);
-    assert_eq!(
-        (block_on(lab.ipam.upgrade_host("host-a")), indexed()),
-        (Ok(1), 3),
-        "the next call upgrades the rest"
-    );
-}
-
-#[test]
-fn upgrades_only_the_affinities_of_the_host_and_only_once() {
-    let lab = Lab::new(&["10.10.0.0/16"], &["host-a", "host-b"]);
-    for (h, c) in [
-        ("host-a", "10.10.0.0/26"),
-        ("host-a", "10.10.0.64/26"),
-        ("host-b", "10.10.1.0/26"),
-    ] {
-        lab.put::<AffinityKind>(
-            (host(h), cidr(c)),
-            Affinity {
-                state: AffinityState::Confirmed,
-                indexed: false,
-            },
-        );
-    }
-    assert_eq!(block_on(lab.ipam.upgrade_host("host-a")), Ok(2));
-    let indexed: Vec<bool> = lab
-        .store
-        .rows::<AffinityKind>()
-        .iter()
-        .map(|r| r.value.indexed)
-        .collect();
-    assert_eq!(indexed, [true, true, false]);
-    let before = lab.store.requests();
-    assert_eq!(block_on(lab.ipam.upgrade_host("host-a")), Ok(0));
-    assert_eq!(lab.requests_since(&before), 1, "one list, no write");
 }
 
 #[test]
