@@ -11,9 +11,9 @@
   noticed_by: {seed: Used, operations: [Release, Reuse]}
   changes:
     - file: ipam/src/release.rs
-      old: '«block.release(&options, round_up(now), self.frees_after(config))?»'
+      old: '«block.release(options, round_up(now), self.frees_after(config))?»'
       new: |-
-        let mut options = options.clone();
+        let mut options = options.to_vec();
         options.iter_mut().for_each(|option| option.seq = None);
         block.release(&options, round_up(now), self.frees_after(config))?
 
@@ -22,13 +22,13 @@
   noticed_by: {seed: Used, operations: [AssignA, AssignB]}
   changes:
     - file: ipam/src/assign/family/take.rs
-      old: 'if «!self.count_more(assignment, cidr, n, counted).await?» {'
+      old: 'if «!self.raise_count(assignment, cidr, n, counted).await?» {'
       new: 'false'
     - file: ipam/src/assign/family/take.rs
-      old: '«counted.took(if handle.is_some() { n } else { 0 })»;'
+      old: '«counted.record_allocated(if handle.is_some() { n } else { 0 })»;'
       new: |-
-        drop(self.count_more(assignment, cidr, n, counted).await);
-        counted.took(if handle.is_some() { n } else { 0 })
+        drop(self.raise_count(assignment, cidr, n, counted).await);
+        counted.record_allocated(if handle.is_some() { n } else { 0 })
 
 # The count of an existing handle is not raised.
 - name: CountOnce
@@ -37,24 +37,24 @@
     - file: ipam/src/assign/family/take.rs
       old: |-
         «self.increment_handle(
-            handle, cidr, taken as i64 - counted.n(), assignment.args.max_per_handle, counted,
+            handle, cidr, taken as i64 - counted.unallocated(), assignment.args.max_per_handle, counted,
         ).await»
       new: |-
-        let (more, limit) = (taken as i64 - counted.n(), assignment.args.max_per_handle);
+        let (more, limit) = (taken as i64 - counted.unallocated(), assignment.args.max_per_handle);
         match self.increment_handle(handle, cidr, more, limit, counted).await {
             Ok(()) => break,
             failed => failed,
         }
     - file: ipam/src/handles.rs
-      old: 'match «made» {'
-      new: 'match made { Err(StoreError::Exists) => return Ok(()), made => made }'
+      old: 'match «created» {'
+      new: 'match created { Err(StoreError::Exists) => return Ok(()), other => other }'
 
 # The addresses of the second family count as counted although the handle existed already.
 - name: CountSecondOnce
   noticed_by: {seed: Dual, operations: [AssignBoth, AssignA]}
   changes:
     - file: ipam/src/handles.rs
-      old: 'if let Some(row) = there.await? { «counted.add(n, row)»;'
+      old: 'if let Some(row) = raised.await? { «counted.add(n, row)»;'
       new: |-
         if let Some(second) = &mut counted.second {
             second.row = Some(row.clone());
@@ -97,10 +97,10 @@
     - file: ipam/src/assign/family/take.rs
       old: 'Err(e @ StoreError::Unavailable(_)) => { «assignment.result.unknown.extend(taken)»;'
       new: |-
-        counted.took(if handle.is_some() { n } else { 0 });
+        counted.record_allocated(if handle.is_some() { n } else { 0 });
         assignment.result.ips.extend(taken);
         assignment.last_block = None;
-        return Ok(BlockAttempt::Some)
+        return Ok(BlockAttempt::Finished)
 
 # After a conflict, the old decision is written again without calling the closure.
 - name: WriteOldDecision
@@ -134,8 +134,8 @@
 - name: DropCounts
   noticed_by: {seed: Used, operations: [AssignMore, ReleaseHandle]}
   changes:
-    - file: ipam/src/release.rs
-      old: 'let n = «released.len() as i64»;'
+    - file: ipam/src/release/by_handle.rs
+      old: 'let n = «released.ips.len() as i64»;'
       new: 'row.value.blocks[&cidr]'
 
 # A change of ownership does not check the current owner of the address.
@@ -143,18 +143,18 @@
   noticed_by: {seed: Used, operations: [Reuse, Move]}
   changes:
     - file: ipam/src/owners.rs
-      old: 'movable(«&block»)'
+      old: 'plan_move(«&block»,'
       new: '&collected'
 
 # A release by handle also releases the addresses of other handles.
 - name: ReleaseOthers
   noticed_by: {seed: Used, operations: [AssignA, ReleaseHandle]}
   changes:
-    - file: ipam/src/release.rs
-      old: '«block.release_by_handle(handle, None, now, self.frees_after(&config))»'
+    - file: ipam/src/release/by_handle.rs
+      old: '«block.release_by_handle(handle, None, now, self.frees_after(config))»'
       new: |-
         let handles = row.value.attributes.iter().filter_map(|entry| entry.handle.as_deref());
-        let cooldown = self.frees_after(&config);
+        let cooldown = self.frees_after(config);
         let mut released = block.release_by_handle(handle, None, now, cooldown);
         for other in handles {
             released.extend(block.release_by_handle(&HandleId::new(other), None, now, cooldown));
@@ -260,7 +260,7 @@
   noticed_by: {seed: Free, operations: [AssignB, ReleaseHost]}
   changes:
     - file: ipam/src/affinity.rs
-      old: 'let own = |of: &Owner, _| «*of == owner»;'
+      old: 'let own = |holder: &Owner, _| «*holder == owner»;'
       new: 'true'
 
 # The release of an affinity does not check whether the block is empty.
@@ -276,9 +276,9 @@
   noticed_by: {seed: BadBlock, operations: [ReleaseHost, AssignA]}
   changes:
     - file: ipam/src/affinity.rs
-      old: '«self.release_all(held, must_be_empty).await?»; Ok(HostRelease'
+      old: '«self.release_all(holdings, must_be_empty).await?»; Ok(HostRelease'
       new: |-
-        let mut blocks = self.release_all(held, must_be_empty).await?;
+        let mut blocks = self.release_all(holdings, must_be_empty).await?;
         blocks.retain(|(_, result)| result.is_ok());
         blocks
 
@@ -391,7 +391,7 @@
   changes:
     - file: controller/src/state/ledger.rs
       old: |-
-        .get(&slot.ordinal).filter(|e| «e.seq == slot.seq && e.entry == slot.entry»); let again
+        .get(&slot.ordinal).filter(|e| «e.seq == slot.seq && e.entry == slot.entry»); let has_new_pod
       new: 'true'
 
 # The block of a leak is not checked again at the end of the grace period.

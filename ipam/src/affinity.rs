@@ -66,15 +66,15 @@ impl HostRelease {
 }
 
 /// Affinities and blocks to release.
-struct Held {
+struct Holdings {
     /// By owner and block. `None` stands for a block without an affinity.
-    held: BTreeMap<(Owner, BlockCidr), Option<Row<AffinityKind>>>,
+    affinities: BTreeMap<(Owner, BlockCidr), Option<Row<AffinityKind>>>,
     /// All blocks, as read after the affinities.
     blocks: BlockIndex,
 }
 
-/// Result for one block of an owner.
-type Released = ((Owner, BlockCidr), Result<AffinityRelease, Error>);
+/// Result of the release for each block.
+type BlockResults = Vec<(BlockCidr, Result<AffinityRelease, Error>)>;
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Releases the affinity of one block: marks the affinity as `pendingDeletion`, deletes the
@@ -121,7 +121,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             return Err(Error::Conflict);
         }
         let Some(block) = block else {
-            return self.drop_row(row, AffinityRelease::Row).await;
+            return self.delete_affinity(row, AffinityRelease::Row).await;
         };
         let mut collected = block.value.clone();
         collected.collect(self.clock.now(), self.frees_after(config));
@@ -129,7 +129,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         // to it.
         let leftover = block.value.affinity.is_none() && row.is_some() && collected.is_empty();
         if !leftover && block.value.affinity.as_deref() != Some(owner.to_string().as_str()) {
-            return self.drop_row(row, AffinityRelease::NotOurs).await;
+            return self.delete_affinity(row, AffinityRelease::NotOurs).await;
         }
         if conditions.seq.is_some_and(|seq| seq != block.value.seq)
             || (conditions.row.is_some() && !leftover)
@@ -140,7 +140,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             return Err(Error::NotEmpty(block.key));
         }
         let marked = match &row {
-            Some(row) => match self.mark(row.clone()).await {
+            Some(row) => match self.mark_pending_deletion(row.clone()).await {
                 Err(e) if e.class() == ErrorClass::UnknownOutcome => {
                     self.unmark_if_marked(owner, row).await;
                     return Err(e);
@@ -149,9 +149,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             },
             None => None,
         };
-        match self.disown(block, collected).await {
+        match self.delete_or_disown_block(block, collected).await {
             Ok(done) => {
-                self.drop_row(marked, done).await?;
+                self.delete_affinity(marked, done).await?;
                 Ok(done)
             }
             Err(e) => {
@@ -194,7 +194,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
     }
 
-    async fn mark(&self, row: Row<AffinityKind>) -> Result<Row<AffinityKind>, Error> {
+    async fn mark_pending_deletion(
+        &self,
+        row: Row<AffinityKind>,
+    ) -> Result<Row<AffinityKind>, Error> {
         if row.value.state == AffinityState::PendingDeletion {
             return Ok(row);
         }
@@ -204,10 +207,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         };
         Table::<AffinityKind>::update(&self.store, Row { value, ..row })
             .await
-            .map_err(Error::of_race)
+            .map_err(Error::from_conditional_write_error)
     }
 
-    async fn disown(
+    async fn delete_or_disown_block(
         &self,
         row: Row<BlockKind>,
         collected: Block,
@@ -215,7 +218,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if collected.is_empty() {
             return match Table::<BlockKind>::delete(&self.store, &row).await {
                 Ok(()) | Err(StoreError::Absent) => Ok(AffinityRelease::Block),
-                Err(e) => Err(Error::of_race(e)),
+                Err(e) => Err(Error::from_conditional_write_error(e)),
             };
         }
         let value = Block {
@@ -226,11 +229,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         };
         Table::<BlockKind>::update(&self.store, Row { value, ..row })
             .await
-            .map_err(Error::of_race)?;
+            .map_err(Error::from_conditional_write_error)?;
         Ok(AffinityRelease::Ownership)
     }
 
-    async fn drop_row(
+    async fn delete_affinity(
         &self,
         row: Option<Row<AffinityKind>>,
         done: AffinityRelease,
@@ -244,7 +247,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         };
         match Table::<AffinityKind>::delete(&self.store, &row).await {
             Ok(()) | Err(StoreError::Absent) => Ok(done),
-            Err(e) => Err(Error::of_race(e)),
+            Err(e) => Err(Error::from_conditional_write_error(e)),
         }
     }
 
@@ -271,44 +274,43 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         check_host(host)?;
         let owner = Owner::Host(host.into());
         let Listing { rows, undecodable } = self.affinities_of_host(host).await?;
-        let own = |of: &Owner, _| *of == owner;
-        let held = self.held(rows, own).await?;
-        let blocks = self.release_all(held, must_be_empty).await?;
+        let own = |holder: &Owner, _| *holder == owner;
+        let holdings = self.read_holdings(rows, own).await?;
+        let blocks = self.release_all(holdings, must_be_empty).await?;
         Ok(HostRelease {
-            blocks: blocks
-                .into_iter()
-                .map(|((_, cidr), done)| (cidr, done))
-                .collect(),
+            blocks,
             undecodable,
         })
     }
 
     /// Adds the blocks whose owner is `wanted` to the affinities in `rows`.
-    async fn held(
+    async fn read_holdings(
         &self,
         rows: Vec<Row<AffinityKind>>,
         wanted: impl Fn(&Owner, BlockCidr) -> bool,
-    ) -> Result<Held, Error> {
+    ) -> Result<Holdings, Error> {
         let blocks: BlockIndex = self.list::<BlockKind>((), Freshness::Latest).await?.into();
-        let mut held: BTreeMap<_, _> = rows
+        let mut affinities: BTreeMap<_, _> = rows
             .into_iter()
             .map(|row| (row.key.clone(), Some(row)))
             .collect();
         for block in blocks.rows() {
-            if let Some(owner) = block.value.owner().filter(|owner| wanted(owner, block.key)) {
-                held.entry((owner, block.key)).or_default();
+            if let Some(owner) = block.value.owner()
+                && wanted(&owner, block.key)
+            {
+                affinities.entry((owner, block.key)).or_default();
             }
         }
-        Ok(Held { held, blocks })
+        Ok(Holdings { affinities, blocks })
     }
 
     /// Releases these affinities and blocks, several at once, and returns the result of each.
     async fn release_all(
         &self,
-        Held { held, blocks }: Held,
+        Holdings { affinities, blocks }: Holdings,
         must_be_empty: bool,
-    ) -> Result<Vec<Released>, Error> {
-        if held.is_empty() {
+    ) -> Result<BlockResults, Error> {
+        if affinities.is_empty() {
             return Ok(Vec::new());
         }
         let config = &self.get_config().await?;
@@ -317,27 +319,32 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             must_be_empty,
             ..ReleaseConditions::default()
         };
-        let works = held.into_iter().map(|((owner, cidr), row)| async move {
-            let block = blocks.get(cidr).cloned();
-            // Blocks and affinities that cannot be decoded are not in the lists as rows: reading
-            // them gives the error.
-            let known = block.is_some() || (!blocks.has(cidr) && blocks.unplaced().is_none());
-            let first = if known && row.is_some() {
-                self.release_read_affinity(config, &owner, conditions, row, block)
-                    .await
-            } else {
-                Err(Error::Conflict)
-            };
-            let done = match first {
-                Err(Error::Conflict) => {
-                    self.release_affinity_with_retries(&owner, cidr, must_be_empty)
+        let releases = affinities
+            .into_iter()
+            .map(|((owner, cidr), row)| async move {
+                let block = blocks.get(cidr).cloned();
+                // Blocks and affinities that cannot be decoded are not in the lists as rows:
+                // reading them gives the error.
+                let known = block.is_some() || (!blocks.has(cidr) && blocks.unplaced().is_none());
+                let first = if known && row.is_some() {
+                    self.release_read_affinity(config, &owner, conditions, row, block)
                         .await
-                }
-                done => done,
-            };
-            ((owner, cidr), done)
-        });
-        Ok(stream::iter(works).buffered(self.in_flight).collect().await)
+                } else {
+                    Err(Error::Conflict)
+                };
+                let done = match first {
+                    Err(Error::Conflict) => {
+                        self.release_affinity_with_retries(&owner, cidr, must_be_empty)
+                            .await
+                    }
+                    done => done,
+                };
+                (cidr, done)
+            });
+        Ok(stream::iter(releases)
+            .buffered(self.in_flight)
+            .collect()
+            .await)
     }
 
     /// Lists all affinities of a host in any state, with or without index labels, and those that
@@ -348,14 +355,20 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     pub async fn affinities_of_host(&self, host: &str) -> Result<Listing<AffinityKind>, Error> {
         check_host(host)?;
         let owner = Owner::Host(host.into());
-        let (Listing { mut rows, .. }, plain) = futures::try_join!(
-            self.affinities(AffinitySelection::Of(owner.clone())),
+        let (indexed, unindexed) = futures::try_join!(
+            self.list_affinities(AffinitySelection::Of(owner.clone())),
             // This list contains all undecodable affinities: their labels prove nothing.
-            self.affinities(AffinitySelection::NotIndexed),
+            self.list_affinities(AffinitySelection::NotIndexed),
         )?;
-        rows.extend(plain.rows.into_iter().filter(|r| *r.owner() == owner));
+        let mut rows = indexed.rows;
+        rows.extend(
+            unindexed
+                .rows
+                .into_iter()
+                .filter(|row| *row.owner() == owner),
+        );
         let mut undecodable = Vec::new();
-        for object in plain.undecodable {
+        for object in unindexed.undecodable {
             if self.may_belong_to(&object, &owner).await {
                 undecodable.push(object);
             }
@@ -374,7 +387,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         other.is_none_or(|other| other == *owner)
     }
 
-    async fn affinities(&self, select: AffinitySelection) -> Result<Listing<AffinityKind>, Error> {
+    async fn list_affinities(
+        &self,
+        select: AffinitySelection,
+    ) -> Result<Listing<AffinityKind>, Error> {
         self.list(select, Freshness::Latest).await
     }
 

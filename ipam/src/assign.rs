@@ -10,7 +10,6 @@ mod undo;
 use self::family::FamilyHandover;
 pub(crate) use self::family::SharedCounts;
 pub use self::reads::AssignmentSnapshot;
-use self::request::at;
 pub use self::request::{
     AssignIp, Assigned, AutoAssign, DEFAULT_MAX_BLOCKS, EnsureBlock, EnsuredBlocks,
     FamilyAssignment, LOAD_BALANCER, MAX_ADDRESSES, MIN_CLAIM_AGE,
@@ -39,9 +38,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let handle = args.handle.as_deref().unwrap_or_default();
         let count_error = handover.count_error;
         let families = || [&out.v4, &out.v6].into_iter().flatten();
-        let holds = families().any(|result| !result.ips.is_empty() || !result.unknown.is_empty());
+        let may_hold_addresses =
+            families().any(|result| !result.ips.is_empty() || !result.unknown.is_empty());
         if let Some(why) = families().find_map(|result| result.stopped.clone())
-            && !holds
+            && !may_hold_addresses
         {
             return Err(why.with_count_error(handle, count_error));
         }
@@ -54,20 +54,20 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     async fn assign_families(&self, args: &AutoAssign, handover: &mut FamilyHandover) -> Assigned {
         let mut out = Assigned::default();
         for (family, slot) in [(Family::V4, &mut out.v4), (Family::V6, &mut out.v6)] {
-            if args.num[at(family)] == 0 {
+            if args.num[family] == 0 {
                 continue;
             }
             let result = match self.assign_family(args, family, handover).await {
                 Ok(result) => result,
                 Err(e) => FamilyAssignment {
-                    requested: args.num[at(family)],
+                    requested: args.num[family],
                     stopped: Some(e),
                     ..FamilyAssignment::default()
                 },
             };
             // A call without its IPv4 addresses takes none of IPv6, so that concurrent calls for the
             // last addresses cannot each prevent the other.
-            let ends = result.stopped.is_some() || args.all_or_nothing && !result.is_met();
+            let ends = result.stopped.is_some() || (args.all_or_nothing && !result.is_met());
             *slot = Some(result);
             if ends {
                 break;

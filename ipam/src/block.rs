@@ -4,6 +4,7 @@
 //! the current time.
 
 mod facts;
+mod prospect;
 mod release;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,8 @@ use crate::error::ErrorClass;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::row::Extra;
 
+use self::prospect::is_over;
+pub(crate) use self::prospect::{Availability, Prospect};
 pub use self::release::{BlockRelease, HandleCheck, ReleaseOption, Released, Stale};
 
 /// An entry in the attribute list of a block: the handle and the owners of one or more addresses.
@@ -191,8 +194,9 @@ impl Block {
                 ..Attribute::default()
             });
             block.unallocated = (r.first..size - r.last).collect();
-            let kept = (0..r.first).chain(size - r.last..size);
-            kept.for_each(|o| block.allocations[o as usize] = Some(0));
+            for ordinal in (0..r.first).chain(size - r.last..size) {
+                block.allocations[ordinal as usize] = Some(0);
+            }
         }
         Ok(block)
     }
@@ -293,48 +297,6 @@ impl Block {
             .count() as u32
     }
 
-    /// Returns what [`Self::collect`] would leave: whether an address that is not reserved can be
-    /// assigned, and whether the block is [empty](Self::is_empty). Unlike `collect`, this copies
-    /// nothing.
-    pub(crate) fn availability(
-        &self,
-        now: Time,
-        cooldown: Option<TimeDelta>,
-        reserved: &Ranges,
-    ) -> Availability {
-        self.prospect(reserved).at(now, cooldown)
-    }
-
-    /// Returns when the block has an address to assign that is not reserved, and when it is
-    /// [empty](Self::is_empty), provided that nothing but the end of cooldowns changes it.
-    pub(crate) fn prospect(&self, reserved: &Ranges) -> Prospect {
-        let free = |o: u32| self.cidr.ip(o).is_some_and(|ip| !reserved.contains(ip));
-        let freed = |index: u32| {
-            let entry = self.attributes.get(index as usize);
-            let since = entry.and_then(|a| a.released_at);
-            since.map_or(Moment::Never, Moment::AfterCooldown)
-        };
-        let room = if self.may_assign().is_err() {
-            Moment::Never
-        } else if self.unallocated.iter().any(|o| free(*o)) {
-            Moment::Now
-        } else {
-            let cooling = (0u32..).zip(&self.allocations);
-            let cooling = cooling.filter_map(|(o, index)| Some((o, freed((*index)?))));
-            let cooling = cooling.filter(|(o, at)| *at != Moment::Never && free(*o));
-            cooling.map(|(_, at)| at).min().unwrap_or(Moment::Never)
-        };
-        let allocated = self.allocations.iter().flatten();
-        let emptied = allocated.map(|index| match self.attributes.get(*index as usize) {
-            Some(entry) if entry.is_host_reserved() => Moment::Now,
-            _ => freed(*index),
-        });
-        Prospect {
-            room,
-            empty: emptied.max().unwrap_or(Moment::Now),
-        }
-    }
-
     /// Returns the number of reserved addresses, whether allocated or not.
     pub fn reserved(&self, reserved: &Ranges) -> u32 {
         reserved.count_in(self.cidr.net()) as u32
@@ -381,7 +343,7 @@ impl Block {
         if taken.is_empty() {
             return Ok(Vec::new());
         }
-        let index = self.find_or_add(owned_by(handle, attrs));
+        let index = self.find_or_add_entry(owned_by(handle, attrs));
         self.unallocated = left;
         for &o in &taken {
             self.allocations[o as usize] = Some(index);
@@ -412,7 +374,7 @@ impl Block {
             return Err(BlockError::AlreadyAssigned(ip));
         }
         self.may_assign()?;
-        let index = self.find_or_add(owned_by(handle, attrs));
+        let index = self.find_or_add_entry(owned_by(handle, attrs));
         self.allocations[ordinal as usize] = Some(index);
         self.unallocated.retain(|o| *o != ordinal);
         self.seqs.insert(ordinal, self.seq);
@@ -440,7 +402,7 @@ impl Block {
             self.unallocated.push(*o);
             self.seqs.remove(o);
         }
-        self.prune() || !free.is_empty()
+        self.remove_unused_entries() || !free.is_empty()
     }
 
     /// Returns the time of the earliest release among the addresses in their cooldown.
@@ -456,9 +418,9 @@ impl Block {
     pub fn update_ownership(&mut self, ip: IpAddr, to: Attribute) -> Result<(), BlockError> {
         self.attributes_of(ip)?;
         let ordinal = self.ordinal(ip)?;
-        let index = self.find_or_add(to);
+        let index = self.find_or_add_entry(to);
         self.allocations[ordinal as usize] = Some(index);
-        self.prune();
+        self.remove_unused_entries();
         Ok(())
     }
 
@@ -478,7 +440,7 @@ impl Block {
         }
     }
 
-    fn find_or_add(&mut self, wanted: Attribute) -> u32 {
+    fn find_or_add_entry(&mut self, wanted: Attribute) -> u32 {
         let found = self.attributes.iter().position(|a| *a == wanted);
         found.unwrap_or_else(|| {
             self.attributes.push(wanted);
@@ -486,83 +448,33 @@ impl Block {
         }) as u32
     }
 
-    fn cool(&mut self, ordinals: &[u32], now: Time) {
+    fn start_cooldown(&mut self, ordinals: &[u32], now: Time) {
         self.attributes.push(Attribute {
             released_at: Some(now),
             ..Attribute::default()
         });
         let index = self.attributes.len() as u32 - 1;
-        ordinals
-            .iter()
-            .for_each(|o| self.allocations[*o as usize] = Some(index));
+        for ordinal in ordinals {
+            self.allocations[*ordinal as usize] = Some(index);
+        }
     }
 
     /// Removes attribute entries that no address uses, and renumbers the others. Returns whether
     /// any entry was removed.
-    fn prune(&mut self) -> bool {
+    fn remove_unused_entries(&mut self) -> bool {
         let used: BTreeSet<u32> = self.allocations.iter().flatten().copied().collect();
         if used.len() >= self.attributes.len() {
             return false;
         }
-        let number: BTreeMap<u32, u32> = used.iter().copied().zip(0..).collect();
-        let mut index = 0..;
+        let new_index: BTreeMap<u32, u32> = used.iter().copied().zip(0..).collect();
+        let mut indexes = 0..;
         self.attributes
-            .retain(|_| index.next().is_some_and(|i| used.contains(&i)));
-        self.allocations
-            .iter_mut()
-            .flatten()
-            .for_each(|i| *i = number[i]);
+            .retain(|_| indexes.next().is_some_and(|i| used.contains(&i)));
+        for index in self.allocations.iter_mut().flatten() {
+            *index = new_index[index];
+        }
         true
     }
-}
-
-/// When a block changes without being written. Earlier moments are less than later ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Moment {
-    Now,
-    /// When the cooldown of an address that was released at this time is over
-    AfterCooldown(Time),
-    Never,
-}
-
-/// When a block has room, and when it is empty.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Prospect {
-    room: Moment,
-    empty: Moment,
-}
-
-impl Prospect {
-    /// Returns whether the block has room now, or will have some after a cooldown.
-    pub(crate) fn may_have_room(self) -> bool {
-        self.room != Moment::Never
-    }
-
-    /// Returns whether the block has room, and whether it is empty.
-    pub(crate) fn at(self, now: Time, cooldown: Option<TimeDelta>) -> Availability {
-        let reached = |moment| match moment {
-            Moment::Now => true,
-            Moment::AfterCooldown(since) => is_over(since, now, cooldown),
-            Moment::Never => false,
-        };
-        Availability {
-            has_room: reached(self.room),
-            is_empty: reached(self.empty),
-        }
-    }
-}
-
-/// State of a block after the addresses whose cooldown has ended are freed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Availability {
-    /// Whether an address that is not reserved can be assigned.
-    pub(crate) has_room: bool,
-    pub(crate) is_empty: bool,
-}
-
-/// Returns whether a cooldown that began at `since` is over; never without a cooldown.
-fn is_over(since: Time, now: Time, cooldown: Option<TimeDelta>) -> bool {
-    cooldown.is_some_and(|cooldown| cooldown <= TimeDelta::zero() || now - since >= cooldown)
 }
 
 fn owned_by(handle: Option<&str>, attrs: &Attrs) -> Attribute {

@@ -23,15 +23,34 @@ pub(crate) struct BlockIndex {
     /// current, because a simulation changes thousands of blocks.
     occupied: OnceLock<Ranges>,
     by_owner: OnceLock<BTreeMap<Owner, Vec<BlockCidr>>>,
-    /// With the reserved addresses for which it was computed.
-    with_room: OnceLock<(Ranges, Vec<WithRoom>)>,
+    with_room: OnceLock<RoomIndex>,
 }
 
-type WithRoom = (Arc<Row<BlockKind>>, Prospect);
+/// The blocks that have addresses to assign, or will have some after a cooldown.
+#[derive(Clone, Debug)]
+struct RoomIndex {
+    /// The reserved addresses for which `blocks` was computed.
+    reserved: Ranges,
+    /// In the order of their CIDRs.
+    blocks: Vec<BlockWithRoom>,
+}
 
-fn with_room(row: &Arc<Row<BlockKind>>, reserved: &Ranges) -> Option<WithRoom> {
-    let prospect = row.value.prospect(reserved);
-    prospect.may_have_room().then(|| (row.clone(), prospect))
+/// A block that has addresses to assign, or will have some after a cooldown.
+#[derive(Clone, Debug)]
+pub(crate) struct BlockWithRoom {
+    pub(crate) row: Arc<Row<BlockKind>>,
+    pub(crate) prospect: Prospect,
+}
+
+impl BlockWithRoom {
+    /// Returns `None` if no end of a cooldown gives the block room.
+    fn new(row: &Arc<Row<BlockKind>>, reserved: &Ranges) -> Option<Self> {
+        let prospect = row.value.prospect(reserved);
+        prospect.may_have_room().then(|| Self {
+            row: row.clone(),
+            prospect,
+        })
+    }
 }
 
 impl From<Listing<BlockKind>> for BlockIndex {
@@ -43,7 +62,9 @@ impl From<Listing<BlockKind>> for BlockIndex {
                 None => index.unplaced = Some(object.to_string()),
             }
         }
-        listing.rows.into_iter().for_each(|row| index.put(row));
+        for row in listing.rows {
+            index.put(row);
+        }
         index
     }
 }
@@ -83,12 +104,12 @@ impl BlockIndex {
                 blocks.insert(blocks.partition_point(|other| *other < cidr), cidr);
             }
         }
-        if let Some((reserved, blocks)) = self.with_room.get_mut() {
-            let place = match blocks.binary_search_by_key(&cidr, |(row, _)| row.key) {
+        if let Some(RoomIndex { reserved, blocks }) = self.with_room.get_mut() {
+            let place = match blocks.binary_search_by_key(&cidr, |block| block.row.key) {
                 Ok(at) => at..at + 1,
                 Err(at) => at..at,
             };
-            blocks.splice(place, with_room(&row, reserved));
+            blocks.splice(place, BlockWithRoom::new(&row, reserved));
         }
     }
 
@@ -124,18 +145,19 @@ impl BlockIndex {
     /// Returns the blocks that have an address in common with `net`.
     pub(crate) fn overlapping(&self, net: IpNet) -> impl Iterator<Item = BlockCidr> + '_ {
         let widest = net.max_prefix_len() - BlockCidr::MAX_HOST_BITS;
-        let wider = (widest..net.prefix_len())
-            .filter_map(move |prefix| BlockCidr::new(IpNet::new(net.network(), prefix).ok()?).ok())
+        let block_at = move |prefix| {
+            let net = IpNet::new(net.network(), prefix).ok()?;
+            BlockCidr::new(net).ok()
+        };
+        let around = (widest..net.prefix_len())
+            .filter_map(block_at)
             .filter(|cidr| self.has(*cidr));
-        let first = IpNet::new(net.network(), net.prefix_len().max(widest))
-            .ok()
-            .and_then(|net| BlockCidr::new(net).ok());
-        let inside = first
-            .map(|first| self.blocks.range(first..).map(|(cidr, _)| *cidr))
+        let inside = block_at(net.prefix_len().max(widest))
             .into_iter()
-            .flatten()
+            .flat_map(|first| self.blocks.range(first..))
+            .map(|(cidr, _)| *cidr)
             .take_while(move |cidr| net.contains(&cidr.net()));
-        wider.chain(inside)
+        around.chain(inside)
     }
 
     /// Returns whether there is a block with this CIDR that overlaps no other block.
@@ -184,13 +206,17 @@ impl BlockIndex {
 
     /// Returns the blocks that have addresses to assign, or will have some after a cooldown.
     /// `reserved` must always be what was read together with the blocks.
-    pub(crate) fn with_room(&self, reserved: &Ranges) -> &[WithRoom] {
-        let (_, blocks) = self.with_room.get_or_init(|| {
+    pub(crate) fn with_room(&self, reserved: &Ranges) -> &[BlockWithRoom] {
+        let index = self.with_room.get_or_init(|| {
             let rows = self.blocks.values().flatten();
-            let blocks = rows.filter_map(|row| with_room(row, reserved));
-            (reserved.clone(), blocks.collect())
+            RoomIndex {
+                reserved: reserved.clone(),
+                blocks: rows
+                    .filter_map(|row| BlockWithRoom::new(row, reserved))
+                    .collect(),
+            }
         });
-        blocks
+        &index.blocks
     }
 }
 
@@ -201,61 +227,61 @@ mod tests {
     use super::*;
 
     proptest! {
-            #[test]
-            fn results_that_are_kept_current_equal_new_ones(
-                changes in prop::collection::vec((0u32..16, 30u8..=32, 0usize..3, any::<bool>()), 0..24),
-            ) {
-                let owners = ["a", "b"].map(|name| Owner::Host(name.into()));
-                let reserved = Ranges::from_iter("10.0.0.4/30".parse::<IpNet>());
-                let results = |index: &BlockIndex| {
-                    let room = index.with_room(&reserved).iter().map(|(row, _)| row.clone());
-                    let owned = owners.each_ref().map(|owner| index.blocks_of(owner).to_vec());
-                    (index.occupied().clone(), owned, room.collect::<Vec<_>>())
-                };
-                let mut index = BlockIndex::default();
-                for (at, prefix, owner, is_full) in changes {
-                    let net: IpNet = format!("10.0.0.{at}/{prefix}").parse().expect("a CIDR");
-                    let key = BlockCidr::new(net.trunc()).expect("small");
-                    let mut value = crate::Block::new(key, None, 0).expect("fits");
-                    value.affinity = owners.get(owner).map(ToString::to_string);
-                    value.unallocated.retain(|_| !is_full);
-    let revision = crate::Revision("1".into());
-    let uid = crate::Uid("1".into());
-                    index.put(Row { key, value, revision, uid, extra: crate::Extra::NONE });
-                    let new = BlockIndex { blocks: index.blocks.clone(), ..BlockIndex::default() };
-                    prop_assert_eq!(results(&index), results(&new));
-                }
-            }
-
-            /// Compared with a search through all blocks.
-            #[test]
-            fn finds_overlapping_blocks(
-                blocks in prop::collection::btree_set((0u32..64, 26u8..=32), 0..8),
-                (at, prefix) in (0u32..64, 24u8..=32),
-            ) {
-                let net = |at: u32, prefix| {
-                    IpNet::new(std::net::Ipv4Addr::from(0x0a00_0000 + at).into(), prefix)
-                        .expect("a prefix")
-                        .trunc()
-                };
-                let cidrs: Vec<BlockCidr> = blocks
-                    .into_iter()
-                    .map(|(at, prefix)| BlockCidr::new(net(at, prefix)).expect("small"))
-                    .collect();
-                let index = BlockIndex {
-                    blocks: cidrs.iter().map(|cidr| (*cidr, None)).collect(),
-                    ..BlockIndex::default()
-                };
-                let wanted = net(at, prefix);
-                let mut found: Vec<_> = index.overlapping(wanted).collect();
-                found.sort_unstable();
-                let slow: Vec<_> = index
-                    .blocks
-                    .keys()
-                    .copied()
-                    .filter(|cidr| ipam_accounting::set::overlap(cidr.net(), wanted))
-                    .collect();
-                prop_assert_eq!(found, slow);
+        #[test]
+        fn results_that_are_kept_current_equal_new_ones(
+            changes in prop::collection::vec((0u32..16, 30u8..=32, 0usize..3, any::<bool>()), 0..24),
+        ) {
+            let owners = ["a", "b"].map(|name| Owner::Host(name.into()));
+            let reserved = Ranges::from_iter("10.0.0.4/30".parse::<IpNet>());
+            let results = |index: &BlockIndex| {
+                let room = index.with_room(&reserved).iter().map(|block| block.row.clone());
+                let owned = owners.each_ref().map(|owner| index.blocks_of(owner).to_vec());
+                (index.occupied().clone(), owned, room.collect::<Vec<_>>())
+            };
+            let mut index = BlockIndex::default();
+            for (at, prefix, owner, is_full) in changes {
+                let net: IpNet = format!("10.0.0.{at}/{prefix}").parse().expect("a CIDR");
+                let key = BlockCidr::new(net.trunc()).expect("small");
+                let mut value = crate::Block::new(key, None, 0).expect("fits");
+                value.affinity = owners.get(owner).map(ToString::to_string);
+                value.unallocated.retain(|_| !is_full);
+                let revision = crate::Revision("1".into());
+                let uid = crate::Uid("1".into());
+                index.put(Row { key, value, revision, uid, extra: crate::Extra::NONE });
+                let new = BlockIndex { blocks: index.blocks.clone(), ..BlockIndex::default() };
+                prop_assert_eq!(results(&index), results(&new));
             }
         }
+
+        /// Compared with a search through all blocks.
+        #[test]
+        fn finds_overlapping_blocks(
+            blocks in prop::collection::btree_set((0u32..64, 26u8..=32), 0..8),
+            (at, prefix) in (0u32..64, 24u8..=32),
+        ) {
+            let net = |at: u32, prefix| {
+                IpNet::new(std::net::Ipv4Addr::from(0x0a00_0000 + at).into(), prefix)
+                    .expect("a prefix")
+                    .trunc()
+            };
+            let cidrs: Vec<BlockCidr> = blocks
+                .into_iter()
+                .map(|(at, prefix)| BlockCidr::new(net(at, prefix)).expect("small"))
+                .collect();
+            let index = BlockIndex {
+                blocks: cidrs.iter().map(|cidr| (*cidr, None)).collect(),
+                ..BlockIndex::default()
+            };
+            let wanted = net(at, prefix);
+            let mut found: Vec<_> = index.overlapping(wanted).collect();
+            found.sort_unstable();
+            let slow: Vec<_> = index
+                .blocks
+                .keys()
+                .copied()
+                .filter(|cidr| ipam_accounting::set::overlap(cidr.net(), wanted))
+                .collect();
+            prop_assert_eq!(found, slow);
+        }
+    }
 }

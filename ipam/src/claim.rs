@@ -53,7 +53,7 @@ impl From<ClaimError> for Error {
             ClaimError::Lost | ClaimError::Stale => Self::TooManyRetries,
             ClaimError::Reserve(why) => Self::InvalidArgument(why),
             ClaimError::Read(e) => Self::Store(e),
-            ClaimError::Write(e) => Self::of_write(e),
+            ClaimError::Write(e) => Self::from_write_error(e),
         }
     }
 }
@@ -67,10 +67,13 @@ impl From<CreateError> for ClaimError {
     }
 }
 
-fn stale(e: StoreError) -> ClaimError {
-    match e {
-        StoreError::Conflict | StoreError::Absent | StoreError::Exists => ClaimError::Stale,
-        other => ClaimError::Write(other),
+impl ClaimError {
+    /// Converts the error of a write. A lost race is [`Self::Stale`].
+    fn from_write_error(e: StoreError) -> Self {
+        match e {
+            StoreError::Conflict | StoreError::Absent | StoreError::Exists => Self::Stale,
+            other => Self::Write(other),
+        }
     }
 }
 
@@ -108,7 +111,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             }
             Err(e) => return Err(e.into()),
         };
-        Ok((self.confirm(row).await?, block))
+        let affinity = self.confirm(row).await?;
+        Ok(Claimed { affinity, block })
     }
 
     /// Returns the affinity of the owner in state pending, creating it if necessary. A confirmed
@@ -143,15 +147,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if confirmed(&row) && Table::<BlockKind>::get(&self.store, &cidr).await?.is_some() {
             return Ok(row);
         }
-        Table::<AffinityKind>::update(
-            &self.store,
-            Row {
-                value: pending,
-                ..row
-            },
-        )
-        .await
-        .map_err(stale)
+        let row = Row {
+            value: pending,
+            ..row
+        };
+        Table::<AffinityKind>::update(&self.store, row)
+            .await
+            .map_err(ClaimError::from_write_error)
     }
 
     async fn confirm(&self, row: Row<AffinityKind>) -> Result<Row<AffinityKind>, ClaimError> {
@@ -169,8 +171,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             // created the block. Rewriting an affinity that is already pending does not prevent
             // this, because the revision stays the same.
             Err(StoreError::Absent) => {
-                let block = Table::<BlockKind>::get(&self.store, &key.1).await?;
-                let block = block.filter(|b| b.value.belongs_to(&key.0));
+                let (owner, cidr) = &key;
+                let block = Table::<BlockKind>::get(&self.store, cidr).await?;
+                let block = block.filter(|b| b.value.belongs_to(owner));
                 let block = block.ok_or(ClaimError::Stale)?;
                 let pending = Affinity {
                     state: AffinityState::Pending,
@@ -183,7 +186,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                         let confirmed = Row { value, ..row };
                         Table::<AffinityKind>::update(&self.store, confirmed)
                             .await
-                            .map_err(stale)
+                            .map_err(ClaimError::from_write_error)
                     }
                     Err(e) => self.confirmed_by_another(&key, e).await,
                 }
@@ -203,7 +206,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let there = Table::<AffinityKind>::get(&self.store, key).await?;
         there
             .filter(|r| r.value.state == AffinityState::Confirmed)
-            .ok_or_else(|| stale(error))
+            .ok_or_else(|| ClaimError::from_write_error(error))
     }
 
     /// Increments the sequence number of a block and changes nothing else, so that concurrent
@@ -215,7 +218,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         };
         Table::<BlockKind>::update(&self.store, Row { value, ..row })
             .await
-            .map_err(stale)
+            .map_err(ClaimError::from_write_error)
     }
 
     /// Returns the block that an affinity of `owner` refers to. If the affinity is not confirmed,
@@ -282,7 +285,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             Owned::Usable(block) => {
                 let key = (owner.clone(), cidr);
                 let row = Table::<AffinityKind>::get(&self.store, &key).await?;
-                Ok(row.map(|row| (row, *block)))
+                Ok(row.map(|affinity| Claimed {
+                    affinity,
+                    block: *block,
+                }))
             }
             Owned::NoBlock | Owned::Stale => Ok(None),
         }
@@ -305,8 +311,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 }
 
-/// The confirmed affinity of a claimed block, and the block.
-pub(crate) type Claimed = (Row<AffinityKind>, Row<BlockKind>);
+/// A claimed block with its confirmed affinity.
+pub(crate) struct Claimed {
+    pub(crate) affinity: Row<AffinityKind>,
+    pub(crate) block: Row<BlockKind>,
+}
 
 /// Result of looking up the block of an affinity.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::net::IpAddr;
 
-use crate::block::Block;
+use crate::block::{Block, BlockError};
 use crate::clock::Clock;
 use crate::ids::BlockCidr;
 use crate::model::{BlockKind, Config};
@@ -40,15 +40,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             if !block.collect(self.clock.now(), self.frees_after(config)) {
                 return Ok(Change::Keep(Collected::default()));
             }
-            let ips = before
-                .into_iter()
-                .filter(|ip| {
-                    block
-                        .attributes_of(*ip)
-                        .is_err_and(|e| matches!(e, crate::block::BlockError::NotAssigned(_)))
-                })
-                .collect();
-            Ok(put_back(block, |block_deleted| Collected {
+            let is_free =
+                |ip: &IpAddr| matches!(block.attributes_of(*ip), Err(BlockError::NotAssigned(_)));
+            let ips = before.into_iter().filter(is_free).collect();
+            Ok(write_or_delete(block, |block_deleted| Collected {
                 ips,
                 block_deleted,
             }))
@@ -59,7 +54,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
 /// Decides how to store a changed block: with its next sequence number, or, if the block is empty
 /// and has no owner, by deleting it. `answer` receives whether the block is deleted.
-pub(crate) fn put_back<T>(mut block: Block, answer: impl FnOnce(bool) -> T) -> Change<Block, T> {
+pub(crate) fn write_or_delete<T>(
+    mut block: Block,
+    answer: impl FnOnce(bool) -> T,
+) -> Change<Block, T> {
     if block.affinity.is_none() && block.is_empty() {
         return Change::Delete(answer(true));
     }

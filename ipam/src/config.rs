@@ -26,13 +26,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Table::<ConfigKind>::update(&self.store, new)
                     .await
                     .map(drop)
-                    .map_err(Error::of_write)
+                    .map_err(Error::from_write_error)
             }
             None if *config == Config::default() => Ok(()),
             None => match create_over::<ConfigKind, _>(&self.store, &(), config.clone()).await {
                 Ok(_) => Ok(()),
                 Err(CreateError::Write(StoreError::Exists)) => Err(StoreError::Conflict.into()),
-                Err(CreateError::Write(e)) => Err(Error::of_write(e)),
+                Err(CreateError::Write(e)) => Err(Error::from_write_error(e)),
                 Err(CreateError::Read(e)) => Err(e.into()),
             },
         }

@@ -168,8 +168,8 @@ impl Error {
     }
 
     /// Converts the error of counting an address for `handle`.
-    pub(crate) fn of_count(handle: &str, e: ModifyError<CountError>) -> Self {
-        Self::of_modify(e, |e| match e {
+    pub(crate) fn from_count_error(handle: &str, e: ModifyError<CountError>) -> Self {
+        Self::from_modify_error(e, |e| match e {
             CountError::Full => Self::HandleFull(handle.into()),
             CountError::Foreign(other) => Self::ForeignHandle(handle.into(), other),
         })
@@ -183,7 +183,7 @@ impl Error {
         }
     }
 
-    fn of_modify<E>(e: ModifyError<E>, own: impl FnOnce(E) -> Self) -> Self {
+    fn from_modify_error<E>(e: ModifyError<E>, own: impl FnOnce(E) -> Self) -> Self {
         match e {
             ModifyError::Own(e) => own(e),
             ModifyError::Read(e) | ModifyError::Refused(e) => Self::Store(e),
@@ -194,7 +194,7 @@ impl Error {
 
     /// Converts the error of a write. Without a definite response, the outcome of the write is
     /// unknown.
-    pub(crate) fn of_write(e: StoreError) -> Self {
+    pub(crate) fn from_write_error(e: StoreError) -> Self {
         if matches!(e, StoreError::Unavailable(_)) {
             Self::UnknownOutcome(e)
         } else {
@@ -204,17 +204,17 @@ impl Error {
 
     /// Converts the error of a conditional write whose caller reads the object again after a
     /// conflict.
-    pub(crate) fn of_race(e: StoreError) -> Self {
+    pub(crate) fn from_conditional_write_error(e: StoreError) -> Self {
         match e {
             StoreError::Conflict | StoreError::Absent | StoreError::Exists => Self::Conflict,
-            other => Self::of_write(other),
+            other => Self::from_write_error(other),
         }
     }
 }
 
 impl<E: Into<Error>> From<ModifyError<E>> for Error {
     fn from(e: ModifyError<E>) -> Self {
-        Self::of_modify(e, Into::into)
+        Self::from_modify_error(e, Into::into)
     }
 }
 

@@ -54,7 +54,8 @@ pub(crate) struct Counted {
     /// UID of the block whose addresses are counted. If the block is replaced by another one, its
     /// count is obsolete.
     pub(crate) block: Option<Uid>,
-    n: i64,
+    unallocated: i64,
+    /// UID of the handle's row that has the count.
     row: Option<Uid>,
     /// The row as it was written last, if known.
     last: Option<Row<HandleKind>>,
@@ -75,12 +76,12 @@ struct SecondBlock {
 
 impl Counted {
     /// Supplies the row of the handle, if it was just written.
-    pub(crate) fn know(&mut self, last: Option<Row<HandleKind>>) {
+    pub(crate) fn set_last_row(&mut self, last: Option<Row<HandleKind>>) {
         self.last = last;
     }
 
     /// Takes the row as it was written last.
-    pub(crate) fn row(&mut self) -> Option<Row<HandleKind>> {
+    pub(crate) fn take_last_row(&mut self) -> Option<Row<HandleKind>> {
         self.last.take()
     }
 
@@ -106,8 +107,8 @@ impl Counted {
     }
 
     /// Returns the number of addresses that are counted but not yet allocated.
-    pub(crate) fn n(&self) -> i64 {
-        self.n
+    pub(crate) fn unallocated(&self) -> i64 {
+        self.unallocated
     }
 
     /// Takes the reason why a count stays too high, if there is one.
@@ -116,26 +117,30 @@ impl Counted {
     }
 
     /// Records that `n` of the counted addresses were allocated.
-    pub(crate) fn took(&mut self, n: usize) {
-        self.n -= n as i64;
+    pub(crate) fn record_allocated(&mut self, n: usize) {
+        self.unallocated -= n as i64;
     }
 
     fn add(&mut self, n: i64, row: Uid) {
         // Counts in a deleted row were deleted with the row.
         let before = if self.row.as_ref() == Some(&row) {
-            self.n
+            self.unallocated
         } else {
             0
         };
-        self.n = before + n;
+        self.unallocated = before + n;
         self.row = Some(row);
     }
 }
 
-/// Description of why the count of a handle was not lowered.
+/// Reason why the count of a handle was not lowered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-struct CountNotLowered(String);
+enum CountNotLowered {
+    #[error("its IPAMHandle object belongs to handle {0}")]
+    Foreign(String),
+    #[error("its count for {block} is lower than {released}")]
+    TooLow { block: BlockCidr, released: i64 },
+}
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Adds `n` addresses of a block to the count of a handle.
@@ -162,13 +167,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             id: handle.into(),
             blocks: blocks.clone(),
         };
-        let mut known = counted.row();
-        let mut made = match &known {
+        let mut known = counted.take_last_row();
+        let mut created = match &known {
             Some(_) => Err(StoreError::Exists),
             None => Table::<HandleKind>::create(&self.store, &key, new()).await,
         };
         for _ in 0..RETRIES {
-            match made {
+            match created {
                 Ok(row) => {
                     counted.add(n, row.uid.clone());
                     if let Some(second) = &mut counted.second {
@@ -181,19 +186,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Err(e @ StoreError::Unavailable(_)) => return Err(ModifyError::Unknown(e)),
                 Err(e) => return Err(ModifyError::Refused(e)),
             }
-            let there =
+            let raised =
                 modify_from::<HandleKind, _, _, _, _>(&self.store, &key, known.take(), |row| {
                     let Some(row) = row else {
                         return Ok(Change::Keep(None));
                     };
-                    let more = with_more(row, handle, cidr, n, max)?;
+                    let more = with_raised_count(row, handle, cidr, n, max)?;
                     Ok(Change::Write(more, Some(row.uid.clone())))
                 });
-            if let Some(row) = there.await? {
+            if let Some(row) = raised.await? {
                 counted.add(n, row);
                 return Ok(());
             }
-            made = match create_over(&self.store, &key, new()).await {
+            created = match create_over(&self.store, &key, new()).await {
                 Ok(row) => Ok(row),
                 Err(CreateError::Read(e)) => return Err(ModifyError::Read(e)),
                 Err(CreateError::Write(e)) => Err(e),
@@ -211,16 +216,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         cidr: BlockCidr,
         counted: &mut Counted,
     ) {
-        let n = std::mem::take(&mut counted.n);
+        let n = std::mem::take(&mut counted.unallocated);
         counted.last = None;
-        if let Some(uid) = counted.row.take().filter(|_| n > 0) {
-            let down = |row: Option<&Row<HandleKind>>| match row.filter(|r| same_row(r, &uid)) {
-                Some(row) => lowered(row, &[(cidr, n)]),
-                None => Ok(Change::Keep(())),
-            };
+        if let Some(uid) = counted.row.take()
+            && n > 0
+        {
+            let lower = |row: Option<&Row<HandleKind>>| lower_counts(row, &uid, &[(cidr, n)]);
             let key = HandleId::new(handle);
-            let done = modify::<HandleKind, _, _, _, _>(&self.store, &key, down).await;
-            counted.count_error = done.err().map(|e| chain(&e)).or(counted.count_error.take());
+            if let Err(e) = modify::<HandleKind, _, _, _, _>(&self.store, &key, lower).await {
+                counted.count_error = Some(chain(&e));
+            }
         }
     }
 
@@ -232,17 +237,14 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         handle: &Row<HandleKind>,
         counts: &[(BlockCidr, i64)],
     ) -> Option<(HandleId, String)> {
-        let down = |row: Option<&Row<HandleKind>>| match row.filter(|r| same_row(r, &handle.uid)) {
-            Some(row) => lowered(row, counts),
-            None => Ok(Change::Keep(())),
-        };
+        let lower = |row: Option<&Row<HandleKind>>| lower_counts(row, &handle.uid, counts);
         let key = &handle.key;
         let known = Some(handle.clone());
-        let mut done = modify_from::<HandleKind, _, _, _, _>(&self.store, key, known, down).await;
+        let mut done = modify_from::<HandleKind, _, _, _, _>(&self.store, key, known, lower).await;
         // Addresses that were assigned and released since the row was read are counted in a newer
         // version of the row.
         if matches!(done, Err(ModifyError::Own(_))) {
-            done = modify::<HandleKind, _, _, _, _>(&self.store, key, down).await;
+            done = modify::<HandleKind, _, _, _, _>(&self.store, key, lower).await;
         }
         done.err().map(|e| (handle.key.clone(), chain(&e)))
     }
@@ -251,7 +253,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// The blocks are read after the row, and the row is deleted only if unchanged. This is safe
     /// because every client that allocates an address counts it in the row first.
-    pub(crate) async fn drop_if_gone(&self, handle: &HandleId) {
+    pub(crate) async fn delete_handle_without_blocks(&self, handle: &HandleId) {
         for _ in 0..RETRIES {
             let Ok(Some(row)) = Table::<HandleKind>::get(&self.store, handle).await else {
                 return;
@@ -271,12 +273,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 }
 
-fn same_row(row: &Row<HandleKind>, uid: &Uid) -> bool {
-    row.uid == *uid
-}
-
 /// Returns the handle with `n` more addresses of a block.
-fn with_more(
+fn with_raised_count(
     row: &Row<HandleKind>,
     handle: &str,
     cidr: BlockCidr,
@@ -302,33 +300,27 @@ fn with_more(
     Ok(more)
 }
 
-fn lowered(
-    row: &Row<HandleKind>,
+/// Decides how to subtract `counts` from the row of a handle. A row with another UID than `uid`
+/// never had these counts, and is kept.
+fn lower_counts(
+    row: Option<&Row<HandleKind>>,
+    uid: &Uid,
     counts: &[(BlockCidr, i64)],
 ) -> Result<Change<Handle, ()>, CountNotLowered> {
+    let Some(row) = row.filter(|row| row.uid == *uid) else {
+        return Ok(Change::Keep(()));
+    };
     let mut handle = row.value.clone();
     if sanitise(&handle.id) != row.key.as_str() {
-        return Err(CountNotLowered(format!(
-            "its IPAMHandle object belongs to handle {}",
-            handle.id
-        )));
+        return Err(CountNotLowered::Foreign(handle.id));
     }
-    for (cidr, n) in counts {
-        let left = handle
-            .blocks
-            .get(cidr)
-            .copied()
-            .unwrap_or(0)
-            .saturating_sub(*n);
-        match left {
-            ..0 => {
-                return Err(CountNotLowered(format!(
-                    "its count for {cidr} is lower than {n}"
-                )));
-            }
-            0 => drop(handle.blocks.remove(cidr)),
-            _ => drop(handle.blocks.insert(*cidr, left)),
-        }
+    for &(block, released) in counts {
+        let count = handle.blocks.get(&block).copied().unwrap_or(0);
+        match count.saturating_sub(released) {
+            ..0 => return Err(CountNotLowered::TooLow { block, released }),
+            0 => handle.blocks.remove(&block),
+            left => handle.blocks.insert(block, left),
+        };
     }
     Ok(if handle.blocks.is_empty() {
         Change::Delete(())
@@ -358,7 +350,7 @@ mod tests {
         let done = ipam.increment_handle("h", first, 1, None, &mut counted);
         block_on(done).expect("counted");
         let (cidr, of_second) = counted.take_second().expect("counted");
-        let found = (cidr, of_second.n(), of_second.block);
+        let found = (cidr, of_second.unallocated(), of_second.block);
         assert_eq!(found, (second, 2, Some(row.uid)));
     }
 }

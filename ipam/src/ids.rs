@@ -127,29 +127,27 @@ impl NameError {
 /// # Errors
 /// The handle cannot be an object name.
 pub fn check_handle(handle: &str) -> Result<(), NameError> {
-    let error = |why| {
-        Err(NameError {
-            argument: "handle",
-            value: handle.into(),
-            why,
-        })
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    let has_alphanumeric_ends = |part: &str| {
+        part.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && part.ends_with(|c: char| c.is_ascii_alphanumeric())
     };
-    let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-    let end = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-    match handle {
-        "" => error("is empty"),
-        h if h.len() > 253 => error("is longer than 253 characters"),
-        h if !h.chars().all(inner) => {
-            error("has characters that are not allowed in the name of a Kubernetes object")
-        }
-        h if !h
-            .split('.')
-            .all(|part| end(part.chars().next()) && end(part.chars().last())) =>
-        {
-            error("does not start and end each dot-separated part with a letter or digit")
-        }
-        _ => Ok(()),
-    }
+    let why = if handle.is_empty() {
+        "is empty"
+    } else if handle.len() > 253 {
+        "is longer than 253 characters"
+    } else if !handle.chars().all(is_allowed) {
+        "has characters that are not allowed in the name of a Kubernetes object"
+    } else if !handle.split('.').all(has_alphanumeric_ends) {
+        "does not start and end each dot-separated part with a letter or digit"
+    } else {
+        return Ok(());
+    };
+    Err(NameError {
+        argument: "handle",
+        value: handle.into(),
+        why,
+    })
 }
 
 /// Checks the host name of an assignment.
@@ -157,24 +155,21 @@ pub fn check_handle(handle: &str) -> Result<(), NameError> {
 /// # Errors
 /// The name is empty, longer than 253 characters, or has characters outside `A-Za-z0-9._-`.
 pub fn check_host(host: &str) -> Result<(), NameError> {
-    let error = |why| {
-        Err(NameError {
-            argument: "host",
-            value: host.into(),
-            why,
-        })
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    let why = if host.is_empty() {
+        "is empty"
+    } else if host.len() > 253 {
+        "is longer than 253 characters"
+    } else if !host.chars().all(is_allowed) {
+        "has characters outside A-Za-z0-9._-"
+    } else {
+        return Ok(());
     };
-    match host {
-        "" => error("is empty"),
-        h if h.len() > 253 => error("is longer than 253 characters"),
-        h if !h
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')) =>
-        {
-            error("has characters outside A-Za-z0-9._-")
-        }
-        _ => Ok(()),
-    }
+    Err(NameError {
+        argument: "host",
+        value: host.into(),
+        why,
+    })
 }
 
 impl fmt::Display for HandleId {

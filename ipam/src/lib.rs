@@ -76,6 +76,7 @@ pub mod model;
 pub mod modify;
 pub mod order;
 pub mod owners;
+mod per_family;
 pub mod pools;
 pub mod promote;
 pub mod queries;

@@ -75,7 +75,7 @@ impl<K: Kind> Default for Rows<K> {
 }
 
 impl<K: Kind> Rows<K> {
-    fn tell(&mut self, key: &K::Key) {
+    fn notify_watchers(&mut self, key: &K::Key) {
         self.watchers
             .retain(|w| w.unbounded_send(Message::Changed(key.clone())).is_ok());
     }
@@ -133,7 +133,7 @@ pub trait StoredKind: Kind {
     fn rows(inner: &mut Inner) -> &mut Rows<Self>;
 }
 
-macro_rules! kept {
+macro_rules! stored_kinds {
     ($($kind:ty => $field:ident),*) => {$(
         impl StoredKind for $kind {
             fn selects(_: &Self::Select, _: &Row<Self>) -> bool {
@@ -146,7 +146,7 @@ macro_rules! kept {
         }
     )*};
 }
-kept!(BlockKind => blocks, HandleKind => handles, PoolKind => pools, ReservationKind =>
+stored_kinds!(BlockKind => blocks, HandleKind => handles, PoolKind => pools, ReservationKind =>
     reservations, ConfigKind => configs, ClusterKind => clusters, NodeKind => nodes);
 
 impl StoredKind for AffinityKind {
@@ -169,7 +169,7 @@ impl MemStore {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn count<K: Kind>(&self, verb: Verb) -> MutexGuard<'_, Inner> {
+    fn lock_for_request<K: Kind>(&self, verb: Verb) -> MutexGuard<'_, Inner> {
         let mut inner = self.lock();
         *inner.counts.entry((verb, K::NAME)).or_default() += 1;
         inner
@@ -182,7 +182,7 @@ impl MemStore {
         let rows = K::rows(&mut inner);
         let key = row.key.clone();
         rows.rows.insert(key.clone(), Stored { row, half_deleted });
-        rows.tell(&key);
+        rows.notify_watchers(&key);
     }
 
     /// Adds an object that cannot be decoded, with its key if that is known. Intended for loading
@@ -196,7 +196,7 @@ impl MemStore {
         let mut inner = self.lock();
         let rows = K::rows(&mut inner);
         let stored = rows.rows.remove(key)?;
-        rows.tell(key);
+        rows.notify_watchers(key);
         Some(stored.row)
     }
 
@@ -235,7 +235,7 @@ impl MemStore {
 
 impl<K: StoredKind> Table<K> for MemStore {
     async fn get(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
-        let mut inner = self.count::<K>(Verb::Get);
+        let mut inner = self.lock_for_request::<K>(Verb::Get);
         let rows = K::rows(&mut inner);
         match rows.undecodable(key) {
             Some(object) => Err(StoreError::Undecodable(Box::new(object.clone()))),
@@ -244,7 +244,7 @@ impl<K: StoredKind> Table<K> for MemStore {
     }
 
     async fn list(&self, select: &K::Select, _: Freshness) -> Result<Listing<K>, StoreError> {
-        let mut inner = self.count::<K>(Verb::List);
+        let mut inner = self.lock_for_request::<K>(Verb::List);
         let table = K::rows(&mut inner);
         let rows = table
             .rows
@@ -257,7 +257,7 @@ impl<K: StoredKind> Table<K> for MemStore {
     }
 
     async fn create(&self, key: &K::Key, value: K::Value) -> Result<Row<K>, StoreError> {
-        let mut inner = self.count::<K>(Verb::Create);
+        let mut inner = self.lock_for_request::<K>(Verb::Create);
         let rows = K::rows(&mut inner);
         if rows.rows.contains_key(key) || rows.undecodable(key).is_some() {
             return Err(StoreError::Exists);
@@ -280,12 +280,12 @@ impl<K: StoredKind> Table<K> for MemStore {
                 half_deleted: false,
             },
         );
-        rows.tell(key);
+        rows.notify_watchers(key);
         Ok(row)
     }
 
     async fn update(&self, mut row: Row<K>) -> Result<Row<K>, StoreError> {
-        let mut inner = self.count::<K>(Verb::Update);
+        let mut inner = self.lock_for_request::<K>(Verb::Update);
         let stored = K::rows(&mut inner)
             .current(&row.key)
             .ok_or(StoreError::Absent)?;
@@ -307,12 +307,12 @@ impl<K: StoredKind> Table<K> for MemStore {
                 half_deleted: false,
             },
         );
-        rows.tell(&row.key);
+        rows.notify_watchers(&row.key);
         Ok(row)
     }
 
     async fn delete(&self, row: &Row<K>) -> Result<(), StoreError> {
-        let mut inner = self.count::<K>(Verb::Delete);
+        let mut inner = self.lock_for_request::<K>(Verb::Delete);
         let rows = K::rows(&mut inner);
         let stored = rows.current(&row.key).ok_or(StoreError::Absent)?;
         if stored.uid != row.uid {
@@ -322,12 +322,12 @@ impl<K: StoredKind> Table<K> for MemStore {
             return Err(StoreError::Conflict);
         }
         rows.rows.remove(&row.key);
-        rows.tell(&row.key);
+        rows.notify_watchers(&row.key);
         Ok(())
     }
 
     async fn scan(&self, each: &mut (dyn FnMut(Scanned<K>) + Send)) -> Result<(), StoreError> {
-        let mut inner = self.count::<K>(Verb::List);
+        let mut inner = self.lock_for_request::<K>(Verb::List);
         for (_, object) in &K::rows(&mut inner).undecodable {
             each(Scanned::Bad(object.clone()));
         }
@@ -342,13 +342,13 @@ impl<K: StoredKind> Table<K> for MemStore {
     }
 
     async fn half_deleted_row(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
-        let mut inner = self.count::<K>(Verb::Get);
+        let mut inner = self.lock_for_request::<K>(Verb::Get);
         let stored = K::rows(&mut inner).rows.get(key);
         Ok(stored.filter(|s| s.half_deleted).map(|s| s.row.clone()))
     }
 
     async fn purge(&self, row: &Row<K>) -> Result<(), StoreError> {
-        let mut inner = self.count::<K>(Verb::Delete);
+        let mut inner = self.lock_for_request::<K>(Verb::Delete);
         let rows = K::rows(&mut inner);
         let stored = rows
             .rows
@@ -359,7 +359,7 @@ impl<K: StoredKind> Table<K> for MemStore {
             return Err(StoreError::Conflict);
         }
         rows.rows.remove(&row.key);
-        rows.tell(&row.key);
+        rows.notify_watchers(&row.key);
         Ok(())
     }
 }

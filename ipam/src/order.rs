@@ -20,7 +20,7 @@ pub struct BlockOrder {
 }
 
 /// Hashes bytes to an evenly distributed number.
-fn mixed(bytes: impl IntoIterator<Item = u8>) -> u128 {
+fn hash_evenly(bytes: impl IntoIterator<Item = u8>) -> u128 {
     let mut h: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     for b in bytes {
         h = (h ^ u128::from(b)).wrapping_mul(0x0100_0000_0000_0000_0000_013b);
@@ -55,7 +55,7 @@ impl BlockOrder {
         let next = if count == 0 {
             0
         } else {
-            mixed(text.bytes()) % count
+            hash_evenly(text.bytes()) % count
         };
         Self {
             pool,

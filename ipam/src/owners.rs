@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use futures::try_join;
-use ipam_accounting::facts::{Attrs, sanitise};
+use ipam_accounting::facts::Attrs;
 
 use crate::block::{Attribute, Block, BlockError};
 use crate::clock::Clock;
@@ -60,24 +60,16 @@ pub struct OwnerUpdate {
 
 impl Side {
     fn check(&self, name: &str) -> Result<(), Error> {
-        let both = |what: &str| {
-            Err(Error::InvalidArgument(format!(
-                "{name} owner: {what} are mutually exclusive"
-            )))
+        let conflict = if self.set.is_some() && self.clear {
+            "setting and clearing"
+        } else if self.expect.is_some() && self.expect_empty {
+            "expecting an owner and expecting no owner"
+        } else {
+            return Ok(());
         };
-        match self {
-            Side {
-                set: Some(_),
-                clear: true,
-                ..
-            } => both("setting and clearing"),
-            Side {
-                expect: Some(_),
-                expect_empty: true,
-                ..
-            } => both("expecting an owner and expecting no owner"),
-            _ => Ok(()),
-        }
+        Err(Error::InvalidArgument(format!(
+            "{name} owner: {conflict} are mutually exclusive"
+        )))
     }
 
     fn allows(&self, now: &Attrs) -> bool {
@@ -94,11 +86,65 @@ impl Side {
     }
 }
 
-fn entry(block: &Block, ip: IpAddr) -> Result<Attribute, Error> {
+/// Returns a copy of the attribute entry of an address that is allocated and not in its cooldown.
+fn allocated_entry(block: &Block, ip: IpAddr) -> Result<Attribute, Error> {
     block.attributes_of(ip).cloned().map_err(|e| match e {
         BlockError::InCooldown(ip) => Error::InCooldown(ip),
         _ => Error::NotAssigned(ip),
     })
+}
+
+/// The move of an address to a handle.
+enum Move {
+    /// The address already belongs to the handle.
+    NotNeeded,
+    /// The address leaves this handle, or had none.
+    From(Option<HandleId>),
+}
+
+/// The handle that an address had when its move began.
+struct OldHandle {
+    id: Option<HandleId>,
+    row: Option<Row<HandleKind>>,
+}
+
+/// Checks that `owner` is the active owner of an address, and returns how it gets to `target`.
+fn plan_move(
+    block: &Block,
+    ip: IpAddr,
+    owner: &OwnerRef,
+    target: &HandleId,
+) -> Result<Move, Error> {
+    let entry = allocated_entry(block, ip)?;
+    if !owner.matches(&entry.active) {
+        return Err(Error::OtherOwner(ip, "active"));
+    }
+    if entry.is_of(target) {
+        return Ok(Move::NotNeeded);
+    }
+    Ok(Move::From(entry.handle.as_deref().map(HandleId::new)))
+}
+
+/// Gives an allocated address another handle and a new sequence number.
+fn replace_handle(
+    block: &mut Block,
+    cidr: BlockCidr,
+    ip: IpAddr,
+    handle: &str,
+) -> Result<(), Error> {
+    let entry = Attribute {
+        handle: Some(handle.into()),
+        ..allocated_entry(block, ip)?
+    };
+    block
+        .update_ownership(ip, entry)
+        .map_err(|_| Error::NotAssigned(ip))?;
+    block.may_assign()?;
+    if let Some(ordinal) = cidr.ordinal(ip) {
+        block.seqs.insert(ordinal, block.seq);
+    }
+    block.seq = block.next_seq();
+    Ok(())
 }
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
@@ -123,17 +169,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let change = |row: Option<&Row<BlockKind>>| {
             let mut block = row.ok_or(Error::NotAssigned(ip))?.value.clone();
             block.collect(self.clock.now(), self.frees_after(&config));
-            let old = entry(&block, ip)?;
+            let old = allocated_entry(&block, ip)?;
             if !old.is_of(&handle) {
                 return Err(Error::OtherHandle(ip, handle.to_string()));
             }
-            for (side, now, name) in [
-                (&update.active, &old.active, "active"),
-                (&update.alternate, &old.alternate, "alternate"),
-            ] {
-                if !side.allows(now) {
-                    return Err(Error::OtherOwner(ip, name));
-                }
+            if !update.active.allows(&old.active) {
+                return Err(Error::OtherOwner(ip, "active"));
+            }
+            if !update.alternate.allows(&old.alternate) {
+                return Err(Error::OtherOwner(ip, "alternate"));
             }
             let new = Attribute {
                 active: update.active.apply(&old.active),
@@ -180,99 +224,77 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let row = row.ok_or(Error::NotAssigned(ip))?;
         let cidr = row.key;
         let uid = row.uid.clone();
-        let new = HandleId::new(handle);
-        // Checked before the handle is counted, and again in the write.
-        let movable = |block: &Block| -> Result<(Option<HandleId>, bool), Error> {
-            let old = entry(block, ip)?;
-            if !owner.matches(&old.active) {
-                return Err(Error::OtherOwner(ip, "active"));
-            }
-            Ok((
-                old.handle.as_deref().map(|h| HandleId::new(sanitise(h))),
-                old.is_of(&new),
-            ))
-        };
+        let target = HandleId::new(handle);
         let mut collected = row.value.clone();
         collected.collect(self.clock.now(), self.frees_after(&config));
-        let (from, there) = movable(&collected)?;
-        if there {
+        // Checked before the handle is counted, and again in the write.
+        let Move::From(old_id) = plan_move(&collected, ip, owner, &target)? else {
             return Ok(None);
-        }
-        let before = from.clone();
-        let from = match from {
-            Some(from) => Table::<HandleKind>::get(&self.store, &from)
-                .await
-                .map_err(Error::Store)?,
+        };
+        let old_row = match &old_id {
+            Some(id) => Table::<HandleKind>::get(&self.store, id).await?,
             None => None,
         };
         let mut counted = Counted::default();
         self.increment_handle(handle, cidr, 1, max_per_handle, &mut counted)
             .await
-            .map_err(|e| Error::of_count(handle, e))?;
+            .map_err(|e| Error::from_count_error(handle, e))?;
         let moved = modify::<BlockKind, _, _, Error, _>(&self.store, &cidr, |row| {
             // Another UID means that the block was deleted and created again; the count was for the
             // old block.
             let current = row.filter(|r| r.uid == uid).ok_or(Error::NotAssigned(ip))?;
             let mut block = current.value.clone();
             block.collect(self.clock.now(), self.frees_after(&config));
-            let (from, there) = movable(&block)?;
-            if there {
-                return Ok(Change::Keep(None));
+            let planned = plan_move(&block, ip, owner, &target)?;
+            if matches!(planned, Move::NotNeeded) {
+                return Ok(Change::Keep(planned));
             }
-            let old = entry(&block, ip)?;
-            block
-                .update_ownership(
-                    ip,
-                    Attribute {
-                        handle: Some(handle.into()),
-                        ..old
-                    },
-                )
-                .map_err(|_| Error::NotAssigned(ip))?;
-            block.may_assign()?;
-            if let Some(ordinal) = cidr.ordinal(ip) {
-                block.seqs.insert(ordinal, block.seq);
-            }
-            block.seq = block.next_seq();
-            Ok(Change::Write(block, Some(from)))
+            replace_handle(&mut block, cidr, ip, handle)?;
+            Ok(Change::Write(block, planned))
         });
         let moved = moved.await.map_err(Error::from);
-        let old = (before, from);
-        let count_error = self.settle(&moved, old, handle, cidr, &mut counted);
-        let count_error = count_error.await;
+        let old = OldHandle {
+            id: old_id,
+            row: old_row,
+        };
+        let count_error = self
+            .lower_count_after_move(&moved, old, handle, cidr, &mut counted)
+            .await;
         match moved {
             // Another client has moved the address to the same handle in the meantime.
-            Ok(None) => Ok(count_error.map(|why| format!("{handle}: {why}"))),
-            Ok(Some(_)) => Ok(count_error),
+            Ok(Move::NotNeeded) => Ok(count_error.map(|why| format!("{handle}: {why}"))),
+            Ok(Move::From(_)) => Ok(count_error),
             Err(e) => Err(e.with_count_error(handle, count_error)),
         }
     }
 
     /// Lowers the count of the old handle after a move, or that of the new one if nothing was moved.
-    /// After an unknown outcome neither count changes. `before` is the old handle with its row.
-    /// Returns why a count stays too high, if it does.
-    async fn settle(
+    /// After an unknown outcome neither count changes. Returns why a count stays too high, if it
+    /// does.
+    async fn lower_count_after_move(
         &self,
-        moved: &Result<Option<Option<HandleId>>, Error>,
-        (before, row): (Option<HandleId>, Option<Row<HandleKind>>),
+        moved: &Result<Move, Error>,
+        old: OldHandle,
         handle: &str,
         cidr: BlockCidr,
         counted: &mut Counted,
     ) -> Option<String> {
-        let mut old = None;
-        match (moved, row) {
-            (Ok(Some(was)), Some(row)) if *was == before => {
-                let count_error = self.decrement_handle(&row, &[(cidr, 1)]).await;
-                old = count_error.map(|(handle, why)| format!("{handle}: {why}"));
+        let mut old_count_error = None;
+        match moved {
+            Ok(Move::From(left)) if *left == old.id => {
+                if let Some(row) = &old.row {
+                    let count_error = self.decrement_handle(row, &[(cidr, 1)]).await;
+                    old_count_error = count_error.map(|(handle, why)| format!("{handle}: {why}"));
+                }
             }
-            (Ok(Some(Some(was))), _) if before.as_ref() != Some(was) => {
-                old = Some(format!(
-                    "{was}: the address left this handle during the call"
+            Ok(Move::From(Some(left))) => {
+                old_count_error = Some(format!(
+                    "{left}: the address left this handle during the call"
                 ));
             }
-            (Ok(Some(_)) | Err(Error::UnknownOutcome(_)), _) => {}
-            (Ok(None) | Err(_), _) => self.undo_increment(handle, cidr, counted).await,
+            Ok(Move::From(None)) | Err(Error::UnknownOutcome(_)) => {}
+            Ok(Move::NotNeeded) | Err(_) => self.undo_increment(handle, cidr, counted).await,
         }
-        counted.take_count_error().or(old)
+        counted.take_count_error().or(old_count_error)
     }
 }

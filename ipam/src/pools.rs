@@ -22,11 +22,10 @@ use crate::store::{Listing, Row};
 
 pub use self::state::PoolState;
 
-/// Why a pool is rejected for its node selector, and for its namespace selector.
-const UNSELECTED: [&str; 2] = [
-    "its node selector does not select the node",
-    "its namespace selector does not select the namespace",
-];
+/// Why a pool is rejected for its node selector.
+const NODE_NOT_SELECTED: &str = "its node selector does not select the node";
+/// Why a pool is rejected for its namespace selector.
+const NAMESPACE_NOT_SELECTED: &str = "its namespace selector does not select the namespace";
 
 /// Intended use of addresses, which the pool must allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -150,42 +149,42 @@ pub struct Enabled {
 /// Returns the enabled pools of a family, sorted by name, without those that an overlapping pool
 /// masks.
 pub fn enabled(pools: &[Row<PoolKind>], family: Family) -> Vec<Enabled> {
-    let of_family = |p: &Pool| {
-        p.cidr
-            .as_ref()
-            .ok()
-            .map(|c| c.trunc())
-            .filter(|c| Family::of(*c) == family)
+    let cidr_in_family = |pool: &Pool| {
+        let cidr = pool.cidr.as_ref().ok()?.trunc();
+        (Family::of(cidr) == family).then_some(cidr)
     };
-    let masks = |p: &Pool| !p.disabled && (p.deleting || p.allocatable == Allocatable::True);
-    let maskers: Vec<(&str, IpNet)> = pools
+    let masks =
+        |pool: &Pool| !pool.disabled && (pool.deleting || pool.allocatable == Allocatable::True);
+    let masking: Vec<(&str, IpNet)> = pools
         .iter()
-        .filter(|r| masks(&r.value))
-        .filter_map(|r| Some((r.key.as_str(), of_family(&r.value)?)))
+        .filter(|row| masks(&row.value))
+        .filter_map(|row| Some((row.key.as_str(), cidr_in_family(&row.value)?)))
         .collect();
-    let mut out: Vec<Enabled> = pools
-        .iter()
-        .filter(|r| {
-            !r.value.deleting && !r.value.disabled && r.value.allocatable != Allocatable::False
-        })
-        .filter_map(|r| {
-            Some(Enabled {
-                name: r.key.clone(),
-                cidr: of_family(&r.value)?,
-                node_selector: r.value.node_selector.parse(),
-                namespace_selector: r.value.namespace_selector.parse(),
-                pool: r.value.clone(),
-            })
-        })
-        .filter(|e| {
-            e.pool.allocatable == Allocatable::True
-                || !maskers
-                    .iter()
-                    .any(|(name, c)| *name != e.name && overlap(*c, e.cidr))
-        })
-        .collect();
-    out.sort_by(|a, b| a.name.cmp(&b.name));
-    out
+    let mut enabled = Vec::new();
+    for row in pools {
+        let pool = &row.value;
+        if pool.deleting || pool.disabled || pool.allocatable == Allocatable::False {
+            continue;
+        }
+        let Some(cidr) = cidr_in_family(pool) else {
+            continue;
+        };
+        let is_masked = pool.allocatable != Allocatable::True
+            && masking
+                .iter()
+                .any(|(name, other)| *name != row.key && overlap(*other, cidr));
+        if !is_masked {
+            enabled.push(Enabled {
+                name: row.key.clone(),
+                cidr,
+                node_selector: pool.node_selector.parse(),
+                namespace_selector: pool.namespace_selector.parse(),
+                pool: pool.clone(),
+            });
+        }
+    }
+    enabled.sort_by(|a, b| a.name.cmp(&b.name));
+    enabled
 }
 
 /// Returns the pools, without those over which an undecodable pool may take precedence.
@@ -193,7 +192,7 @@ pub fn enabled(pools: &[Row<PoolKind>], family: Family) -> Vec<Enabled> {
 /// These are the pools that the pool controller has not checked yet, so they count as not
 /// allocatable. Where no pool has the condition `Allocatable`, there is no pool controller, and no
 /// pool takes precedence over another.
-pub(crate) fn certain(pools: &Listing<PoolKind>) -> Cow<'_, [Row<PoolKind>]> {
+pub(crate) fn without_uncertain(pools: &Listing<PoolKind>) -> Cow<'_, [Row<PoolKind>]> {
     let unchecked = |row: &Row<PoolKind>| row.value.allocatable == Allocatable::Unstated;
     if pools.undecodable.is_empty() || pools.iter().all(unchecked) {
         return pools.rows.as_slice().into();
@@ -229,15 +228,15 @@ pub(crate) fn expected_block(ip: IpAddr, pools: &[Row<PoolKind>]) -> Option<Bloc
 /// # Errors
 /// Returns an error if the reservation contains no address.
 pub fn longest_prefix(family: Family, reserve: Option<&HostReserve>) -> Result<u8, PoolError> {
-    let Some(r) = reserve else {
+    let Some(reserve) = reserve else {
         return Ok(family.bits());
     };
-    match r.first.saturating_add(r.last) {
-        0 => Err(PoolError::EmptyReserve),
-        n => Ok(family
-            .bits()
-            .saturating_sub((u32::BITS - n.leading_zeros()) as u8)),
+    let reserved = reserve.first.saturating_add(reserve.last);
+    if reserved == 0 {
+        return Err(PoolError::EmptyReserve);
     }
+    let host_bits = u32::BITS - reserved.leading_zeros();
+    Ok(family.bits().saturating_sub(host_bits as u8))
 }
 
 /// Requirements of a request on its pools.
@@ -284,9 +283,15 @@ impl QualifiedPools {
 
     /// Returns whether the request could use a pool if the selectors of the pool matched.
     pub(crate) fn is_only_unselected(&self, pool: &Enabled, intended_use: Use) -> bool {
-        let mut rejected = self.not_taken.iter();
-        rejected.any(|(name, why)| *name == pool.name && UNSELECTED.contains(why))
-            && (pool.pool.allowed_uses.iter()).any(|u| u == intended_use.as_str())
+        let is_unselected = self.not_taken.iter().any(|(name, why)| {
+            *name == pool.name && matches!(*why, NODE_NOT_SELECTED | NAMESPACE_NOT_SELECTED)
+        });
+        is_unselected
+            && pool
+                .pool
+                .allowed_uses
+                .iter()
+                .any(|u| u == intended_use.as_str())
     }
 
     /// Returns whether the node should release an empty block: the pool of the block is enabled,
@@ -336,9 +341,9 @@ fn select(
         let why = if p.pool.manual {
             "its addresses are assigned only on request (assignmentMode: Manual)"
         } else if !selects(&p, &p.node_selector, wanted.node)? {
-            UNSELECTED[0]
+            NODE_NOT_SELECTED
         } else if !selects(&p, &p.namespace_selector, namespace)? {
-            UNSELECTED[1]
+            NAMESPACE_NOT_SELECTED
         } else {
             selected.push(p);
             continue;
@@ -363,7 +368,7 @@ pub fn qualify(
     }
     let longest = longest_prefix(family, wanted.reserve)?;
     let enabled = enabled(all, family);
-    let mut claim = QualifiedPools {
+    let mut qualified = QualifiedPools {
         enabled: enabled.clone(),
         ..QualifiedPools::default()
     };
@@ -371,11 +376,11 @@ pub fn qualify(
         .iter()
         .filter(|r| r.value.cidr.is_err())
         .map(|r| (r.key.clone(), "its CIDR is invalid"));
-    claim.not_taken.extend(unreadable);
+    qualified.not_taken.extend(unreadable);
     let (fitting, small): (Vec<_>, Vec<_>) = enabled
         .into_iter()
         .partition(|p| p.pool.block_size <= longest);
-    claim.not_taken.extend(
+    qualified.not_taken.extend(
         small
             .into_iter()
             .map(|p| (p.name, "its blocks cannot hold the host's reservation")),
@@ -386,26 +391,26 @@ pub fn qualify(
             family.number()
         )));
     }
-    claim.selected = select(fitting, wanted, &mut claim.not_taken)?;
-    if claim.selected.is_empty() {
+    qualified.selected = select(fitting, wanted, &mut qualified.not_taken)?;
+    if qualified.selected.is_empty() {
         return Err(PoolError::NoneForNode(wanted.host.into()));
     }
-    for p in &claim.selected {
+    for p in &qualified.selected {
         if p.pool.allowed_uses.iter().any(|u| u == intended_use) {
-            claim.pools.push(p.clone());
+            qualified.pools.push(p.clone());
         } else {
-            claim.not_taken.push((
+            qualified.not_taken.push((
                 p.name.clone(),
                 "its allowedUses do not include the intended use",
             ));
         }
     }
-    if claim.pools.is_empty() {
+    if qualified.pools.is_empty() {
         return Err(PoolError::NoQualifiedPool(format!(
             "no pools match the required use {intended_use}"
         )));
     }
-    Ok(claim)
+    Ok(qualified)
 }
 
 /// Returns the pool and the block of an explicitly requested address. Only the allowed uses of the

@@ -6,6 +6,7 @@ use crate::clock::Clock;
 pub use crate::compat::promote::*;
 use crate::ids::HandleId;
 use crate::owners::{OwnerRef, OwnerUpdate, Side};
+use crate::queries::HandleAddresses;
 use crate::store::Datastore;
 use crate::{Error, Ipam};
 
@@ -20,7 +21,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// See [`Error`].
     pub async fn promote(&self, handle: &str, target: &OwnerRef) -> Result<(), Error> {
-        let (ips, unreadable) = self.readable_ips(handle).await?.unwrap_or_default();
+        let HandleAddresses { ips, unreadable } =
+            self.readable_ips(handle).await?.unwrap_or_default();
         // A block that cannot be read may have more addresses of the VM.
         if let Some(e) = unreadable {
             return Err(e.into());

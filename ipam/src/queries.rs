@@ -34,6 +34,14 @@ pub struct Assignment {
     pub block: BlockCidr,
 }
 
+/// The addresses of a handle, as far as its blocks could be read.
+#[derive(Default)]
+pub(crate) struct HandleAddresses {
+    pub(crate) ips: Vec<IpAddr>,
+    /// The error of a block that could not be read, and may have more addresses of the handle.
+    pub(crate) unreadable: Option<StoreError>,
+}
+
 /// Utilisation of a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolUtilization {
@@ -85,7 +93,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Returns an error if the handle cannot be read.
     pub async fn ips_by_handle(&self, handle: &str) -> Result<Option<Vec<IpAddr>>, StoreError> {
         let found = self.readable_ips(handle).await?;
-        Ok(found.map(|(ips, _)| ips))
+        Ok(found.map(|addresses| addresses.ips))
     }
 
     /// Reads several blocks at once, and returns the results in the same order.
@@ -100,26 +108,25 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await
     }
 
-    /// Returns the addresses of a handle, and the error of a block that could not be read, if any.
+    /// Returns the addresses of a handle; `None` if the handle does not exist.
     pub(crate) async fn readable_ips(
         &self,
         handle: &str,
-    ) -> Result<Option<(Vec<IpAddr>, Option<StoreError>)>, StoreError> {
+    ) -> Result<Option<HandleAddresses>, StoreError> {
         let key = HandleId::new(handle);
         let row = Table::<HandleKind>::get(&self.store, &key)
             .await?
             .filter(|r| sanitise(&r.value.id) == key.as_str());
         let Some(row) = row else { return Ok(None) };
-        let mut ips = Vec::new();
-        let mut error = None;
+        let mut found = HandleAddresses::default();
         for block in self.read_blocks(row.value.blocks.keys().copied()).await {
             match block {
-                Ok(Some(block)) => ips.extend(block.value.by_handle(&key)),
+                Ok(Some(block)) => found.ips.extend(block.value.by_handle(&key)),
                 Ok(None) => {}
-                Err(e) => error = Some(e),
+                Err(e) => found.unreadable = Some(e),
             }
         }
-        Ok(Some((ips, error)))
+        Ok(Some(found))
     }
 
     /// Returns the owners and the handle of an address.
@@ -157,40 +164,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             Table::<ReservationKind>::list(&self.store, &(), Freshness::Latest),
             Table::<BlockKind>::list(&self.store, &(), Freshness::Latest),
         )?;
-        readable(&reservations)?;
-        let mut tracker = Tracker::default();
-        pools
-            .iter()
-            .for_each(|p| drop(tracker.put_pool(&p.key, p.value.cidr.clone().ok())));
-        for object in &pools.undecodable {
-            tracker.put_pool(&object.name, None);
-        }
-        reservations
-            .iter()
-            .for_each(|r| tracker.put_reservation(&r.key, r.value.set()));
-        for row in blocks.iter() {
-            let cooling = row
-                .value
-                .allocated()
-                .filter(|(_, a)| a.released_at.is_some())
-                .count() as u32;
-            let in_use = row.value.allocated().count() as u32 - cooling;
-            tracker.put_block(
-                row.key.net(),
-                BlockUse::new(row.key.net(), in_use, cooling, &row.value.unallocated),
-            );
-        }
+        check_decodable(&reservations)?;
+        let tracker = count_addresses(&pools, &reservations, &blocks);
         let undecodable: Vec<BlockCidr> =
             blocks.undecodable.iter().filter_map(|o| o.block).collect();
-        for cidr in &undecodable {
-            tracker.put_block(cidr.net(), BlockUse::new(cidr.net(), 0, 0, &[]));
-        }
         let unplaced = blocks.undecodable.len() - undecodable.len();
         let undecodable_of = |pool| {
             let mine = undecodable.iter().copied();
             mine.filter(|c| tracker.pool_of(c.net()) == pool).collect()
         };
-        let of = |pool| {
+        let blocks_of = |pool| {
             let mine = blocks
                 .iter()
                 .map(|b| b.key)
@@ -211,7 +194,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 name: Some(name.into()),
                 cidr,
                 counts: tracker.pool_counts(id),
-                blocks: of(Some(id)),
+                blocks: blocks_of(Some(id)),
                 undecodable: undecodable_of(Some(id)),
                 unplaced,
             })
@@ -221,7 +204,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 name: None,
                 cidr: None,
                 counts: Counts::default(),
-                blocks: of(None),
+                blocks: blocks_of(None),
                 undecodable: undecodable_of(None),
                 unplaced,
             });
@@ -235,13 +218,46 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Returns an error if the reservations cannot be read.
     pub async fn num_reserved_ips(&self, cidr: IpNet) -> Result<u128, StoreError> {
         let rows = Table::<ReservationKind>::list(&self.store, &(), Freshness::Latest).await?;
-        readable(&rows)?;
+        check_decodable(&rows)?;
         Ok(reserved_in(cidr, rows.iter().map(|r| &r.value)))
     }
 }
 
+/// Counts the addresses of pools and blocks. A block that cannot be decoded has no available
+/// address.
+fn count_addresses(
+    pools: &Listing<PoolKind>,
+    reservations: &Listing<ReservationKind>,
+    blocks: &Listing<BlockKind>,
+) -> Tracker {
+    let mut tracker = Tracker::default();
+    for row in pools.iter() {
+        tracker.put_pool(&row.key, row.value.cidr.clone().ok());
+    }
+    for object in &pools.undecodable {
+        tracker.put_pool(&object.name, None);
+    }
+    for row in reservations.iter() {
+        tracker.put_reservation(&row.key, row.value.set());
+    }
+    for row in blocks.iter() {
+        let block = &row.value;
+        let net = row.key.net();
+        let cooling = block
+            .allocated()
+            .filter(|(_, entry)| entry.released_at.is_some())
+            .count() as u32;
+        let in_use = block.allocated().count() as u32 - cooling;
+        tracker.put_block(net, BlockUse::new(net, in_use, cooling, &block.unallocated));
+    }
+    for cidr in blocks.undecodable.iter().filter_map(|object| object.block) {
+        tracker.put_block(cidr.net(), BlockUse::new(cidr.net(), 0, 0, &[]));
+    }
+    tracker
+}
+
 /// Returns an error if a reservation cannot be decoded: nobody knows which addresses it covers.
-pub(crate) fn readable(rows: &Listing<ReservationKind>) -> Result<(), StoreError> {
+pub(crate) fn check_decodable(rows: &Listing<ReservationKind>) -> Result<(), StoreError> {
     match rows.undecodable.first() {
         Some(object) => Err(StoreError::Undecodable(Box::new(object.clone()))),
         None => Ok(()),

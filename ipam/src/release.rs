@@ -12,34 +12,32 @@
 //! The caller has decided that the owner no longer needs the address. Whether the pod, node or
 //! virtual machine still exists is not checked here.
 
+mod by_handle;
 mod known;
 mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::IpAddr;
 
 use futures::{StreamExt, stream, try_join};
-use ipam_accounting::facts::sanitise;
 
 use self::known::Handles;
 pub use self::known::KnownHandles;
 pub use self::request::Release;
-use crate::block::{BlockError, BlockRelease, ReleaseOption, Released, Stale};
+use crate::block::{Block, BlockError, BlockRelease, ReleaseOption, Released, Stale};
 use crate::block_index::BlockIndex;
 use crate::clock::{Clock, round_up};
-use crate::cold::put_back;
+use crate::cold::write_or_delete;
 pub use crate::compat::release::*;
 #[doc(hidden)]
 pub use crate::error::chain;
-use crate::handles::HandleRelease;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{BlockKind, Config, HandleKind, PoolKind};
-use crate::modify::{Change, ModifyError, RETRIES, modify, modify_from};
+use crate::modify::{Change, ModifyError, RETRIES, modify_from};
 use crate::pools::expected_block;
 use crate::store::Datastore;
 use crate::store::{Freshness, Row, StoreError, Table, Uid};
-use crate::{Error, ErrorClass, Ipam};
+use crate::{Error, Ipam};
 
 /// Result of a release for one address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,64 +96,48 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             self.list::<PoolKind>((), Freshness::Cached)
         )?;
         let mut report = ReleaseReport::default();
-        let (by_block, nowhere) = self.group_by_block(releases, &pools).await?;
-        report.outcomes.extend(nowhere);
+        let by_block = self.group_by_block(releases, &pools, &mut report).await?;
         let known = self.known_handles(releases, known).await;
-        let works = by_block
+        let writes = by_block
             .into_iter()
-            .map(|(cidr, there)| self.release_in_block(cidr, there, &config, &known));
-        let done: Vec<BlockResult> = stream::iter(works).buffered(self.in_flight).collect().await;
-        let mut decrements: BTreeMap<(HandleId, Uid), HandleDecrement> = BTreeMap::new();
+            .map(|(cidr, request)| self.release_in_block(cidr, request, &config, &known));
+        let results: Vec<BlockResult> = stream::iter(writes)
+            .buffered(self.in_flight)
+            .collect()
+            .await;
+        let mut decrements = Decrements::new();
         let mut changed = Vec::new();
-        for BlockResult {
-            cidr,
-            outcomes,
-            released,
-        } in done
-        {
-            report.outcomes.extend(outcomes);
-            let Some(BlockWrite {
+        for result in results {
+            report.outcomes.extend(result.outcomes);
+            if let Some(BlockWrite {
                 counted,
                 owner,
-                mut rows,
-            }) = released
-            else {
-                continue;
-            };
-            changed.push((cidr, owner));
-            for (handle, n) in counted {
-                match rows.remove(&handle) {
-                    Some(Ok(Some(row))) => {
-                        let key = (handle, row.uid.clone());
-                        decrements
-                            .entry(key)
-                            .or_insert_with(|| HandleDecrement {
-                                row,
-                                counts: Vec::new(),
-                            })
-                            .counts
-                            .push((cidr, n));
-                    }
-                    // A handle without a row has no count to lower.
-                    Some(Ok(None)) => {}
-                    Some(Err(e)) => report.handles_behind.push((handle, chain(&e))),
-                    None => report
-                        .handles_behind
-                        .push((handle, "its IPAMHandle object was not read".into())),
-                }
+                rows,
+            }) = result.released
+            {
+                changed.push((result.cidr, owner));
+                add_decrements(&mut decrements, result.cidr, counted, rows, &mut report);
             }
         }
-        let works = decrements
+        self.decrement_handles(decrements, &mut report).await;
+        report.blocks_kept = self.release_deselected_blocks(changed, &pools).await;
+        Ok(report)
+    }
+
+    /// Lowers the counts of handles, several at once, and reports those that stay too high.
+    async fn decrement_handles(&self, decrements: Decrements, report: &mut ReleaseReport) {
+        let writes = decrements
             .into_values()
             .map(|HandleDecrement { row, counts }| async move {
                 self.decrement_handle(&row, &counts).await
             });
-        let count_errors: Vec<_> = stream::iter(works).buffered(self.in_flight).collect().await;
+        let count_errors: Vec<_> = stream::iter(writes)
+            .buffered(self.in_flight)
+            .collect()
+            .await;
         report
             .handles_behind
             .extend(count_errors.into_iter().flatten());
-        report.blocks_kept = self.keep_consistent(changed, &pools).await;
-        Ok(report)
     }
 
     /// Returns the rows of the affected handles as they are before the release.
@@ -185,10 +167,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     async fn read_handles(&self, handles: impl IntoIterator<Item = HandleId>) -> Handles {
         let read = |handle: HandleId| async move {
-            (
-                handle.clone(),
-                Table::<HandleKind>::get(&self.store, &handle).await,
-            )
+            let row = Table::<HandleKind>::get(&self.store, &handle).await;
+            (handle, row)
         };
         stream::iter(handles)
             .map(read)
@@ -197,13 +177,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await
     }
 
+    /// Groups releases by block. Addresses that are in no known block get their outcome in
+    /// `report`.
     async fn group_by_block(
         &self,
         releases: &[Release],
         pools: &[Row<PoolKind>],
-    ) -> Result<(BTreeMap<BlockCidr, BlockRequest>, Vec<(IpAddr, Outcome)>), Error> {
+        report: &mut ReleaseReport,
+    ) -> Result<BTreeMap<BlockCidr, BlockRequest>, Error> {
         let mut by_block = BTreeMap::<_, BlockRequest>::new();
-        let mut nowhere = Vec::new();
         let unplaced: BTreeSet<IpAddr> = releases
             .iter()
             .filter(|r| r.block.is_none())
@@ -214,17 +196,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             mut rows,
             missing,
         } = self.locate(&unplaced, pools).await?;
-        for r in releases {
-            match r.block.or_else(|| blocks.get(&r.option.ip).copied()) {
-                Some(block) => {
-                    let there = by_block.entry(block).or_default();
-                    there.options.push(r.option.clone());
-                    there.row = there.row.take().or_else(|| rows.remove(&block));
-                }
-                None => nowhere.push((r.option.ip, missing.clone())),
+        for release in releases {
+            let ip = release.ip();
+            let Some(block) = release.block.or_else(|| blocks.get(&ip).copied()) else {
+                report.outcomes.insert(ip, missing.clone());
+                continue;
+            };
+            let request = by_block.entry(block).or_default();
+            request.options.push(release.option.clone());
+            if request.row.is_none() {
+                request.row = rows.remove(&block);
             }
         }
-        Ok((by_block, nowhere))
+        Ok(by_block)
     }
 
     /// Returns the block of each address, as computed from the pools, and the blocks that were
@@ -273,49 +257,30 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         })
     }
 
+    /// Releases addresses of one block. The block is written only after the rows of all affected
+    /// handles have been read.
     async fn release_in_block(
         &self,
         cidr: BlockCidr,
-        BlockRequest {
-            options,
-            row: mut block,
-        }: BlockRequest,
+        request: BlockRequest,
         config: &Config,
         known: &Handles,
     ) -> BlockResult {
+        let options = request.options;
+        let mut read_block = request.row;
         let mut rows: Handles = BTreeMap::new();
         for _ in 0..RETRIES {
-            let first = block.take();
-            let done =
-                modify_from::<BlockKind, _, _, AttemptError, _>(&self.store, &cidr, first, |row| {
-                    let Some(row) = row else {
-                        return Ok(Change::Keep(Attempt::NoBlock));
-                    };
-                    let mut block = row.value.clone();
-                    let now = self.clock.now();
-                    let out = block.release(&options, round_up(now), self.frees_after(config))?;
-                    if out.results.iter().all(|(_, r)| *r != Released::Yes) {
-                        return Ok(Change::Keep(Attempt::Nothing(out)));
-                    }
-                    let unread: Vec<HandleId> = out
-                        .counts
-                        .keys()
-                        .filter(|h| !known.contains_key(*h) && !rows.contains_key(*h))
-                        .cloned()
-                        .collect();
-                    if !unread.is_empty() {
-                        return Err(AttemptError::Unread(unread));
-                    }
-                    let owner = block.owner();
-                    Ok(put_back(block, |_| Attempt::Wrote(out, owner)))
-                });
-            match done.await {
+            let is_read =
+                |handle: &HandleId| known.contains_key(handle) || rows.contains_key(handle);
+            let decide =
+                |row: Option<&Row<BlockKind>>| self.decide_release(row, &options, config, is_read);
+            match modify_from(&self.store, &cidr, read_block.take(), decide).await {
                 Err(ModifyError::Own(AttemptError::Unread(handles))) => {
                     rows.extend(self.read_handles(handles).await)
                 }
                 done => {
-                    return block_result(cidr, &options, done, |h| {
-                        rows.remove(h).or_else(|| known.get(h).cloned())
+                    return block_result(cidr, &options, done, |handle| {
+                        rows.remove(handle).or_else(|| known.get(handle).cloned())
                     });
                 }
             }
@@ -323,82 +288,38 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         block_result(cidr, &options, Err(ModifyError::TooManyRetries), |_| None)
     }
 
-    /// Releases all addresses of a handle.
-    ///
-    /// The handle is deleted with its last address, or if none of its blocks exists any more. Other
-    /// entries of the handle that refer to missing blocks are left to index repair.
-    ///
-    /// # Errors
-    /// The handle does not exist, the datastore could not be read, or a block could not be changed
-    /// ([`Error::InBlock`]). In the last case, the addresses in the other blocks are still
-    /// released, and [`Error::Release`] lists them.
-    pub async fn release_by_handle(&self, handle: &HandleId) -> Result<HandleRelease, Error> {
-        let (config, pools, row) = try_join!(
-            self.get_config(),
-            self.list::<PoolKind>((), Freshness::Cached),
-            async { Ok(Table::<HandleKind>::get(&self.store, handle).await?) }
-        )?;
-        let row = row
-            .filter(|r| sanitise(&r.value.id) == handle.as_str())
-            .ok_or_else(|| Error::HandleNotFound(handle.clone()))?;
-        let mut ips = Vec::new();
-        let mut counts = Vec::new();
-        let mut gone = false;
-        let mut failed = None;
-        let mut changed = Vec::new();
-        for &cidr in row.value.blocks.keys() {
-            let released = modify::<BlockKind, _, _, Infallible, _>(&self.store, &cidr, |row| {
-                let Some(row) = row else {
-                    return Ok(Change::Keep(None));
-                };
-                let mut block = row.value.clone();
-                let now = round_up(self.clock.now());
-                let released =
-                    block.release_by_handle(handle, None, now, self.frees_after(&config));
-                let owner = block.owner();
-                Ok(if released.is_empty() {
-                    Change::Keep(Some((released, None)))
-                } else {
-                    put_back(block, |_| Some((released, owner)))
-                })
-            });
-            match released.await {
-                Ok(Some((released, owner))) => {
-                    // A block without addresses of the handle keeps its entry, which index repair
-                    // corrects.
-                    let n = released.len() as i64;
-                    counts.extend((n > 0).then_some((cidr, n)));
-                    ips.extend(released);
-                    changed.push((cidr, owner));
-                }
-                Ok(None) => gone = true,
-                Err(e) => {
-                    let e = Error::InBlock(cidr, Box::new(e.into()));
-                    // The first error, or one after which the state is unknown.
-                    if failed.is_none() || e.class() == ErrorClass::UnknownOutcome {
-                        failed = Some(e);
-                    }
-                }
-            }
-        }
-        let count_error = if counts.is_empty() {
-            None
-        } else {
-            self.decrement_handle(&row, &counts).await
+    /// Releases addresses in a copy of a block, and decides whether and how the copy is stored.
+    fn decide_release(
+        &self,
+        row: Option<&Row<BlockKind>>,
+        options: &[ReleaseOption],
+        config: &Config,
+        is_read: impl Fn(&HandleId) -> bool,
+    ) -> Result<Change<Block, Attempt>, AttemptError> {
+        let Some(row) = row else {
+            return Ok(Change::Keep(Attempt::NoBlock));
         };
-        if gone {
-            self.drop_if_gone(handle).await;
+        let mut block = row.value.clone();
+        let now = self.clock.now();
+        let out = block.release(options, round_up(now), self.frees_after(config))?;
+        if out
+            .results
+            .iter()
+            .all(|(_, result)| *result != Released::Yes)
+        {
+            return Ok(Change::Keep(Attempt::Nothing(out)));
         }
-        let done = HandleRelease {
-            ips,
-            behind: count_error.map(|(_, why)| why),
-            blocks_kept: self.keep_consistent(changed, &pools).await,
-        };
-        match failed {
-            None => Ok(done),
-            Some(e) if done.ips.is_empty() => Err(e),
-            Some(e) => Err(Error::Release(done, Box::new(e))),
+        let unread: Vec<HandleId> = out
+            .counts
+            .keys()
+            .filter(|handle| !is_read(handle))
+            .cloned()
+            .collect();
+        if !unread.is_empty() {
+            return Err(AttemptError::Unread(unread));
         }
+        let owner = block.owner();
+        Ok(write_or_delete(block, |_| Attempt::Wrote(out, owner)))
     }
 }
 
@@ -439,6 +360,39 @@ struct HandleDecrement {
     counts: Vec<(BlockCidr, i64)>,
 }
 
+/// What to subtract from each row of a handle.
+type Decrements = BTreeMap<(HandleId, Uid), HandleDecrement>;
+
+/// Adds the addresses that were released in a block to what is subtracted from their handles.
+/// Reports the handles whose rows could not be read.
+fn add_decrements(
+    decrements: &mut Decrements,
+    cidr: BlockCidr,
+    released: BTreeMap<HandleId, i64>,
+    mut rows: Handles,
+    report: &mut ReleaseReport,
+) {
+    for (handle, count) in released {
+        match rows.remove(&handle) {
+            Some(Ok(Some(row))) => {
+                let key = (handle, row.uid.clone());
+                let decrement = decrements.entry(key).or_insert_with(|| HandleDecrement {
+                    row,
+                    counts: Vec::new(),
+                });
+                decrement.counts.push((cidr, count));
+            }
+            // A handle without a row has no count to lower.
+            Some(Ok(None)) => {}
+            Some(Err(e)) => report.handles_behind.push((handle, chain(&e))),
+            None => {
+                let why = "its IPAMHandle object was not read".into();
+                report.handles_behind.push((handle, why));
+            }
+        }
+    }
+}
+
 /// Result of an attempt to release addresses in a block.
 enum Attempt {
     NoBlock,
@@ -467,35 +421,35 @@ impl From<AttemptError> for Error {
     }
 }
 
+/// Converts the result of an attempt. `take_row` returns the row of a handle as read before it.
 fn block_result(
     cidr: BlockCidr,
     options: &[ReleaseOption],
     done: Result<Attempt, ModifyError<AttemptError>>,
-    mut row: impl FnMut(&HandleId) -> Option<Result<Option<Row<HandleKind>>, StoreError>>,
+    mut take_row: impl FnMut(&HandleId) -> Option<Result<Option<Row<HandleKind>>, StoreError>>,
 ) -> BlockResult {
-    let all = |outcome: Outcome| options.iter().map(|o| (o.ip, outcome.clone())).collect();
+    let for_all = |outcome: Outcome| options.iter().map(|o| (o.ip, outcome.clone())).collect();
     let outcomes_of = |results: Vec<(IpAddr, Released)>| {
         results.into_iter().map(|(ip, r)| (ip, r.into())).collect()
     };
-    let (outcomes, released) = match done {
-        Ok(Attempt::NoBlock) => (all(Outcome::AlreadyFree), None),
-        Ok(Attempt::Nothing(out)) => (outcomes_of(out.results), None),
+    let mut released = None;
+    let outcomes = match done {
+        Ok(Attempt::NoBlock) => for_all(Outcome::AlreadyFree),
+        Ok(Attempt::Nothing(out)) => outcomes_of(out.results),
         Ok(Attempt::Wrote(BlockRelease { results, counts }, owner)) => {
             let rows = counts
                 .keys()
-                .filter_map(|h| Some((h.clone(), row(h)?)))
+                .filter_map(|handle| Some((handle.clone(), take_row(handle)?)))
                 .collect();
-            (
-                outcomes_of(results),
-                Some(BlockWrite {
-                    counted: counts,
-                    owner,
-                    rows,
-                }),
-            )
+            released = Some(BlockWrite {
+                counted: counts,
+                owner,
+                rows,
+            });
+            outcomes_of(results)
         }
-        Err(ModifyError::Unknown(e)) => (all(Outcome::Unknown(e)), None),
-        Err(e) => (all(Outcome::Failed(e.into())), None),
+        Err(ModifyError::Unknown(e)) => for_all(Outcome::Unknown(e)),
+        Err(e) => for_all(Outcome::Failed(e.into())),
     };
     BlockResult {
         cidr,

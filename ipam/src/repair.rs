@@ -31,11 +31,11 @@ pub enum Repaired {
 }
 
 /// Maps the result of a write. A lost race means that the finding is stale and is not an error.
-fn written<T>(done: Result<T, StoreError>) -> Result<Repaired, Error> {
+fn repair_result<T>(done: Result<T, StoreError>) -> Result<Repaired, Error> {
     match done {
         Ok(_) => Ok(Repaired::Done),
         Err(StoreError::Conflict | StoreError::Absent | StoreError::Exists) => Ok(Repaired::Stale),
-        Err(e) => Err(Error::of_write(e)),
+        Err(e) => Err(Error::from_write_error(e)),
     }
 }
 
@@ -90,7 +90,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let Some(row) = as_seen(row, seen) else {
             return Ok(Repaired::Stale);
         };
-        written(Table::<K>::purge(&self.store, &row).await)
+        repair_result(Table::<K>::purge(&self.store, &row).await)
     }
 
     /// Corrects the row of a handle to match the blocks that the finding lists.
@@ -105,12 +105,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         };
         match row {
             Some(row) if new.blocks.is_empty() => {
-                written(Table::<HandleKind>::delete(&self.store, &row).await)
+                repair_result(Table::<HandleKind>::delete(&self.store, &row).await)
             }
-            Some(row) => {
-                written(Table::<HandleKind>::update(&self.store, Row { value: new, ..row }).await)
-            }
-            None => written(Table::<HandleKind>::create(&self.store, handle, new).await),
+            Some(row) => repair_result(
+                Table::<HandleKind>::update(&self.store, Row { value: new, ..row }).await,
+            ),
+            None => repair_result(Table::<HandleKind>::create(&self.store, handle, new).await),
         }
     }
 
@@ -124,7 +124,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let Some(row) = stale_affinity(&self.store, owner, cidr, seen).await? else {
             return Ok(Repaired::Stale);
         };
-        written(Table::<AffinityKind>::delete(&self.store, &row).await)
+        repair_result(Table::<AffinityKind>::delete(&self.store, &row).await)
     }
 
     /// Confirms an affinity whose block has addresses.
@@ -141,7 +141,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             state: AffinityState::Confirmed,
             ..row.value.clone()
         };
-        written(Table::<AffinityKind>::update(&self.store, Row { value, ..row }).await)
+        repair_result(Table::<AffinityKind>::update(&self.store, Row { value, ..row }).await)
     }
 
     async fn drop_unowned(
@@ -155,7 +155,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let Some(row) = unowned else {
             return Ok(Repaired::Stale);
         };
-        written(Table::<BlockKind>::delete(&self.store, &row).await)
+        repair_result(Table::<BlockKind>::delete(&self.store, &row).await)
     }
 
     /// Restores the missing affinity of the owner that a block names.
@@ -186,11 +186,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 .await?;
         let mut done = Repaired::Stale;
         for row in rows.into_iter().filter(|r| r.cidr() == cidr) {
-            if self
+            let repaired = self
                 .drop_stale_affinity(row.owner(), cidr, Some(&row.revision))
-                .await?
-                == Repaired::Done
-            {
+                .await?;
+            if repaired == Repaired::Done {
                 done = Repaired::Done;
             }
         }

@@ -91,7 +91,7 @@ impl FromStr for Selector {
             at: 0,
             depth: 0,
         };
-        let selector = parser.any()?;
+        let selector = parser.disjunction()?;
         match parser.peek() {
             None => Ok(selector),
             Some(token) => Err(SelectorError(format!("unexpected {token} at the end"))),
@@ -124,15 +124,15 @@ impl Parser {
         Ok(token)
     }
 
-    fn any(&mut self) -> Result<Selector, SelectorError> {
-        self.list(&Token::Or, Self::every, Selector::Or)
+    fn disjunction(&mut self) -> Result<Selector, SelectorError> {
+        self.separated_list(&Token::Or, Self::conjunction, Selector::Or)
     }
 
-    fn every(&mut self) -> Result<Selector, SelectorError> {
-        self.list(&Token::And, Self::negated, Selector::And)
+    fn conjunction(&mut self) -> Result<Selector, SelectorError> {
+        self.separated_list(&Token::And, Self::negated, Selector::And)
     }
 
-    fn list(
+    fn separated_list(
         &mut self,
         between: &Token,
         part: fn(&mut Self) -> Result<Selector, SelectorError>,
@@ -176,7 +176,7 @@ impl Parser {
             ))),
             Token::Open => {
                 self.depth += 1;
-                let inner = self.any()?;
+                let inner = self.disjunction()?;
                 self.depth -= 1;
                 match self.take()? {
                     Token::Close => Ok(inner),
@@ -242,7 +242,7 @@ fn quoted(text: &str) -> String {
     }
 }
 
-fn joined(f: &mut fmt::Formatter<'_>, parts: &[Selector], between: &str) -> fmt::Result {
+fn write_joined(f: &mut fmt::Formatter<'_>, parts: &[Selector], between: &str) -> fmt::Result {
     f.write_str("(")?;
     for (i, part) in parts.iter().enumerate() {
         if i > 0 {
@@ -274,8 +274,8 @@ impl fmt::Display for Selector {
             Selector::In(key, values) => write!(f, "{key} in {{{}}}", set(values)),
             Selector::NotIn(key, values) => write!(f, "{key} not in {{{}}}", set(values)),
             Selector::Not(inner) => write!(f, "!{inner}"),
-            Selector::And(parts) => joined(f, parts, "&&"),
-            Selector::Or(parts) => joined(f, parts, "||"),
+            Selector::And(parts) => write_joined(f, parts, "&&"),
+            Selector::Or(parts) => write_joined(f, parts, "||"),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures::try_join;
 use ipnet::IpNet;
 
-use super::{ReleaseConditions, Released};
+use super::{BlockResults, ReleaseConditions};
 use crate::block_index::BlockIndex;
 use crate::claim::{CREATED_PER_READING, ClaimError};
 use crate::clock::Clock;
@@ -14,7 +14,7 @@ use crate::ids::{BlockCidr, Owner, check_host};
 use crate::model::{Affinity, AffinityKind, AffinitySelection, BlockKind, NodeKind, PoolKind};
 use crate::modify::RETRIES;
 use crate::order::BlockOrder;
-use crate::pools::{Family, certain, deselects, enabled, pool_for};
+use crate::pools::{Family, deselects, enabled, pool_for, without_uncertain};
 use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Row, StoreError, Table, UndecodableObject};
 use crate::{Error, ErrorClass, Ipam};
@@ -31,15 +31,32 @@ pub struct ClaimedBlocks {
     pub of_others: Vec<BlockCidr>,
 }
 
-/// Returns the number of addresses in a block with this prefix length in `cidr`.
-fn block_size(cidr: IpNet, prefix: u8) -> u128 {
-    1 << (cidr.max_prefix_len() - prefix)
+/// A CIDR without host bits that lies in one pool, and the block size of that pool.
+#[derive(Clone, Copy)]
+struct PoolRange {
+    cidr: IpNet,
+    /// Prefix length of the blocks.
+    block_size: u8,
+}
+
+impl PoolRange {
+    fn count_blocks(self) -> u128 {
+        let addresses_per_block: u128 = 1 << (self.cidr.max_prefix_len() - self.block_size);
+        ipam_accounting::set::size(self.cidr) / addresses_per_block
+    }
+}
+
+/// The pools in which a CIDR is looked for.
+#[derive(Clone, Copy)]
+enum PoolChoice {
+    Enabled,
+    All,
 }
 
 /// Returns the first error of a release, with its block. One after which the state is unknown takes
 /// precedence.
-fn first_error(done: Vec<Released>) -> Result<(), Error> {
-    let failed = done.into_iter().filter_map(|((_, cidr), done)| {
+fn first_error(results: BlockResults) -> Result<(), Error> {
+    let failed = results.into_iter().filter_map(|(cidr, done)| {
         Some(match done.err()? {
             Error::Conflict => Error::TooManyRetries,
             e @ Error::NotEmpty(_) => e,
@@ -52,7 +69,7 @@ fn first_error(done: Vec<Released>) -> Result<(), Error> {
 
 /// Returns an error if an affinity that cannot be decoded, and is therefore still there, may be for
 /// a block inside.
-fn left(
+fn check_none_undecodable(
     undecodable: Vec<UndecodableObject>,
     inside: impl Fn(BlockCidr) -> bool,
 ) -> Result<(), Error> {
@@ -71,9 +88,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// a block of another size or an undecodable block is in the way.
     pub async fn claim_affinity(&self, cidr: IpNet, host: &str) -> Result<ClaimedBlocks, Error> {
         check_host(host)?;
-        let (cidr, size, blocks) = self.claimable(cidr).await?;
-        let there = blocks.overlapping(cidr).count() as u128;
-        let absent = ipam_accounting::set::size(cidr) / block_size(cidr, size) - there;
+        let (range, blocks) = self.read_claimable(cidr).await?;
+        let cidr = range.cidr;
+        let existing = blocks.overlapping(cidr).count() as u128;
+        let absent = range.count_blocks() - existing;
         if absent > MAX_CLAIMS {
             return Err(Error::InvalidArgument(format!(
                 "{absent} blocks of {cidr} do not exist, and at most {MAX_CLAIMS} are created at \
@@ -86,12 +104,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             row.is_some_and(|b| !b.value.belongs_to(&owner))
         };
         let (of_others, wanted): (Vec<_>, Vec<_>) =
-            BlockOrder::ascending(cidr, size).partition(is_of_other);
+            BlockOrder::ascending(cidr, range.block_size).partition(is_of_other);
         let mut done = ClaimedBlocks {
             claimed: Vec::new(),
             of_others,
         };
-        let claims = self.claim_all(&owner, (cidr, size), &wanted, &mut done);
+        let claims = self.claim_all(&owner, range, &wanted, &mut done);
         if let Err(e) = claims.await {
             return Err(Error::Claim(done.claimed, Box::new(e)));
         }
@@ -103,14 +121,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     async fn claim_all(
         &self,
         owner: &Owner,
-        (cidr, size): (IpNet, u8),
+        range: PoolRange,
         wanted: &[BlockCidr],
         done: &mut ClaimedBlocks,
     ) -> Result<(), Error> {
         for (n, block) in wanted.iter().enumerate() {
-            let is_old = n > 0 && n % CREATED_PER_READING == 0;
-            if is_old && self.claimable(cidr).await?.1 != size {
-                return Err(Error::Conflict);
+            if n > 0 && n % CREATED_PER_READING == 0 {
+                let (current, _) = self.read_claimable(range.cidr).await?;
+                if current.block_size != range.block_size {
+                    return Err(Error::Conflict);
+                }
             }
             let mut claimed = Err(ClaimError::Stale);
             for _ in 0..RETRIES {
@@ -128,22 +148,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         Ok(())
     }
 
-    /// Returns a CIDR without host bits, the block size of its pool, and all blocks, after checking
-    /// that the missing blocks of the CIDR can be created.
-    async fn claimable(&self, cidr: IpNet) -> Result<(IpNet, u8, BlockIndex), Error> {
-        let ((cidr, size), blocks) = try_join!(
-            self.in_pool(cidr, true),
+    /// Returns the range of a CIDR and all blocks, after checking that the missing blocks of the
+    /// CIDR can be created.
+    async fn read_claimable(&self, cidr: IpNet) -> Result<(PoolRange, BlockIndex), Error> {
+        let (range, blocks) = try_join!(
+            self.find_pool_range(cidr, PoolChoice::Enabled),
             self.list::<BlockKind>((), Freshness::Latest),
         )?;
         let blocks = BlockIndex::from(blocks);
-        let fits =
-            |block: &BlockCidr| block.net().prefix_len() == size && blocks.get(*block).is_some();
-        if let Some(block) = blocks.overlapping(cidr).find(|block| !fits(block)) {
+        let fits = |block: &BlockCidr| {
+            block.net().prefix_len() == range.block_size && blocks.get(*block).is_some()
+        };
+        if let Some(block) = blocks.overlapping(range.cidr).find(|block| !fits(block)) {
             return Err(Error::Overlap(block));
         }
         match blocks.unplaced() {
             Some(object) => Err(Error::UnplacedBlock(object.into())),
-            None => Ok((cidr, size, blocks)),
+            None => Ok((range, blocks)),
         }
     }
 
@@ -160,52 +181,48 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         must_be_empty: bool,
     ) -> Result<(), Error> {
         check_host(host)?;
-        let ((cidr, _), affinities) =
-            try_join!(self.in_pool(cidr, false), self.affinities_of_host(host))?;
+        let (range, affinities) = try_join!(
+            self.find_pool_range(cidr, PoolChoice::All),
+            self.affinities_of_host(host)
+        )?;
         let owner = Owner::Host(host.into());
         let Listing {
             mut rows,
             undecodable,
         } = affinities;
-        rows.retain(|row| cidr.contains(&row.cidr().net()));
-        let held = self
-            .held(rows, |of, block| {
-                *of == owner && cidr.contains(&block.net())
-            })
-            .await?;
-        first_error(self.release_all(held, must_be_empty).await?)?;
-        left(undecodable, |block| cidr.contains(&block.net()))
+        let inside = |block: BlockCidr| range.cidr.contains(&block.net());
+        rows.retain(|row| inside(row.cidr()));
+        let wanted = |holder: &Owner, block| *holder == owner && inside(block);
+        let holdings = self.read_holdings(rows, wanted).await?;
+        first_error(self.release_all(holdings, must_be_empty).await?)?;
+        check_none_undecodable(undecodable, inside)
     }
 
-    /// Returns the CIDR without host bits, and the block size of the pool that contains all of it.
-    async fn in_pool(&self, cidr: IpNet, only_enabled: bool) -> Result<(IpNet, u8), Error> {
+    /// Finds the pool that contains all of a CIDR.
+    async fn find_pool_range(&self, cidr: IpNet, among: PoolChoice) -> Result<PoolRange, Error> {
         let cidr = cidr.trunc();
         let pools = self.list::<PoolKind>((), Freshness::Latest).await?;
-        let size = if only_enabled {
-            enabled(&certain(&pools), Family::of(cidr))
+        let block_size = match among {
+            PoolChoice::Enabled => enabled(&without_uncertain(&pools), Family::of(cidr))
                 .into_iter()
                 .find(|p| p.cidr.contains(&cidr))
-                .map(|p| p.pool.block_size)
-        } else {
-            pools
+                .map(|p| p.pool.block_size),
+            PoolChoice::All => pools
                 .iter()
                 .find(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&cidr)))
-                .map(|p| p.value.block_size)
+                .map(|p| p.value.block_size),
         };
-        let size = size.ok_or(Error::NotInPool(cidr))?;
-        let block = IpNet::new(cidr.network(), size).map_err(|_| size);
-        if block
-            .and_then(|net| BlockCidr::new(net.trunc()).map_err(|_| size))
-            .is_err()
-        {
-            let why = format!("the pool of {cidr} has the invalid block size {size}");
+        let block_size = block_size.ok_or(Error::NotInPool(cidr))?;
+        let first_block = IpNet::new(cidr.network(), block_size);
+        let is_valid = first_block.is_ok_and(|net| BlockCidr::new(net.trunc()).is_ok());
+        if !is_valid {
+            let why = format!("the pool of {cidr} has the invalid block size {block_size}");
             return Err(Error::InvalidArgument(why));
         }
-        if cidr.prefix_len() > size {
-            Err(Error::SmallerThanBlock(cidr, size))
-        } else {
-            Ok((cidr, size))
+        if cidr.prefix_len() > block_size {
+            return Err(Error::SmallerThanBlock(cidr, block_size));
         }
+        Ok(PoolRange { cidr, block_size })
     }
 
     /// Releases every block and affinity inside a CIDR, of all owners, whether empty or not.
@@ -223,17 +240,20 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 undecodable,
             } = listing.await?;
             rows.retain(|row| inside(row.cidr()));
-            let held = self.held(rows, |_, block| inside(block)).await?;
-            if held.held.is_empty() {
-                left(undecodable, inside)?;
-                let mut blocks = held.blocks.overlapping(pool);
-                if let Some(block) = blocks.find(|block| held.blocks.get(*block).is_none()) {
+            let holdings = self.read_holdings(rows, |_, block| inside(block)).await?;
+            if holdings.affinities.is_empty() {
+                check_none_undecodable(undecodable, inside)?;
+                let blocks = &holdings.blocks;
+                let is_undecodable = |block: &BlockCidr| blocks.get(*block).is_none();
+                if let Some(block) = blocks.overlapping(pool).find(is_undecodable) {
                     return Err(Error::Overlap(block));
                 }
-                let unplaced = held.blocks.unplaced();
-                return unplaced.map_or(Ok(()), |object| Err(Error::UnplacedBlock(object.into())));
+                if let Some(object) = blocks.unplaced() {
+                    return Err(Error::UnplacedBlock(object.into()));
+                }
+                return Ok(());
             }
-            first_error(self.release_all(held, false).await?)?;
+            first_error(self.release_all(holdings, false).await?)?;
         }
         Err(Error::TooManyRetries)
     }
@@ -247,7 +267,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// the first error is returned.
     pub async fn upgrade_host(&self, host: &str) -> Result<usize, Error> {
         check_host(host)?;
-        let rows = self.affinities(AffinitySelection::NotIndexed).await?;
+        let rows = self.list_affinities(AffinitySelection::NotIndexed).await?;
         let mut done = 0;
         let mut failed = None;
         for row in rows.into_iter().filter(|r| r.owner().name() == host) {
@@ -261,13 +281,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Err(e) => failed = failed.or(Some(e)),
             }
         }
-        failed.map_or(Ok(done), |e| Err(Error::of_write(e)))
+        failed.map_or(Ok(done), |e| Err(Error::from_write_error(e)))
     }
 
     /// Releases the affinities of empty blocks whose pools no longer select their nodes. Called
     /// with the blocks in which addresses were released, and their owners. Returns the blocks that
     /// could not be released: the next release or assignment tries again.
-    pub(crate) async fn keep_consistent(
+    pub(crate) async fn release_deselected_blocks(
         &self,
         changed: Vec<(BlockCidr, Option<Owner>)>,
         pools: &[Row<PoolKind>],

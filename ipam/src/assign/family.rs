@@ -17,7 +17,8 @@ pub(crate) use self::count::SharedCounts;
 use self::lists::AssignmentLists;
 use self::prefetched::Prefetched;
 use self::state::Assignment;
-use super::request::{AutoAssign, FamilyAssignment, at};
+use self::take::BlockSource;
+use super::request::{AutoAssign, FamilyAssignment};
 use super::turns::{HostTurn, Lists};
 use crate::claim::CREATED_PER_READING;
 use crate::clock::Clock;
@@ -31,7 +32,7 @@ use crate::{Error, Ipam};
 
 /// Number of attempts for a handle at its limit. The handle may count addresses that a concurrent
 /// call has not taken yet and may still give up.
-pub(super) const CAP_TRIES: usize = 3;
+pub(super) const HANDLE_LIMIT_TRIES: usize = 3;
 
 /// What an assignment for one family leaves for the other family.
 #[derive(Default)]
@@ -59,10 +60,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             self.undo_prefetched(args, handover).await;
         }
         let first = self.first_lists(args, &owner, &mut turn, handover).await?;
-        let pools = self.qualified(args, family, &first.snapshot)?;
-        let reserved_by = args.reserve[at(family)].as_ref().map(|r| r.handle.clone());
+        let pools = self.qualify_pools(args, family, &first.snapshot)?;
+        let reserved_by = args.reserve[family].as_ref().map(|r| r.handle.clone());
         let result = FamilyAssignment {
-            requested: args.num[at(family)],
+            requested: args.num[family],
             reserved_by,
             ..FamilyAssignment::default()
         };
@@ -80,35 +81,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             assignment.result.add_message(e.to_string());
         }
         // After these errors, what was read is still what the store contains.
-        let intact = matches!(
+        let is_intact = matches!(
             done,
             Ok(()) | Err(Error::BlockLimit(_) | Error::AutoAllocateDisabled)
         );
         assignment.add_unused_pools();
         assignment.result.stopped = done.err();
-        handover.prefetched = assignment.prefetched;
-        handover.undo.append(&mut assignment.undo);
-        if intact {
-            if family == Family::V4 && args.num[at(Family::V6)] > 0 {
-                handover.lists = Some(AssignmentLists {
-                    snapshot: assignment.snapshot.clone(),
-                    blocks: assignment.blocks.clone(),
-                    // The queue of the other family has its own periods.
-                    read_period: None,
-                    inherited: assignment.inherited,
-                });
-            }
-            handover.handle = assignment.handle;
-            let lists = assignment.read_period.map(|period| Lists {
-                snapshot: assignment.snapshot,
-                blocks: assignment.blocks,
-                period,
-            });
-            turn.leave(lists, assignment.last_block);
-        }
-        Ok(assignment.result)
+        Ok(hand_over(assignment, is_intact, turn, handover))
     }
 
+    /// Takes the missing addresses from the owner's blocks, then from blocks that it claims, and
+    /// then from those of other hosts.
     async fn fill(&self, assignment: &mut Assignment<'_>, turn: &HostTurn) -> Result<(), Error> {
         if assignment.blocks.is_none() {
             self.give_up_deselected(assignment).await;
@@ -137,11 +120,14 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             if created % CREATED_PER_READING == 0 {
                 self.read_consistently(assignment, turn).await?;
             }
-            let limit = Some(assignment.cap());
-            let Some(row) = self.new_block(assignment, limit).await? else {
+            let limit = Some(assignment.max_blocks());
+            let Some(row) = self.claim_next_block(assignment, limit).await? else {
                 break;
             };
-            if self.take(assignment, row.key, Some(row), true).await? {
+            if self
+                .take_from_block(assignment, row.key, Some(row), BlockSource::Own)
+                .await?
+            {
                 return Ok(());
             }
         }
@@ -166,15 +152,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 &assignment.args.host,
                 nonce,
             );
-            let mut there: Vec<BlockCidr> = assignment
-                .with_room(now)
+            let mut candidates: Vec<BlockCidr> = assignment
+                .blocks_with_room(now)
                 .map(|(block, _)| block.key)
                 .filter(|cidr| pool.cidr.contains(&cidr.net()))
                 .collect();
-            there.sort_by_cached_key(|cidr| order.place(*cidr));
-            for cidr in there {
+            candidates.sort_by_cached_key(|cidr| order.place(*cidr));
+            for cidr in candidates {
                 let block = assignment.index().get(cidr).cloned();
-                if assignment.missing() == 0 || self.take(assignment, cidr, block, false).await? {
+                if assignment.missing() == 0
+                    || self
+                        .take_from_block(assignment, cidr, block, BlockSource::Borrowed)
+                        .await?
+                {
                     return Ok(());
                 }
             }
@@ -188,4 +178,36 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
         Ok(())
     }
+}
+
+/// Ends an assignment, and returns its result. If what it has read `is_intact`, the other family
+/// and the next call in the queue get it.
+fn hand_over(
+    mut assignment: Assignment<'_>,
+    is_intact: bool,
+    turn: HostTurn,
+    handover: &mut FamilyHandover,
+) -> FamilyAssignment {
+    handover.prefetched = assignment.prefetched;
+    handover.undo.append(&mut assignment.undo);
+    if !is_intact {
+        return assignment.result;
+    }
+    if assignment.family == Family::V4 && assignment.args.num.v6 > 0 {
+        handover.lists = Some(AssignmentLists {
+            snapshot: assignment.snapshot.clone(),
+            blocks: assignment.blocks.clone(),
+            // The queue of the other family has its own periods.
+            read_period: None,
+            inherited: assignment.inherited,
+        });
+    }
+    handover.handle = assignment.handle;
+    let lists = assignment.read_period.map(|period| Lists {
+        snapshot: assignment.snapshot,
+        blocks: assignment.blocks,
+        period,
+    });
+    turn.leave(lists, assignment.last_block);
+    assignment.result
 }

@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use futures::try_join;
 use ipam_accounting::set::Ranges;
 
-use super::family::CAP_TRIES;
+use super::family::HANDLE_LIMIT_TRIES;
 use super::request::{AssignIp, block_limit};
-use crate::block::Availability;
 use crate::block::{Block, BlockError};
 use crate::block_index::BlockIndex;
 use crate::claim::{ClaimError, Owned};
@@ -16,7 +15,8 @@ use crate::handles::{CountError, Counted};
 use crate::ids::{BlockCidr, HandleId, Owner, check_handle, check_host};
 use crate::model::{AffinityKind, AffinitySelection, BlockKind, Config, PoolKind};
 use crate::modify::{ModifyError, RETRIES};
-use crate::pools::{Enabled, Family, certain, enabled, pool_for_assign};
+use crate::pools::{Enabled, Family, enabled, pool_for_assign, without_uncertain};
+use crate::queries::HandleAddresses;
 use crate::store::Datastore;
 use crate::store::{Freshness, Row, StoreError, Table};
 use crate::{Error, Ipam};
@@ -40,7 +40,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             self.get_config(),
             self.list::<PoolKind>((), Freshness::Latest)
         )?;
-        let pools = certain(&pools);
+        let pools = without_uncertain(&pools);
         let (pool, cidr) = pool_for_assign(&pools, args.ip, args.intended_use.as_deref())?;
         let mut counted = Counted::default();
         let done = self
@@ -59,6 +59,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
     }
 
+    /// Assigns the address in its block. `counted` tracks what the handle counts for it.
     async fn assign_counted(
         &self,
         args: &AssignIp,
@@ -69,81 +70,93 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         counted: &mut Counted,
     ) -> Result<(), Error> {
         let owner = args.owner();
-        let check = config.strict_affinity.then_some(&owner);
-        let mut uid = None;
-        let mut capped = 0;
+        let required_owner = config.strict_affinity.then_some(&owner);
+        let mut counted_uid = None;
+        let mut tries_at_limit = 0;
         for _ in 0..RETRIES {
-            let row = Table::<BlockKind>::get(&self.store, &cidr)
-                .await
-                .map_err(Error::Store)?;
-            let row = match row {
-                // An empty block without an owner is claimed like a missing one.
-                Some(row) if !self.takes_over || !self.is_abandoned(&row.value, config) => {
-                    match self.routed(&owner, row).await? {
-                        Some(row) => row,
-                        None => continue,
-                    }
-                }
-                there => match self
-                    .claim_for(args, config, pools, pool, cidr, there)
-                    .await?
-                {
-                    Some(row) => row,
-                    None => continue,
-                },
+            let Some(row) = self
+                .read_or_claim(args, config, pools, pool, cidr, &owner)
+                .await?
+            else {
+                continue;
             };
-            if uid
-                .replace(row.uid.clone())
-                .is_some_and(|before| before != row.uid)
+            let previous_uid = counted_uid.replace(row.uid.clone());
+            if previous_uid.is_some_and(|uid| uid != row.uid)
                 && let Some(handle) = args.handle.as_deref()
             {
                 self.undo_increment(handle, cidr, counted).await;
             }
             let mut block = row.value.clone();
             block.collect(self.clock.now(), self.frees_after(config));
-            if let Err(e) = block.assign(args.ip, args.handle.as_deref(), &args.attrs, check) {
-                return self.taken(args, &row, e);
+            if let Err(e) =
+                block.assign(args.ip, args.handle.as_deref(), &args.attrs, required_owner)
+            {
+                return result_of_refusal(args, &row, e);
             }
-            if let Some(handle) = args.handle.as_deref().filter(|_| counted.n() == 0) {
+            if let Some(handle) = args.handle.as_deref()
+                && counted.unallocated() == 0
+            {
                 match self
                     .increment_handle(handle, cidr, 1, args.max_per_handle, counted)
                     .await
                 {
                     Ok(()) => {}
                     Err(ModifyError::Own(CountError::Full)) => {
-                        capped += 1;
-                        if self.at_cap_of(args, handle, capped).await? {
+                        tries_at_limit += 1;
+                        if self
+                            .holds_address_at_limit(args, handle, tries_at_limit)
+                            .await?
+                        {
                             return Ok(());
                         }
                         continue;
                     }
-                    Err(e) => return Err(Error::of_count(handle, e)),
+                    Err(e) => return Err(Error::from_count_error(handle, e)),
                 }
             }
             block.seq = block.next_seq();
-            match Table::<BlockKind>::update(
-                &self.store,
-                Row {
-                    value: block,
-                    ..row
-                },
-            )
-            .await
-            {
+            let changed = Row {
+                value: block,
+                ..row
+            };
+            match Table::<BlockKind>::update(&self.store, changed).await {
                 Ok(_) => {
-                    counted.took(1);
+                    counted.record_allocated(1);
                     return Ok(());
                 }
                 Err(StoreError::Conflict | StoreError::Absent | StoreError::Exists) => {}
-                Err(e) => return Err(Error::of_write(e)),
+                Err(e) => return Err(Error::from_write_error(e)),
             }
         }
         Err(Error::TooManyRetries)
     }
 
+    /// Returns the block of the address, which is claimed if it does not exist. Returns `None` if
+    /// the block must be read again.
+    async fn read_or_claim(
+        &self,
+        args: &AssignIp,
+        config: &Config,
+        pools: &[Row<PoolKind>],
+        pool: &Enabled,
+        cidr: BlockCidr,
+        owner: &Owner,
+    ) -> Result<Option<Row<BlockKind>>, Error> {
+        match Table::<BlockKind>::get(&self.store, &cidr).await? {
+            Some(row) if !self.takes_over || !self.is_abandoned(&row.value, config) => {
+                self.confirm_if_own(owner, row).await
+            }
+            // An empty block without an owner is claimed like a missing one.
+            abandoned => {
+                self.claim_for(args, config, pools, pool, cidr, abandoned)
+                    .await
+            }
+        }
+    }
+
     /// Confirms the affinity of a block that belongs to the owner: nodes route only to such blocks.
     /// Returns `None` if the block must be read again.
-    async fn routed(
+    async fn confirm_if_own(
         &self,
         owner: &Owner,
         block: Row<BlockKind>,
@@ -164,21 +177,22 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Returns whether a block has no owner and is empty once addresses whose cooldown has ended
     /// are free.
     fn is_abandoned(&self, block: &Block, config: &Config) -> bool {
-        let Availability {
-            is_empty: empty, ..
-        } = block.availability(
-            self.clock.now(),
-            self.frees_after(config),
-            &Ranges::default(),
-        );
-        block.owner().is_none() && empty
+        let cooldown = self.frees_after(config);
+        let availability = block.availability(self.clock.now(), cooldown, &Ranges::default());
+        block.owner().is_none() && availability.is_empty
     }
 
     /// Decides what happens when the handle is at its limit. Returns true if the handle already
     /// holds the requested address, and false to try again.
-    async fn at_cap_of(&self, args: &AssignIp, handle: &str, tries: usize) -> Result<bool, Error> {
-        let (has, unreadable) = self.readable_ips(handle).await?.unwrap_or_default();
-        let has: Vec<IpAddr> = has
+    async fn holds_address_at_limit(
+        &self,
+        args: &AssignIp,
+        handle: &str,
+        tries: usize,
+    ) -> Result<bool, Error> {
+        let HandleAddresses { ips, unreadable } =
+            self.readable_ips(handle).await?.unwrap_or_default();
+        let has: Vec<IpAddr> = ips
             .into_iter()
             .filter(|ip| ip.is_ipv4() == args.ip.is_ipv4())
             .collect();
@@ -189,32 +203,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if let Some(e) = unreadable {
             return Err(e.into());
         }
-        if !has.is_empty() || tries >= CAP_TRIES {
+        if !has.is_empty() || tries >= HANDLE_LIMIT_TRIES {
             Err(Error::HandleHasOthers(handle.into(), args.ip))
         } else {
             Ok(false)
-        }
-    }
-
-    /// Maps the error of a block that refused the address. An address that the same handle already
-    /// holds is a success if the request limits the addresses per handle.
-    fn taken(&self, args: &AssignIp, row: &Row<BlockKind>, e: BlockError) -> Result<(), Error> {
-        let BlockError::AlreadyAssigned(ip) = e else {
-            return Err(Error::Block(e));
-        };
-        let held = row
-            .value
-            .attributes_of(ip)
-            .ok()
-            .and_then(|a| a.handle.as_deref());
-        let same = args
-            .handle
-            .as_deref()
-            .is_some_and(|h| held.is_some_and(|x| HandleId::new(x) == HandleId::new(h)));
-        if same && args.max_per_handle.is_some() {
-            Ok(())
-        } else {
-            Err(Error::AlreadyAssigned(ip))
         }
     }
 
@@ -227,7 +219,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         pools: &[Row<PoolKind>],
         pool: &Enabled,
         cidr: BlockCidr,
-        there: Option<Row<BlockKind>>,
+        abandoned: Option<Row<BlockKind>>,
     ) -> Result<Option<Row<BlockKind>>, Error> {
         let owner = args.owner();
         let (rows, blocks) = try_join!(
@@ -236,39 +228,20 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         )?;
         let blocks: BlockIndex = blocks.into();
         let known = rows.iter().find(|r| r.cidr() == cidr).cloned();
-        let limit = block_limit(config, args.max_blocks);
         // Only a claim that was interrupted before it created the block may be finished regardless of
         // the limits.
-        if known.is_none() || there.is_some() {
-            if !config.auto_allocate_blocks {
-                return Err(Error::AutoAllocateDisabled);
-            }
-            let family = Family::of(cidr.net());
-            let accepted: Vec<Enabled> = enabled(pools, family)
-                .into_iter()
-                .filter(|p| {
-                    let wanted = args.intended_use.as_ref();
-                    wanted.is_none_or(|wanted| p.pool.allowed_uses.contains(wanted))
-                })
-                .collect();
-            let counts = |cidr: BlockCidr| {
-                let base = cidr.net().network();
-                accepted.iter().any(|p| p.cidr.contains(&base))
-            };
-            let owned = blocks.count_owned(&owner, &rows, counts);
-            if let Some(limit) = limit.filter(|l| owned >= *l as usize) {
-                return Err(Error::BlockLimit(limit));
-            }
+        if known.is_none() || abandoned.is_some() {
+            check_limits(args, config, pools, &blocks, &owner, &rows)?;
         }
         may_create(&blocks, pool, cidr)?;
         // Nothing is deleted for a block that cannot be created.
         Block::new(cidr, args.reserve.as_ref(), 0)
             .map_err(|e| ClaimError::Reserve(e.to_string()))?;
-        if let Some(row) = there {
+        if let Some(row) = abandoned {
             match Table::<BlockKind>::delete(&self.store, &row).await {
                 Ok(()) => {}
                 Err(StoreError::Conflict | StoreError::Absent) => return Ok(None),
-                Err(e) => return Err(Error::of_write(e)),
+                Err(e) => return Err(Error::from_write_error(e)),
             }
         }
         // If another process was faster, its block is read: without strict affinity the address can
@@ -278,8 +251,52 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await
         {
             Err(ClaimError::Stale) => Ok(None),
-            done => Ok(done?.map(|(_, block)| block)),
+            done => Ok(done?.map(|claimed| claimed.block)),
         }
+    }
+}
+
+/// Maps the error of a block that refused the address. An address that the same handle already
+/// holds is a success if the request limits the addresses per handle.
+fn result_of_refusal(args: &AssignIp, row: &Row<BlockKind>, e: BlockError) -> Result<(), Error> {
+    let BlockError::AlreadyAssigned(ip) = e else {
+        return Err(Error::Block(e));
+    };
+    if args.max_per_handle.is_some()
+        && let Some(handle) = &args.handle
+        && let Ok(entry) = row.value.attributes_of(ip)
+        && entry.is_of(&HandleId::new(handle))
+    {
+        return Ok(());
+    }
+    Err(Error::AlreadyAssigned(ip))
+}
+
+/// Checks that the owner may claim another block. Only its blocks in pools that allow the intended
+/// use count towards the limit.
+fn check_limits(
+    args: &AssignIp,
+    config: &Config,
+    pools: &[Row<PoolKind>],
+    blocks: &BlockIndex,
+    owner: &Owner,
+    affinities: &[Row<AffinityKind>],
+) -> Result<(), Error> {
+    if !config.auto_allocate_blocks {
+        return Err(Error::AutoAllocateDisabled);
+    }
+    let mut usable = enabled(pools, Family::of_ip(args.ip));
+    if let Some(intended_use) = &args.intended_use {
+        usable.retain(|p| p.pool.allowed_uses.contains(intended_use));
+    }
+    let in_usable_pool = |block: BlockCidr| {
+        let base = block.net().network();
+        usable.iter().any(|p| p.cidr.contains(&base))
+    };
+    let owned = blocks.count_owned(owner, affinities, in_usable_pool);
+    match block_limit(config, args.max_blocks) {
+        Some(limit) if owned >= limit as usize => Err(Error::BlockLimit(limit)),
+        _ => Ok(()),
     }
 }
 

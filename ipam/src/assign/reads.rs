@@ -10,7 +10,7 @@ use crate::ids::Owner;
 use crate::model::{
     AffinityKind, AffinitySelection, BlockKind, Config, NodeKind, PoolKind, ReservationKind,
 };
-use crate::queries::readable;
+use crate::queries::check_decodable;
 use crate::selector::Labels;
 use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Row, Table};
@@ -36,8 +36,8 @@ pub struct AssignmentSnapshot {
 /// # Errors
 /// A reservation cannot be decoded: its addresses may be used outside of the cluster, and must not
 /// be assigned.
-fn reserved(rows: &Listing<ReservationKind>) -> Result<Ranges, Error> {
-    readable(rows)?;
+fn reserved_addresses(rows: &Listing<ReservationKind>) -> Result<Ranges, Error> {
+    check_decodable(rows)?;
     let sets: Vec<AddrSet> = rows.iter().map(|r| r.value.set()).collect();
     Ok(sets.iter().flat_map(AddrSet::nets).collect())
 }
@@ -61,7 +61,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             config,
             node,
             pools,
-            reserved: reserved(&reservations)?,
+            reserved: reserved_addresses(&reservations)?,
             rows: rows.rows,
         })
     }
@@ -92,7 +92,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             config,
             node,
             pools,
-            reserved: reserved(&reservations)?,
+            reserved: reserved_addresses(&reservations)?,
             rows: rows.rows,
         };
         Ok((snapshot, blocks.into()))

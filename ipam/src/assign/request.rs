@@ -12,6 +12,7 @@ use crate::Error;
 use crate::block::HostReserve;
 use crate::ids::{BlockCidr, Owner, check_handle, check_host};
 use crate::model::Config;
+use crate::per_family::PerFamily;
 use crate::pools::{Family, PoolError, Use};
 use crate::selector::Labels;
 use crate::store::Freshness;
@@ -32,11 +33,12 @@ pub const MIN_CLAIM_AGE: TimeDelta = TimeDelta::minutes(1);
 pub struct AutoAssign {
     pub(crate) host: String,
     pub(crate) intended_use: Use,
-    pub(crate) num: [usize; 2],
+    /// Number of addresses to assign.
+    pub(crate) num: PerFamily<usize>,
     pub(crate) handle: Option<String>,
     pub(crate) attrs: Attrs,
-    pub(crate) pools: [Vec<IpNet>; 2],
-    pub(crate) reserve: [Option<HostReserve>; 2],
+    pub(crate) pools: PerFamily<Vec<IpNet>>,
+    pub(crate) reserve: PerFamily<Option<HostReserve>>,
     pub(crate) max_blocks: u32,
     pub(crate) max_per_handle: Option<u32>,
     pub(crate) all_or_nothing: bool,
@@ -48,10 +50,6 @@ pub struct AutoAssign {
     pub(crate) snapshot: Option<Arc<AssignmentSnapshot>>,
 }
 
-pub(super) fn at(family: Family) -> usize {
-    usize::from(family == Family::V6)
-}
-
 impl AutoAssign {
     /// Creates a request of `host`. The number of addresses is set with [`Self::v4`] and
     /// [`Self::v6`].
@@ -59,11 +57,11 @@ impl AutoAssign {
         Self {
             host: host.into(),
             intended_use,
-            num: [0, 0],
+            num: PerFamily::default(),
             handle: None,
             attrs: Attrs::new(),
-            pools: [Vec::new(), Vec::new()],
-            reserve: [None, None],
+            pools: PerFamily::default(),
+            reserve: PerFamily::default(),
             max_blocks: 0,
             max_per_handle: None,
             all_or_nothing: false,
@@ -78,28 +76,28 @@ impl AutoAssign {
     /// Sets the number of IPv4 addresses.
     #[must_use]
     pub fn v4(mut self, count: usize) -> Self {
-        self.num[at(Family::V4)] = count;
+        self.num.v4 = count;
         self
     }
 
     /// Sets the number of IPv6 addresses.
     #[must_use]
     pub fn v6(mut self, count: usize) -> Self {
-        self.num[at(Family::V6)] = count;
+        self.num.v6 = count;
         self
     }
 
     /// Restricts a family to these pools, which are tried in this order.
     #[must_use]
     pub fn pools(mut self, family: Family, pools: &[IpNet]) -> Self {
-        self.pools[at(family)] = pools.to_vec();
+        self.pools[family] = pools.to_vec();
         self
     }
 
     /// Sets the addresses that the host reserves for itself in each new block of a family.
     #[must_use]
     pub fn reserve(mut self, family: Family, reserve: HostReserve) -> Self {
-        self.reserve[at(family)] = Some(reserve);
+        self.reserve[family] = Some(reserve);
         self
     }
 
@@ -157,14 +155,14 @@ impl AutoAssign {
         if let Some(handle) = &self.handle {
             check_handle(handle)?;
         }
-        match self.num {
-            [0, 0] => return Err(Error::InvalidArgument("both counts are 0".into())),
-            [a, b] if a > MAX_ADDRESSES || b > MAX_ADDRESSES => {
-                return Err(Error::InvalidArgument(format!(
-                    "a count is above {MAX_ADDRESSES}"
-                )));
-            }
-            _ => {}
+        let larger_count = self.num.v4.max(self.num.v6);
+        if larger_count == 0 {
+            return Err(Error::InvalidArgument("both counts are 0".into()));
+        }
+        if larger_count > MAX_ADDRESSES {
+            return Err(Error::InvalidArgument(format!(
+                "a count is above {MAX_ADDRESSES}"
+            )));
         }
         if self.all_or_nothing && self.max_per_handle.is_some() {
             return Err(Error::InvalidArgument(
@@ -172,7 +170,7 @@ impl AutoAssign {
             ));
         }
         for family in [Family::V4, Family::V6] {
-            if let Some(wrong) = self.pools[at(family)]
+            if let Some(wrong) = self.pools[family]
                 .iter()
                 .find(|p| Family::of(**p) != family)
             {

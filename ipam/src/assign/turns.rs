@@ -25,9 +25,10 @@ pub(crate) struct HostQueues(Mutex<HashMap<Key, Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Number of calls that have joined the queue so far, and of those that have not ended.
-    came: u64,
-    here: usize,
+    /// Number of calls that have joined the queue so far.
+    joined: u64,
+    /// Number of calls that have not ended.
+    pending: usize,
     shared: Arc<async_lock::Mutex<Shared>>,
 }
 
@@ -72,8 +73,8 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut queues = self.turns.queues();
         let left = queues.get_mut(&self.key).map(|queue| {
-            queue.here -= 1;
-            queue.here
+            queue.pending -= 1;
+            queue.pending
         });
         // The last call removes the queue together with its shared data.
         if left == Some(0) {
@@ -99,13 +100,19 @@ impl HostQueues {
     /// Joins the queue and waits until all earlier calls have ended.
     pub(super) async fn wait(self: &Arc<Self>, owner: &Owner, family: Family) -> HostTurn {
         let key = (owner.clone(), family);
-        let (number, waited, shared) = {
+        let number;
+        let waited;
+        let shared;
+        // The lock of all queues is not held while this call waits.
+        {
             let mut queues = self.queues();
             let queue = queues.entry(key.clone()).or_default();
-            queue.came += 1;
-            queue.here += 1;
-            (queue.came, queue.here > 1, queue.shared.clone())
-        };
+            queue.joined += 1;
+            queue.pending += 1;
+            number = queue.joined;
+            waited = queue.pending > 1;
+            shared = queue.shared.clone();
+        }
         let place = Place {
             turns: self.clone(),
             key,
@@ -121,20 +128,17 @@ impl HostQueues {
 
 impl HostTurn {
     /// Returns how many calls have joined the queue so far.
-    pub(super) fn came(&self) -> u64 {
-        self.place
-            .turns
-            .queues()
-            .get(&self.place.key)
-            .map_or(0, |queue| queue.came)
+    pub(super) fn calls_joined(&self) -> u64 {
+        let queues = self.place.turns.queues();
+        queues.get(&self.place.key).map_or(0, |queue| queue.joined)
     }
 
-    /// Returns the period from `began`, an earlier result of [`Self::came`], until now, in which data
-    /// was read with this freshness.
-    pub(super) fn since(&self, began: u64, fresh: Freshness) -> ReadPeriod {
+    /// Returns the period from `began`, an earlier result of [`Self::calls_joined`], until now, in
+    /// which data was read with this freshness.
+    pub(super) fn period_since(&self, began: u64, fresh: Freshness) -> ReadPeriod {
         ReadPeriod {
             began,
-            ended: self.came(),
+            ended: self.calls_joined(),
             fresh,
         }
     }

@@ -25,9 +25,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         out: &mut Assigned,
         handover: &mut FamilyHandover,
     ) {
-        let has =
-            [&out.v4, &out.v6].map(|result| result.as_ref().map_or(0, |result| result.ips.len()));
-        if handover.undo.is_empty() || has == args.num {
+        let count = |result: &Option<FamilyAssignment>| result.as_ref().map_or(0, |r| r.ips.len());
+        let is_complete = count(&out.v4) == args.num.v4 && count(&out.v6) == args.num.v6;
+        if handover.undo.is_empty() || is_complete {
             return;
         }
         let done = self.release_ips(&handover.undo).await;
@@ -38,11 +38,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Err(_) => {}
             }
         }
-        let count_error = done.into_iter().flat_map(|report| report.handles_behind);
-        handover.count_error = count_error
-            .map(|(_, why)| why)
-            .next()
-            .or(handover.count_error.take());
+        if let Ok(report) = done
+            && let Some((_, why)) = report.handles_behind.into_iter().next()
+        {
+            handover.count_error = Some(why);
+        }
     }
 }
 

@@ -8,77 +8,100 @@ use ipam_accounting::plural::quantity;
 use super::{Block, BlockDefect, released_ahead};
 use crate::clock::Time;
 
+impl BlockDefect {
+    /// Creates a defect that makes the block unusable.
+    fn severe(message: String) -> Self {
+        Self { bad: true, message }
+    }
+
+    /// Creates a defect that is only reported.
+    fn minor(message: String) -> Self {
+        Self {
+            bad: false,
+            message,
+        }
+    }
+}
+
 impl Block {
     /// Returns all violated invariants. A release time in the future is reported if it is more than
     /// 5 seconds after `now`.
     pub fn defects(&self, now: Time) -> Vec<BlockDefect> {
         let mut defects = Vec::new();
-        let mut defect = |bad, message| defects.push(BlockDefect { bad, message });
         let size = self.cidr.size();
         if self.allocations.len() != size as usize {
-            defect(
-                true,
-                format!(
-                    "allocations has {}, not {size}",
-                    quantity(self.allocations.len(), "entry", "entries")
-                ),
-            );
+            let entries = quantity(self.allocations.len(), "entry", "entries");
+            defects.push(BlockDefect::severe(format!(
+                "allocations has {entries}, not {size}"
+            )));
         }
         if let Err(e) = self.may_assign() {
-            defect(false, e.to_string());
+            defects.push(BlockDefect::minor(e.to_string()));
         }
-        let mut used = BTreeSet::new();
-        for (o, index) in (0u32..)
-            .zip(&self.allocations)
-            .filter_map(|(o, i)| Some((o, (*i)?)))
-        {
-            if index as usize >= self.attributes.len() {
-                defect(
-                    true,
-                    format!("allocations[{o}] refers to attributes[{index}], which does not exist"),
-                );
+        let used = self.check_allocations(&mut defects);
+        let queued = self.check_queue(&mut defects);
+        for (index, entry) in (0u32..).zip(&self.attributes) {
+            if !used.contains(&index) {
+                defects.push(BlockDefect::minor(format!(
+                    "attributes[{index}] is used by no address"
+                )));
             }
-            used.insert(index);
-        }
-        let mut queued = BTreeSet::new();
-        for o in &self.unallocated {
-            if !queued.insert(*o) {
-                defect(true, format!("unallocated contains ordinal {o} twice"));
-            }
-            match self.allocations.get(*o as usize) {
-                None => defect(
-                    true,
-                    format!("unallocated contains ordinal {o}, which is outside the block"),
-                ),
-                Some(Some(_)) => defect(
-                    true,
-                    format!("ordinal {o} is both allocated and in unallocated"),
-                ),
-                Some(None) => {}
-            }
-        }
-        for (i, a) in (0u32..).zip(&self.attributes) {
-            if !used.contains(&i) {
-                defect(false, format!("attributes[{i}] is used by no address"));
-            }
-            if let Some(message) = a.released_at.and_then(|at| released_ahead(i, at, now)) {
-                defect(false, message);
+            if let Some(message) = entry
+                .released_at
+                .and_then(|at| released_ahead(index, at, now))
+            {
+                defects.push(BlockDefect::minor(message));
             }
         }
         let lost = (0u32..)
             .zip(&self.allocations)
-            .filter(|(o, a)| a.is_none() && !queued.contains(o))
+            .filter(|(ordinal, index)| index.is_none() && !queued.contains(ordinal))
             .count();
         if lost > 0 {
-            defect(
-                false,
-                format!(
-                    "{} neither allocated nor in unallocated",
-                    quantity(lost, "address is", "addresses are")
-                ),
-            );
+            let addresses_are = quantity(lost, "address is", "addresses are");
+            defects.push(BlockDefect::minor(format!(
+                "{addresses_are} neither allocated nor in unallocated"
+            )));
         }
         defects
+    }
+
+    /// Reports allocations without an attribute entry. Returns the indexes that allocations refer
+    /// to.
+    fn check_allocations(&self, defects: &mut Vec<BlockDefect>) -> BTreeSet<u32> {
+        let mut used = BTreeSet::new();
+        for (ordinal, index) in self.allocations.iter().enumerate() {
+            let Some(index) = *index else { continue };
+            if index as usize >= self.attributes.len() {
+                defects.push(BlockDefect::severe(format!(
+                    "allocations[{ordinal}] refers to attributes[{index}], which does not exist"
+                )));
+            }
+            used.insert(index);
+        }
+        used
+    }
+
+    /// Reports ordinals that must not be in the queue of free addresses. Returns all that are in
+    /// it.
+    fn check_queue(&self, defects: &mut Vec<BlockDefect>) -> BTreeSet<u32> {
+        let mut queued = BTreeSet::new();
+        for &ordinal in &self.unallocated {
+            if !queued.insert(ordinal) {
+                defects.push(BlockDefect::severe(format!(
+                    "unallocated contains ordinal {ordinal} twice"
+                )));
+            }
+            let message = match self.allocations.get(ordinal as usize) {
+                None => {
+                    format!("unallocated contains ordinal {ordinal}, which is outside the block")
+                }
+                Some(Some(_)) => format!("ordinal {ordinal} is both allocated and in unallocated"),
+                Some(None) => continue,
+            };
+            defects.push(BlockDefect::severe(message));
+        }
+        queued
     }
 
     /// Returns the content of the block in the form that the cache accepts.

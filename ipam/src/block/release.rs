@@ -117,16 +117,16 @@ impl Block {
         }
         if !due.is_empty() || !unused.is_empty() {
             let seq = self.seq;
-            self.cool(&due, now);
+            self.start_cooldown(&due, now);
             self.seqs.extend(due.into_iter().map(|o| (o, seq)));
-            self.restore(unused);
+            self.requeue_unused(unused);
             self.collect(now, cooldown);
         }
         Ok(out)
     }
 
     /// Returns unused addresses to the head of the queue, where an assignment has taken them.
-    fn restore(&mut self, unused: Vec<u32>) {
+    fn requeue_unused(&mut self, unused: Vec<u32>) {
         for o in &unused {
             self.allocations[*o as usize] = None;
             self.seqs.remove(o);
@@ -185,7 +185,7 @@ impl Block {
             .map(|(o, _)| o)
             .collect();
         if !due.is_empty() {
-            self.cool(&due, now);
+            self.start_cooldown(&due, now);
         }
         self.collect(now, cooldown);
         due.into_iter().filter_map(|o| self.cidr.ip(o)).collect()

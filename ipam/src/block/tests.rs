@@ -293,11 +293,9 @@ fn entries_are_shared_only_when_equal_and_plain() {
 
 #[test]
 fn strict_asks_for_the_very_owner() {
-    let (a, other, virt) = (
-        Owner::Host("a".into()),
-        Owner::Host("b".into()),
-        Owner::Virtual("a".into()),
-    );
+    let a = Owner::Host("a".into());
+    let other = Owner::Host("b".into());
+    let virt = Owner::Virtual("a".into());
     for (affinity, who, fits) in [
         (Some("host:a"), &a, true),
         (Some("host:a"), &other, false),

@@ -178,7 +178,8 @@ impl Simulation {
         store.put::<NodeKind>(row(request.host.clone(), node), false);
         while placed.ips.len() < count && placed.shortage.is_none() {
             let wanted = (count - placed.ips.len()).min(self.largest_request(family));
-            request.num = [Family::V4, Family::V6].map(|f| if f == family { wanted } else { 0 });
+            request.num = Default::default();
+            request.num[family] = wanted;
             match self.assign_some(&request, family, labels).await {
                 Ok(ips) => placed.ips.extend(ips.iter().map(IpNet::addr)),
                 Err(shortage) => placed.shortage = Some(shortage),

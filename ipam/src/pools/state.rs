@@ -23,16 +23,17 @@ impl PoolState {
         let Some(row) = pools.iter().find(|row| row.key == name) else {
             return Self::Deleting;
         };
-        let usable = || {
-            [Family::V4, Family::V6]
-                .into_iter()
-                .any(|family| enabled(pools, family).iter().any(|pool| pool.name == name))
-        };
-        match &row.value {
-            pool if pool.deleting => Self::Deleting,
-            pool if pool.disabled => Self::Disabled,
-            _ if usable() => Self::Enabled,
-            _ => Self::Masked,
+        if row.value.deleting {
+            return Self::Deleting;
+        }
+        if row.value.disabled {
+            return Self::Disabled;
+        }
+        let is_enabled_in = |family| enabled(pools, family).iter().any(|pool| pool.name == name);
+        if is_enabled_in(Family::V4) || is_enabled_in(Family::V6) {
+            Self::Enabled
+        } else {
+            Self::Masked
         }
     }
 

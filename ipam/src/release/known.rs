@@ -21,15 +21,17 @@ const BULK: usize = 500;
 /// them.
 #[derive(Clone, Debug, Default)]
 pub struct KnownHandles {
-    soon: Vec<Release>,
+    /// Releases that the following calls will make.
+    announced: Vec<Release>,
     listed: BTreeMap<HandleId, Option<Row<HandleKind>>>,
-    before: HashSet<Allocation>,
+    /// Allocations that were known before the list was read.
+    older_than_list: HashSet<Allocation>,
 }
 
 impl KnownHandles {
     /// Announces the releases of the following calls.
     pub fn expect(&mut self, soon: Vec<Release>) {
-        self.soon = soon;
+        self.announced = soon;
     }
 
     /// Returns whether these releases may list all handles if `more` handles are announced.
@@ -48,12 +50,12 @@ impl KnownHandles {
     /// including those of the announced releases.
     pub(super) fn wants_list(&self, releases: &[Release]) -> bool {
         let unknown = |r: &&Release| self.lacks(r);
-        if !self.may_list(releases, self.soon.len()) {
+        if !self.may_list(releases, self.announced.len()) {
             return false;
         }
         let all: BTreeSet<_> = releases
             .iter()
-            .chain(&self.soon)
+            .chain(&self.announced)
             .filter(unknown)
             .filter_map(Release::handle)
             .collect();
@@ -67,8 +69,8 @@ impl KnownHandles {
         let complete = list.undecodable.is_empty();
         let rows = list.rows.into_iter();
         let mut rows: BTreeMap<_, _> = rows.map(|r| (r.key.clone(), r)).collect();
-        let all = || releases.iter().chain(&self.soon);
-        self.before = all().map(Release::allocation).collect();
+        let all = || releases.iter().chain(&self.announced);
+        self.older_than_list = all().map(Release::allocation).collect();
         self.listed = all()
             .filter_map(Release::handle)
             .map(|h| (h.clone(), rows.remove(h)))
@@ -81,15 +83,15 @@ impl KnownHandles {
         let mut taken = Handles::new();
         let newer: BTreeSet<_> = releases
             .iter()
-            .filter(|r| !self.before.contains(&r.allocation()))
+            .filter(|r| !self.older_than_list.contains(&r.allocation()))
             .filter_map(Release::handle)
             .collect();
         for handle in releases.iter().filter_map(Release::handle) {
-            let listed = self
-                .listed
-                .remove(handle)
-                .filter(|_| !newer.contains(handle));
-            taken.extend(listed.map(|row| (handle.clone(), Ok(row))));
+            if let Some(row) = self.listed.remove(handle)
+                && !newer.contains(handle)
+            {
+                taken.insert(handle.clone(), Ok(row));
+            }
         }
         taken
     }

@@ -97,9 +97,18 @@ impl Release {
     }
 
     pub(super) fn allocation(&self) -> Allocation {
-        (self.option.ip, self.option.seq, self.option.entry)
+        Allocation {
+            ip: self.option.ip,
+            seq: self.option.seq,
+            entry: self.option.entry,
+        }
     }
 }
 
-/// Identifies an allocation: address, sequence number and fingerprint of the attribute entry.
-pub(super) type Allocation = (IpAddr, Option<i64>, Option<EntryFingerprint>);
+/// Identifies an allocation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Allocation {
+    ip: IpAddr,
+    seq: Option<i64>,
+    entry: Option<EntryFingerprint>,
+}

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::error::ErrorClass;
 
 /// Maximum length of a label name in bytes.
-const LONGEST: usize = 512;
+const MAX_NAME_LENGTH: usize = 512;
 
 /// Error for a text that is not a valid selector.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,16 +103,16 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token>, SelectorError> {
 
 /// Parses the operator that must follow a label.
 fn operator(text: &str) -> Result<(Token, &str), SelectorError> {
-    let two = |first: &str, second: &str| {
+    let after_words = |first: &str, second: &str| {
         text.strip_prefix(first)
             .and_then(|t| trim(t).strip_prefix(second))
             .map(trim)
     };
     let found = [
         (text.strip_prefix("contains"), Token::Contains),
-        (two("starts", "with"), Token::StartsWith),
-        (two("ends", "with"), Token::EndsWith),
-        (two("not", "in"), Token::NotIn),
+        (after_words("starts", "with"), Token::StartsWith),
+        (after_words("ends", "with"), Token::EndsWith),
+        (after_words("not", "in"), Token::NotIn),
         (text.strip_prefix("in"), Token::In),
     ];
     for (left, token) in found {
@@ -129,7 +129,7 @@ fn name(text: &str) -> Result<(String, &str), SelectorError> {
     let end = text.find(|c| !is_name(c)).unwrap_or(text.len());
     match end {
         0 => error("expected a name", text),
-        1..=LONGEST => Ok((text[..end].into(), &text[end..])),
+        1..=MAX_NAME_LENGTH => Ok((text[..end].into(), &text[end..])),
         _ => error("name longer than 512 bytes", text),
     }
 }

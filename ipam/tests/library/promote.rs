@@ -193,8 +193,8 @@ fn promote_amid_changes(vm: &Vm, mut changes: usize) -> Result<(), Error> {
                 )
                 .expect("assigned");
             vm.lab.put::<BlockKind>(cidr, block);
-            due = due + 3;
-            changes = changes - 1;
+            due += 3;
+            changes -= 1;
         }
     }
 }

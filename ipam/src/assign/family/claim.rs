@@ -8,9 +8,8 @@ use ipam_accounting::set::overlap;
 use super::state::Assignment;
 use crate::affinity::ReleaseConditions;
 use crate::assign::MIN_CLAIM_AGE;
-use crate::assign::request::at;
 use crate::block::Block;
-use crate::claim::ClaimError;
+use crate::claim::{ClaimError, Claimed};
 use crate::clock::{Clock, Time};
 use crate::error::ErrorClass;
 use crate::ids::BlockCidr;
@@ -29,12 +28,12 @@ const LOST_CLAIMS_BEFORE_RELIST: usize = 4;
 const MAX_BLOCKS_PROBED: usize = 1 << 16;
 
 /// A block to claim.
-enum Found {
+enum Claimable {
     Missing(BlockCidr),
     Empty(Box<Row<BlockKind>>),
 }
 
-impl Found {
+impl Claimable {
     fn cidr(&self) -> BlockCidr {
         match self {
             Self::Missing(cidr) => *cidr,
@@ -50,12 +49,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// This is the only place where an assignment creates a block, so the limits are checked here:
     /// `limit`, and whether new blocks are enabled. Finishing an interrupted claim does not count
     /// as a new claim.
-    pub(super) async fn new_block(
+    pub(super) async fn claim_next_block(
         &self,
         assignment: &mut Assignment<'_>,
         limit: Option<u32>,
     ) -> Result<Option<Row<BlockKind>>, Error> {
-        let reserve = assignment.args.reserve[at(assignment.family)].as_ref();
+        let reserve = assignment.args.reserve[assignment.family].as_ref();
         for _ in 0..RETRIES {
             if let Some(object) = assignment.index().unplaced() {
                 let why = Error::UnplacedBlock(object.into()).to_string();
@@ -67,13 +66,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 check_limits(assignment, limit)?;
             }
             let Some(found) = interrupted_claim
-                .map(Found::Missing)
-                .or_else(|| self.find(assignment))
+                .map(Claimable::Missing)
+                .or_else(|| self.find_block_to_claim(assignment))
             else {
                 return Ok(None);
             };
             let cidr = found.cidr();
-            if let Found::Empty(row) = &found
+            if let Claimable::Empty(row) = &found
                 && !self.take_over(row).await?
             {
                 // The block stays in the list: addresses can still be borrowed from it.
@@ -91,15 +90,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 .claim_and_confirm(&assignment.owner, cidr, reserve, known)
                 .await
             {
-                Ok(Some((row, block))) => {
-                    assignment.put(block.clone());
-                    assignment.forget(cidr);
-                    Arc::make_mut(&mut assignment.snapshot).rows.push(row);
+                Ok(Some(Claimed { affinity, block })) => {
+                    assignment.record_block(block.clone());
+                    assignment.forget_affinity(cidr);
+                    Arc::make_mut(&mut assignment.snapshot).rows.push(affinity);
                     return Ok(Some(block));
                 }
                 // Another process claimed the block or is claiming it: do not try the block again
                 // in this call.
-                Ok(None) | Err(ClaimError::Stale) => self.after_loss(assignment, cidr).await?,
+                Ok(None) | Err(ClaimError::Stale) => {
+                    self.reread_after_lost_claim(assignment, cidr).await?
+                }
                 Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
                     assignment.skip_undecodable(cidr, &e)
                 }
@@ -109,8 +110,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         Err(Error::TooManyRetries)
     }
 
-    /// Adds the blocks that repeated calls of [`Self::new_block`] would claim to `blocks`, without
-    /// claiming any. The search for new ones ends when there are `most`.
+    /// Adds the blocks that repeated calls of [`Self::claim_next_block`] would claim to `blocks`,
+    /// without claiming any. The search for new ones ends when there are `most`.
     ///
     /// # Errors
     /// The limit that forbids every new claim.
@@ -123,17 +124,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if assignment.index().unplaced().is_some() {
             return Ok(());
         }
-        for cidr in interrupted(assignment).iter().map(|row| row.cidr()) {
+        for cidr in interrupted_claims(assignment).iter().map(|row| row.cidr()) {
             assignment.tried.insert(cidr);
             if can_finish(assignment, cidr) {
                 blocks.push(cidr)
             } else {
-                assignment.forget(cidr)
+                assignment.forget_affinity(cidr)
             }
         }
-        let left = check_limits(assignment, Some(assignment.cap()))?;
+        let left = check_limits(assignment, Some(assignment.max_blocks()))?;
         for _ in 0..left.min(most.saturating_sub(blocks.len())) {
-            let Some(found) = self.find(assignment) else {
+            let Some(found) = self.find_block_to_claim(assignment) else {
                 break;
             };
             assignment.tried.insert(found.cidr());
@@ -143,7 +144,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 
     /// Updates what is known of the blocks after a lost claim.
-    async fn after_loss(
+    async fn reread_after_lost_claim(
         &self,
         assignment: &mut Assignment<'_>,
         cidr: BlockCidr,
@@ -157,7 +158,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             return Ok(());
         }
         match Table::<BlockKind>::get(&self.store, &cidr).await {
-            Ok(Some(row)) => assignment.put(row),
+            Ok(Some(row)) => assignment.record_block(row),
             Ok(None) => {}
             Err(e @ StoreError::Undecodable(_)) => assignment.skip_undecodable(cidr, &e),
             Err(e) => return Err(Error::Store(e)),
@@ -167,7 +168,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Returns whether there is a block to claim, as far as the blocks are known.
     pub(super) fn may_claim(&self, assignment: &Assignment<'_>) -> bool {
-        !interrupted(assignment).is_empty() || self.find(assignment).is_some()
+        !interrupted_claims(assignment).is_empty() || self.find_block_to_claim(assignment).is_some()
     }
 
     /// Returns a block for which the owner has an affinity but which does not exist: its claim was
@@ -177,13 +178,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         &self,
         assignment: &mut Assignment<'_>,
     ) -> Result<Option<BlockCidr>, Error> {
-        for row in interrupted(assignment) {
+        for row in interrupted_claims(assignment) {
             let cidr = row.cidr();
             if can_finish(assignment, cidr) {
                 return Ok(Some(cidr));
             }
             assignment.tried.insert(cidr);
-            assignment.forget(cidr);
+            assignment.forget_affinity(cidr);
             if let Err(e @ StoreError::Unavailable(_)) =
                 Table::<AffinityKind>::delete(&self.store, &row).await
             {
@@ -195,19 +196,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Finds the block to claim next: the first that does not exist yet, or else the first empty
     /// block that is unowned or belongs to another host.
-    fn find(&self, assignment: &Assignment<'_>) -> Option<Found> {
+    fn find_block_to_claim(&self, assignment: &Assignment<'_>) -> Option<Claimable> {
         let now = self.clock.now();
         let occupied = assignment.index().occupied();
-        let missing = assignment
-            .pools
-            .pools
+        let pools = &assignment.pools.pools;
+        let missing = pools
             .iter()
-            .find_map(|pool| missing(assignment, pool, occupied, now));
-        missing.map(Found::Missing).or_else(|| {
-            let mut pools = assignment.pools.pools.iter().filter(|_| self.takes_over);
-            let row = pools.find_map(|pool| first_empty(assignment, pool, now))?;
-            Some(Found::Empty(Box::new(row.clone())))
-        })
+            .find_map(|pool| first_missing(assignment, pool, occupied, now));
+        if let Some(cidr) = missing {
+            return Some(Claimable::Missing(cidr));
+        }
+        if !self.takes_over {
+            return None;
+        }
+        let row = pools
+            .iter()
+            .find_map(|pool| first_empty(assignment, pool, now))?;
+        Some(Claimable::Empty(Box::new(row.clone())))
     }
 
     /// Releases the affinity of an empty block, or deletes the block if it has no owner, provided
@@ -220,27 +225,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                     seq: Some(row.value.seq),
                     ..ReleaseConditions::default()
                 };
-                match self
-                    .release_block_affinity(&owner, row.key, conditions)
-                    .await
-                {
-                    Ok(_) => Ok(()),
-                    Err(e) if ends_the_call(e.class()) => return Err(e),
-                    Err(_) => return Ok(false),
-                }
+                let released = self.release_block_affinity(&owner, row.key, conditions);
+                released.await.map(drop)
             }
-            None => Table::<BlockKind>::delete(&self.store, row).await,
+            None => Table::<BlockKind>::delete(&self.store, row)
+                .await
+                .map_err(Error::from_write_error),
         };
         match done {
             Ok(()) => Ok(true),
-            Err(e) => {
-                let e = Error::of_write(e);
-                if ends_the_call(e.class()) {
-                    Err(e)
-                } else {
-                    Ok(false)
-                }
-            }
+            Err(e) if ends_the_call(e.class()) => Err(e),
+            Err(_) => Ok(false),
         }
     }
 }
@@ -253,8 +248,8 @@ fn ends_the_call(class: ErrorClass) -> bool {
 }
 
 /// Returns the owner's affinities whose block does not exist.
-pub(super) fn interrupted(assignment: &Assignment<'_>) -> Vec<Row<AffinityKind>> {
-    let mut rows = assignment.owned();
+pub(super) fn interrupted_claims(assignment: &Assignment<'_>) -> Vec<Row<AffinityKind>> {
+    let mut rows = assignment.usable_affinities();
     rows.retain(|row| {
         !assignment.tried.contains(&row.cidr()) && !assignment.index().has(row.cidr())
     });
@@ -276,14 +271,14 @@ pub(super) fn check_limits(
 ) -> Result<usize, Error> {
     let own = assignment.count_owned();
     // An affinity that was dropped since `limit` was determined may have counted as a second block.
-    let limit = limit.map(|limit| {
-        if assignment.has_single_block() {
-            1
-        } else {
-            limit
-        }
-    });
-    if let Some(limit) = limit.filter(|limit| own >= *limit as usize) {
+    let limit = if assignment.has_single_block() {
+        limit.and(Some(1))
+    } else {
+        limit
+    };
+    if let Some(limit) = limit
+        && own >= limit as usize
+    {
         return Err(Error::BlockLimit(limit));
     }
     if !assignment.snapshot.config.auto_allocate_blocks {
@@ -294,19 +289,23 @@ pub(super) fn check_limits(
 
 /// Returns the first block of a pool, in the order of the host, that does not exist and has
 /// addresses to assign.
-fn missing(
+fn first_missing(
     assignment: &Assignment<'_>,
     pool: &Enabled,
     occupied: &Ranges,
     now: Time,
 ) -> Option<BlockCidr> {
     let reserved = &assignment.snapshot.reserved;
-    let mut order = order(assignment, pool, now);
+    let mut order = claim_order(assignment, pool, now);
     let mut probed = 0;
     while let Some(cidr) = order.next() {
         let net = cidr.net();
-        let covered = reserved.end_of(net).filter(|_| reserved.covers(net));
-        if let Some(end) = occupied.end_of(net).or(covered) {
+        let reserved_until = if reserved.covers(net) {
+            reserved.end_of(net)
+        } else {
+            None
+        };
+        if let Some(end) = occupied.end_of(net).or(reserved_until) {
             order.skip_to(end.saturating_add(1));
             continue;
         }
@@ -328,17 +327,18 @@ fn first_empty<'a>(
     pool: &Enabled,
     now: Time,
 ) -> Option<&'a Row<BlockKind>> {
-    let order = order(assignment, pool, now);
-    let free = |b: &&Row<BlockKind>| {
-        may_take_over(assignment, pool, b, now)
-            && !assignment.tried.contains(&b.key)
-            && !b.value.belongs_to(&assignment.owner)
+    let order = claim_order(assignment, pool, now);
+    let is_candidate = |block: &&Row<BlockKind>| {
+        may_take_over(assignment, pool, block, now)
+            && !assignment.tried.contains(&block.key)
+            && !block.value.belongs_to(&assignment.owner)
     };
     assignment
-        .with_room(now)
-        .filter_map(|(block, empty)| empty.then_some(block))
-        .filter(free)
-        .min_by_key(|b| order.place(b.key))
+        .blocks_with_room(now)
+        .filter(|(_, availability)| availability.is_empty)
+        .map(|(block, _)| block)
+        .filter(is_candidate)
+        .min_by_key(|block| order.place(block.key))
 }
 
 /// Returns whether a host other than its owner may take over an empty block for a pool.
@@ -348,7 +348,10 @@ pub(super) fn may_take_over(
     block: &Row<BlockKind>,
     now: Time,
 ) -> bool {
-    let old = (block.value.claim_time).is_none_or(|t| now - t >= MIN_CLAIM_AGE);
+    let old = block
+        .value
+        .claim_time
+        .is_none_or(|claimed| now - claimed >= MIN_CLAIM_AGE);
     block.key.net().prefix_len() == pool.pool.block_size
         && overlap(pool.cidr, block.key.net())
         && (old || block.value.owner().is_none())
@@ -357,14 +360,19 @@ pub(super) fn may_take_over(
 }
 
 /// Returns the order in which the host claims the blocks of a pool.
-pub(super) fn order(assignment: &Assignment<'_>, pool: &Enabled, now: Time) -> BlockOrder {
+pub(super) fn claim_order(assignment: &Assignment<'_>, pool: &Enabled, now: Time) -> BlockOrder {
     let nonce = now.timestamp_nanos_opt().unwrap_or(0);
-    BlockOrder::new(pool.cidr, pool.pool.block_size, &assignment.start(), nonce)
+    BlockOrder::new(
+        pool.cidr,
+        pool.pool.block_size,
+        &assignment.order_seed(),
+        nonce,
+    )
 }
 
 /// Returns how many addresses a block has to assign after the host has created it.
 pub(super) fn free_when_new(assignment: &Assignment<'_>, cidr: BlockCidr) -> u32 {
-    let reserve = assignment.args.reserve[at(assignment.family)].as_ref();
+    let reserve = assignment.args.reserve[assignment.family].as_ref();
     let reserved = &assignment.snapshot.reserved;
     if reserve.is_none() && !reserved.overlaps(cidr.net()) {
         return cidr.size();

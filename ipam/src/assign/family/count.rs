@@ -6,38 +6,42 @@ use std::sync::Arc;
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
-use super::claim::{can_finish, check_limits, free_when_new, interrupted, order};
+use super::claim::{can_finish, check_limits, claim_order, free_when_new, interrupted_claims};
 use super::lists::AssignmentLists;
 use super::state::Assignment;
-use super::supply::{Amount, Supply, free};
-use crate::assign::request::at;
+use super::supply::{Amount, Stock, Supply, free_addresses};
 use crate::assign::{AssignmentSnapshot, AutoAssign};
 use crate::block_index::BlockIndex;
 use crate::capacity::{Limit, NodeRoom, PoolRoom};
-use crate::clock::Clock;
+use crate::clock::{Clock, Time};
 use crate::ids::BlockCidr;
-use crate::pools::{Enabled, Family, QualifiedPools, Use, certain, deselects, enabled};
+use crate::per_family::PerFamily;
+use crate::pools::{Enabled, Family, QualifiedPools, Use, deselects, enabled, without_uncertain};
 use crate::selector::Labels;
 use crate::store::Datastore;
 use crate::{Error, Ipam};
 
-/// The addresses that a host keeps at the start and at the end of a block.
-type Kept = Option<(u32, u32)>;
+/// The numbers of addresses that a host reserves at the start and at the end of a block.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ReserveSize {
+    first: u32,
+    last: u32,
+}
 
 /// All that the qualification of pools reads of a request and of its node.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Question {
+struct PoolCriteria {
     family: Family,
     intended_use: Use,
     named: Vec<IpNet>,
     namespace: Option<Labels>,
-    kept: Kept,
+    reserve: Option<ReserveSize>,
     windows: bool,
     /// For each enabled pool, whether its node selector rejects the node.
     deselected: Vec<bool>,
 }
 
-/// The pools of all requests with the same [`Question`].
+/// The pools of all requests with the same [`PoolCriteria`].
 #[derive(Debug)]
 struct Group {
     pools: QualifiedPools,
@@ -48,23 +52,40 @@ struct Group {
     has_alternative: bool,
 }
 
-/// Pools with their block sizes, blocks that are claimed before all others, and what a host keeps.
-type SupplyKey = (Vec<(IpNet, u8)>, Vec<BlockCidr>, Kept);
+/// All that a [`Supply`] depends on, apart from the rows.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SupplyKey {
+    /// CIDR and block size of each pool.
+    pools: Vec<(IpNet, u8)>,
+    /// Blocks that are claimed before all others.
+    claimed: Vec<BlockCidr>,
+    reserve: Option<ReserveSize>,
+}
+
+/// Free addresses in existing blocks.
+struct FreeAddresses {
+    /// In the blocks of the owner.
+    own: u128,
+    /// In blocks from which the owner would have to borrow.
+    others: u128,
+}
 
 /// The results that are the same for many nodes. Valid for one state of the rows, at one moment.
 #[derive(Debug)]
 pub(crate) struct SharedCounts {
-    /// Enabled pools of IPv4, and of IPv6.
-    enabled: [Vec<Enabled>; 2],
-    groups: BTreeMap<Question, Group>,
+    enabled: PerFamily<Vec<Enabled>>,
+    groups: BTreeMap<PoolCriteria, Group>,
     supplies: BTreeMap<SupplyKey, Arc<Supply>>,
 }
 
 impl SharedCounts {
     pub(crate) fn new(snapshot: &AssignmentSnapshot) -> Self {
-        let pools = certain(&snapshot.pools);
+        let pools = without_uncertain(&snapshot.pools);
         Self {
-            enabled: [Family::V4, Family::V6].map(|family| enabled(&pools, family)),
+            enabled: PerFamily {
+                v4: enabled(&pools, Family::V4),
+                v6: enabled(&pools, Family::V6),
+            },
             groups: BTreeMap::new(),
             supplies: BTreeMap::new(),
         }
@@ -77,16 +98,20 @@ impl SharedCounts {
     }
 }
 
-fn kept(args: &AutoAssign, family: Family) -> Kept {
-    let reserve = args.reserve[at(family)].as_ref();
-    reserve.map(|reserve| (reserve.first, reserve.last))
+fn reserve_size(args: &AutoAssign, family: Family) -> Option<ReserveSize> {
+    let reserve = args.reserve[family].as_ref()?;
+    Some(ReserveSize {
+        first: reserve.first,
+        last: reserve.last,
+    })
 }
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Begins an assignment that has `blocks` until the caller takes them back.
-    pub(super) fn on_paper<'a>(
+    pub(super) fn begin_dry_run<'a>(
         &self,
-        (args, family): (&'a AutoAssign, Family),
+        args: &'a AutoAssign,
+        family: Family,
         snapshot: &Arc<AssignmentSnapshot>,
         blocks: &mut BlockIndex,
         pools: QualifiedPools,
@@ -106,52 +131,53 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
     ) -> Result<NodeRoom, Error> {
-        let enabled = shared.enabled[at(family)].iter();
-        let question = Question {
+        let enabled = shared.enabled[family].iter();
+        let criteria = PoolCriteria {
             family,
             intended_use: args.intended_use,
-            named: args.pools[at(family)].clone(),
+            named: args.pools[family].clone(),
             namespace: args.namespace.clone(),
-            kept: kept(args, family),
+            reserve: reserve_size(args, family),
             windows: args.windows,
             deselected: enabled.map(|p| deselects(p, &snapshot.node)).collect(),
         };
-        let mut group = match shared.groups.remove(&question) {
+        let mut group = match shared.groups.remove(&criteria) {
             Some(group) => group,
-            None => self.group((args, family), snapshot, blocks, shared)?,
+            None => self.count_group(args, family, snapshot, blocks, shared)?,
         };
-        let mut assignment = self.on_paper((args, family), snapshot, blocks, group.pools);
+        let mut assignment = self.begin_dry_run(args, family, snapshot, blocks, group.pools);
         let begun = finish_claims(&mut assignment);
         let mut room = if group.overlaps && !begun.is_empty() {
-            let supply = self.supply(&assignment, &assignment.pools.pools, &begun, shared);
-            self.draw(&assignment, &[supply], &begun)
+            let supply = self.cached_supply(&assignment, &assignment.pools.pools, &begun, shared);
+            self.count_room(&assignment, &[supply], &begun)
         } else {
-            self.draw(&assignment, &group.supplies, &begun)
+            self.count_room(&assignment, &group.supplies, &begun)
         };
         if room.limit == Limit::PoolFull && group.has_alternative {
             room.limit = Limit::Selector;
         }
         *blocks = assignment.blocks.unwrap_or_default();
         group.pools = assignment.pools;
-        shared.groups.insert(question, group);
+        shared.groups.insert(criteria, group);
         Ok(room)
     }
 
     /// Qualifies and counts the pools of a request.
-    fn group(
+    fn count_group(
         &self,
-        (args, family): (&AutoAssign, Family),
+        args: &AutoAssign,
+        family: Family,
         snapshot: &Arc<AssignmentSnapshot>,
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
     ) -> Result<Group, Error> {
-        let pools = self.qualified(args, family, snapshot)?;
-        let assignment = self.on_paper((args, family), snapshot, blocks, pools);
+        let pools = self.qualify_pools(args, family, snapshot)?;
+        let assignment = self.begin_dry_run(args, family, snapshot, blocks, pools);
         let pools = &assignment.pools.pools;
         let overlaps = any_overlap(pools);
         let parts = pools.chunks(if overlaps { pools.len() } else { 1 });
         let supplies =
-            Vec::from_iter(parts.map(|part| self.supply(&assignment, part, &[], shared)));
+            Vec::from_iter(parts.map(|part| self.cached_supply(&assignment, part, &[], shared)));
         let has_alternative = self.has_alternative(&assignment, shared);
         *blocks = assignment.blocks.unwrap_or_default();
         Ok(Group {
@@ -171,10 +197,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         shared: &mut SharedCounts,
     ) -> Vec<PoolRoom> {
         let mut rooms = Vec::new();
-        for pool in shared.enabled.concat() {
-            let request = (args, Family::of(pool.cidr));
-            let assignment = self.on_paper(request, snapshot, blocks, QualifiedPools::default());
-            let supply = self.supply(&assignment, std::slice::from_ref(&pool), &[], shared);
+        let PerFamily { v4, v6 } = shared.enabled.clone();
+        for pool in v4.into_iter().chain(v6) {
+            let family = Family::of(pool.cidr);
+            let assignment =
+                self.begin_dry_run(args, family, snapshot, blocks, QualifiedPools::default());
+            let supply = self.cached_supply(&assignment, std::slice::from_ref(&pool), &[], shared);
             let may_claim =
                 assignment.index().unplaced().is_none() && check_limits(&assignment, None).is_ok();
             *blocks = assignment.blocks.unwrap_or_default();
@@ -191,16 +219,18 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         rooms
     }
 
-    fn supply(
+    fn cached_supply(
         &self,
         assignment: &Assignment<'_>,
         pools: &[Enabled],
         claimed: &[BlockCidr],
         shared: &mut SharedCounts,
     ) -> Arc<Supply> {
-        let sizes = pools.iter().map(|p| (p.cidr, p.pool.block_size)).collect();
-        let kept = kept(assignment.args, assignment.family);
-        let known = shared.supplies.entry((sizes, claimed.to_vec(), kept));
+        let known = shared.supplies.entry(SupplyKey {
+            pools: pools.iter().map(|p| (p.cidr, p.pool.block_size)).collect(),
+            claimed: claimed.to_vec(),
+            reserve: reserve_size(assignment.args, assignment.family),
+        });
         let now = self.clock.now();
         let count = || Supply::count(assignment, pools, claimed, self.takes_over, now).into();
         known.or_insert_with(count).clone()
@@ -208,19 +238,21 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Returns whether a pool that only its selectors keep from a request has free addresses.
     fn has_alternative(&self, assignment: &Assignment<'_>, shared: &mut SharedCounts) -> bool {
-        let others = shared.enabled[at(assignment.family)].iter();
-        let others = others.filter(|pool| {
-            assignment
-                .pools
-                .is_only_unselected(pool, assignment.args.intended_use)
-        });
-        let others: Vec<Enabled> = others.cloned().collect();
-        (others.chunks(1)).any(|pool| self.supply(assignment, pool, &[], shared).free() > 0)
+        let intended_use = assignment.args.intended_use;
+        let unselected: Vec<Enabled> = shared.enabled[assignment.family]
+            .iter()
+            .filter(|pool| assignment.pools.is_only_unselected(pool, intended_use))
+            .cloned()
+            .collect();
+        unselected.iter().any(|pool| {
+            let supply = self.cached_supply(assignment, std::slice::from_ref(pool), &[], shared);
+            supply.free() > 0
+        })
     }
 
     /// Follows [`Self::fill`]: the owner's blocks, the claims that it has `begun`, new blocks, empty
     /// blocks of others, and then their free addresses.
-    fn draw(
+    fn count_room(
         &self,
         assignment: &Assignment<'_>,
         supplies: &[Arc<Supply>],
@@ -228,57 +260,54 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ) -> NodeRoom {
         let now = self.clock.now();
         let index = assignment.index();
-        let mut mine = index.blocks_of(&assignment.owner).to_vec();
-        mine.retain(|cidr| assignment.pools.may_use(*cidr));
-        let lendable = supplies.iter().map(|supply| supply.lendable);
-        let mut own = 0;
-        let mut others = lendable.sum::<u128>();
-        for row in mine.iter().filter_map(|cidr| index.get(*cidr)) {
-            let free = free(assignment, row, now);
-            own += free;
-            if supplies.iter().any(|supply| supply.lends(row.key)) {
-                others -= free;
-            }
-        }
+        let mut own_blocks = index.blocks_of(&assignment.owner).to_vec();
+        own_blocks.retain(|cidr| assignment.pools.may_use(*cidr));
+        let FreeAddresses { own, others } = count_free(assignment, supplies, &own_blocks, now);
+
         // While a block may be anywhere, nothing is claimed, and so no limit ends an assignment.
         let may_claim = index.unplaced().is_none();
-        let allowed = check_limits(assignment, Some(assignment.cap()));
-        let most = (allowed.as_ref()).map_or(0, |left| if may_claim { *left as u128 } else { 0 });
-        let mut claimed = Amount::default();
-        let unclaimed = supplies.iter().flat_map(|s| &s.unclaimed);
-        let empty = supplies.iter().flat_map(|s| &s.empty);
-        let mut stocks = unclaimed
-            .map(|s| (s, begun))
-            .chain(empty.map(|s| (s, &*mine)));
-        let has_more = stocks.any(|(stock, except)| {
-            let start = || order(assignment, &stock.pool, now).start();
-            stock.take(start, most - claimed.blocks, except, &mut claimed)
-        });
-        let is_stopped = may_claim && claimed.blocks == most;
-        (begun.iter()).for_each(|cidr| claimed.add(1, free_when_new(assignment, *cidr)));
-        let may_borrow = assignment.strict().is_none();
-        let borrowable = if may_borrow && !is_stopped { others } else { 0 };
+        let allowed = check_limits(assignment, Some(assignment.max_blocks()));
+        let max_claims = match allowed {
+            Ok(left) if may_claim => left as u128,
+            _ => 0,
+        };
+        let Claims {
+            mut claimed,
+            has_more_blocks,
+        } = count_claims(assignment, supplies, begun, &own_blocks, max_claims, now);
+        let is_at_limit = may_claim && claimed.blocks == max_claims;
+        for cidr in begun {
+            claimed.add(1, free_when_new(assignment, *cidr));
+        }
+
+        let may_borrow = assignment.required_owner().is_none();
+        let borrowable = if may_borrow && !is_at_limit {
+            others
+        } else {
+            0
+        };
         let total = own + claimed.addresses + borrowable;
-        let reserved = supplies.iter().map(|supply| supply.reserved);
-        let sizes = (assignment.pools.pools.iter()).map(|pool| pool.pool.block_size);
-        let host_bits = (assignment.family.bits()).saturating_sub(sizes.max().unwrap_or(0));
-        let block = 1u128.checked_shl(host_bits.into()).unwrap_or(u128::MAX);
         let has_block = assignment.count_owned() > 0 || claimed.blocks > 0;
         let ends_with_single_block = may_claim && has_block && assignment.has_single_block();
-        let limit = match allowed {
-            _ if !may_claim => Limit::Undecodable,
+        let limit = if !may_claim {
+            Limit::Undecodable
+        } else if ends_with_single_block {
             // Further blocks in the pools would not help such a host.
-            _ if ends_with_single_block => Limit::BlockLimit,
-            Err(Error::AutoAllocateDisabled) if has_more => Limit::NoNewBlocks,
-            _ if is_stopped && (has_more || may_borrow && others > 0) => Limit::BlockLimit,
-            // A few reserved addresses, such as those of gateways, are not what fills a pool.
-            _ if reserved.fold(0, u128::saturating_add) >= block.max(total + others + 1) => {
-                Limit::Reservation
-            }
-            _ if others == 0 => Limit::PoolFull,
-            _ if !may_borrow && !assignment.args.windows => Limit::StrictAffinity,
-            _ if !may_borrow || claimed.blocks == 0 => Limit::NoFreeBlock,
-            _ => Limit::PoolFull,
+            Limit::BlockLimit
+        } else if has_more_blocks && matches!(allowed, Err(Error::AutoAllocateDisabled)) {
+            Limit::NoNewBlocks
+        } else if is_at_limit && (has_more_blocks || (may_borrow && others > 0)) {
+            Limit::BlockLimit
+        } else if is_mostly_reserved(assignment, supplies, total + others) {
+            Limit::Reservation
+        } else if others == 0 {
+            Limit::PoolFull
+        } else if !may_borrow && !assignment.args.windows {
+            Limit::StrictAffinity
+        } else if !may_borrow || claimed.blocks == 0 {
+            Limit::NoFreeBlock
+        } else {
+            Limit::PoolFull
         };
         NodeRoom {
             own,
@@ -287,13 +316,93 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             may_borrow,
             blocks: assignment.count_owned().saturating_sub(begun.len()),
             new_blocks: claimed.blocks,
-            block_limit: assignment.cap(),
-            pools: (assignment.pools.pools.iter().map(|p| p.name.clone())).collect(),
+            block_limit: assignment.max_blocks(),
+            pools: assignment
+                .pools
+                .pools
+                .iter()
+                .map(|p| p.name.clone())
+                .collect(),
             limit,
             refusal: None,
             ends_with_single_block,
         }
     }
+}
+
+/// What a host would get by claiming blocks.
+struct Claims {
+    claimed: Amount,
+    /// Whether blocks are left that it may not claim any more.
+    has_more_blocks: bool,
+}
+
+/// Counts at most `max_claims` blocks: first new ones, then empty ones of other hosts.
+fn count_claims(
+    assignment: &Assignment<'_>,
+    supplies: &[Arc<Supply>],
+    begun: &[BlockCidr],
+    own_blocks: &[BlockCidr],
+    max_claims: u128,
+    now: Time,
+) -> Claims {
+    let mut claimed = Amount::default();
+    let mut take_from = |stock: &Stock, except: &[BlockCidr]| {
+        let start = || claim_order(assignment, &stock.pool, now).start();
+        stock.take(start, max_claims - claimed.blocks, except, &mut claimed)
+    };
+    let mut unclaimed = supplies.iter().flat_map(|supply| &supply.unclaimed);
+    let mut empty = supplies.iter().flat_map(|supply| &supply.empty);
+    let has_more_blocks = unclaimed.any(|stock| take_from(stock, begun))
+        || empty.any(|stock| take_from(stock, own_blocks));
+    Claims {
+        claimed,
+        has_more_blocks,
+    }
+}
+
+fn count_free(
+    assignment: &Assignment<'_>,
+    supplies: &[Arc<Supply>],
+    own_blocks: &[BlockCidr],
+    now: Time,
+) -> FreeAddresses {
+    let index = assignment.index();
+    let mut own = 0;
+    let mut others: u128 = supplies.iter().map(|supply| supply.lendable).sum();
+    for row in own_blocks.iter().filter_map(|cidr| index.get(*cidr)) {
+        let free = free_addresses(assignment, row, now);
+        own += free;
+        if supplies.iter().any(|supply| supply.lends(row.key)) {
+            others -= free;
+        }
+    }
+    FreeAddresses { own, others }
+}
+
+/// Returns whether reservations withhold more addresses than the `available` ones, and at least
+/// those of a block. A few reserved addresses, such as those of gateways, are not what fills a
+/// pool.
+fn is_mostly_reserved(
+    assignment: &Assignment<'_>,
+    supplies: &[Arc<Supply>],
+    available: u128,
+) -> bool {
+    let reserved = supplies
+        .iter()
+        .map(|supply| supply.reserved)
+        .fold(0, u128::saturating_add);
+    let prefixes = assignment
+        .pools
+        .pools
+        .iter()
+        .map(|pool| pool.pool.block_size);
+    let host_bits = assignment
+        .family
+        .bits()
+        .saturating_sub(prefixes.max().unwrap_or(0));
+    let smallest_block = 1u128.checked_shl(host_bits.into()).unwrap_or(u128::MAX);
+    reserved >= smallest_block.max(available + 1)
 }
 
 /// Returns the blocks of the interrupted claims that an assignment would finish, and forgets the
@@ -303,12 +412,12 @@ fn finish_claims(assignment: &mut Assignment<'_>) -> Vec<BlockCidr> {
     if assignment.index().unplaced().is_some() {
         return begun;
     }
-    for cidr in interrupted(assignment).iter().map(|row| row.cidr()) {
+    for cidr in interrupted_claims(assignment).iter().map(|row| row.cidr()) {
         let is_apart = begun.iter().all(|other| !overlap(other.net(), cidr.net()));
         if is_apart && can_finish(assignment, cidr) {
             begun.push(cidr)
         } else {
-            assignment.forget(cidr)
+            assignment.forget_affinity(cidr)
         }
     }
     begun
@@ -317,5 +426,5 @@ fn finish_claims(assignment: &mut Assignment<'_>) -> Vec<BlockCidr> {
 fn any_overlap(pools: &[Enabled]) -> bool {
     let mut nets: Vec<IpNet> = pools.iter().map(|pool| pool.cidr).collect();
     nets.sort_unstable();
-    (nets.iter().zip(nets.iter().skip(1))).any(|(a, b)| overlap(*a, *b))
+    nets.windows(2).any(|pair| overlap(pair[0], pair[1]))
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use super::lists::AssignmentLists;
 use super::state::Assignment;
-use crate::assign::request::{AutoAssign, at};
-use crate::assign::request::{EnsureBlock, EnsuredBlocks};
+use crate::assign::request::{AutoAssign, EnsureBlock, EnsuredBlocks};
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
 use crate::ids::BlockCidr;
@@ -23,7 +22,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// [`Error::Claim`] names the IPv4 block.
     pub async fn ensure_block(&self, request: &EnsureBlock) -> Result<EnsuredBlocks, Error> {
         let EnsureBlock(args) = request;
-        let wanted = |family| args.reserve[at(family)].is_some();
+        let wanted = |family: Family| args.reserve[family].is_some();
         if !wanted(Family::V4) && !wanted(Family::V6) {
             return Err(Error::InvalidArgument("no family is requested".into()));
         }
@@ -47,19 +46,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let mut turn = self.turns.wait(&owner, family).await;
         turn.forget();
         let (snapshot, blocks) = self.read_again(&owner, None).await?;
-        let pools = self.qualified(args, family, &snapshot)?;
+        let pools = self.qualify_pools(args, family, &snapshot)?;
         let lists = AssignmentLists {
             blocks: Some(blocks),
             ..Arc::new(snapshot).into()
         };
         let mut assignment = Assignment::new(args, family, lists, pools, self.collects);
         self.give_up_deselected(&mut assignment).await;
-        for row in assignment.owned() {
+        for row in assignment.usable_affinities() {
             match self.owned_block(&assignment.owner, &row).await {
                 Ok(Owned::Usable(block)) => return Ok(block.key),
                 // The affinity was deleted, so a claim must create a new one.
-                Ok(Owned::Stale) => assignment.forget(row.cidr()),
-                Ok(Owned::NoBlock) => assignment.remove(row.cidr()),
+                Ok(Owned::Stale) => assignment.forget_affinity(row.cidr()),
+                Ok(Owned::NoBlock) => assignment.forget_block(row.cidr()),
                 Err(ClaimError::Stale) => {}
                 Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
                     assignment.skip_undecodable(row.cidr(), &e);
@@ -79,7 +78,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         for cidr in without_affinity {
             match self.restore_with_retries(&assignment.owner, cidr).await {
                 Ok(Owned::Usable(block)) => return Ok(block.key),
-                Ok(Owned::NoBlock) => assignment.remove(cidr),
+                Ok(Owned::NoBlock) => assignment.forget_block(cidr),
                 Ok(Owned::Stale) => {}
                 Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
                     assignment.skip_undecodable(cidr, &e)
@@ -87,7 +86,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Err(e) => return Err(e.into()),
             }
         }
-        let claimed = self.new_block(&mut assignment, None).await?;
+        let claimed = self.claim_next_block(&mut assignment, None).await?;
         claimed.map(|row| row.key).ok_or_else(|| {
             let mut why = vec!["no block is free".to_owned()];
             why.append(&mut assignment.result.messages);

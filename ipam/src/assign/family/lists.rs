@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::FamilyHandover;
 use super::state::Assignment;
 use crate::assign::reads::AssignmentSnapshot;
-use crate::assign::request::{AutoAssign, at};
+use crate::assign::request::AutoAssign;
 use crate::assign::turns::{HostTurn, Lists, ReadPeriod};
 use crate::block_index::BlockIndex;
 use crate::clock::Clock;
 use crate::ids::Owner;
-use crate::pools::{Family, PoolError, PoolRequest, QualifiedPools, certain, qualify};
+use crate::pools::{Family, PoolError, PoolRequest, QualifiedPools, qualify, without_uncertain};
 use crate::store::{Datastore, Freshness, StoreError};
 use crate::{Error, Ipam};
 
@@ -43,7 +43,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         turn: &mut HostTurn,
         handover: &mut FamilyHandover,
     ) -> Result<AssignmentLists, Error> {
-        if let Some(lists) = handover.lists.take().filter(|_| !turn.waited()) {
+        if let Some(lists) = handover.lists.take()
+            && !turn.waited()
+        {
             return Ok(lists);
         }
         if let Some(snapshot) = &args.snapshot {
@@ -64,20 +66,20 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         {
             return Ok(AssignmentLists {
                 snapshot,
-                blocks: blocks.filter(|_| turn.covers(period)),
+                blocks: if turn.covers(period) { blocks } else { None },
                 read_period: Some(period),
                 inherited: true,
             });
         }
-        let began = turn.came();
+        let began = turn.calls_joined();
         let snapshot = Arc::new(self.read_all(owner, args.fresh).await?);
         Ok(AssignmentLists {
-            read_period: Some(turn.since(began, args.fresh)),
+            read_period: Some(turn.period_since(began, args.fresh)),
             ..snapshot.into()
         })
     }
 
-    pub(super) fn qualified(
+    pub(super) fn qualify_pools(
         &self,
         args: &AutoAssign,
         family: Family,
@@ -89,13 +91,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let wanted = PoolRequest {
             family,
             intended_use: args.intended_use.as_str(),
-            named: &args.pools[at(family)],
+            named: &args.pools[family],
             host: &args.host,
             node: &snapshot.node,
             namespace: args.namespace.as_ref(),
-            reserve: args.reserve[at(family)].as_ref(),
+            reserve: args.reserve[family].as_ref(),
         };
-        qualify(&certain(&snapshot.pools), &wanted).map_err(|e| {
+        qualify(&without_uncertain(&snapshot.pools), &wanted).map_err(|e| {
             let why = match &e {
                 PoolError::NoQualifiedPool(why) => why.clone(),
                 PoolError::NoneForNode(_) | PoolError::Unknown(_) => e.to_string(),
@@ -120,15 +122,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         turn: &HostTurn,
     ) -> Result<(), Error> {
         // The part of this call's own first read that is kept is as old as that read.
-        let own = assignment.read_period.filter(|_| !assignment.inherited);
-        let began = own.map_or_else(|| turn.came(), ReadPeriod::began);
-        let (snapshot, blocks) = self
-            .read_again(&assignment.owner, own.map(|_| &*assignment.snapshot))
-            .await?;
-        assignment.pools = self.qualified(assignment.args, assignment.family, &snapshot)?;
+        let (began, own_snapshot) = match assignment.read_period {
+            Some(period) if !assignment.inherited => (period.began(), Some(&*assignment.snapshot)),
+            _ => (turn.calls_joined(), None),
+        };
+        let (snapshot, blocks) = self.read_again(&assignment.owner, own_snapshot).await?;
+        assignment.pools = self.qualify_pools(assignment.args, assignment.family, &snapshot)?;
         assignment.snapshot = Arc::new(snapshot);
         assignment.blocks = Some(blocks);
-        assignment.read_period = Some(turn.since(began, Freshness::Latest));
+        assignment.read_period = Some(turn.period_since(began, Freshness::Latest));
         assignment.inherited = false;
         // The lists show which of these blocks have room by now, or do not exist any more.
         assignment.tried.clear();

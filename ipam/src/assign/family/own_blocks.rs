@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures::join;
 
 use super::state::Assignment;
+use super::take::BlockSource;
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
 use crate::error::chain;
@@ -55,7 +56,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// request is complete.
     pub(super) async fn fill_owned(&self, assignment: &mut Assignment<'_>) -> Result<bool, Error> {
         let mut read = 0;
-        for row in assignment.owned() {
+        for row in assignment.usable_affinities() {
             let cidr = row.cidr();
             if assignment.missing() == 0 {
                 return Ok(true);
@@ -101,24 +102,25 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             match found {
                 Ok(Owned::Usable(block)) => {
                     assignment.tried.insert(cidr);
-                    self.take(assignment, cidr, Some(*block), true).await?;
+                    self.take_from_block(assignment, cidr, Some(*block), BlockSource::Own)
+                        .await?;
                     return Ok(());
                 }
                 // An interrupted claim is finished where new blocks are claimed.
                 Ok(Owned::NoBlock) => {
-                    assignment.remove(cidr);
+                    assignment.forget_block(cidr);
                     return Ok(());
                 }
                 // The affinity was deleted, so a claim must create a new one.
                 Ok(Owned::Stale) => {
-                    assignment.forget(cidr);
+                    assignment.forget_affinity(cidr);
                     return Ok(());
                 }
                 Err(ClaimError::Stale) => {
                     match Table::<AffinityKind>::get(&self.store, &row.key).await? {
                         Some(again) => row = again,
                         None => {
-                            assignment.forget(cidr);
+                            assignment.forget_affinity(cidr);
                             return Ok(());
                         }
                     }
@@ -146,7 +148,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .iter()
             .map(|row| row.cidr())
             .collect();
-        let own: Vec<BlockCidr> = (assignment.index().blocks_of(&assignment.owner).iter())
+        let own: Vec<BlockCidr> = assignment
+            .index()
+            .blocks_of(&assignment.owner)
+            .iter()
             .filter(|cidr| !rows.contains(cidr))
             .filter_map(|cidr| assignment.index().get(*cidr))
             .filter(|b| assignment.availability(&b.value, now).has_room)
@@ -160,9 +165,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             assignment.tried.insert(cidr);
             match self.restore_with_retries(&assignment.owner, cidr).await {
                 Ok(Owned::Usable(block)) => {
-                    self.take(assignment, cidr, Some(*block), true).await?;
+                    self.take_from_block(assignment, cidr, Some(*block), BlockSource::Own)
+                        .await?;
                 }
-                Ok(Owned::NoBlock) => assignment.remove(cidr),
+                Ok(Owned::NoBlock) => assignment.forget_block(cidr),
                 Ok(Owned::Stale) | Err(ClaimError::Lost | ClaimError::Stale) => {}
                 Err(ClaimError::Read(e @ StoreError::Undecodable(_))) => {
                     assignment.skip_undecodable(cidr, &e)

@@ -8,7 +8,7 @@
 use super::FamilyHandover;
 use super::state::Assignment;
 use crate::Ipam;
-use crate::assign::request::{AutoAssign, at};
+use crate::assign::request::AutoAssign;
 use crate::clock::Clock;
 use crate::handles::Counted;
 use crate::ids::BlockCidr;
@@ -28,7 +28,7 @@ impl Assignment<'_> {
     /// Lets the creation of the handle count the IPv6 addresses as well. A handle with a limit counts
     /// them only when they are taken: a count that remains after a crash would exhaust the limit.
     pub(super) fn count_second(&self, counted: &mut Counted) {
-        let wanted = self.args.num[at(Family::V6)];
+        let wanted = self.args.num.v6;
         if let Some(block) = &self.prefetched.block
             && self.family == Family::V4
             && block.value.free(&self.snapshot.reserved) as usize >= wanted
@@ -43,12 +43,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Reads the first IPv6 block of the owner, if an IPv4 assignment will be followed by one for
     /// IPv6. Errors are ignored: the IPv6 assignment reads the block itself then.
     pub(super) async fn prefetch(&self, assignment: &Assignment<'_>) -> Option<Row<BlockKind>> {
-        let wanted = assignment.family == Family::V4 && assignment.args.num[at(Family::V6)] > 0;
+        let wanted = assignment.family == Family::V4 && assignment.args.num.v6 > 0;
         if !wanted || assignment.prefetched.block.is_some() {
             return None;
         }
         let pools = self
-            .qualified(assignment.args, Family::V6, &assignment.snapshot)
+            .qualify_pools(assignment.args, Family::V6, &assignment.snapshot)
             .ok()?;
         let row = assignment.snapshot.rows.iter().find(|row| {
             Family::of(row.cidr().net()) == Family::V6
@@ -61,8 +61,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .filter(|b| b.value.belongs_to(&assignment.owner))
     }
 
-    /// Subtracts the addresses that were counted ahead, but not allocated. If that fails, `carried`
-    /// records the reason.
+    /// Subtracts the addresses that were counted ahead, but not allocated. If that fails,
+    /// `handover` records the reason.
     pub(in crate::assign) async fn undo_prefetched(
         &self,
         args: &AutoAssign,

@@ -22,11 +22,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
         most: usize,
     ) -> Room {
-        let pools = match self.qualified(args, family, snapshot) {
+        let pools = match self.qualify_pools(args, family, snapshot) {
             Ok(pools) => pools,
             Err(e) => return Room::refused(e),
         };
-        let mut assignment = self.on_paper((args, family), snapshot, blocks, pools);
+        let mut assignment = self.begin_dry_run(args, family, snapshot, blocks, pools);
         let room = self.room_of(&mut assignment, most);
         *blocks = assignment.blocks.unwrap_or_default();
         room
@@ -44,14 +44,21 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .filter_map(|cidr| index.get(*cidr))
             .any(|block| assignment.availability(&block.value, now).has_room);
         let can_borrow = || {
-            let mut blocks = assignment.with_room(now).map(|(block, _)| block.key.net());
+            let mut blocks = assignment
+                .blocks_with_room(now)
+                .map(|(block, _)| block.key.net());
             blocks.any(|block| pools.pools.iter().any(|pool| pool.cidr.contains(&block)))
         };
-        let shortage = match limit {
-            _ if has_free || !claimable.is_empty() => None,
-            Some(e) => Some(Shortage::Refused(e)),
-            None if !can_borrow() => Some(Shortage::Exhausted),
-            None => assignment.strict().map(|_| Shortage::StrictAffinity),
+        let shortage = if has_free || !claimable.is_empty() {
+            None
+        } else if let Some(e) = limit {
+            Some(Shortage::Refused(e))
+        } else if !can_borrow() {
+            Some(Shortage::Exhausted)
+        } else if assignment.required_owner().is_some() {
+            Some(Shortage::StrictAffinity)
+        } else {
+            None
         };
         Room {
             blocks: assignment.count_owned(),

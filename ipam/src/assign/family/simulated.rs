@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::lists::AssignmentLists;
 use super::state::Assignment;
-use crate::assign::request::at;
 use crate::assign::{AssignmentSnapshot, AutoAssign, FamilyAssignment};
 use crate::block_index::BlockIndex;
 use crate::clock::Clock;
@@ -26,14 +25,14 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
     ) -> Result<FamilyAssignment, Error> {
         args.check()?;
-        let pools = self.qualified(args, family, snapshot)?;
+        let pools = self.qualify_pools(args, family, snapshot)?;
         let turn = self.turns.wait(&args.owner(), family).await;
         let lists = AssignmentLists {
             blocks: Some(std::mem::take(blocks)),
             ..snapshot.clone().into()
         };
         let mut assignment = Assignment::new(args, family, lists, pools, self.collects);
-        assignment.result.requested = args.num[at(family)];
+        assignment.result.requested = args.num[family];
         assignment.result.stopped = self.fill(&mut assignment, &turn).await.err();
         *blocks = assignment.blocks.unwrap_or_default();
         Ok(assignment.result)

@@ -89,7 +89,7 @@ impl<'a> Assignment<'a> {
         self.args.single_block && self.count_owned() <= 1
     }
 
-    pub(super) fn cap(&self) -> u32 {
+    pub(super) fn max_blocks(&self) -> u32 {
         if self.has_single_block() {
             return 1;
         }
@@ -99,7 +99,7 @@ impl<'a> Assignment<'a> {
     /// Returns the text that determines the order of blocks: the host name, so that all processes
     /// of a host start with the same block. After a lost claim the text changes; otherwise many
     /// hosts that claim at once would follow each other from block to block.
-    pub(super) fn start(&self) -> Cow<'_, str> {
+    pub(super) fn order_seed(&self) -> Cow<'_, str> {
         let host = self.args.host.as_str();
         if self.lost_claims == 0 {
             host.into()
@@ -109,7 +109,7 @@ impl<'a> Assignment<'a> {
     }
 
     /// Returns the owner's affinities, in any state, for blocks that the request may use.
-    pub(super) fn owned(&self) -> Vec<Row<AffinityKind>> {
+    pub(super) fn usable_affinities(&self) -> Vec<Row<AffinityKind>> {
         let usable = |row: &&Row<AffinityKind>| {
             Family::of(row.cidr().net()) == self.family && self.pools.may_use(row.cidr())
         };
@@ -150,18 +150,20 @@ impl<'a> Assignment<'a> {
         block.availability(now, cooldown, &self.snapshot.reserved)
     }
 
-    /// Returns the blocks with an address to assign, and whether each is empty.
-    pub(super) fn with_room(&self, now: Time) -> impl Iterator<Item = (&Row<BlockKind>, bool)> {
+    /// Returns the blocks with an address to assign.
+    pub(super) fn blocks_with_room(
+        &self,
+        now: Time,
+    ) -> impl Iterator<Item = (&Row<BlockKind>, Availability)> {
         let cooldown = crate::frees_after(self.collects, &self.snapshot.config);
         let blocks = self.index().with_room(&self.snapshot.reserved).iter();
-        blocks.filter_map(move |(row, prospect)| {
-            let state = prospect.at(now, cooldown);
-            state.has_room.then_some((&**row, state.is_empty))
-        })
+        blocks
+            .map(move |block| (&*block.row, block.prospect.at(now, cooldown)))
+            .filter(|(_, availability)| availability.has_room)
     }
 
     /// Records the current state of a block.
-    pub(super) fn put(&mut self, row: Row<BlockKind>) {
+    pub(super) fn record_block(&mut self, row: Row<BlockKind>) {
         if let Some(blocks) = &mut self.blocks {
             blocks.put(row);
         }
@@ -173,19 +175,19 @@ impl<'a> Assignment<'a> {
             let unused = |ip: &IpNet| Release::unused(&row.value, ip.addr());
             self.undo.extend(taken.iter().filter_map(unused));
         }
-        self.put(row.clone());
+        self.record_block(row.clone());
     }
 
     /// Removes a block from what was read, because it no longer exists. Its claim can then be
     /// finished.
-    pub(super) fn remove(&mut self, cidr: BlockCidr) {
+    pub(super) fn forget_block(&mut self, cidr: BlockCidr) {
         if let Some(blocks) = &mut self.blocks {
             blocks.remove(cidr);
         }
     }
 
     /// Removes the owner's affinity for a block from what was read, because it no longer exists.
-    pub(super) fn forget(&mut self, cidr: BlockCidr) {
+    pub(super) fn forget_affinity(&mut self, cidr: BlockCidr) {
         let rows = &mut Arc::make_mut(&mut self.snapshot).rows;
         rows.retain(|row| row.cidr() != cidr);
     }
@@ -212,7 +214,8 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    pub(super) fn strict(&self) -> Option<&Owner> {
+    /// Returns the owner that a block must have to be used, if affinity is strict.
+    pub(super) fn required_owner(&self) -> Option<&Owner> {
         self.snapshot.config.strict_affinity.then_some(&self.owner)
     }
 }

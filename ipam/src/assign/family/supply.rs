@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::claim::{free_when_new, may_take_over};
 use super::state::Assignment;
-use super::take::collected;
+use super::take::with_cooled_freed;
 use crate::clock::Time;
 use crate::ids::BlockCidr;
 use crate::model::BlockKind;
@@ -71,11 +71,13 @@ impl Stock {
         let occupied = assignment.index().occupied();
         let reserved = &assignment.snapshot.reserved;
         let sets = [occupied, reserved, claimed].into_iter();
-        let spans = sets.flat_map(|set| set.within(pool.cidr));
-        let ends = spans.chain(earlier.iter().flat_map(Self::spans));
-        let ends = ends.flat_map(|(first, last)| [first, last].map(|at| order.index_of(at)));
+        let spans = sets
+            .flat_map(|set| set.within(pool.cidr))
+            .chain(earlier.iter().flat_map(Self::spans));
+        let edge_blocks =
+            spans.flat_map(|(first, last)| [order.index_of(first), order.index_of(last)]);
         // Between two cuts, no set begins or ends, so the first block stands for all.
-        let cuts = ends.flat_map(|index| [index, index.saturating_add(1)]);
+        let cuts = edge_blocks.flat_map(|index| [index, index.saturating_add(1)]);
         let mut cuts: Vec<u128> = cuts.filter(|index| *index < order.blocks()).collect();
         cuts.extend([0, order.blocks()]);
         cuts.sort_unstable();
@@ -87,9 +89,9 @@ impl Stock {
                     || earlier.iter().any(|other| other.overlaps(net))
             };
             let block = order.block(first).filter(|cidr| !is_taken(cidr.net()));
-            match block.map_or(0, |cidr| free_when_new(assignment, cidr)) {
-                0 => {}
-                each => stock.push(Run { first, end, each }),
+            let each = block.map_or(0, |cidr| free_when_new(assignment, cidr));
+            if each > 0 {
+                stock.push(Run { first, end, each });
             }
         }
         stock
@@ -153,12 +155,20 @@ impl Stock {
             return false;
         }
         let start = start();
-        let after = self.runs_from(start).iter();
-        let after = after.map(|run| (run.first.max(start), run.end, run.each));
-        let before = self.runs.iter().take_while(|run| run.first < start);
-        let before = before.map(|run| (run.first, run.end.min(start), run.each));
+        let from_start = self.runs_from(start).iter().map(|run| Run {
+            first: run.first.max(start),
+            ..*run
+        });
+        let before_start = self
+            .runs
+            .iter()
+            .take_while(|run| run.first < start)
+            .map(|run| Run {
+                end: run.end.min(start),
+                ..*run
+            });
         let mut left = most;
-        for (first, end, each) in after.chain(before) {
+        for Run { first, end, each } in from_start.chain(before_start) {
             let blocks = left.min(end - first - except.range(first..end).count() as u128);
             taken.add(blocks, each);
             left -= blocks;
@@ -219,8 +229,15 @@ impl Supply {
             }
             let state = assignment.availability(block, now);
             let is_spare = takes_over && state.has_room && state.is_empty;
-            let mut stocks = supply.empty.iter().filter(|_| is_spare);
-            match stocks.position(|stock| may_take_over(assignment, &stock.pool, row, now)) {
+            let taken_over_for = if is_spare {
+                supply
+                    .empty
+                    .iter()
+                    .position(|stock| may_take_over(assignment, &stock.pool, row, now))
+            } else {
+                None
+            };
+            match taken_over_for {
                 Some(at) => {
                     let stock = &mut supply.empty[at];
                     let first = stock.ascending.index_of(number(row.key.net().network()));
@@ -228,7 +245,9 @@ impl Supply {
                     let each = free_when_new(assignment, row.key);
                     stock.push(Run { first, end, each });
                 }
-                None if supply.lends(row.key) => supply.lendable += free(assignment, row, now),
+                None if supply.lends(row.key) => {
+                    supply.lendable += free_addresses(assignment, row, now)
+                }
                 None => {}
             }
         }
@@ -250,13 +269,13 @@ impl Supply {
 }
 
 /// Returns how many addresses an existing block has to assign.
-pub(super) fn free(assignment: &Assignment<'_>, row: &Row<BlockKind>, now: Time) -> u128 {
+pub(super) fn free_addresses(assignment: &Assignment<'_>, row: &Row<BlockKind>, now: Time) -> u128 {
     let block = &row.value;
     let reserved = &assignment.snapshot.reserved;
     let free = if block.may_assign().is_err() {
         0
     } else if block.attributes.iter().any(|a| a.released_at.is_some()) {
-        collected(block, now, assignment).free(reserved)
+        with_cooled_freed(block, now, assignment).free(reserved)
     } else if reserved.overlaps(row.key.net()) {
         block.free(reserved)
     } else {

@@ -122,7 +122,7 @@ impl World {
             }
             _ => {}
         }
-        let reserve = pod_request("w", rng.u8(..6) == 0).reserve[0].clone();
+        let reserve = pod_request("w", rng.u8(..6) == 0).reserve.v4.clone();
         let block = Block::new(cidr, reserve.as_ref(), 1).or_else(|_| Block::new(cidr, None, 1));
         let mut block = block.expect("fits");
         block.affinity = owner.as_ref().map(ToString::to_string);

@@ -1,0 +1,116 @@
+//! Releases all addresses of a handle.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+
+use futures::try_join;
+use ipam_accounting::facts::sanitise;
+
+use crate::clock::{Clock, round_up};
+use crate::cold::write_or_delete;
+use crate::handles::HandleRelease;
+use crate::ids::{BlockCidr, HandleId, Owner};
+use crate::model::{BlockKind, Config, HandleKind, PoolKind};
+use crate::modify::{Change, modify};
+use crate::store::{Datastore, Freshness, Table};
+use crate::{Error, ErrorClass, Ipam};
+
+/// What the release of a handle did in one block.
+#[derive(Default)]
+struct ReleasedInBlock {
+    ips: Vec<IpAddr>,
+    /// Owner of the block, if the block was written.
+    owner: Option<Owner>,
+}
+
+impl<S: Datastore, C: Clock> Ipam<S, C> {
+    /// Releases all addresses of a handle.
+    ///
+    /// The handle is deleted with its last address, or if none of its blocks exists any more. Other
+    /// entries of the handle that refer to missing blocks are left to index repair.
+    ///
+    /// # Errors
+    /// The handle does not exist, the datastore could not be read, or a block could not be changed
+    /// ([`Error::InBlock`]). In the last case, the addresses in the other blocks are still
+    /// released, and [`Error::Release`] lists them.
+    pub async fn release_by_handle(&self, handle: &HandleId) -> Result<HandleRelease, Error> {
+        let (config, pools, row) = try_join!(
+            self.get_config(),
+            self.list::<PoolKind>((), Freshness::Cached),
+            async { Ok(Table::<HandleKind>::get(&self.store, handle).await?) }
+        )?;
+        let row = row
+            .filter(|r| sanitise(&r.value.id) == handle.as_str())
+            .ok_or_else(|| Error::HandleNotFound(handle.clone()))?;
+        let mut ips = Vec::new();
+        let mut counts = Vec::new();
+        let mut has_missing_block = false;
+        let mut failed = None;
+        let mut changed = Vec::new();
+        for &cidr in row.value.blocks.keys() {
+            match self.release_handle_in_block(handle, cidr, &config).await {
+                Ok(Some(released)) => {
+                    // A block without addresses of the handle keeps its entry, which index repair
+                    // corrects.
+                    let n = released.ips.len() as i64;
+                    if n > 0 {
+                        counts.push((cidr, n));
+                    }
+                    ips.extend(released.ips);
+                    changed.push((cidr, released.owner));
+                }
+                Ok(None) => has_missing_block = true,
+                Err(e) => {
+                    let e = Error::InBlock(cidr, Box::new(e));
+                    // The first error, or one after which the state is unknown.
+                    if failed.is_none() || e.class() == ErrorClass::UnknownOutcome {
+                        failed = Some(e);
+                    }
+                }
+            }
+        }
+        let count_error = if counts.is_empty() {
+            None
+        } else {
+            self.decrement_handle(&row, &counts).await
+        };
+        if has_missing_block {
+            self.delete_handle_without_blocks(handle).await;
+        }
+        let done = HandleRelease {
+            ips,
+            behind: count_error.map(|(_, why)| why),
+            blocks_kept: self.release_deselected_blocks(changed, &pools).await,
+        };
+        match failed {
+            None => Ok(done),
+            Some(e) if done.ips.is_empty() => Err(e),
+            Some(e) => Err(Error::Release(done, Box::new(e))),
+        }
+    }
+
+    /// Releases the addresses of a handle in one block. Returns `None` if the block does not exist.
+    async fn release_handle_in_block(
+        &self,
+        handle: &HandleId,
+        cidr: BlockCidr,
+        config: &Config,
+    ) -> Result<Option<ReleasedInBlock>, Error> {
+        let released = modify::<BlockKind, _, _, Infallible, _>(&self.store, &cidr, |row| {
+            let Some(row) = row else {
+                return Ok(Change::Keep(None));
+            };
+            let mut block = row.value.clone();
+            let now = round_up(self.clock.now());
+            let ips = block.release_by_handle(handle, None, now, self.frees_after(config));
+            if ips.is_empty() {
+                return Ok(Change::Keep(Some(ReleasedInBlock::default())));
+            }
+            let owner = block.owner();
+            Ok(write_or_delete(block, |_| {
+                Some(ReleasedInBlock { ips, owner })
+            }))
+        });
+        Ok(released.await?)
+    }
+}
