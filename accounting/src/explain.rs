@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 pub use crate::compat::explain::*;
 use crate::facts::{Lookup, NodeId, OwnerClass, PodId, VmId};
-use crate::inventory::{AllocRef, BlockOwner, Inventory, Reporter};
+use crate::inventory::{AllocRef, BlockOwner, CachedBlock, Inventory, Reporter, Slot};
 use crate::judge::{Evidence as _, InUse, Leak, Unknown, Verdict, VerdictKind, judge};
 use crate::schedule::Wait;
 
@@ -98,14 +98,14 @@ impl Explanation {
             pool: None,
             allocation: None,
             reported_by,
-            undecodable_block: None,
+            undecodable_block: UndecodableBlock::of(cache, ip),
         };
-        explanation.undecodable_block = UndecodableBlock::of(cache, ip);
-        let found = cache.allocations_at(ip).next();
-        let Some(block) = found
-            .map(|(_, block, _)| block)
-            .or_else(|| Some(cache.blocks_with(ip).next()?.1))
-        else {
+        let allocation = cache.allocations_at(ip).next();
+        let block = match allocation {
+            Some((_, block, _)) => Some(block),
+            None => cache.blocks_with(ip).next().map(|(_, block)| block),
+        };
+        let Some(block) = block else {
             return explanation;
         };
         let tracker = &cache.tracker;
@@ -118,53 +118,16 @@ impl Explanation {
             BlockOwner::Virtual => "virtual, for example a load balancer".into(),
             BlockOwner::Nobody => "none".into(),
         });
-        let Some((at, _, slot)) = found else {
-            return explanation;
-        };
-        let verdict = judge(&cache.allocation(block, slot), cache);
-        let mut others = Vec::new();
-        let mut sandbox = Vec::new();
-        for other in slot
-            .handle()
-            .map(|h| cache.released_with(h))
-            .unwrap_or_default()
-            .into_iter()
-            .filter(|o| *o != at)
-        {
-            if let Some((block, other)) = cache.slot(other) {
-                let list = if other.handle() == slot.handle() {
-                    &mut others
-                } else {
-                    &mut sandbox
-                };
-                list.push((
-                    block.ip(other),
-                    judge(&cache.allocation(block, other), cache),
-                ));
-            }
+        if let Some((at, _, slot)) = allocation {
+            explanation.undecodable_block = None;
+            explanation.allocation = Some(explain_allocation(
+                cache,
+                at,
+                block,
+                slot,
+                &explanation.reported_by,
+            ));
         }
-        others.sort_by_key(|(ip, _)| *ip);
-        sandbox.sort_by_key(|(ip, _)| *ip);
-        explanation.undecodable_block = None;
-        explanation.allocation = Some(ExplainedAllocation {
-            at,
-            handle: slot.handle().map(|h| cache.handle_text(h).to_owned()),
-            seq: slot.seq,
-            owner: cache.owner_text(slot),
-            node: slot.node().map(|n| cache.node_text(n).to_owned()),
-            verdict,
-            wait: verdict
-                .leak()
-                .map(|_| cache.member(block, slot, crate::Time::UNIX_EPOCH).wait),
-            evidence: match cache.service_state(ip, slot) {
-                Some((service, state)) if explanation.reported_by.is_empty() => {
-                    vec![format!("Service {service} {}", state.describe(service))]
-                }
-                _ => evidence(cache, slot.class(), slot.node(), &explanation.reported_by),
-            },
-            others,
-            sandbox,
-        });
         explanation
     }
 
@@ -183,6 +146,52 @@ impl Explanation {
             None => "no block contains the address",
         };
         (VerdictKind::NotAllocated, why.into())
+    }
+}
+
+fn explain_allocation(
+    cache: &Inventory,
+    at: AllocRef,
+    block: &CachedBlock,
+    slot: &Slot,
+    reported_by: &[Reporter],
+) -> ExplainedAllocation {
+    let verdict = judge(&cache.allocation(block, slot), cache);
+    let mut others = Vec::new();
+    let mut sandbox = Vec::new();
+    let released_together = slot.handle().map(|handle| cache.released_with(handle));
+    for other_at in released_together.into_iter().flatten() {
+        if other_at != at
+            && let Some((block, other)) = cache.slot(other_at)
+        {
+            let verdict = judge(&cache.allocation(block, other), cache);
+            if other.handle() == slot.handle() {
+                others.push((block.ip(other), verdict));
+            } else {
+                sandbox.push((block.ip(other), verdict));
+            }
+        }
+    }
+    others.sort_by_key(|(ip, _)| *ip);
+    sandbox.sort_by_key(|(ip, _)| *ip);
+    let is_leaked = verdict.leak().is_some();
+    let evidence = match cache.service_state(block.ip(slot), slot) {
+        Some((service, state)) if reported_by.is_empty() => {
+            vec![format!("Service {service} {}", state.describe(service))]
+        }
+        _ => evidence(cache, slot.class(), slot.node(), reported_by),
+    };
+    ExplainedAllocation {
+        at,
+        handle: slot.handle().map(|h| cache.handle_text(h).to_owned()),
+        seq: slot.seq,
+        owner: cache.owner_text(slot),
+        node: slot.node().map(|n| cache.node_text(n).to_owned()),
+        verdict,
+        wait: is_leaked.then(|| cache.member(block, slot, crate::Time::UNIX_EPOCH).wait),
+        evidence,
+        others,
+        sandbox,
     }
 }
 
@@ -236,8 +245,7 @@ pub fn pod_line(cache: &Inventory, pod: PodId) -> String {
     }
     if facts.finished.is_some() {
         line += ", finished";
-    }
-    if let Some(from) = facts.finished_from.filter(|_| facts.finished.is_none()) {
+    } else if let Some(from) = facts.finished_from {
         line += &format!(
             ", finished from {}",
             from.to_rfc3339_opts(SecondsFormat::Secs, true)
@@ -250,11 +258,11 @@ pub fn pod_line(cache: &Inventory, pod: PodId) -> String {
         line += ", uses the host network";
     }
     let ips: Vec<String> = facts.ips.iter().map(ToString::to_string).collect();
-    line += &if ips.is_empty() {
-        ", reports no address".into()
+    if ips.is_empty() {
+        line += ", reports no address";
     } else {
-        format!(", reports {}", ips.join(", "))
-    };
+        line += &format!(", reports {}", ips.join(", "));
+    }
     let attempts = cache.start_attempts(pod);
     if attempts > 1 {
         line += &format!(", has not started and holds the addresses of {attempts} sandboxes");

@@ -352,14 +352,11 @@ pub fn classify<'a>(
     let node = non_empty(owner, "node");
     let namespace = non_empty(owner, "namespace");
     if let Some(name) = owner.get("vmi-name") {
-        return (
-            OwnerClass::Vm(
-                namespace
-                    .filter(|_| !name.is_empty())
-                    .map(|ns| (ns, name.as_str())),
-            ),
-            node,
-        );
+        let vm = match namespace {
+            Some(namespace) if !name.is_empty() => Some((namespace, name.as_str())),
+            _ => None,
+        };
+        return (OwnerClass::Vm(vm), node);
     }
     if owner
         .get("type")
@@ -375,14 +372,11 @@ pub fn classify<'a>(
     }
     // A node and a timestamp do not identify an owner.
     let names_nobody = owner.keys().all(|key| key == "node" || key == "timestamp");
-    (
-        if names_nobody {
-            OwnerClass::Unowned
-        } else {
-            OwnerClass::Other
-        },
-        node,
-    )
+    if names_nobody {
+        (OwnerClass::Unowned, node)
+    } else {
+        (OwnerClass::Other, node)
+    }
 }
 
 /// Returns when an address was allocated, according to the same owner attributes that [`classify`]

@@ -9,6 +9,7 @@ mod attempts;
 mod blocks;
 mod completeness;
 mod evidence;
+mod nodes;
 mod objects;
 mod quarantine;
 mod release;
@@ -41,6 +42,7 @@ use crate::facts::{
 };
 use crate::judge::{Allocation, Evidence, judge, node_has_departed};
 use crate::names::Names;
+use crate::prefix_lengths::PrefixLengths;
 use crate::schedule::{Member, Wait, wait};
 use crate::set::{addr_at, ordinal_of};
 use crate::tracker::Tracker;
@@ -59,8 +61,10 @@ pub struct AllocRef {
     pub ordinal: u16,
 }
 
+/// Stands for "no id" in the compact fields of a [`Slot`].
 pub(crate) const NONE: u32 = u32::MAX;
 
+/// The variant of an [`OwnerClass`], without its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Tag {
     Pod,
@@ -79,6 +83,7 @@ pub struct Slot {
     /// Fingerprint of the attribute entry.
     pub entry: EntryFingerprint,
     handle: u32,
+    /// Id of the pod, VM or Service, or the type of the tunnel, as `tag` says.
     subject: u32,
     node: u32,
     allocated: Option<UnixSeconds>,
@@ -105,9 +110,10 @@ impl Slot {
     /// Returns the type of a tunnel address, as an index into
     /// [`TUNNEL_TYPES`](crate::facts::TUNNEL_TYPES).
     pub fn tunnel(&self) -> Option<usize> {
-        id(self.subject)
-            .filter(|_| self.tag == Tag::Tunnel)
-            .map(|tunnel| tunnel as usize)
+        if self.tag != Tag::Tunnel {
+            return None;
+        }
+        id(self.subject).map(|tunnel| tunnel as usize)
     }
 
     /// Returns the kind of owner, with its id.
@@ -186,20 +192,43 @@ pub struct AffinityRow {
     pub revision: Box<str>,
 }
 
+/// What the cache knows about an object.
 #[derive(Clone, Debug, Default, PartialEq)]
 enum Known<T> {
     #[default]
-    No,
-    Yes(T),
-    Bad,
+    Missing,
+    Decoded(T),
+    Undecodable,
+}
+
+impl<T> From<Lookup<T>> for Known<T> {
+    fn from(lookup: Lookup<T>) -> Self {
+        match lookup {
+            Lookup::Seen(facts) => Known::Decoded(facts),
+            Lookup::Absent => Known::Missing,
+            Lookup::Unsure => Known::Undecodable,
+        }
+    }
 }
 
 impl<T> Known<T> {
+    fn exists(&self) -> bool {
+        !matches!(self, Known::Missing)
+    }
+
+    fn decoded(&self) -> Option<&T> {
+        match self {
+            Known::Decoded(facts) => Some(facts),
+            Known::Missing | Known::Undecodable => None,
+        }
+    }
+
+    /// Returns the facts. A missing object is absent only if the list of its kind is `trusted`.
     fn lookup(&self, trusted: bool) -> Lookup<&T> {
         match self {
-            Known::Yes(facts) => Lookup::Seen(facts),
-            Known::No if trusted => Lookup::Absent,
-            Known::No | Known::Bad => Lookup::Unsure,
+            Known::Decoded(facts) => Lookup::Seen(facts),
+            Known::Missing if trusted => Lookup::Absent,
+            Known::Missing | Known::Undecodable => Lookup::Unsure,
         }
     }
 }
@@ -218,6 +247,7 @@ struct NodeSlot {
     /// Tunnel addresses that the node reports. Kept while the node exists but cannot be decoded.
     reports: SmallVec<[IpAddr; 1]>,
     owned: BTreeMap<IpNet, BlockId>,
+    /// Number of allocations that name the node, by block.
     touched: BTreeMap<BlockId, u32>,
     rows: BTreeMap<IpNet, AffinityRow>,
 }
@@ -260,8 +290,7 @@ pub struct Inventory {
     blocks: Vec<Option<CachedBlock>>,
     free_blocks: Vec<u32>,
     block_ids: BTreeMap<IpNet, BlockId>,
-    /// Number of blocks per address family (`true` for IPv6) and prefix length.
-    block_lengths: BTreeMap<(bool, u8), u32>,
+    block_lengths: PrefixLengths,
     reporters_v4: Keyed<u32, PodId>,
     reporters_v6: Keyed<u128, PodId>,
     more_reporters: Keyed<IpAddr, Vec<PodId>>,
@@ -370,12 +399,10 @@ impl Inventory {
     /// Returns the blocks whose range contains `ip`, smallest first. There is more than one only if
     /// blocks overlap.
     pub fn blocks_with(&self, ip: IpAddr) -> impl Iterator<Item = (BlockId, &CachedBlock)> {
-        let lengths = self
-            .block_lengths
-            .range((ip.is_ipv6(), 0)..=(ip.is_ipv6(), 128))
-            .rev();
-        lengths.filter_map(move |(&(_, length), _)| {
-            self.block_of(IpNet::new(ip, length).ok()?.trunc())
+        let longest_first = self.block_lengths.in_family_of(ip).rev();
+        longest_first.filter_map(move |length| {
+            let cidr = IpNet::new(ip, length).ok()?.trunc();
+            self.block_of(cidr)
         })
     }
 
@@ -385,15 +412,10 @@ impl Inventory {
         ip: IpAddr,
     ) -> impl Iterator<Item = (AllocRef, &CachedBlock, &Slot)> {
         self.blocks_with(ip).filter_map(move |(id, block)| {
-            let slot = block.slot(u16::try_from(ordinal_of(block.cidr, ip)?).ok()?)?;
-            Some((
-                AllocRef {
-                    block: id,
-                    ordinal: slot.ordinal,
-                },
-                block,
-                slot,
-            ))
+            let ordinal = u16::try_from(ordinal_of(block.cidr, ip)?).ok()?;
+            let slot = block.slot(ordinal)?;
+            let at = AllocRef { block: id, ordinal };
+            Some((at, block, slot))
         })
     }
 
@@ -455,92 +477,6 @@ impl Inventory {
     /// Returns the key of a VM, `namespace/name`.
     pub fn vm_text(&self, vm: VmId) -> &str {
         self.vms.text(vm.0)
-    }
-
-    /// Returns the facts of a node, if its `Node` object exists and could be decoded.
-    pub fn node_facts(&self, node: NodeId) -> Option<&crate::facts::NodeFacts> {
-        match &self.node_slots.get(node.0 as usize)?.facts {
-            Known::Yes(facts) => Some(facts),
-            _ => None,
-        }
-    }
-
-    /// Returns whether a `Node` object exists, decodable or not. Unlike [`Evidence::node`], the
-    /// result does not depend on whether the list of nodes is complete.
-    pub fn has_node(&self, name: &str) -> bool {
-        let slot = self
-            .node_id(name)
-            .and_then(|node| self.node_slots.get(node.0 as usize));
-        slot.is_some_and(|node| !matches!(node.facts, Known::No))
-    }
-
-    /// Returns the nodes whose `Node` object exists and could be decoded.
-    pub fn live_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
-        (0u32..)
-            .zip(&self.node_slots)
-            .filter(|(_, n)| matches!(n.facts, Known::Yes(_)))
-            .map(|(n, _)| NodeId(n))
-    }
-
-    /// Returns whether blocks, affinities or allocations name this node.
-    pub fn concerns(&self, node: NodeId) -> bool {
-        self.node_slots
-            .get(node.0 as usize)
-            .is_some_and(|n| !n.owned.is_empty() || !n.touched.is_empty() || !n.rows.is_empty())
-    }
-
-    /// Returns the nodes that blocks, affinities or allocations name.
-    pub fn concerned_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
-        (0..self.node_slots.len() as u32)
-            .map(NodeId)
-            .filter(|n| self.concerns(*n))
-    }
-
-    /// Returns the blocks that a node owns, ordered by CIDR.
-    pub fn owned_blocks(&self, node: NodeId) -> impl Iterator<Item = (IpNet, BlockId)> + '_ {
-        self.node_slots
-            .get(node.0 as usize)
-            .into_iter()
-            .flat_map(|n| n.owned.iter().map(|(c, b)| (*c, *b)))
-    }
-
-    /// Returns the state of a node's affinity for a block.
-    pub fn row_state(&self, node: NodeId, cidr: IpNet) -> Option<RowState> {
-        self.row(node, cidr).map(|row| row.state)
-    }
-
-    /// Returns a node's affinity for a block.
-    pub fn row(&self, node: NodeId, cidr: IpNet) -> Option<&AffinityRow> {
-        self.node_slots.get(node.0 as usize)?.rows.get(&cidr)
-    }
-
-    /// Returns the block affinities of a node.
-    pub fn rows(&self, node: NodeId) -> impl Iterator<Item = (IpNet, &AffinityRow)> + '_ {
-        self.node_slots
-            .get(node.0 as usize)
-            .into_iter()
-            .flat_map(|n| n.rows.iter().map(|(c, row)| (*c, row)))
-    }
-
-    /// Returns every allocation whose owner attributes name this node, in no particular order.
-    pub fn allocations_of(
-        &self,
-        node: NodeId,
-    ) -> impl Iterator<Item = (BlockId, &CachedBlock, &Slot)> + '_ {
-        let touched = self
-            .node_slots
-            .get(node.0 as usize)
-            .into_iter()
-            .flat_map(|n| n.touched.keys().copied());
-        touched
-            .filter_map(|id| Some((id, self.block(id)?)))
-            .flat_map(move |(id, block)| {
-                block
-                    .slots
-                    .iter()
-                    .filter(move |s| s.node == node.0)
-                    .map(move |s| (id, block, s))
-            })
     }
 
     /// Converts an allocation to the input of [`judge`](crate::judge()).

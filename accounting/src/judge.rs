@@ -361,7 +361,11 @@ pub fn judge(allocation: &Allocation, evidence: &impl Evidence) -> Verdict {
             InUse::ReportedByOther
         });
     }
-    let tunnel_of = node.filter(|_| class == OwnerClass::Tunnel);
+    let tunnel_of = if class == OwnerClass::Tunnel {
+        node
+    } else {
+        None
+    };
     if let Some(reporter) = evidence.node_reporter(ip, tunnel_of) {
         let own = tunnel_of == Some(reporter);
         return Verdict::InUse(if own {

@@ -48,6 +48,7 @@ pub mod inventory;
 pub mod judge;
 pub mod names;
 pub mod plural;
+mod prefix_lengths;
 pub mod reserved;
 pub mod schedule;
 pub mod set;

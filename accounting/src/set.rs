@@ -109,15 +109,31 @@ impl AddrSet {
 impl FromIterator<IpNet> for AddrSet {
     fn from_iter<I: IntoIterator<Item = IpNet>>(nets: I) -> Self {
         let mut set = Self::new();
-        nets.into_iter().for_each(|n| set.insert(n));
+        for net in nets {
+            set.insert(net);
+        }
         set.v4.simplify();
         set.v6.simplify();
         set
     }
 }
 
-/// First and last address of a range, inclusive.
-type Span = (u128, u128);
+/// A range of addresses of one family, as numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Span {
+    first: u128,
+    /// The last address that belongs to the range.
+    last: u128,
+}
+
+impl From<IpNet> for Span {
+    fn from(net: IpNet) -> Self {
+        Self {
+            first: number(net.network()),
+            last: number(net.broadcast()),
+        }
+    }
+}
 
 /// A set of addresses as disjoint ranges in ascending order. Ranges are found by binary search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -127,64 +143,60 @@ pub struct Ranges {
 }
 
 impl Ranges {
-    fn of(&self, net: IpNet) -> (&[Span], Span) {
-        let first = number(net.network());
-        let span = (first, first + (size(net) - 1));
-        // The size of `::/0` saturates, so its last address is taken from the network itself.
-        let span = if net.prefix_len() == 0 {
-            (0, number(net.broadcast()))
-        } else {
-            span
-        };
-        (
-            if matches!(net, IpNet::V4(_)) {
-                &self.v4
-            } else {
-                &self.v6
-            },
-            span,
-        )
+    fn spans_in_family(&self, net: IpNet) -> &[Span] {
+        match net {
+            IpNet::V4(_) => &self.v4,
+            IpNet::V6(_) => &self.v6,
+        }
+    }
+
+    fn spans_in_family_mut(&mut self, net: IpNet) -> &mut Vec<Span> {
+        match net {
+            IpNet::V4(_) => &mut self.v4,
+            IpNet::V6(_) => &mut self.v6,
+        }
     }
 
     /// Adds the addresses of `net`.
     pub fn insert(&mut self, net: IpNet) {
-        let (_, (first, last)) = self.of(net);
-        let spans = match net {
-            IpNet::V4(_) => &mut self.v4,
-            IpNet::V6(_) => &mut self.v6,
-        };
+        let mut new = Span::from(net);
+        let spans = self.spans_in_family_mut(net);
         // The ranges that overlap or touch the new one are joined with it.
-        let from = spans.partition_point(|s| s.1.saturating_add(1) < first);
-        let to = spans.partition_point(|s| s.0 <= last.saturating_add(1));
-        let joined = spans[from..to].iter();
-        let joined = joined.fold((first, last), |all, s| (all.0.min(s.0), all.1.max(s.1)));
-        spans.splice(from..to, [joined]);
+        let from = spans.partition_point(|span| span.last.saturating_add(1) < new.first);
+        let to = spans.partition_point(|span| span.first <= new.last.saturating_add(1));
+        for span in &spans[from..to] {
+            new.first = new.first.min(span.first);
+            new.last = new.last.max(span.last);
+        }
+        spans.splice(from..to, [new]);
     }
 
     /// Returns the parts of the set that lie in `net`, as first and last address, in ascending
     /// order.
     pub fn within(&self, net: IpNet) -> impl Iterator<Item = (u128, u128)> + '_ {
-        let (spans, (first, last)) = self.of(net);
-        let from = spans.partition_point(|s| s.1 < first);
+        let Span { first, last } = net.into();
+        let spans = self.spans_in_family(net);
+        let from = spans.partition_point(|span| span.last < first);
         spans[from..]
             .iter()
-            .take_while(move |s| s.0 <= last)
-            .map(move |s| (s.0.max(first), s.1.min(last)))
+            .take_while(move |span| span.first <= last)
+            .map(move |span| (span.first.max(first), span.last.min(last)))
     }
 
     /// Returns the last address of the last range that reaches into `net`, which may lie beyond
     /// `net`; `None` if the set contains no address of `net`.
     pub fn end_of(&self, net: IpNet) -> Option<u128> {
-        let (spans, (first, last)) = self.of(net);
-        let after = spans.partition_point(|s| s.0 <= last);
-        let end = spans[..after].last()?.1;
+        let Span { first, last } = net.into();
+        let spans = self.spans_in_family(net);
+        let after = spans.partition_point(|span| span.first <= last);
+        let end = spans[..after].last()?.last;
         (end >= first).then_some(end)
     }
 
     /// Returns the number of addresses of `net` that are in the set, saturating.
     pub fn count_in(&self, net: IpNet) -> u128 {
         self.within(net)
-            .map(|(a, b)| (b - a).saturating_add(1))
+            .map(|(first, last)| (last - first).saturating_add(1))
             .fold(0, u128::saturating_add)
     }
 
@@ -195,8 +207,8 @@ impl Ranges {
 
     /// Returns whether the set contains every address of `net`.
     pub fn covers(&self, net: IpNet) -> bool {
-        let (_, whole) = self.of(net);
-        self.within(net).next() == Some(whole)
+        let Span { first, last } = net.into();
+        self.within(net).next() == Some((first, last))
     }
 
     /// Returns whether the set contains any address of `net`.
@@ -209,13 +221,7 @@ impl FromIterator<IpNet> for Ranges {
     fn from_iter<I: IntoIterator<Item = IpNet>>(nets: I) -> Self {
         let mut ranges = Self::default();
         for net in nets {
-            let span = ranges.of(net).1;
-            if matches!(net, IpNet::V4(_)) {
-                &mut ranges.v4
-            } else {
-                &mut ranges.v6
-            }
-            .push(span);
+            ranges.spans_in_family_mut(net).push(net.into());
         }
         merge(&mut ranges.v4);
         merge(&mut ranges.v6);
@@ -227,9 +233,9 @@ impl FromIterator<IpNet> for Ranges {
 fn merge(spans: &mut Vec<Span>) {
     spans.sort_unstable();
     spans.dedup_by(|next, kept| {
-        let joined = next.0 <= kept.1.saturating_add(1);
+        let joined = next.first <= kept.last.saturating_add(1);
         if joined {
-            kept.1 = kept.1.max(next.1);
+            kept.last = kept.last.max(next.last);
         }
         joined
     });

@@ -1,12 +1,14 @@
 //! Assignment of blocks to pools, and address counts of both.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 
 use ipnet::IpNet;
 
-use crate::set::{AddrSet, Ranges, addr_at, ordinal_of, size};
+use crate::prefix_lengths::PrefixLengths;
+use crate::set::{AddrSet, Ranges, addr_at, ordinal_of, overlap, size};
 
 /// Index of a pool; reused after the pool is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,7 +43,7 @@ impl Counts {
 }
 
 /// Number of addresses of the largest supported block.
-const MOST: u128 = 1 << 16;
+const MAX_BLOCK_SIZE: u128 = 1 << 16;
 
 /// Usage of a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +58,7 @@ impl BlockUse {
     /// Creates the usage of a block from its counts and its free queue. Ordinals outside the block
     /// are ignored.
     pub fn new(cidr: IpNet, in_use: u32, cooling: u32, queue: &[u32]) -> Self {
-        let bits = size(cidr).min(MOST) as u32;
+        let bits = size(cidr).min(MAX_BLOCK_SIZE) as u32;
         let mut free = vec![0u64; bits.div_ceil(64) as usize];
         for &ordinal in queue.iter().filter(|o| **o < bits) {
             free[ordinal as usize / 64] |= 1 << (ordinal % 64);
@@ -112,8 +114,7 @@ pub struct Tracker {
     pools: Vec<Option<Pool>>,
     pool_ids: BTreeMap<String, PoolId>,
     blocks: BTreeMap<IpNet, Tracked>,
-    /// Number of blocks per address family (`true` for IPv6) and prefix length.
-    lengths: BTreeMap<(bool, u8), u32>,
+    lengths: PrefixLengths,
     /// Blocks that overlap another block, which is a misconfiguration of the cluster.
     overlapping: BTreeSet<IpNet>,
     reservations: BTreeMap<String, AddrSet>,
@@ -137,7 +138,7 @@ impl Tracker {
             Some(pool) => pool.cidr = cidr,
             None => {}
         }
-        self.attribute_again()
+        self.reassign_blocks()
     }
 
     /// Removes a pool. Returns the blocks that moved to another pool.
@@ -146,7 +147,7 @@ impl Tracker {
             return Vec::new();
         };
         self.pools[id.0 as usize] = None;
-        self.attribute_again()
+        self.reassign_blocks()
     }
 
     /// Sets the reserved class of a pool; `None` removes the pool from its class.
@@ -187,7 +188,7 @@ impl Tracker {
         let pool = known.unwrap_or_else(|| self.best_pool(cidr));
         self.blocks.insert(cidr, Tracked { usage, pool });
         if known.is_none() {
-            *self.lengths.entry(length(cidr)).or_default() += 1;
+            self.lengths.add(cidr);
             let others: Vec<IpNet> = self.overlapped_by(cidr).collect();
             if !others.is_empty() {
                 self.overlapping.extend(others);
@@ -201,18 +202,13 @@ impl Tracker {
         if self.blocks.remove(&cidr).is_none() {
             return;
         }
-        if let Some(n) = self.lengths.get_mut(&length(cidr)) {
-            *n -= 1;
-            if *n == 0 {
-                self.lengths.remove(&length(cidr));
-            }
-        }
+        self.lengths.remove(cidr);
         if self.overlapping.remove(&cidr) {
             let others: Vec<IpNet> = self.overlapped_by(cidr).collect();
-            let alone = |other: &IpNet| self.overlapped_by(*other).next().is_none();
-            let alone: Vec<IpNet> = others.into_iter().filter(alone).collect();
-            for other in alone {
-                self.overlapping.remove(&other);
+            for other in others {
+                if self.overlapped_by(other).next().is_none() {
+                    self.overlapping.remove(&other);
+                }
             }
         }
     }
@@ -224,27 +220,21 @@ impl Tracker {
 
     /// Returns the other blocks that overlap `cidr`, which need not be a tracked block.
     pub(crate) fn overlapped_by(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
-        self.outside(cidr).chain(self.inside(cidr))
+        self.blocks_around(cidr).chain(self.blocks_inside(cidr))
     }
 
     /// Returns the other blocks that contain `cidr`.
-    fn outside(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
-        let (v6, prefix) = length(cidr);
-        let shorter = self
-            .lengths
-            .range((v6, 0)..(v6, prefix))
-            .map(|((_, length), _)| *length);
-        shorter
-            .filter_map(move |length| {
-                IpNet::new(cidr.network(), length)
-                    .ok()
-                    .map(|net| net.trunc())
-            })
+    fn blocks_around(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
+        self.lengths
+            .in_family_of(cidr.network())
+            .take_while(move |length| *length < cidr.prefix_len())
+            .filter_map(move |length| IpNet::new(cidr.network(), length).ok())
+            .map(|net| net.trunc())
             .filter(|net| self.blocks.contains_key(net))
     }
 
     /// Returns the other blocks that `cidr` contains.
-    fn inside(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
+    fn blocks_inside(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
         // CIDRs are ordered so that the blocks inside a block directly follow it.
         self.blocks
             .range((Bound::Excluded(cidr), Bound::Unbounded))
@@ -255,12 +245,12 @@ impl Tracker {
     /// Returns the number of available addresses that count for a block which overlaps other
     /// blocks.
     fn available_of_overlapping(&self, cidr: IpNet, usage: &BlockUse, reserved: &Ranges) -> u128 {
-        let inside: Ranges = self.inside(cidr).collect();
+        let inside: Ranges = self.blocks_inside(cidr).collect();
         let outside: Vec<(IpNet, &BlockUse)> = self
-            .outside(cidr)
+            .blocks_around(cidr)
             .filter_map(|net| Some((net, &self.blocks.get(&net)?.usage)))
             .collect();
-        let free = (0..size(cidr).min(MOST))
+        let free = (0..size(cidr).min(MAX_BLOCK_SIZE))
             .filter(|ordinal| usage.is_free(*ordinal))
             .filter_map(|ordinal| addr_at(cidr, ordinal));
         let everywhere = |ip: &IpAddr| {
@@ -287,13 +277,17 @@ impl Tracker {
 
     /// Returns the pools by name, each with its CIDR if valid.
     pub fn pools(&self) -> impl Iterator<Item = (&str, PoolId, Option<IpNet>)> {
-        self.pool_ids.iter().map(|(name, id)| {
-            (
-                name.as_str(),
-                *id,
-                self.pools[id.0 as usize].as_ref().and_then(|p| p.cidr),
-            )
-        })
+        self.pool_ids
+            .iter()
+            .map(|(name, id)| (name.as_str(), *id, self.pool_cidr(*id)))
+    }
+
+    fn pool(&self, id: PoolId) -> Option<&Pool> {
+        self.pools.get(id.0 as usize)?.as_ref()
+    }
+
+    fn pool_cidr(&self, id: PoolId) -> Option<IpNet> {
+        self.pool(id)?.cidr
     }
 
     /// Returns the blocks by CIDR, each with its pool.
@@ -327,23 +321,14 @@ impl Tracker {
 
     /// Returns the number of reserved addresses of a pool.
     pub fn pool_reserved(&self, pool: PoolId) -> u128 {
-        let cidr = self
-            .pools
-            .get(pool.0 as usize)
-            .and_then(Option::as_ref)
-            .and_then(|p| p.cidr);
-        cidr.map_or(0, |c| self.reserved_for(Some(pool)).count_in(c))
+        self.pool_cidr(pool)
+            .map_or(0, |cidr| self.reserved_for(Some(pool)).count_in(cidr))
     }
 
     /// Returns the address counts of a pool. They cover its whole CIDR, including ranges without
     /// blocks.
     pub fn pool_counts(&self, pool: PoolId) -> Counts {
-        let Some(cidr) = self
-            .pools
-            .get(pool.0 as usize)
-            .and_then(Option::as_ref)
-            .and_then(|p| p.cidr)
-        else {
+        let Some(cidr) = self.pool_cidr(pool) else {
             return Counts::default();
         };
         let reserved = self.reserved_for(Some(pool));
@@ -360,61 +345,57 @@ impl Tracker {
         }
         counts.available = counts
             .available
-            .saturating_add(self.outside_blocks(cidr, reserved));
+            .saturating_add(self.count_outside_blocks(cidr, reserved));
         counts
     }
 
     /// Returns the number of addresses of a pool that are neither reserved nor part of any block.
-    fn outside_blocks(&self, cidr: IpNet, reserved: &Ranges) -> u128 {
-        let spans = reserved.within(cidr).map(|(a, b)| to_nets(cidr, a, b));
+    fn count_outside_blocks(&self, cidr: IpNet, reserved: &Ranges) -> u128 {
+        let reserved = reserved
+            .within(cidr)
+            .flat_map(|(first, last)| to_nets(cidr, first, last));
         let blocks = self
             .blocks
             .keys()
-            .filter(|b| crate::set::overlap(**b, cidr))
-            .copied();
-        let taken: Ranges = spans.flatten().chain(blocks).collect();
+            .copied()
+            .filter(|block| overlap(*block, cidr));
+        let taken: Ranges = reserved.chain(blocks).collect();
         size(cidr).saturating_sub(taken.count_in(cidr))
     }
 
     /// Returns how many blocks of this prefix length can still be claimed in a pool: ranges that
     /// overlap no existing block and are not completely reserved.
     pub fn blocks_unclaimed(&self, pool: PoolId, prefix: u8) -> u128 {
-        let Some(cidr) = self
-            .pools
-            .get(pool.0 as usize)
-            .and_then(Option::as_ref)
-            .and_then(|p| p.cidr)
-        else {
+        let Some(cidr) = self.pool_cidr(pool) else {
             return 0;
         };
         if prefix < cidr.prefix_len() || prefix > cidr.max_prefix_len() {
             return 0;
         }
-        let one = 1_u128
+        let block_size = 1_u128
             .checked_shl(u32::from(cidr.max_prefix_len() - prefix))
             .unwrap_or(u128::MAX);
-        let around = |net: IpNet| {
+        // A smaller block makes the whole range around it unusable.
+        let widen = |net: IpNet| {
             IpNet::new(net.network(), prefix.min(net.prefix_len())).map_or(net, |n| n.trunc())
         };
-        let blocks = self
+        let existing = self
             .blocks
             .keys()
-            .filter(|b| crate::set::overlap(**b, cidr))
-            .map(|b| around(*b));
+            .copied()
+            .filter(|block| overlap(*block, cidr))
+            .map(widen);
         // Only blocks that lie completely in a reserved range are excluded.
-        let whole = self
-            .reserved_for(Some(pool))
-            .within(cidr)
-            .filter_map(|(first, last)| {
-                let start = first.checked_next_multiple_of(one)?;
-                let end = (last.checked_add(1)? / one).checked_mul(one)?;
-                (start < end).then(|| (start, end - 1))
-            });
-        let taken: Ranges = whole
-            .flat_map(|(first, last)| to_nets(cidr, first, last))
-            .chain(blocks)
-            .collect();
-        (size(cidr) / one).saturating_sub(taken.count_in(cidr) / one)
+        let fully_reserved =
+            self.reserved_for(Some(pool))
+                .within(cidr)
+                .filter_map(|(first, last)| {
+                    let start = first.checked_next_multiple_of(block_size)?;
+                    let end = (last.checked_add(1)? / block_size).checked_mul(block_size)?;
+                    (start < end).then(|| to_nets(cidr, start, end - 1))
+                });
+        let taken: Ranges = fully_reserved.flatten().chain(existing).collect();
+        (size(cidr) / block_size).saturating_sub(taken.count_in(cidr) / block_size)
     }
 
     fn new_pool(&mut self, name: &str) -> PoolId {
@@ -434,24 +415,19 @@ impl Tracker {
     }
 
     fn best_pool(&self, block: IpNet) -> Option<PoolId> {
-        let holding = self.pools().filter_map(|(_, id, cidr)| {
-            cidr.filter(|c| c.contains(&block))
-                .map(|c| (c.prefix_len(), id))
-        });
+        let containing = self
+            .pools()
+            .filter_map(|(_, id, cidr)| Some((id, cidr?)))
+            .filter(|(_, cidr)| cidr.contains(&block));
         // Pools are ordered by name, so the first of the most specific ones wins.
-        holding
-            .reduce(|best, next| if next.0 > best.0 { next } else { best })
-            .map(|(_, id)| id)
+        let (id, _) = containing.min_by_key(|(_, cidr)| Reverse(cidr.prefix_len()))?;
+        Some(id)
     }
 
-    fn attribute_again(&mut self) -> Vec<Moved> {
+    fn reassign_blocks(&mut self) -> Vec<Moved> {
         let mut moved = Vec::new();
-        for (cidr, from) in self
-            .blocks
-            .iter()
-            .map(|(c, b)| (*c, b.pool))
-            .collect::<Vec<_>>()
-        {
+        let before: Vec<_> = self.blocks().collect();
+        for (cidr, from) in before {
             let to = self.best_pool(cidr);
             if to != from {
                 moved.push((cidr, from, to));
@@ -464,10 +440,8 @@ impl Tracker {
     }
 
     fn reserved_for(&self, pool: Option<PoolId>) -> &Ranges {
-        let pool = pool
-            .and_then(|p| self.pools.get(p.0 as usize))
-            .and_then(Option::as_ref);
-        pool.and_then(|p| p.class.as_ref())
+        pool.and_then(|id| self.pool(id))
+            .and_then(|pool| pool.class.as_ref())
             .and_then(|c| self.by_class.get(c))
             .unwrap_or(&self.reserved)
     }
@@ -481,11 +455,6 @@ impl Tracker {
             .map(|(class, set)| (class.clone(), everybody().chain(set.nets()).collect()))
             .collect();
     }
-}
-
-/// Returns the address family (`true` for IPv6) and the prefix length.
-fn length(cidr: IpNet) -> (bool, u8) {
-    (matches!(cidr, IpNet::V6(_)), cidr.prefix_len())
 }
 
 /// Converts a range to CIDRs of the same address family as `family`.

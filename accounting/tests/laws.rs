@@ -32,8 +32,8 @@ proptest! {
     #[test]
     fn sets_behave_like_sets_of_addresses(steps in prop::collection::vec((any::<bool>(),
         small_net()), 0..24), asked in small_net()) {
-let mut set = AddrSet::new();
-let mut model = Model::new();
+        let mut set = AddrSet::new();
+        let mut model = Model::new();
         for (add, net) in steps {
             if add {
                 set.insert(net);
@@ -81,7 +81,8 @@ let mut model = Model::new();
                 format!("10.0.0.{at}/{}", 32 - bits) };
             let cidr: IpNet = text.parse().expect("a CIDR");
             let mask = ((1u32 << (1 << bits)) - 1) as u16;
-            let (used, cool) = (used & mask, cool & !used & mask);
+            let cool = cool & !used & mask;
+            let used = used & mask;
             let queue: Vec<u32> = (0..1 << bits).filter(|o| (used | cool) & (1 << o) ==
                 0).collect();
             tracker.put_block(cidr, BlockUse::new(cidr, used.count_ones(), cool.count_ones(),
@@ -109,9 +110,9 @@ let mut model = Model::new();
                     y| x.1.prefix_len().cmp(&y.1.prefix_len()).then(y.0.cmp(x.0)));
                 best.is_some_and(|(n, _)| n.as_str() == name)
             };
-let mut in_use = 0;
-let mut cooling = 0;
-let mut available = 0;
+            let mut in_use = 0;
+            let mut cooling = 0;
+            let mut available = 0;
             // For each address in a block: the smallest block that contains the address, and
             // whether the address is free in all blocks.
             let mut blocked: BTreeMap<(bool, u128), (IpNet, bool)> = BTreeMap::new();

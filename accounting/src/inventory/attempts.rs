@@ -9,17 +9,30 @@ use super::{AllocRef, Inventory, Known, Slot};
 use crate::facts::{HandleKey, Lookup, NodeId, OwnerClass, PodFacts, PodId, container_of_handle};
 use crate::judge::{Evidence as _, SandboxRelation, node_of_pod};
 
+/// The parts of a handle of the form `<network>.<container id>`.
+struct HandleParts<'a> {
+    /// With the final dot.
+    network: &'a str,
+    container: &'a str,
+}
+
 impl Inventory {
     /// Returns the number of sandboxes that hold addresses for a pod that has not started: an
     /// unfinished pod whose status shows no address. Returns 0 for any other pod.
     pub fn start_attempts(&self, pod: PodId) -> usize {
-        let waits = |facts: &PodFacts| facts.vouches() && !facts.reported;
-        if !matches!(self.pod(pod), Lookup::Seen(facts) if waits(facts)) {
+        let is_waiting =
+            matches!(self.pod(pod), Lookup::Seen(facts) if facts.vouches() && !facts.reported);
+        if !is_waiting {
             return 0;
         }
-        let slots = self.pod_allocations(pod).iter();
-        let containers = slots.filter_map(|at| Some(self.handle_parts(self.slot(*at)?.1)?.1));
-        containers.collect::<BTreeSet<_>>().len()
+        let containers: BTreeSet<&str> = self
+            .pod_allocations(pod)
+            .iter()
+            .filter_map(|at| self.slot(*at))
+            .filter_map(|(_, slot)| self.handle_parts(slot))
+            .map(|parts| parts.container)
+            .collect();
+        containers.len()
     }
 
     /// Returns a pod that runs on an existing node with an address that is recorded for `node`,
@@ -32,11 +45,10 @@ impl Inventory {
     ) -> Option<(PodId, NodeId)> {
         let found = self.allocations_of(node).filter_map(|(_, block, slot)| {
             let allocation = self.allocation(block, slot);
-            let (OwnerClass::Pod(pod), Some(other)) =
-                (allocation.class, node_of_pod(&allocation, self))
-            else {
+            let OwnerClass::Pod(pod) = allocation.class else {
                 return None;
             };
+            let other = node_of_pod(&allocation, self)?;
             let counted = matches!(self.pod(pod), Lookup::Seen(f) if counts(allocation.ip, f));
             (counted && self.node(other) == Lookup::Seen(())).then_some((pod, other))
         });
@@ -52,57 +64,73 @@ impl Inventory {
 
     /// Compares the allocation of `ip` with the current sandbox of its pod: the one whose address
     /// the status shows, or else the one that the plugin has recorded on the pod.
-    pub(super) fn relation(
+    pub(super) fn compare_with_current_sandbox(
         &self,
         ip: IpAddr,
         pod: PodId,
         facts: &PodFacts,
     ) -> Option<SandboxRelation> {
-        let owned = |ip: IpAddr| {
-            let all = self.allocations_at(ip).map(|(at, _, slot)| (at, slot));
-            all.filter(move |(_, slot)| slot.class() == OwnerClass::Pod(pod))
-        };
-        let mut own = owned(ip);
-        let ((at, slot), None) = (own.next()?, own.next()) else {
+        let mut allocations = self.allocations_to_pod(ip, pod);
+        let (at, slot) = allocations.next()?;
+        if allocations.next().is_some() {
             return None;
-        };
-        let (network, container) = self.handle_parts(slot)?;
-        let primary = facts.ips.iter().take(facts.primary.into());
-        let reported: Vec<(&str, &str)> = primary
-            .filter(|_| facts.reported)
-            .flat_map(|ip| owned(*ip))
+        }
+        let own = self.handle_parts(slot)?;
+        let in_status = if facts.reported { facts.primary } else { 0 };
+        let reported: Vec<HandleParts<'_>> = facts
+            .ips
+            .iter()
+            .take(in_status.into())
+            .flat_map(|ip| self.allocations_to_pod(*ip, pod))
             .filter_map(|(_, slot)| self.handle_parts(slot))
             .collect();
-        if reported.iter().any(|(other, _)| *other == network) {
+        if reported.iter().any(|other| other.network == own.network) {
             return Some(SandboxRelation::ReportedNetwork);
         }
-        let recorded = || facts.sandbox.as_ref()?.container.as_deref();
-        let current = reported.first().map(|(_, id)| *id).or_else(recorded)?;
-        let mut later = self
-            .of_container(current)
-            .filter(|(_, other)| (other.class(), other.node) == (slot.class(), slot.node))
-            .peekable();
-        later.peek()?;
-        // The sequence numbers of a block reveal a clock that was set back between two attempts.
-        let precedes = |(place, other): (AllocRef, &Slot)| {
-            let by_clock = slot
-                .allocated
-                .zip(other.allocated)
-                .is_some_and(|(a, b)| a < b);
-            by_clock && (place.block != at.block || slot.seq <= other.seq)
+        let current = match reported.first() {
+            Some(parts) => parts.container,
+            None => facts.sandbox.as_ref()?.container.as_deref()?,
         };
-        (container != current && later.all(precedes)).then_some(SandboxRelation::Earlier)
+        let mut of_current = self
+            .allocations_of_container(current)
+            .filter(|(_, other)| other.class() == slot.class() && other.node == slot.node)
+            .peekable();
+        // Without an allocation of the current sandbox, there is nothing to compare with.
+        of_current.peek()?;
+        let is_later = |(other_at, other): (AllocRef, &Slot)| {
+            let times = slot.allocated.zip(other.allocated);
+            let by_clock = times.is_some_and(|(own, other)| own < other);
+            // The sequence numbers of a block reveal a clock that was set back between two
+            // attempts.
+            by_clock && (other_at.block != at.block || slot.seq <= other.seq)
+        };
+        (own.container != current && of_current.all(is_later)).then_some(SandboxRelation::Earlier)
+    }
+
+    /// Returns the allocations of `ip` whose owner is `pod`.
+    fn allocations_to_pod(
+        &self,
+        ip: IpAddr,
+        pod: PodId,
+    ) -> impl Iterator<Item = (AllocRef, &Slot)> {
+        self.allocations_at(ip)
+            .map(|(at, _, slot)| (at, slot))
+            .filter(move |(_, slot)| slot.class() == OwnerClass::Pod(pod))
     }
 
     /// Returns the network and the container id in the handle of an allocation.
-    fn handle_parts(&self, slot: &Slot) -> Option<(&str, &str)> {
+    fn handle_parts(&self, slot: &Slot) -> Option<HandleParts<'_>> {
         let handle = self.handle_text(slot.handle()?);
         let container = container_of_handle(handle)?;
-        Some((handle.strip_suffix(container)?, container))
+        let network = handle.strip_suffix(container)?;
+        Some(HandleParts { network, container })
     }
 
     /// Returns the allocations whose handles contain this container id.
-    fn of_container<'a>(&'a self, id: &'a str) -> impl Iterator<Item = (AllocRef, &'a Slot)> {
+    fn allocations_of_container<'a>(
+        &'a self,
+        id: &'a str,
+    ) -> impl Iterator<Item = (AllocRef, &'a Slot)> {
         let handles = self
             .containers
             .iter_hash(self.hasher.hash_one(id.as_bytes()));
@@ -120,14 +148,14 @@ impl Inventory {
             return;
         };
         let known = &self.pod_slots[pod.0 as usize];
-        let Known::Yes(PodFacts {
+        let Known::Decoded(PodFacts {
             sandbox: Some(sandbox),
             ..
         }) = &known.facts
         else {
             return;
         };
-        let container = self.handle_parts(slot).map(|(_, id)| id);
+        let container = self.handle_parts(slot).map(|parts| parts.container);
         if sandbox.networks_unreported || container == sandbox.container.as_deref() {
             self.mark_allocations(&known.allocs.clone());
         }

@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use smallvec::SmallVec;
 
+use super::sums::Direction;
 use super::{AffinityRow, AllocRef, BlockId, CachedBlock, Inventory, NONE, Slot, Tag, grow};
 use crate::Time;
 use crate::facts::{
     Attrs, EntryFingerprint, NodeId, OwnerClass, TUNNEL_TYPES, UnixSeconds, allocated_at, classify,
     sanitise,
 };
-use crate::tracker::{BlockUse, PoolId};
+use crate::tracker::{BlockUse, Moved};
 
 /// Owner of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,20 +76,28 @@ fn tunnel_type(e: &EntryFacts<'_>) -> u32 {
 }
 
 /// Returns the Service, as `namespace/name`, to whose load balancer an address is allocated.
-fn service(e: &EntryFacts<'_>) -> Option<String> {
+fn service_key(e: &EntryFacts<'_>) -> Option<String> {
     let namespace = e.active.get("namespace")?;
     let name = e.active.get("service")?;
     Some(format!("{namespace}/{name}"))
 }
 
+/// An attribute entry whose names are interned.
 struct Entry {
     tag: Tag,
     subject: u32,
     node: u32,
     handle: u32,
-    cooling: bool,
+    released_at: Option<Time>,
     allocated: Option<UnixSeconds>,
     fingerprint: EntryFingerprint,
+}
+
+/// The allocated addresses of a block.
+struct Allocations {
+    slots: Box<[Slot]>,
+    cooling: u32,
+    cold_since: Option<Time>,
 }
 
 impl Inventory {
@@ -98,29 +107,16 @@ impl Inventory {
         let id = self.block_ids.get(&cidr).copied();
         let old = id.and_then(|id| self.blocks[id.0 as usize].take());
         let id = id.unwrap_or_else(|| self.new_block(cidr));
-        let entries: Vec<Entry> = facts.entries.iter().map(|e| self.enter(e)).collect();
-        let mut slots = Vec::with_capacity(facts.allocated.len());
-        let mut cooling = 0;
-        let mut cold_since = None::<Time>;
-        for &(ordinal, entry, seq) in &facts.allocated {
-            let Some(e) = entries.get(entry as usize) else {
-                continue;
-            };
-            if e.cooling {
-                cooling += 1;
-                let since = facts.entries[entry as usize].released_at;
-                cold_since = cold_since.into_iter().chain(since).min();
-            } else {
-                slots.push(self.new_slot(e, ordinal, seq));
-            }
-        }
-        entries.iter().for_each(|e| self.leave(e));
+        let Allocations {
+            slots,
+            cooling,
+            cold_since,
+        } = self.intern_allocations(facts);
         let owner = match facts.owner {
             BlockOwner::Nobody => BlockOwner::Nobody,
             BlockOwner::Virtual => BlockOwner::Virtual,
             BlockOwner::Host(name) => BlockOwner::Host(self.acquire_node(name)),
         };
-        let slots: Box<[Slot]> = slots.into();
         let old_slots = old.as_ref().map_or(&[][..], |b| &b.slots);
         self.relink(id, old_slots, &slots);
         let new = CachedBlock {
@@ -135,19 +131,46 @@ impl Inventory {
         };
         let pool = old.as_ref().and_then(|b| self.tracker.pool_of(b.cidr));
         if let Some(old) = &old {
-            self.count_block(old, pool, -1);
-            self.disown(old);
+            self.count_block(old, pool, Direction::Subtract);
+            self.unlink_owner(old);
         }
         let in_use = new.slots.len() as u32;
         self.tracker
             .put_block(cidr, BlockUse::new(cidr, in_use, cooling, facts.free));
-        self.count_block(&new, self.tracker.pool_of(cidr), 1);
+        self.count_block(&new, self.tracker.pool_of(cidr), Direction::Add);
         if let BlockOwner::Host(node) = owner {
             self.node_slots[node.0 as usize].owned.insert(cidr, id);
             self.dirty.nodes.insert(node);
         }
         self.blocks[id.0 as usize] = Some(new);
         self.dirty.blocks.insert(id);
+    }
+
+    /// Converts the allocations of a block. Each slot holds one reference to each of its names.
+    fn intern_allocations(&mut self, facts: &BlockFacts<'_>) -> Allocations {
+        let entries: Vec<Entry> = facts.entries.iter().map(|e| self.intern_entry(e)).collect();
+        let mut slots = Vec::with_capacity(facts.allocated.len());
+        let mut cooling = 0;
+        let mut cold_since = None::<Time>;
+        for &(ordinal, index, seq) in &facts.allocated {
+            let Some(entry) = entries.get(index as usize) else {
+                continue;
+            };
+            if let Some(released_at) = entry.released_at {
+                cooling += 1;
+                cold_since = Some(cold_since.map_or(released_at, |since| since.min(released_at)));
+            } else {
+                slots.push(self.new_slot(entry, ordinal, seq));
+            }
+        }
+        for entry in &entries {
+            self.release_names(entry.tag, entry.subject, entry.node, entry.handle);
+        }
+        Allocations {
+            slots: slots.into(),
+            cooling,
+            cold_since,
+        }
     }
 
     /// Removes a block.
@@ -158,17 +181,11 @@ impl Inventory {
         let Some(old) = self.blocks[id.0 as usize].take() else {
             return;
         };
-        self.count_block(&old, self.tracker.pool_of(cidr), -1);
+        self.count_block(&old, self.tracker.pool_of(cidr), Direction::Subtract);
         self.relink(id, &old.slots, &[]);
-        self.disown(&old);
+        self.unlink_owner(&old);
         self.tracker.remove_block(cidr);
-        let length = (matches!(cidr, IpNet::V6(_)), cidr.prefix_len());
-        if let Some(n) = self.block_lengths.get_mut(&length) {
-            *n -= 1;
-            if *n == 0 {
-                self.block_lengths.remove(&length);
-            }
-        }
+        self.block_lengths.remove(cidr);
         self.free_blocks.push(id.0);
         self.dirty.blocks.remove(&id);
         self.dirty.removed.push(cidr);
@@ -189,11 +206,8 @@ impl Inventory {
         let Some(node) = self.node_id(node) else {
             return;
         };
-        if self.node_slots[node.0 as usize]
-            .rows
-            .remove(&cidr)
-            .is_some()
-        {
+        let rows = &mut self.node_slots[node.0 as usize].rows;
+        if rows.remove(&cidr).is_some() {
             self.dirty.nodes.insert(node);
             self.release_node(node);
         }
@@ -212,14 +226,14 @@ impl Inventory {
         self.recount_moved(&moved);
     }
 
-    fn recount_moved(&mut self, moved: &[(IpNet, Option<PoolId>, Option<PoolId>)]) {
+    fn recount_moved(&mut self, moved: &[Moved]) {
         for &(cidr, from, to) in moved {
             let Some(&id) = self.block_ids.get(&cidr) else {
                 continue;
             };
             if let Some(block) = self.blocks[id.0 as usize].take() {
-                self.count_block(&block, from, -1);
-                self.count_block(&block, to, 1);
+                self.count_block(&block, from, Direction::Subtract);
+                self.count_block(&block, to, Direction::Add);
                 self.blocks[id.0 as usize] = Some(block);
             }
         }
@@ -231,14 +245,11 @@ impl Inventory {
             (self.blocks.len() - 1) as u32
         }));
         self.block_ids.insert(cidr, id);
-        *self
-            .block_lengths
-            .entry((matches!(cidr, IpNet::V6(_)), cidr.prefix_len()))
-            .or_default() += 1;
+        self.block_lengths.add(cidr);
         id
     }
 
-    fn disown(&mut self, block: &CachedBlock) {
+    fn unlink_owner(&mut self, block: &CachedBlock) {
         if let BlockOwner::Host(node) = block.owner {
             self.node_slots[node.0 as usize].owned.remove(&block.cidr);
             self.dirty.nodes.insert(node);
@@ -247,18 +258,16 @@ impl Inventory {
     }
 
     /// Interns the names of an attribute entry once for all addresses that use the entry.
-    fn enter(&mut self, e: &EntryFacts<'_>) -> Entry {
+    fn intern_entry(&mut self, e: &EntryFacts<'_>) -> Entry {
         if e.released_at.is_some() {
-            let allocated = None;
-            let fingerprint = e.fingerprint;
             return Entry {
                 tag: Tag::Other,
                 subject: NONE,
                 node: NONE,
                 handle: NONE,
-                cooling: true,
-                allocated,
-                fingerprint,
+                released_at: e.released_at,
+                allocated: None,
+                fingerprint: e.fingerprint,
             };
         }
         let handle = e.handle.map(sanitise);
@@ -271,7 +280,7 @@ impl Inventory {
             OwnerClass::Windows => (Tag::Windows, NONE),
             OwnerClass::Unowned => (Tag::Unowned, NONE),
             OwnerClass::Other => {
-                let service = service(e).map(|key| self.service_names.acquire(&key));
+                let service = service_key(e).map(|key| self.service_names.acquire(&key));
                 (Tag::Other, service.unwrap_or(NONE))
             }
         };
@@ -294,40 +303,32 @@ impl Inventory {
             subject,
             node,
             handle,
-            cooling: false,
+            released_at: None,
             allocated,
             fingerprint: e.fingerprint,
         }
     }
 
     fn new_slot(&mut self, e: &Entry, ordinal: u16, seq: i64) -> Slot {
-        self.share(e);
-        let Entry {
-            tag,
-            subject,
-            node,
-            handle,
-            allocated,
-            fingerprint: entry,
-            ..
-        } = *e;
+        self.share_names(e);
         Slot {
             seq,
-            entry,
-            handle,
-            subject,
-            node,
-            allocated,
+            entry: e.fingerprint,
+            handle: e.handle,
+            subject: e.subject,
+            node: e.node,
+            allocated: e.allocated,
             ordinal,
-            tag,
+            tag: e.tag,
         }
     }
 
-    fn share(&mut self, e: &Entry) {
-        for (names, id) in [(&mut self.handles, e.handle), (&mut self.nodes, e.node)] {
-            if id != NONE {
-                names.share(id);
-            }
+    fn share_names(&mut self, e: &Entry) {
+        if e.handle != NONE {
+            self.handles.share(e.handle);
+        }
+        if e.node != NONE {
+            self.nodes.share(e.node);
         }
         match e.tag {
             Tag::Pod => self.pods.share(e.subject),
@@ -335,10 +336,6 @@ impl Inventory {
             Tag::Other if e.subject != NONE => self.service_names.share(e.subject),
             _ => {}
         }
-    }
-
-    fn leave(&mut self, e: &Entry) {
-        self.release_names(e.tag, e.subject, e.node, e.handle);
     }
 
     fn release_names(&mut self, tag: Tag, subject: u32, node: u32, handle: u32) {
@@ -359,30 +356,32 @@ impl Inventory {
     /// Updates the indexes from the old allocations of a block to the new ones; both must be in
     /// ascending order of ordinals.
     fn relink(&mut self, block: BlockId, old: &[Slot], new: &[Slot]) {
-        let mut o = old.iter().peekable();
-        let mut n = new.iter().peekable();
+        let mut old = old.iter().peekable();
+        let mut new = new.iter().peekable();
         loop {
-            match (o.peek(), n.peek()) {
+            match (old.peek(), new.peek()) {
                 (None, None) => break,
-                (Some(a), Some(b)) if a.ordinal == b.ordinal => {
-                    if a == b {
+                (Some(before), Some(after)) if before.ordinal == after.ordinal => {
+                    if before == after {
                         // Creating the new slot added references to names that the unchanged old
                         // slot already holds.
-                        self.release_names(a.tag, a.subject, a.node, a.handle);
+                        self.release_names(before.tag, before.subject, before.node, before.handle);
                     } else {
-                        self.unlink(block, a);
-                        self.link(block, b);
+                        self.unlink(block, before);
+                        self.link(block, after);
                     }
-                    o.next();
-                    n.next();
+                    old.next();
+                    new.next();
                 }
-                (Some(a), b) if b.is_none_or(|b| a.ordinal < b.ordinal) => {
-                    self.unlink(block, a);
-                    o.next();
+                (Some(removed), after)
+                    if after.is_none_or(|after| removed.ordinal < after.ordinal) =>
+                {
+                    self.unlink(block, removed);
+                    old.next();
                 }
-                (_, Some(b)) => {
-                    self.link(block, b);
-                    n.next();
+                (_, Some(added)) => {
+                    self.link(block, added);
+                    new.next();
                 }
                 (Some(_), None) => unreachable!("handled by the previous arm"),
             }

@@ -42,11 +42,11 @@ pub(super) struct Population {
     pub(super) nodes: usize,
 }
 
-impl Population {
-    /// Returns whether any pod, and whether any node, is known.
-    fn kinds(self) -> [bool; 2] {
-        [self.pods, self.nodes].map(|n| n > 0)
-    }
+/// Whether an object existed before an update, and whether it exists after it.
+#[derive(Clone, Copy)]
+pub(super) struct Existence {
+    pub(super) before: bool,
+    pub(super) after: bool,
 }
 
 /// Kinds whose complete list is empty although an allocation names an object of the kind.
@@ -72,43 +72,50 @@ impl Inventory {
 
     /// Counts an object that was added or removed. The first and the last object of a kind may
     /// change every verdict, so they mark everything as changed.
-    pub(super) fn count(
+    pub(super) fn update_population(
         &mut self,
-        of: impl Fn(&mut Population) -> &mut usize,
-        was: bool,
-        is: bool,
+        counter: impl Fn(&mut Population) -> &mut usize,
+        exists: Existence,
     ) {
-        let before = self.population.kinds();
-        let n = of(&mut self.population);
-        *n = (*n + usize::from(is)).saturating_sub(usize::from(was));
-        if self.completeness.not_if_empty && self.population.kinds() != before {
+        let count = counter(&mut self.population);
+        let was_empty = *count == 0;
+        *count = (*count + usize::from(exists.after)).saturating_sub(usize::from(exists.before));
+        let is_empty = *count == 0;
+        if self.completeness.not_if_empty && is_empty != was_empty {
             self.mark_all();
         }
     }
 
     /// Returns whether a missing object of a kind proves that the object does not exist, given the
     /// number of known objects. Assumes that the kind is known completely.
-    pub(super) fn proves(&self, known: usize) -> bool {
+    pub(super) fn absence_is_proof(&self, known: usize) -> bool {
         known > 0 || !self.completeness.not_if_empty
     }
 
     /// Returns which lists of pods and nodes are empty although an allocation names a pod or node.
     /// Such a list is probably wrong, so a missing object proves nothing.
     pub fn empty_kinds(&self) -> EmptyKinds {
-        let pods = self.completeness.pods != Trust::Nothing && !self.proves(self.population.pods);
-        let nodes = self.completeness.nodes && !self.proves(self.population.nodes);
+        let pods = self.completeness.pods != Trust::Nothing
+            && !self.absence_is_proof(self.population.pods);
+        let nodes = self.completeness.nodes && !self.absence_is_proof(self.population.nodes);
         EmptyKinds {
             pods: pods && self.pod_slots.iter().any(|pod| !pod.allocs.is_empty()),
             nodes: nodes && self.node_slots.iter().any(|node| !node.touched.is_empty()),
         }
     }
 
+    /// Returns whether this pod, if it is missing, certainly does not exist.
     pub(super) fn pod_trusted(&self, pod: PodId) -> bool {
-        self.proves(self.population.pods)
-            && match &self.completeness.pods {
-                Trust::Full => true,
-                Trust::Nothing => false,
-                Trust::Namespace(only) => self.pod_name(pod).0 == only,
+        if !self.absence_is_proof(self.population.pods) {
+            return false;
+        }
+        match &self.completeness.pods {
+            Trust::Full => true,
+            Trust::Nothing => false,
+            Trust::Namespace(only) => {
+                let (namespace, _) = self.pod_name(pod);
+                namespace == only
             }
+        }
     }
 }

@@ -2,19 +2,17 @@
 
 use std::net::IpAddr;
 
-use super::{Inventory, Known, PodSlot};
+use super::{Inventory, Known};
 use crate::facts::{Lookup, NodeId, PodFacts, PodId, VmId, VmiFacts};
 use crate::judge::{Evidence, SandboxRelation};
 
 impl Evidence for Inventory {
     fn node(&self, node: NodeId) -> Lookup<()> {
-        self.node_slots
-            .get(node.0 as usize)
-            .map_or(Lookup::Unsure, |n| {
-                n.facts
-                    .lookup(self.completeness.nodes && self.proves(self.population.nodes))
-                    .map(|_| ())
-            })
+        let Some(slot) = self.node_slots.get(node.0 as usize) else {
+            return Lookup::Unsure;
+        };
+        let trusted = self.completeness.nodes && self.absence_is_proof(self.population.nodes);
+        slot.facts.lookup(trusted).map(|_| ())
     }
 
     fn pod(&self, pod: PodId) -> Lookup<&PodFacts> {
@@ -22,34 +20,30 @@ impl Evidence for Inventory {
             return Lookup::Unsure;
         };
         match &slot.facts {
-            Known::Yes(facts) => Lookup::Seen(facts),
+            Known::Decoded(facts) => Lookup::Seen(facts),
             other => other.lookup(self.pod_trusted(pod)),
         }
     }
 
     fn vm(&self, vm: VmId) -> Lookup<()> {
-        self.vm_slots
-            .get(vm.0 as usize)
-            .map_or(Lookup::Unsure, |v| {
-                v.vm.lookup(self.completeness.vms).map(|_| ())
-            })
+        let Some(slot) = self.vm_slots.get(vm.0 as usize) else {
+            return Lookup::Unsure;
+        };
+        slot.vm.lookup(self.completeness.vms).map(|_| ())
     }
 
     fn vmi(&self, vm: VmId) -> Lookup<VmiFacts> {
-        self.vm_slots
-            .get(vm.0 as usize)
-            .map_or(Lookup::Unsure, |v| {
-                v.vmi.lookup(self.completeness.vmis).map(|f| *f)
-            })
+        let Some(slot) = self.vm_slots.get(vm.0 as usize) else {
+            return Lookup::Unsure;
+        };
+        slot.vmi.lookup(self.completeness.vmis).map(|facts| *facts)
     }
 
     fn reporter(&self, ip: IpAddr, owner: Option<PodId>) -> Option<PodId> {
         // If the owner itself reports the address, the lookup by address is not needed.
         if let Some(pod) = owner
-            && let Some(PodSlot {
-                facts: Known::Yes(facts),
-                ..
-            }) = self.pod_slots.get(pod.0 as usize)
+            && let Some(slot) = self.pod_slots.get(pod.0 as usize)
+            && let Known::Decoded(facts) = &slot.facts
             && facts.vouches()
             && facts.ips.contains(&ip)
         {
@@ -71,7 +65,7 @@ impl Evidence for Inventory {
     }
 
     fn sandbox_relation(&self, ip: IpAddr, pod: PodId, facts: &PodFacts) -> SandboxRelation {
-        self.relation(ip, pod, facts)
+        self.compare_with_current_sandbox(ip, pod, facts)
             .unwrap_or(SandboxRelation::Undetermined)
     }
 }

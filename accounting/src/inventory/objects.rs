@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use smallvec::SmallVec;
 
+use super::completeness::Existence;
 use super::{AllocRef, Inventory, Known, NodeSlot, PodSlot, Slot, VmSlot, grow};
 use crate::facts::{
     Lookup, NodeFacts, NodeId, OwnerClass, PodFacts, PodId, TUNNEL_TYPES, VmId, VmiFacts,
@@ -20,23 +21,16 @@ fn key(namespace: &str, name: &str) -> String {
 }
 
 /// Returns the namespace and the name that form a [`key`].
-fn parts(key: &str) -> (&str, &str) {
+fn split_key(key: &str) -> (&str, &str) {
     key.split_once('/').unwrap_or(("", key))
 }
 
-fn known<T>(lookup: Lookup<T>) -> Known<T> {
-    match lookup {
-        Lookup::Seen(facts) => Known::Yes(facts),
-        Lookup::Absent => Known::No,
-        Lookup::Unsure => Known::Bad,
+fn replace_facts<T>(known: &mut Known<T>, facts: Lookup<T>) -> Existence {
+    let old = std::mem::replace(known, facts.into());
+    Existence {
+        before: old.exists(),
+        after: known.exists(),
     }
-}
-
-/// Replaces the facts about an object. Returns whether the object existed before, and whether it
-/// exists now.
-fn replace<T>(old: &mut Known<T>, facts: Lookup<T>) -> (bool, bool) {
-    let was = !matches!(std::mem::replace(old, known(facts)), Known::No);
-    (was, !matches!(old, Known::No))
 }
 
 impl Inventory {
@@ -45,62 +39,62 @@ impl Inventory {
     pub fn put_pod(&mut self, namespace: &str, name: &str, facts: Lookup<PodFacts<&str>>) {
         let pod = self.acquire_pod(namespace, name);
         let now = self.time;
-        let facts = known(facts.map(|f| {
+        let facts = Known::from(facts.map(|f| {
             let mut facts = f.map_node(|n| self.acquire_node(n));
             facts.finish(now);
             facts
         }));
-        self.expect_finish(pod, &facts);
-        let stays = !matches!(facts, Known::No);
+        self.schedule_finish(pod, &facts);
+        let stays = facts.exists();
         let old = self.replace_pod(pod, facts);
         if stays {
             self.pods.share(pod.0);
         }
-        let was = !matches!(old, Known::No);
-        self.count(|p| &mut p.pods, was, stays);
-        if let Known::Yes(old) = old
+        let exists = Existence {
+            before: old.exists(),
+            after: stays,
+        };
+        self.update_population(|population| &mut population.pods, exists);
+        if let Known::Decoded(old) = old
             && let Some(node) = old.node
         {
             self.release_node(node);
         }
         self.mark_allocations(&self.pod_slots[pod.0 as usize].allocs.clone());
-        if was {
+        if exists.before {
             self.release_pod(pod.0);
         }
         self.release_pod(pod.0);
     }
 
     /// Replaces the scheduled time at which a pod counts as finished.
-    fn expect_finish(&mut self, pod: PodId, facts: &Known<PodFacts>) {
-        let finishes = |facts: &Known<PodFacts>| {
-            if let Known::Yes(facts) = facts {
-                facts.finished_from
-            } else {
-                None
-            }
-        };
-        let before = finishes(&self.pod_slots[pod.0 as usize].facts);
-        let after = finishes(facts);
-        if before != after {
-            if let Some(at) = before {
-                self.finishing.remove(&(at, pod));
-            }
-            self.finishing.extend(after.map(|at| (at, pod)));
+    fn schedule_finish(&mut self, pod: PodId, facts: &Known<PodFacts>) {
+        let finish_time = |known: &Known<PodFacts>| known.decoded()?.finished_from;
+        let before = finish_time(&self.pod_slots[pod.0 as usize].facts);
+        let after = finish_time(facts);
+        if before == after {
+            return;
+        }
+        if let Some(at) = before {
+            self.finishing.remove(&(at, pod));
+        }
+        if let Some(at) = after {
+            self.finishing.insert((at, pod));
         }
     }
 
     /// Replaces the facts about a pod and the index of the addresses that the pod vouches for.
     /// Returns the previous facts.
     pub(super) fn replace_pod(&mut self, pod: PodId, facts: Known<PodFacts>) -> Known<PodFacts> {
-        let before = self.vouched(pod);
+        let before = self.vouched_addresses(pod);
         self.remember_vouched(pod, &facts, &before);
         let old = std::mem::replace(&mut self.pod_slots[pod.0 as usize].facts, facts);
-        self.vouched(pod)
-            .into_iter()
-            .for_each(|ip| self.add_reporter(ip, pod));
-        before
-            .into_iter()
-            .for_each(|ip| self.remove_reporter(ip, pod));
+        for ip in self.vouched_addresses(pod) {
+            self.add_reporter(ip, pod);
+        }
+        for ip in before {
+            self.remove_reporter(ip, pod);
+        }
         old
     }
 
@@ -108,11 +102,11 @@ impl Inventory {
     /// because the pod may still use them.
     fn remember_vouched(&mut self, pod: PodId, facts: &Known<PodFacts>, before: &[IpAddr]) {
         let not_understood = match facts {
-            Known::No => false,
+            Known::Missing => false,
             // This includes finished pods: a late update or a clock correction may make the pod
             // count as unfinished again.
-            Known::Yes(facts) => facts.unclear,
-            Known::Bad => true,
+            Known::Decoded(facts) => facts.unclear,
+            Known::Undecodable => true,
         };
         if !not_understood {
             self.last_vouched.remove(&pod);
@@ -123,19 +117,19 @@ impl Inventory {
 
     /// Returns the addresses that a pod vouches for, including the last known ones of a pod that
     /// cannot be decoded completely.
-    fn vouched(&self, pod: PodId) -> SmallVec<[IpAddr; 1]> {
+    fn vouched_addresses(&self, pod: PodId) -> SmallVec<[IpAddr; 1]> {
         let mut ips = match &self.pod_slots[pod.0 as usize].facts {
-            Known::Yes(facts) if !facts.vouches() => return SmallVec::new(),
-            Known::Yes(facts) => facts.ips.clone(),
-            Known::No | Known::Bad => SmallVec::new(),
+            Known::Decoded(facts) if !facts.vouches() => return SmallVec::new(),
+            Known::Decoded(facts) => facts.ips.clone(),
+            Known::Missing | Known::Undecodable => SmallVec::new(),
         };
         if let Some(last) = self.last_vouched.get(&pod) {
-            ips.extend(
-                last.iter()
-                    .copied()
-                    .filter(|ip| !ips.contains(ip))
-                    .collect::<Vec<_>>(),
-            );
+            let only_earlier: Vec<IpAddr> = last
+                .iter()
+                .copied()
+                .filter(|ip| !ips.contains(ip))
+                .collect();
+            ips.extend(only_earlier);
         }
         ips
     }
@@ -147,19 +141,19 @@ impl Inventory {
                 .is_some_and(|last| last.contains(&ip))
         };
         match &self.pod_slots[pod.0 as usize].facts {
-            Known::Yes(facts) => facts.vouches() && (facts.ips.contains(&ip) || before()),
-            Known::No | Known::Bad => before(),
+            Known::Decoded(facts) => facts.vouches() && (facts.ips.contains(&ip) || before()),
+            Known::Missing | Known::Undecodable => before(),
         }
     }
 
     /// Returns the namespace and the name of a pod.
     pub fn pod_name(&self, pod: PodId) -> (&str, &str) {
-        parts(self.pod_text(pod))
+        split_key(self.pod_text(pod))
     }
 
     /// Returns the namespace and the name of a VM.
     pub fn vm_name(&self, vm: VmId) -> (&str, &str) {
-        parts(self.vm_text(vm))
+        split_key(self.vm_text(vm))
     }
 
     /// Returns the owner of an allocation for display: `namespace/pod`, `vm:namespace/name`,
@@ -196,10 +190,7 @@ impl Inventory {
     /// Returns all pods that exist and can be decoded, in no particular order.
     pub fn live_pods(&self) -> impl Iterator<Item = (PodId, &PodFacts)> {
         let slots = (0u32..).zip(&self.pod_slots);
-        slots.filter_map(|(id, slot)| match &slot.facts {
-            Known::Yes(facts) => Some((PodId(id), facts)),
-            _ => None,
-        })
+        slots.filter_map(|(id, slot)| Some((PodId(id), slot.facts.decoded()?)))
     }
 
     /// Updates a node that exists, was deleted ([`Lookup::Absent`]) or cannot be decoded
@@ -211,32 +202,31 @@ impl Inventory {
                 let mut ips: SmallVec<[IpAddr; 1]> = facts.tunnels.iter().map(|t| t.ip).collect();
                 if facts.unclear {
                     let before = &self.node_slots[node.0 as usize].reports;
-                    ips.extend(
-                        before
-                            .iter()
-                            .filter(|ip| !facts.tunnels.iter().any(|t| t.ip == **ip))
-                            .copied(),
-                    );
+                    let is_current = |ip: &IpAddr| facts.tunnels.iter().any(|t| t.ip == *ip);
+                    ips.extend(before.iter().copied().filter(|ip| !is_current(ip)));
                 }
-                self.node_reports(node, ips);
+                self.set_node_reports(node, ips);
             }
-            Lookup::Absent => self.node_reports(node, SmallVec::new()),
+            Lookup::Absent => self.set_node_reports(node, SmallVec::new()),
             // The node exists, so the addresses that it reported earlier may still be in use.
             Lookup::Unsure => {}
         }
-        let facts = known(facts);
-        let stays = !matches!(facts, Known::No);
+        let facts = Known::from(facts);
+        let stays = facts.exists();
         let old = std::mem::replace(&mut self.node_slots[node.0 as usize].facts, facts);
         // Heartbeats update nodes often; only a change of the facts matters.
         if old != self.node_slots[node.0 as usize].facts {
             self.mark_node(node);
         }
-        let was = !matches!(old, Known::No);
-        self.count(|p| &mut p.nodes, was, stays);
-        if stays {
+        let exists = Existence {
+            before: old.exists(),
+            after: stays,
+        };
+        self.update_population(|population| &mut population.nodes, exists);
+        if exists.after {
             self.nodes.share(node.0);
         }
-        if was {
+        if exists.before {
             self.release_node(node);
         }
         self.release_node(node);
@@ -256,28 +246,28 @@ impl Inventory {
     /// Updates a VM that exists, was deleted ([`Lookup::Absent`]) or cannot be decoded
     /// ([`Lookup::Unsure`]).
     pub fn put_vm(&mut self, namespace: &str, name: &str, facts: Lookup<()>) {
-        self.put_either(namespace, name, |slot| replace(&mut slot.vm, facts));
+        self.update_vm_slot(namespace, name, |slot| replace_facts(&mut slot.vm, facts));
     }
 
     /// Updates a VM instance that exists, was deleted ([`Lookup::Absent`]) or cannot be decoded
     /// ([`Lookup::Unsure`]).
     pub fn put_vmi(&mut self, namespace: &str, name: &str, facts: Lookup<VmiFacts>) {
-        self.put_either(namespace, name, |slot| replace(&mut slot.vmi, facts));
+        self.update_vm_slot(namespace, name, |slot| replace_facts(&mut slot.vmi, facts));
     }
 
-    fn put_either(
+    fn update_vm_slot(
         &mut self,
         namespace: &str,
         name: &str,
-        change: impl FnOnce(&mut VmSlot) -> (bool, bool),
+        change: impl FnOnce(&mut VmSlot) -> Existence,
     ) {
         let vm = self.acquire_vm(namespace, name);
-        let (was, is) = change(&mut self.vm_slots[vm.0 as usize]);
+        let exists = change(&mut self.vm_slots[vm.0 as usize]);
         self.mark_allocations(&self.vm_slots[vm.0 as usize].allocs.clone());
-        if is {
+        if exists.after {
             self.vms.share(vm.0);
         }
-        if was {
+        if exists.before {
             self.release_vm(vm.0);
         }
         self.release_vm(vm.0);

@@ -35,12 +35,16 @@ impl Quarantine {
     /// Returns whether a handle is in quarantine. The comparison ignores case, because names of
     /// `IPAMHandle` objects are lower case; a false match only delays a release.
     pub fn handle(&self, handle: &str) -> bool {
-        let held = |handle: String| {
-            self.handles.contains(&handle)
-                || container_of_handle(&handle)
-                    .is_some_and(|container| self.containers.contains(container))
-        };
-        self.all_handles || (!self.handles.is_empty() && held(handle.to_lowercase()))
+        if self.all_handles {
+            return true;
+        }
+        if self.handles.is_empty() {
+            return false;
+        }
+        let handle = handle.to_lowercase();
+        self.handles.contains(&handle)
+            || container_of_handle(&handle)
+                .is_some_and(|container| self.containers.contains(container))
     }
 
     /// Puts a handle in quarantine.
@@ -72,11 +76,9 @@ impl Quarantine {
     /// Returns whether this quarantine contains nodes, blocks or a whole kind that `before` does
     /// not contain. Individual handles are not compared.
     pub fn has_more_than(&self, before: &Self) -> bool {
-        let all = |holds: &Self| [holds.all_handles, holds.all_nodes, holds.all_blocks];
-        all(self)
-            .into_iter()
-            .zip(all(before))
-            .any(|(now, before)| now && !before)
+        (self.all_handles && !before.all_handles)
+            || (self.all_nodes && !before.all_nodes)
+            || (self.all_blocks && !before.all_blocks)
             || !self.nodes.is_subset(&before.nodes)
             || !self.blocks.is_subset(&before.blocks)
     }

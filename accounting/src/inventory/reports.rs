@@ -2,15 +2,18 @@
 //! passed.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Bound;
 
 use smallvec::SmallVec;
 
 use super::{BlockOwner, CachedBlock, Inventory, Known, Tag};
 use crate::Time;
-use crate::facts::{NodeId, PodFacts, PodId};
+use crate::facts::{NodeId, PodId};
 use crate::set::{addr_at, number, ordinal_of};
+
+/// Sorts after every other pod with the same finish time.
+const LAST_POD: PodId = PodId(u32::MAX);
 
 /// A pod or node that reports an address. Displayed as `pod namespace/name` or `node name`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,12 +62,12 @@ impl Inventory {
         let v4 = self
             .reporters_v4
             .iter()
-            .map(|(ip, pod)| (IpAddr::from(std::net::Ipv4Addr::from(*ip)), *pod));
-        v4.chain(
-            self.reporters_v6
-                .iter()
-                .map(|(ip, pod)| (IpAddr::from(std::net::Ipv6Addr::from(*ip)), *pod)),
-        )
+            .map(|(ip, pod)| (IpAddr::from(Ipv4Addr::from(*ip)), *pod));
+        let v6 = self
+            .reporters_v6
+            .iter()
+            .map(|(ip, pod)| (IpAddr::from(Ipv6Addr::from(*ip)), *pod));
+        v4.chain(v6)
     }
 
     /// Returns every pod that vouches for `ip`, in no particular order.
@@ -140,7 +143,7 @@ impl Inventory {
     }
 
     /// Replaces the addresses that a node reports.
-    pub(super) fn node_reports(&mut self, node: NodeId, new: SmallVec<[IpAddr; 1]>) {
+    pub(super) fn set_node_reports(&mut self, node: NodeId, new: SmallVec<[IpAddr; 1]>) {
         let old = std::mem::replace(&mut self.node_slots[node.0 as usize].reports, new.clone());
         for ip in old.iter().filter(|ip| !new.contains(ip)) {
             if let Some(nodes) = self.node_reporters.get_mut(ip) {
@@ -166,17 +169,21 @@ impl Inventory {
         let from = self.time.min(now);
         let to = self.time.max(now);
         self.time = now;
-        let Some(to) = to.filter(|to| from != Some(*to)) else {
+        if from == to {
             return;
+        }
+        let Some(to) = to else { return };
+        let start = match from {
+            Some(from) => Bound::Excluded((from, LAST_POD)),
+            None => Bound::Unbounded,
         };
-        let passed = (
-            from.map_or(Bound::Unbounded, |from| {
-                Bound::Excluded((from, PodId(u32::MAX)))
-            }),
-            Bound::Included((to, PodId(u32::MAX))),
-        );
-        let pods: Vec<PodId> = self.finishing.range(passed).map(|(_, pod)| *pod).collect();
-        pods.into_iter().for_each(|pod| self.finish_pod(pod));
+        let passed = self
+            .finishing
+            .range((start, Bound::Included((to, LAST_POD))));
+        let pods: Vec<PodId> = passed.map(|(_, pod)| *pod).collect();
+        for pod in pods {
+            self.finish_pod(pod);
+        }
     }
 
     /// Returns the current time by the API server's clock, if known.
@@ -187,38 +194,35 @@ impl Inventory {
     /// Returns the next time, by the API server's clock, at which a pod that may affect a verdict
     /// counts as finished.
     pub fn next_finish(&self) -> Option<Time> {
-        let mut later = self.finishing.range((
-            Bound::Excluded((self.time?, PodId(u32::MAX))),
-            Bound::Unbounded,
-        ));
+        let after_now = Bound::Excluded((self.time?, LAST_POD));
+        let mut later = self.finishing.range((after_now, Bound::Unbounded));
         later
-            .find(|(_, pod)| self.holds_something(*pod))
+            .find(|(_, pod)| self.may_affect_verdict(*pod))
             .map(|(at, _)| *at)
     }
 
     /// Updates a pod after the clock has passed its finish time in either direction.
     fn finish_pod(&mut self, pod: PodId) {
         let slot = &self.pod_slots[pod.0 as usize];
-        let Known::Yes(facts) = &slot.facts else {
+        let Known::Decoded(facts) = &slot.facts else {
             return;
         };
         let mut facts = facts.clone();
         let allocs = slot.allocs.clone();
         facts.finish(self.time);
         self.mark_allocations(&allocs);
-        self.replace_pod(pod, Known::Yes(facts));
+        self.replace_pod(pod, Known::Decoded(facts));
     }
 
     /// Returns whether a verdict may depend on a pod: an allocation names the pod, or the pod
     /// reports an address in the range of a block.
-    fn holds_something(&self, pod: PodId) -> bool {
+    fn may_affect_verdict(&self, pod: PodId) -> bool {
         let slot = &self.pod_slots[pod.0 as usize];
-        let reports = |facts: &PodFacts| {
-            facts
-                .ips
-                .iter()
-                .any(|ip| self.blocks_with(*ip).next().is_some())
-        };
-        !slot.allocs.is_empty() || matches!(&slot.facts, Known::Yes(facts) if reports(facts))
+        let is_in_block = |ip: &IpAddr| self.blocks_with(*ip).next().is_some();
+        !slot.allocs.is_empty()
+            || slot
+                .facts
+                .decoded()
+                .is_some_and(|facts| facts.ips.iter().any(is_in_block))
     }
 }

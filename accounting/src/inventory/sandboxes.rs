@@ -13,10 +13,19 @@ pub type Handles = SmallVec<[HandleKey; 1]>;
 
 /// Owner and node of an allocation. Handles of one sandbox share them, in addition to the container
 /// id.
-type Place = (Tag, u32, u32);
+#[derive(PartialEq)]
+struct Place {
+    tag: Tag,
+    subject: u32,
+    node: u32,
+}
 
 fn place(slot: &Slot) -> Place {
-    (slot.tag, slot.subject, slot.node)
+    Place {
+        tag: slot.tag,
+        subject: slot.subject,
+        node: slot.node,
+    }
 }
 
 /// Returns the container id of a handle that is known to contain one.
@@ -70,19 +79,15 @@ impl Inventory {
     /// `members` may be in use.
     pub fn rivals(&self, members: &[AllocRef]) -> Vec<AllocRef> {
         let mut rivals = Vec::new();
-        for (block, slot) in members
-            .iter()
-            .filter_map(|at| self.slot(*at))
-            .filter(|(block, _)| self.tracker.overlaps(block.cidr))
-        {
+        for (block, slot) in members.iter().filter_map(|at| self.slot(*at)) {
+            if !self.tracker.overlaps(block.cidr) {
+                continue;
+            }
             for (at, _, other) in self.allocations_at(block.ip(slot)) {
                 rivals.push(at);
-                rivals.extend(
-                    other
-                        .handle()
-                        .into_iter()
-                        .flat_map(|handle| self.released_with(handle)),
-                );
+                if let Some(handle) = other.handle() {
+                    rivals.extend(self.released_with(handle));
+                }
             }
         }
         rivals.sort_unstable();
@@ -119,19 +124,17 @@ impl Inventory {
             .map(|id| self.hasher.hash_one(id.as_bytes()))
     }
 
-    /// Returns every other handle with the same container id as `handle`. `place` is the hash of
+    /// Returns every other handle with the same container id as `handle`. `hash` is the hash of
     /// that container id.
     fn same_container(
         &self,
         handle: HandleKey,
-        place: Option<u64>,
+        hash: Option<u64>,
     ) -> impl Iterator<Item = HandleKey> + '_ {
-        let known = place
-            .into_iter()
-            .flat_map(|place| self.containers.iter_hash(place))
+        hash.into_iter()
+            .flat_map(|hash| self.containers.iter_hash(hash))
             .copied()
-            .filter(move |other| *other != handle.0);
-        known
+            .filter(move |other| *other != handle.0)
             .filter(move |other| {
                 container(&self.handles, *other) == container(&self.handles, handle.0)
             })
@@ -142,35 +145,36 @@ impl Inventory {
     pub(super) fn join_handle(&mut self, handle: u32, at: AllocRef) {
         let members = &mut self.handle_members[handle as usize];
         members.push(at);
-        let first = members.len() == 1;
-        let place = self.container_hash(handle);
-        if let Some(place) = place.filter(|_| first) {
+        let is_first = members.len() == 1;
+        let hash = self.container_hash(handle);
+        if is_first && let Some(hash) = hash {
             let handles = &self.handles;
             let hasher = &self.hasher;
-            self.containers.insert_unique(place, handle, |other| {
+            self.containers.insert_unique(hash, handle, |other| {
                 hasher.hash_one(container(handles, *other))
             });
         }
-        self.mark_others(handle, place, at);
+        self.mark_others(handle, hash, at);
     }
 
     /// Removes an address from a handle.
     pub(super) fn leave_handle(&mut self, handle: u32, at: AllocRef) {
         let members = &mut self.handle_members[handle as usize];
         members.retain(|member| *member != at);
-        let last = members.is_empty();
-        let place = self.container_hash(handle);
-        if let Some(place) = place.filter(|_| last)
-            && let Ok(entry) = self.containers.find_entry(place, |other| *other == handle)
+        let was_last = members.is_empty();
+        let hash = self.container_hash(handle);
+        if was_last
+            && let Some(hash) = hash
+            && let Ok(entry) = self.containers.find_entry(hash, |other| *other == handle)
         {
             entry.remove();
         }
-        self.mark_others(handle, place, at);
+        self.mark_others(handle, hash, at);
     }
 
     /// Marks the blocks of the other addresses of a handle and its container as changed: a change
     /// of one address may allow or prevent the release of all.
-    fn mark_others(&mut self, handle: u32, place: Option<u64>, at: AllocRef) {
+    fn mark_others(&mut self, handle: u32, hash: Option<u64>, at: AllocRef) {
         if !self.has_clean_blocks {
             return;
         }
@@ -178,7 +182,7 @@ impl Inventory {
             .iter()
             .filter(|member| **member != at);
         let others = self
-            .same_container(HandleKey(handle), place)
+            .same_container(HandleKey(handle), hash)
             .flat_map(|other| self.members(other));
         let blocks: SmallVec<[_; 4]> = own.chain(others).map(|member| member.block).collect();
         self.dirty.blocks.extend(blocks);

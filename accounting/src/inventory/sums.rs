@@ -27,6 +27,22 @@ pub struct Sum {
 
 pub(super) type Sums = FxHashMap<(Option<PoolId>, u32), Sum>;
 
+/// Whether a block enters or leaves the sums.
+#[derive(Clone, Copy)]
+pub(super) enum Direction {
+    Add,
+    Subtract,
+}
+
+impl Direction {
+    fn apply(self, total: &mut u64, amount: u64) {
+        match self {
+            Self::Add => *total += amount,
+            Self::Subtract => *total -= amount,
+        }
+    }
+}
+
 impl Inventory {
     /// Returns the non-zero sums per pool and node, in no particular order. `None` stands for no
     /// pool and for no node.
@@ -44,65 +60,57 @@ impl Inventory {
     pub fn recount(&self) -> FxHashMap<(Option<PoolId>, Option<NodeId>), Sum> {
         let mut sums = Sums::default();
         for (_, block) in self.blocks() {
-            count(&mut sums, block, self.tracker.pool_of(block.cidr), 1);
+            count(
+                &mut sums,
+                block,
+                self.tracker.pool_of(block.cidr),
+                Direction::Add,
+            );
         }
         sums.into_iter()
             .map(|((pool, node), sum)| ((pool, super::id(node).map(NodeId)), sum))
             .collect()
     }
 
-    pub(super) fn count_block(&mut self, block: &CachedBlock, pool: Option<PoolId>, sign: i64) {
-        count(&mut self.sums, block, pool, sign);
+    pub(super) fn count_block(
+        &mut self,
+        block: &CachedBlock,
+        pool: Option<PoolId>,
+        direction: Direction,
+    ) {
+        count(&mut self.sums, block, pool, direction);
     }
 }
 
-fn add(to: &mut u64, n: u64, sign: i64) {
-    *to = if sign > 0 { *to + n } else { *to - n };
-}
-
-fn count(sums: &mut Sums, block: &CachedBlock, pool: Option<PoolId>, sign: i64) {
+fn count(sums: &mut Sums, block: &CachedBlock, pool: Option<PoolId>, direction: Direction) {
     let owner = if let BlockOwner::Host(node) = block.owner {
         node.0
     } else {
         NONE
     };
-    update(
-        sums,
-        pool,
-        owner,
-        Sum {
-            blocks: 1,
-            ..Sum::default()
-        },
-        sign,
-    );
+    let one_block = Sum {
+        blocks: 1,
+        ..Sum::default()
+    };
+    update(sums, pool, owner, one_block, direction);
     for run in block.slots.chunk_by(|a, b| a.node == b.node) {
         let node = run[0].node;
         let in_use = run.len() as u64;
-        let borrowed = if node != NONE && node != owner {
-            in_use
-        } else {
-            0
+        let is_borrowed = node != NONE && node != owner;
+        let addresses = Sum {
+            in_use,
+            borrowed: if is_borrowed { in_use } else { 0 },
+            blocks: 0,
         };
-        update(
-            sums,
-            pool,
-            node,
-            Sum {
-                in_use,
-                borrowed,
-                blocks: 0,
-            },
-            sign,
-        );
+        update(sums, pool, node, addresses, direction);
     }
 }
 
-fn update(sums: &mut Sums, pool: Option<PoolId>, node: u32, by: Sum, sign: i64) {
+fn update(sums: &mut Sums, pool: Option<PoolId>, node: u32, by: Sum, direction: Direction) {
     let sum = sums.entry((pool, node)).or_default();
-    add(&mut sum.in_use, by.in_use, sign);
-    add(&mut sum.borrowed, by.borrowed, sign);
-    add(&mut sum.blocks, by.blocks, sign);
+    direction.apply(&mut sum.in_use, by.in_use);
+    direction.apply(&mut sum.borrowed, by.borrowed);
+    direction.apply(&mut sum.blocks, by.blocks);
     if *sum == Sum::default() {
         sums.remove(&(pool, node));
     }

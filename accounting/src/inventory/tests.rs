@@ -138,7 +138,7 @@ fn check(inv: &Inventory) {
             .entry((b.cidr.network().is_ipv6(), b.cidr.prefix_len()))
             .or_default() += 1
     });
-    assert_eq!(inv.block_lengths, lengths);
+    assert_eq!(inv.block_lengths.counts(), lengths);
     let sums: FxHashMap<_, _> = inv.sums().map(|(p, n, s)| ((p, n), s)).collect();
     assert_eq!(sums, inv.recount());
     let known: BTreeSet<HandleKey> = inv.containers.iter().map(|h| HandleKey(*h)).collect();

@@ -267,7 +267,7 @@ fn overlapping_blocks_count_an_address_once() {
     assert_eq!(numbers(tracker.pool_counts(id)), [64, 0, 3, 61]);
     tracker.remove_block(outer);
     assert!(
-        tracker.overlapping.is_empty() && tracker.lengths.is_empty(),
+        tracker.overlapping.is_empty() && tracker.lengths.counts().is_empty(),
         "nothing is left behind"
     );
 }

@@ -190,10 +190,10 @@ proptest! {
         inv.put_pool("p", Some(net("10.0.0.0/28")));
         for (block, owner, held) in steps {
             let cidr = format!("10.0.0.{}/30", block * 4);
-let names = ["x", "y", "z"];
-let owners = ["x", "y", "vm:v", "vm:"];
-let a = format!("a.{CONTAINER}");
-let b = format!("b.{CONTAINER}");
+            let names = ["x", "y", "z"];
+            let owners = ["x", "y", "vm:v", "vm:"];
+            let a = format!("a.{CONTAINER}");
+            let b = format!("b.{CONTAINER}");
             let handles = [a.as_str(), b.as_str(), "z"];
             let named = held.iter().map(|(o, (h, p, n, s))| (*o, handles[*h as usize],
                 owners[*p as usize], names[*n as usize], *s));
