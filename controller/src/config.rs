@@ -142,10 +142,9 @@ impl OperatorConfig {
     /// Fails if values contradict each other.
     pub fn of(values: &Values, now: Time) -> Result<Self, ConfigError> {
         let v = TypedValues(values);
-        let files = (
-            PathBuf::from(v.text("server.tls.certFile")),
-            PathBuf::from(v.text("server.tls.keyFile")),
-        );
+        let cert_file = PathBuf::from(v.text("server.tls.certFile"));
+        let key_file = PathBuf::from(v.text("server.tls.keyFile"));
+        let has_cert = !cert_file.as_os_str().is_empty();
         let config = Self {
             mode: if v.text("mode") == "audit" {
                 Mode::Audit
@@ -155,7 +154,7 @@ impl OperatorConfig {
             paused: v.flag("paused") || !values.opt_outs.mistakes.is_empty(),
             api_group: keys::group(&v.text("datastore.apiGroup")).flatten(),
             cluster_guid: v.text("datastore.clusterGUID"),
-            max_in_flight: v.whole("datastore.maxInFlight") as usize,
+            max_in_flight: v.integer("datastore.maxInFlight") as usize,
             leak_grace: v.duration("gc.leakGracePeriod"),
             vm_floor: v.duration("gc.vmGracePeriod").unwrap_or_default(),
             full_scan: v.duration("gc.fullScanInterval"),
@@ -174,27 +173,25 @@ impl OperatorConfig {
             opt_outs: OptOutSettings::opt_outs(std::slice::from_ref(&values.opt_outs)),
             events: v.events(),
             zeros: v.text("metrics.nodeSeries") == "all",
-            low_room: v.whole("metrics.lowRoom"),
+            low_room: v.integer("metrics.lowRoom"),
             log_level: v.text("log.level"),
             log_json: v.text("log.format") == "json",
             listen: v.text("server.listen"),
             admin_listen: v.text("server.adminListen"),
             cluster_name: v.text("server.clusterName"),
-            tls: (!files.0.as_os_str().is_empty()).then(|| files.clone()),
+            tls: has_cert.then_some((cert_file, key_file)),
             lease: v.flag("leaderElection.enabled").then(|| v.lease()),
         };
-        config.fits(&files, v.flag("server.allowRemoteAdmin"), now)?;
+        config.check_consistency(&v, now)?;
         Ok(config)
     }
 
-    fn fits(
-        &self,
-        tls: &(PathBuf, PathBuf),
-        remote_admin: bool,
-        now: Time,
-    ) -> Result<(), ConfigError> {
+    /// Checks the rules that concern several keys, or the time.
+    fn check_consistency(&self, values: &TypedValues<'_>, now: Time) -> Result<(), ConfigError> {
         let mut wrong = Vec::new();
-        if tls.0.as_os_str().is_empty() != tls.1.as_os_str().is_empty() {
+        if values.text("server.tls.certFile").is_empty()
+            != values.text("server.tls.keyFile").is_empty()
+        {
             wrong.push("server.tls: certFile and keyFile must be set together".into());
         }
         if let Some(lease) = &self.lease
@@ -207,7 +204,7 @@ impl OperatorConfig {
             .admin_listen
             .parse::<std::net::SocketAddr>()
             .is_ok_and(|a| a.ip().is_loopback());
-        if !self.admin_listen.is_empty() && !loopback && !remote_admin {
+        if !self.admin_listen.is_empty() && !loopback && !values.flag("server.allowRemoteAdmin") {
             let why = "is not a loopback address, and the port shows names of pods without \
                        authentication; to permit this, set server.allowRemoteAdmin to true";
             wrong.push(format!("server.adminListen: {} {why}", self.admin_listen));
@@ -241,7 +238,7 @@ impl TypedValues<'_> {
         self.value(path).as_bool().unwrap_or_default()
     }
 
-    fn whole(&self, path: &str) -> u64 {
+    fn integer(&self, path: &str) -> u64 {
         self.value(path).as_u64().unwrap_or_default()
     }
 
@@ -254,10 +251,10 @@ impl TypedValues<'_> {
     }
 
     fn rate(&self) -> Rate {
-        let per_pass = self.whole("release.maxPerPass") as usize;
+        let per_pass = self.integer("release.maxPerPass") as usize;
         Rate {
-            per_second: self.whole("release.perSecond"),
-            burst: self.whole("release.burst"),
+            per_second: self.integer("release.perSecond"),
+            burst: self.integer("release.burst"),
             per_pass,
         }
     }
@@ -266,7 +263,7 @@ impl TypedValues<'_> {
         let window = self.duration("brake.window").unwrap_or_default();
         Limit {
             share: self.share("brake.maxShare"),
-            addresses: self.whole("brake.minAddresses"),
+            addresses: self.integer("brake.minAddresses"),
             window,
         }
     }
@@ -275,7 +272,7 @@ impl TypedValues<'_> {
         let window = self.duration("brake.departed.window").unwrap_or_default();
         DepartureLimit {
             share: self.share("brake.departed.maxShare"),
-            nodes: self.whole("brake.departed.minNodes") as usize,
+            nodes: self.integer("brake.departed.minNodes") as usize,
             window,
         }
     }
@@ -290,18 +287,16 @@ impl TypedValues<'_> {
     }
 
     fn lease(&self) -> LeaseSettings {
-        let short = |path| {
-            self.duration(path)
-                .unwrap_or_default()
-                .to_std()
-                .unwrap_or_default()
+        let std_duration = |path| {
+            let duration = self.duration(path).unwrap_or_default();
+            duration.to_std().unwrap_or_default()
         };
-        let duration = short("leaderElection.leaseDuration");
+        let duration = std_duration("leaderElection.leaseDuration");
         LeaseSettings {
             name: self.text("leaderElection.leaseName"),
             namespace: self.text("leaderElection.leaseNamespace"),
             duration,
-            grace: crate::compat::lease_grace(duration, short("leaderElection.grace")),
+            grace: crate::compat::lease_grace(duration, std_duration("leaderElection.grace")),
         }
     }
 }

@@ -117,7 +117,10 @@ impl Leadership {
     /// Returns why this replica cannot become the leader, if it lacks a permission.
     pub(crate) fn denied(&self) -> Option<String> {
         let denied = self.0.denied.lock().unwrap_or_else(PoisonError::into_inner);
-        let why = denied.as_ref().filter(|_| !self.active())?;
+        if self.active() {
+            return None;
+        }
+        let why = denied.as_ref()?;
         Some(format!("no permission to acquire the Lease: {why}"))
     }
 
@@ -171,7 +174,7 @@ pub async fn hold(
     }
     let held = candidate.elector.active(candidate.now());
     candidate.elector.stop();
-    candidate.tell();
+    candidate.publish();
     if !candidate.leadership.has_work_ended() {
         if held {
             tracing::warn!(
@@ -180,12 +183,8 @@ pub async fn hold(
         }
         return;
     }
-    if timeout(RELEASE_TIMEOUT, async {
-        while candidate.advance().await {}
-    })
-    .await
-    .is_err()
-    {
+    let release = async { while candidate.advance().await {} };
+    if timeout(RELEASE_TIMEOUT, release).await.is_err() {
         tracing::warn!("lease not released, a standby can take over only when the lease expires");
     }
 }
@@ -267,44 +266,42 @@ impl Candidate {
                     () = self.leadership.journal().awaited() => self.elector.renew_early(self.now()),
                 }
             }
-            Step::Read => {
-                let api = self.api();
-                let name = self.name.clone();
-                if let Some(object) = self
-                    .ask("read", now, async { api.get_opt(&name).await })
-                    .await
-                {
-                    let read = object.as_ref().map(record);
-                    // The version has changed: a write by this replica or by another leader has
-                    // succeeded.
-                    self.unwritten &= self.elector.seen() == read.as_ref();
-                    self.succeeded();
-                    self.elector.read(self.now(), read);
-                    if let Some(lease) = &object
-                        && !self.elector.active(self.now())
-                    {
-                        history::inherit(self.leadership.journal(), lease, self.object.as_ref());
-                    }
-                    self.object = object;
-                    self.check_permission().await;
-                }
-            }
+            Step::Read => self.read(now).await,
             Step::Write(change) => self.write(change, now).await,
         }
-        self.tell();
+        self.publish();
         true
+    }
+
+    async fn read(&mut self, sent: Duration) {
+        let api = self.api();
+        let name = self.name.clone();
+        let Some(object) = self.send_request("read", sent, api.get_opt(&name)).await else {
+            return;
+        };
+        let read = object.as_ref().map(record);
+        if self.elector.seen() != read.as_ref() {
+            // The version has changed: a write by this replica or by another leader has succeeded.
+            self.unwritten = false;
+        }
+        self.succeeded();
+        self.elector.read(self.now(), read);
+        if let Some(lease) = &object
+            && !self.elector.active(self.now())
+        {
+            history::inherit(self.leadership.journal(), lease, self.object.as_ref());
+        }
+        self.object = object;
+        self.check_permission().await;
     }
 
     async fn write(&mut self, change: LeaseChange, sent: Duration) {
         let draft = self.elector.draft(change, SystemClock.now());
-        let mut object = written(
-            self.object
-                .clone()
-                .filter(|_| change != LeaseChange::Create)
-                .unwrap_or_default(),
-            &self.name,
-            &draft,
-        );
+        let base = match &self.object {
+            Some(object) if change != LeaseChange::Create => object.clone(),
+            _ => LeaseObject::default(),
+        };
+        let mut object = written(base, &self.name, &draft);
         let history = self.leadership.journal().history();
         history::annotate(&mut object, &history);
         let api = self.api();
@@ -324,7 +321,7 @@ impl Candidate {
                 writer.write(&api, &name, &object, false).await
             }
         };
-        let stored = self.ask(what, sent, request).await;
+        let stored = self.send_request(what, sent, request).await;
         self.writer = writer;
         if let Some(stored) = stored {
             self.set_denied(None);
@@ -345,8 +342,10 @@ impl Candidate {
         let held = self.elector.seen().is_some_and(|r| !r.holder.is_empty());
         let api = self.api();
         let now = self.now();
-        let unchecked = held && !self.permitted && !self.elector.active(now);
-        let Some(object) = self.object.as_ref().filter(|_| unchecked) else {
+        if !held || self.permitted || self.elector.active(now) {
+            return;
+        }
+        let Some(object) = &self.object else {
             return;
         };
         let request = self.writer.write(&api, &self.name, object, true);
@@ -388,7 +387,7 @@ impl Candidate {
 
     /// Sends a request with a deadline. `None`: the request failed, and the elector has been
     /// informed.
-    async fn ask<T>(
+    async fn send_request<T>(
         &mut self,
         what: &'static str,
         sent: Duration,
@@ -441,7 +440,7 @@ impl Candidate {
     }
 
     /// Publishes the time until which this replica may act, and logs changes.
-    fn tell(&mut self) {
+    fn publish(&mut self) {
         let active = self.elector.active(self.now());
         // A pass that may act must wait for its history, and one that stops waiting must not act.
         if active {
@@ -449,11 +448,9 @@ impl Candidate {
         }
         self.leadership.set_until(self.elector.until());
         self.leadership.journal().set_has_lease(active);
-        let (holder, transitions) = self
-            .elector
-            .seen()
-            .map(|r| (r.holder.clone(), r.transitions))
-            .unwrap_or_default();
+        let seen = self.elector.seen();
+        let holder = seen.map(|record| record.holder.clone()).unwrap_or_default();
+        let transitions = seen.map_or(0, |record| record.transitions);
         let changed = self.leadership.set_holder(&holder);
         if active != self.was_active {
             if active {

@@ -62,7 +62,7 @@ where
 {
     let runtime = Handle::current();
     start(name, move |outcome| {
-        runtime.block_on(unless_dropped(outcome, work))
+        runtime.block_on(run_until_dropped(outcome, work))
     })
 }
 
@@ -84,7 +84,7 @@ where
         .build()
         .map_err(|e| ThreadError::NotStarted(name, e))?;
     start(name, move |outcome| {
-        runtime.block_on(unless_dropped(outcome, work))
+        runtime.block_on(run_until_dropped(outcome, work))
     })
 }
 
@@ -104,7 +104,7 @@ fn start<T: Send + 'static>(
     Ok(OwnThread { name, outcome })
 }
 
-async fn unless_dropped<T, F: Future<Output = T>>(
+async fn run_until_dropped<T, F: Future<Output = T>>(
     mut outcome: oneshot::Sender<T>,
     work: impl FnOnce() -> F,
 ) {

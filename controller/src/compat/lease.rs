@@ -40,8 +40,49 @@ pub(crate) fn lease_grace_warning(duration: &Value, grace: &Value) -> Option<Str
 /// Role of release 251a9ad.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaseWriter {
-    /// Whether `patch` is tried first.
-    patches: bool,
+    /// The verb that is tried first.
+    preferred: Verb,
+}
+
+/// How an existing Lease is written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Verb {
+    #[default]
+    Update,
+    Patch,
+}
+
+impl Verb {
+    fn other(self) -> Self {
+        match self {
+            Self::Update => Self::Patch,
+            Self::Patch => Self::Update,
+        }
+    }
+
+    /// Writes `lease`. A Lease for which there is no [`merge_patch`] is always updated.
+    async fn send(
+        self,
+        api: &Api<Lease>,
+        name: &str,
+        lease: &Lease,
+        dry_run: bool,
+    ) -> kube::Result<Lease> {
+        if self == Self::Patch
+            && let Some(patch) = merge_patch(lease)
+        {
+            let params = PatchParams {
+                dry_run,
+                ..PatchParams::default()
+            };
+            return api.patch(name, &params, &Patch::Merge(patch)).await;
+        }
+        let params = PostParams {
+            dry_run,
+            ..PostParams::default()
+        };
+        api.replace(name, &params, lease).await
+    }
 }
 
 impl LeaseWriter {
@@ -56,32 +97,17 @@ impl LeaseWriter {
         lease: &Lease,
         dry_run: bool,
     ) -> kube::Result<Lease> {
-        let send = async |patches: bool| match merge_patch(lease).filter(|_| patches) {
-            Some(patch) => {
-                let how = PatchParams {
-                    dry_run,
-                    ..PatchParams::default()
-                };
-                api.patch(name, &how, &Patch::Merge(patch)).await
-            }
-            None => {
-                let how = PostParams {
-                    dry_run,
-                    ..PostParams::default()
-                };
-                api.replace(name, &how, lease).await
-            }
-        };
-        let first = send(self.patches).await;
+        let first = self.preferred.send(api, name, lease, dry_run).await;
         if !is_forbidden(&first) {
             return first;
         }
-        let second = send(!self.patches).await;
+        let other = self.preferred.other();
+        let second = other.send(api, name, lease, dry_run).await;
         if is_forbidden(&second) {
             // The error of `update` names the permission to grant.
-            return if self.patches { second } else { first };
+            return if other == Verb::Update { second } else { first };
         }
-        self.patches = !self.patches;
+        self.preferred = other;
         second
     }
 }

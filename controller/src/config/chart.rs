@@ -11,12 +11,12 @@ use super::spelling::UP_TO;
 /// Returns the schema of the value `config`.
 pub fn schema() -> Value {
     let types = json!(["object", "null"]);
-    let mut root = tree(&types, of_key);
+    let mut root = tree(&types, key_schema);
     root["type"] = types;
     root
 }
 
-fn of_key(key: &Key) -> Value {
+fn key_schema(key: &Key) -> Value {
     let mut forms = forms(key.kind);
     // Null is how Helm removes a value. Without a mode, the chart chooses one.
     forms.push(match key.path {
@@ -34,20 +34,25 @@ fn of_key(key: &Key) -> Value {
 
 /// Returns the content of `files/config.json`, which `templates/_config.tpl` interprets.
 pub fn rules() -> Value {
-    let kinds = KEYS
-        .iter()
-        .map(|key| (key.path, key.kind, key.default_value()));
-    let kinds = kinds.chain([("brake.allow.upTo", UP_TO, Value::Null)]);
-    let keys = kinds.filter_map(|(path, kind, default)| {
-        let mut rule = rule(kind)?;
-        rule["expected"] = kind.expected().into();
-        rule["default"] = default;
-        Some((path.to_owned(), rule))
-    });
-    let units = DURATION_UNITS.iter().flat_map(|(names, nanos)| {
-        (names.iter()).map(move |name| ((*name).to_owned(), json!(*nanos as u64)))
-    });
-    json!({ "keys": Map::from_iter(keys), "nanoseconds": Map::from_iter(units) })
+    let mut keys = Map::new();
+    let mut add_rule = |path: &str, kind: ValueKind, default: Value| {
+        if let Some(mut rule) = rule(kind) {
+            rule["expected"] = kind.expected().into();
+            rule["default"] = default;
+            keys.insert(path.to_owned(), rule);
+        }
+    };
+    for key in KEYS {
+        add_rule(key.path, key.kind, key.default_value());
+    }
+    add_rule("brake.allow.upTo", UP_TO, Value::Null);
+    let mut units = Map::new();
+    for (names, nanoseconds) in DURATION_UNITS {
+        for name in names {
+            units.insert((*name).to_owned(), json!(nanoseconds as u64));
+        }
+    }
+    json!({ "keys": keys, "nanoseconds": units })
 }
 
 /// Returns how a template reads a value; `None` if the schema is enough.

@@ -69,19 +69,17 @@ impl FollowedConfig {
     ) -> Result<(Self, OperatorConfig), ConfigError> {
         let text = path.as_deref().map(read).transpose()?;
         let (values, config) = gather(&given, path.as_deref(), text.as_deref(), now)?;
-        Ok((
-            Self {
-                given,
-                path,
-                text,
-                values,
-                missing: false,
-                rejected: None,
-                unapplied: None,
-                taken: now,
-            },
-            config,
-        ))
+        let followed = Self {
+            given,
+            path,
+            text,
+            values,
+            missing: false,
+            rejected: None,
+            unapplied: None,
+            taken: now,
+        };
+        Ok((followed, config))
     }
 
     /// Checks the file for changes and applies them.
@@ -91,7 +89,10 @@ impl FollowedConfig {
         };
         let text = match read(&path) {
             // A mounted file may be absent for a moment while it is replaced.
-            Err(_) if !std::mem::replace(&mut self.missing, true) => return Reload::Same,
+            Err(_) if !self.missing => {
+                self.missing = true;
+                return Reload::Same;
+            }
             Err(e) => {
                 // Forget the text, so that the next readable version is evaluated even if it is
                 // unchanged.
@@ -109,23 +110,23 @@ impl FollowedConfig {
         }
         self.text = Some(text.clone());
         self.unapplied = self.unapplied_in(&text);
-        match gather(&self.given, Some(&path), Some(&text), now) {
+        match self.apply(&path, &text, now) {
+            Ok(taken) => taken,
             Err(e) => self.reject(e.to_string()),
-            Ok((mut values, _)) => {
-                let restart = values.keep_until_restart(&self.values);
-                match OperatorConfig::of(&values, now) {
-                    Err(e) => self.reject(e.to_string()),
-                    Ok(config) => {
-                        let changed = values.changed_from(&self.values);
-                        self.values = values;
-                        self.rejected = None;
-                        self.taken = now;
-                        self.unapplied = None;
-                        Reload::Taken(Box::new(config), changed, restart)
-                    }
-                }
-            }
         }
+    }
+
+    /// Puts the values of a file in force. Changes nothing if the file is invalid.
+    fn apply(&mut self, path: &Path, text: &str, now: Time) -> Result<Reload, ConfigError> {
+        let (mut values, _) = gather(&self.given, Some(path), Some(text), now)?;
+        let restart = values.keep_until_restart(&self.values);
+        let config = OperatorConfig::of(&values, now)?;
+        let changed = values.changed_from(&self.values);
+        self.values = values;
+        self.rejected = None;
+        self.taken = now;
+        self.unapplied = None;
+        Ok(Reload::Taken(Box::new(config), changed, restart))
     }
 
     /// Returns whether the file has changed, so that the next [`look`](Self::look) would apply it or

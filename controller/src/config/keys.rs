@@ -63,7 +63,9 @@ pub enum ValueKind {
 pub struct Span {
     pub(super) least: i64,
     pub(super) most: i64,
+    /// Whether 0 is permitted, too.
     pub(super) zero: bool,
+    /// Whether null is permitted, too.
     pub(super) none: bool,
     /// Values below this one are permitted, but cause a warning.
     short: i64,
@@ -377,23 +379,16 @@ pub fn allow(value: &Value) -> Option<(u64, ipam_accounting::Time)> {
 
 /// Formats a duration in Go syntax without zero components: `1h30m`, `15m`, `0s`.
 pub fn go_text(d: TimeDelta) -> String {
-    let h = d.num_hours();
-    let m = d.num_minutes() % 60;
-    let s = d.num_seconds() % 60;
-    let millis = d.num_milliseconds() % 1000;
-    let part = |n: i64, unit: &str| {
-        if n == 0 {
-            String::new()
-        } else {
-            format!("{n}{unit}")
-        }
-    };
-    let text = format!(
-        "{}{}{}{}",
-        part(h, "h"),
-        part(m, "m"),
-        part(s, "s"),
-        part(millis, "ms")
-    );
+    let parts = [
+        (d.num_hours(), "h"),
+        (d.num_minutes() % 60, "m"),
+        (d.num_seconds() % 60, "s"),
+        (d.num_milliseconds() % 1000, "ms"),
+    ];
+    let text: String = parts
+        .into_iter()
+        .filter(|(count, _)| *count != 0)
+        .map(|(count, unit)| format!("{count}{unit}"))
+        .collect();
     if text.is_empty() { "0s".into() } else { text }
 }

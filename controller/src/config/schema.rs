@@ -8,8 +8,8 @@ use super::keys::{KEYS, Key, ValueKind};
 use super::show::plain;
 use super::spelling::{LEVELS, UP_TO};
 
-/// Returns the schema of the file, with these types for sections and `of` for each key.
-pub(super) fn tree(types: &Value, of: impl Fn(&Key) -> Value) -> Value {
+/// Returns the schema of the file, with these types for sections and `key_schema` for each key.
+pub(super) fn tree(types: &Value, key_schema: impl Fn(&Key) -> Value) -> Value {
     let section = |types: Value| json!({ "type": types, "additionalProperties": false, "properties": Map::new() });
     let mut root = section(json!("object"));
     root["properties"] = json!({
@@ -25,7 +25,7 @@ pub(super) fn tree(types: &Value, of: impl Fn(&Key) -> Value) -> Value {
                 *place = section(types.clone());
             }
         }
-        let mut schema = of(key);
+        let mut schema = key_schema(key);
         schema["description"] =
             format!("{} Default: {}.", key.help, plain(&key.default_value())).into();
         place["properties"][name] = schema;

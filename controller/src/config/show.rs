@@ -38,8 +38,9 @@ pub fn lines(values: &Values, settings: Option<ControllerSettings>) -> Vec<Line>
             source,
             note,
         };
-        if let ("gc.leakGracePeriod", Value::Null, Some(settings)) =
-            (key.path, &line.value, settings)
+        if key.path == "gc.leakGracePeriod"
+            && line.value.is_null()
+            && let Some(settings) = settings
         {
             let grace = settings.leak_grace.unwrap_or_default();
             line.value = go_text(grace).into();
@@ -53,17 +54,12 @@ pub fn lines(values: &Values, settings: Option<ControllerSettings>) -> Vec<Line>
     KEYS.iter().map(line).collect()
 }
 
+/// Formats a value for people: a string without quotes, unless it is empty.
 pub(super) fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(
-        || value.to_string(),
-        |t| {
-            if t.is_empty() {
-                "\"\"".into()
-            } else {
-                t.into()
-            }
-        },
-    )
+    match value.as_str() {
+        Some(text) if !text.is_empty() => text.into(),
+        _ => value.to_string(),
+    }
 }
 
 /// Formats the entries as a text table.
@@ -87,14 +83,14 @@ pub fn table(lines: &[Line]) -> String {
             .max()
             .unwrap_or_default()
     };
-    let widths = [width(0), width(1), width(2)];
+    let key_width = width(0);
+    let value_width = width(1);
+    let source_width = width(2);
     let mut out = String::new();
-    for row in [&head].into_iter().chain(&rows) {
-        let [key, value, source, note] = row;
+    for [key, value, source, note] in [&head].into_iter().chain(&rows) {
         let _ = write!(
             out,
-            "{key:0$}  {value:1$}  {source:2$}  {note}",
-            widths[0], widths[1], widths[2]
+            "{key:key_width$}  {value:value_width$}  {source:source_width$}  {note}"
         );
         out.truncate(out.trim_end().len());
         out.push('\n');

@@ -84,7 +84,8 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    fn of(&self, key: &super::keys::Key) -> Option<(&str, ValueSource)> {
+    /// Returns the text that a flag, or else a variable, gives for a key.
+    fn text_for(&self, key: &super::keys::Key) -> Option<(&str, ValueSource)> {
         if let Some(text) = self.flags.get(key.path) {
             return Some((text, ValueSource::Flag(key.flag?)));
         }
@@ -95,6 +96,28 @@ impl Overrides {
     /// Returns the value of a variable that is not empty.
     fn variable(&self, name: &str) -> Option<&str> {
         Some(self.variables.get(name)?.trim()).filter(|text| !text.is_empty())
+    }
+
+    /// Gives the key `datastore.apiGroup` the value of Calico's own variable, unless it names a
+    /// group.
+    fn apply_calico_group(
+        &self,
+        values: &mut BTreeMap<&'static str, (Value, ValueSource)>,
+        wrong: &mut Vec<String>,
+    ) {
+        if let Some(group) = self.variable("CALICO_API_GROUP")
+            && let Some((value, source)) = values.get_mut("datastore.apiGroup")
+            && value == "auto"
+        {
+            if super::keys::group(group).is_none() {
+                wrong.push(format!(
+                    "CALICO_API_GROUP: {group:?} is neither projectcalico.org/v3 \
+                     nor crd.projectcalico.org/v1"
+                ));
+            }
+            *value = group.into();
+            *source = ValueSource::Variable("CALICO_API_GROUP".into());
+        }
     }
 }
 
@@ -108,22 +131,24 @@ impl Values {
         let mut values = BTreeMap::new();
         let mut notes = BTreeMap::new();
         let mut opt_outs = OptOutSettings::default();
-        let entries = match file.map(|(path, text)| (path, read(text))) {
-            None => BTreeMap::new(),
-            Some((path, Ok((entries, settings)))) => {
-                opt_outs = settings;
-                let of_file = |(key, value)| (key, (value, ValueSource::File(path.into())));
-                entries.into_iter().map(of_file).collect()
+        let mut entries = BTreeMap::new();
+        if let Some((path, text)) = file {
+            match parse_file(text) {
+                Ok(parsed) => {
+                    opt_outs = parsed.opt_outs;
+                    for (key, value) in parsed.values {
+                        entries.insert(key, (value, ValueSource::File(path.into())));
+                    }
+                }
+                Err(ConfigError(errors)) => {
+                    wrong.extend(errors.into_iter().map(|e| format!("{path}: {e}")))
+                }
             }
-            Some((path, Err(errors))) => {
-                wrong.extend(errors.into_iter().map(|e| format!("{path}: {e}")));
-                BTreeMap::new()
-            }
-        };
+        }
         for key in KEYS {
             let in_file = entries.get(key.path).cloned();
             let in_file = in_file.filter(|(value, _)| !value.is_null() || !key.may_be_blank());
-            let (value, source) = match given.of(key) {
+            let (value, source) = match given.text_for(key) {
                 Some((text, source)) => {
                     if in_file.is_some() {
                         notes.insert(key.path, Remark::Overridden(source.clone()));
@@ -143,24 +168,13 @@ impl Values {
             }
             values.insert(key.path, (value, source));
         }
-        let [duration, grace] = ["leaderElection.leaseDuration", "leaderElection.grace"];
-        if let Some(why) = lease_grace_warning(&values[duration].0, &values[grace].0) {
-            notes.insert(grace, Remark::Unwise(why));
+        let (lease_duration, _) = &values["leaderElection.leaseDuration"];
+        let (lease_grace, _) = &values["leaderElection.grace"];
+        if let Some(why) = lease_grace_warning(lease_duration, lease_grace) {
+            notes.insert("leaderElection.grace", Remark::Unwise(why));
         }
         notes.extend(corrections(&opt_outs));
-        let calico = given.variable("CALICO_API_GROUP");
-        if let (Some(group), Some((value, source))) = (calico, values.get_mut("datastore.apiGroup"))
-            && value == "auto"
-        {
-            if super::keys::group(group).is_none() {
-                wrong.push(format!(
-                    "CALICO_API_GROUP: {group:?} is neither projectcalico.org/v3 \
-                                    nor crd.projectcalico.org/v1"
-                ));
-            }
-            *value = group.into();
-            *source = ValueSource::Variable("CALICO_API_GROUP".into());
-        }
+        given.apply_calico_group(&mut values, &mut wrong);
         let datastore = given.variable("DATASTORE_TYPE");
         if let Some(other) = datastore.filter(|t| !t.eq_ignore_ascii_case("kubernetes")) {
             wrong.push(format!(
@@ -221,28 +235,36 @@ fn corrections(opt_outs: &OptOutSettings) -> impl Iterator<Item = (&'static str,
     })
 }
 
-/// Parses a configuration file into values by key, and its opt-outs.
-fn read(text: &str) -> Result<(BTreeMap<&'static str, Value>, OptOutSettings), Vec<String>> {
-    let mut map = config_file::parse(text).map_err(|e| vec![e])?;
+/// The content of a configuration file.
+struct ParsedFile {
+    /// The values as written, by key.
+    values: BTreeMap<&'static str, Value>,
+    opt_outs: OptOutSettings,
+}
+
+fn parse_file(text: &str) -> Result<ParsedFile, ConfigError> {
+    let mut map = config_file::parse(text).map_err(|e| ConfigError(vec![e]))?;
     let mut wrong = config_file::take_header(&mut map);
-    let mut said = BTreeMap::new();
-    walk("", &map, &mut said, &mut wrong);
+    let mut values = BTreeMap::new();
+    collect_values("", &map, &mut values, &mut wrong);
     let opt_outs = OptOutSettings::of(&map);
     for kind in OptOutKind::ALL {
-        said.entry(kind.key())
+        values
+            .entry(kind.key())
             .and_modify(|list| *list = opt_outs.entries(kind).into());
     }
     if wrong.is_empty() {
-        Ok((said, opt_outs))
+        Ok(ParsedFile { values, opt_outs })
     } else {
-        Err(wrong)
+        Err(ConfigError(wrong))
     }
 }
 
-fn walk(
+/// Collects the values of the section at the path `above`, and of all sections in it.
+fn collect_values(
     above: &str,
     map: &Map<String, Value>,
-    said: &mut BTreeMap<&'static str, Value>,
+    values: &mut BTreeMap<&'static str, Value>,
     wrong: &mut Vec<String>,
 ) {
     for (name, value) in map {
@@ -251,20 +273,25 @@ fn walk(
         } else {
             format!("{above}.{name}")
         };
-        let below = format!("{path}.");
-        match (key(&path), value) {
-            (Some(key), value) => drop(said.insert(key.path, value.clone())),
-            (None, Value::Object(map)) if KEYS.iter().any(|k| k.path.starts_with(&below)) => {
-                walk(&path, map, said, wrong)
-            }
-            // All keys of the section may be commented out.
-            (None, Value::Null) if KEYS.iter().any(|k| k.path.starts_with(&below)) => {}
-            (None, value) if KEYS.iter().any(|k| k.path.starts_with(&below)) => wrong.push(
-                format!("{path}: {value} is not a mapping of configuration keys"),
-            ),
-            (None, _) => wrong.push(format!(
+        if let Some(key) = key(&path) {
+            values.insert(key.path, value.clone());
+            continue;
+        }
+        let prefix = format!("{path}.");
+        let is_section = KEYS.iter().any(|key| key.path.starts_with(&prefix));
+        if !is_section {
+            wrong.push(format!(
                 "{path}: unknown key; did you mean {}?",
                 nearest(&path)
+            ));
+            continue;
+        }
+        match value {
+            Value::Object(section) => collect_values(&path, section, values, wrong),
+            // All keys of the section may be commented out.
+            Value::Null => {}
+            _ => wrong.push(format!(
+                "{path}: {value} is not a mapping of configuration keys"
             )),
         }
     }

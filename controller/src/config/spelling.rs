@@ -45,14 +45,22 @@ impl ValueKind {
         match self {
             Self::Flag => booleans.map(|(word, value)| (word, json!(value))).collect(),
             Self::OneOf(words) => {
-                let off = booleans.filter(|(word, on)| !on && *word != "off");
-                let off = off.filter(|_| words.contains(&"off"));
-                let off = off.map(|(word, _)| (word, json!("off")));
-                words.iter().map(own).chain(off).collect()
+                let mut all: Vec<_> = words.iter().map(own).collect();
+                if words.contains(&"off") {
+                    let means_off = booleans.filter(|(word, on)| !on && *word != "off");
+                    all.extend(means_off.map(|(word, _)| (word, json!("off"))));
+                }
+                all
             }
             Self::Group => {
-                let [v3, v1] = [ApiGroup::V3, ApiGroup::V1].map(ApiGroup::api_version);
-                ["auto", "v1", "v3", v3, v1].iter().map(own).collect()
+                let names = [
+                    "auto",
+                    "v1",
+                    "v3",
+                    ApiGroup::V3.api_version(),
+                    ApiGroup::V1.api_version(),
+                ];
+                names.iter().map(own).collect()
             }
             _ => Vec::new(),
         }
@@ -61,12 +69,17 @@ impl ValueKind {
     /// Returns a value in its usual spelling; `None` if it is not permitted.
     pub(super) fn read(self, value: &Value) -> Option<Value> {
         let text = || scalar(value);
-        let texts = || (value.as_array()?.iter().map(Value::as_str)).collect::<Option<Vec<_>>>();
-        let all = |test: fn(&str) -> bool| texts()?.into_iter().all(test).then(|| value.clone());
+        let list_of = |is_valid: fn(&str) -> bool| {
+            let mut items = value.as_array()?.iter();
+            items
+                .all(|item| item.as_str().is_some_and(is_valid))
+                .then(|| value.clone())
+        };
         match self {
             Self::Flag | Self::OneOf(_) | Self::Group => {
                 let text = text()?.to_lowercase();
-                Some(self.words().into_iter().find(|(word, _)| *word == text)?.1)
+                let (_, meaning) = self.words().into_iter().find(|(word, _)| *word == text)?;
+                Some(meaning)
             }
             // A number has lost its spelling: 1.10 has become 1.1.
             Self::Text => Some(value.as_str()?.trim().into()),
@@ -88,11 +101,16 @@ impl ValueKind {
                 "" | "null" => span.none.then_some(Value::Null),
                 text => {
                     let length = duration(text).ok().filter(|d| span.has(*d))?;
-                    Some(go_duration(text).map_or_else(|| go_text(length).into(), |_| text.into()))
+                    let is_go_syntax = go_duration(text).is_some();
+                    Some(if is_go_syntax {
+                        text.into()
+                    } else {
+                        go_text(length).into()
+                    })
                 }
             },
-            Self::Names => all(|name| !name.is_empty()),
-            Self::Cidrs => all(|cidr| network(cidr).is_some()),
+            Self::Names => list_of(|name| !name.is_empty()),
+            Self::Cidrs => list_of(|cidr| network(cidr).is_some()),
             Self::Allow if value.is_null() => Some(Value::Null),
             Self::Allow => {
                 let map = value.as_object().filter(|map| map.len() == 2)?;
@@ -116,7 +134,9 @@ fn is_dns_name(text: &str) -> bool {
     let is_label =
         |label: &str| (1..=63).contains(&label.len()) && label.trim_matches('-') == label;
     text.len() <= 253
-        && (text.split('.')).all(|label| is_label(label) && label.chars().all(allowed))
+        && text
+            .split('.')
+            .all(|label| is_label(label) && label.chars().all(allowed))
 }
 
 /// Returns filter directives with the level names of tracing; `None` if they are invalid.

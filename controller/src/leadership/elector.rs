@@ -24,7 +24,7 @@ use ipam_accounting::Time;
 
 /// Upper limit for the duration of a Lease held by another replica. No configuration permits more,
 /// so a longer duration in a record is a mistake.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_LEASE_DURATION: Duration = Duration::from_secs(60);
 
 /// Timing of leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -248,12 +248,10 @@ impl Elector {
             return Step::Wait(self.next);
         }
         // Each observation of the Lease is used for one step only.
-        let Some(seen) = self
-            .seen
-            .as_ref()
-            .filter(|_| std::mem::take(&mut self.current))
-        else {
-            return Step::Read;
+        let is_current = std::mem::take(&mut self.current);
+        let seen = match &self.seen {
+            Some(seen) if is_current => seen,
+            _ => return Step::Read,
         };
         if self.stopping {
             return Step::Write(LeaseChange::Vacate);
@@ -277,29 +275,29 @@ impl Elector {
     /// and never compared with a clock.
     pub fn draft(&self, change: LeaseChange, wall: Time) -> Record {
         let base = self.seen();
-        let transitions = base.map_or(0, |r| r.transitions);
-        let (holder, transitions, acquired) = match change {
-            LeaseChange::Create => (self.identity.clone(), 0, Some(wall)),
-            LeaseChange::Take => (
-                self.identity.clone(),
-                transitions.checked_add(1).unwrap_or(0),
-                Some(wall),
-            ),
-            LeaseChange::Renew => (
-                self.identity.clone(),
-                transitions,
-                base.and_then(|r| r.acquired),
-            ),
-            LeaseChange::Vacate => (String::new(), transitions, Some(wall)),
+        let holder = if change == LeaseChange::Vacate {
+            String::new()
+        } else {
+            self.identity.clone()
+        };
+        let seen_transitions = base.map_or(0, |r| r.transitions);
+        let transitions = match change {
+            LeaseChange::Create => 0,
+            LeaseChange::Take => seen_transitions.checked_add(1).unwrap_or(0),
+            LeaseChange::Renew | LeaseChange::Vacate => seen_transitions,
+        };
+        let acquired = if change == LeaseChange::Renew {
+            base.and_then(|r| r.acquired)
+        } else {
+            Some(wall)
         };
         let duration = if change == LeaseChange::Vacate {
             Duration::from_secs(1)
         } else {
             self.timing.duration
         };
-        let (uid, version) = base
-            .map(|r| (r.uid.clone(), r.version.clone()))
-            .unwrap_or_default();
+        let uid = base.map(|r| r.uid.clone()).unwrap_or_default();
+        let version = base.map(|r| r.version.clone()).unwrap_or_default();
         // Other replicas detect a renewal by a changed record, so the renewal time must change even
         // while the wall clock stands still. The Lease stores microseconds.
         let stands = |before: &Time| {
@@ -337,7 +335,7 @@ impl Elector {
             self.term = None;
             self.lose(lost);
         }
-        self.see(now, record);
+        self.observe(now, record);
     }
 
     /// Records that the server confirmed a write that was sent at `sent`, with the record that is
@@ -347,7 +345,7 @@ impl Elector {
         // another holder is not the result of this write.
         let unchanged = self
             .seen()
-            .is_some_and(|before| (&before.uid, &before.version) == (&record.uid, &record.version));
+            .is_some_and(|before| before.uid == record.uid && before.version == record.version);
         if unchanged || (change != LeaseChange::Vacate && record.holder != self.identity) {
             return self.failed(sent);
         }
@@ -368,17 +366,16 @@ impl Elector {
                 });
             }
         }
-        if let Some(term) = self
-            .term
-            .as_mut()
-            .filter(|term| !self.stopping && sent >= term.from)
+        if !self.stopping
+            && let Some(term) = &mut self.term
+            && sent >= term.from
         {
             term.acted = true;
             self.until = sent + self.timing.renew_deadline;
             self.lost = None;
         }
         self.next = sent + self.jittered(self.timing.retry);
-        self.see(now, Some(record));
+        self.observe(now, Some(record));
     }
 
     /// Records that a request sent at `sent` failed, was refused, or has an unknown outcome. The
@@ -389,8 +386,8 @@ impl Elector {
 
     /// Records the observed state, and since when it is unchanged. The resource version is ignored:
     /// an annotation on the Lease of a dead holder must not delay the take-over.
-    fn see(&mut self, now: Duration, record: Option<Record>) {
-        let says = |record: &Option<Record>| {
+    fn observe(&mut self, now: Duration, record: Option<Record>) {
+        let without_version = |record: &Option<Record>| {
             record.clone().map(|record| Record {
                 version: String::new(),
                 ..record
@@ -399,7 +396,7 @@ impl Elector {
         let since = self
             .seen
             .as_ref()
-            .filter(|seen| says(&seen.record) == says(&record))
+            .filter(|seen| without_version(&seen.record) == without_version(&record))
             .map_or(now, |seen| seen.since);
         self.seen = Some(Seen { record, since });
         self.current = true;
@@ -409,16 +406,17 @@ impl Elector {
         let ours = self
             .term
             .as_ref()
-            .is_some_and(|term| (&term.uid, term.transitions) == (&record.uid, record.transitions));
+            .is_some_and(|term| term.uid == record.uid && term.transitions == record.transitions);
         ours && record.holder == self.identity
     }
 
     /// Returns how long an unchanged record prevents a take-over: the duration in the record, but
     /// at least the duration that this process is configured with.
     fn takeover_delay(&self, record: &Record) -> Duration {
-        record
-            .duration
-            .clamp(self.timing.duration, self.timing.duration.max(LONGEST))
+        record.duration.clamp(
+            self.timing.duration,
+            self.timing.duration.max(MAX_LEASE_DURATION),
+        )
     }
 
     fn lose(&mut self, lost: Lost) {

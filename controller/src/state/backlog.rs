@@ -21,12 +21,18 @@ pub(crate) struct Turn {
     pub first: IpAddr,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    turn: Turn,
+    /// Whether the address is the first of its handle.
+    starts_handle: bool,
+}
+
 /// The waiting addresses, each as block and ordinal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Backlog {
     queue: OrdSet<(Turn, IpNet, u16)>,
-    /// The turn of each address, and whether the address is the first of its handle.
-    by_block: SharedMap<IpNet, BTreeMap<u16, (Turn, bool)>>,
+    by_block: SharedMap<IpNet, BTreeMap<u16, Waiting>>,
     handles: usize,
     /// Time at which the rate limit allows the next releases.
     pub opens: Time,
@@ -57,7 +63,13 @@ impl Backlog {
     pub fn insert(&mut self, block: IpNet, ordinal: u16, turn: Turn, starts_handle: bool) {
         self.remove(block, ordinal);
         let addresses = self.by_block.entry(block).or_default();
-        addresses.insert(ordinal, (turn, starts_handle));
+        addresses.insert(
+            ordinal,
+            Waiting {
+                turn,
+                starts_handle,
+            },
+        );
         self.handles += usize::from(starts_handle);
         self.queue.insert((turn, block, ordinal));
     }
@@ -65,19 +77,17 @@ impl Backlog {
     /// Removes an address.
     pub fn remove(&mut self, block: IpNet, ordinal: u16) {
         let addresses = self.by_block.get_mut(&block);
-        if let Some((turn, starts_handle)) =
-            addresses.and_then(|addresses| addresses.remove(&ordinal))
-        {
-            self.queue.remove(&(turn, block, ordinal));
-            self.handles -= usize::from(starts_handle);
+        if let Some(waiting) = addresses.and_then(|addresses| addresses.remove(&ordinal)) {
+            self.queue.remove(&(waiting.turn, block, ordinal));
+            self.handles -= usize::from(waiting.starts_handle);
         }
     }
 
     /// Removes all addresses of a block.
     pub fn remove_block(&mut self, block: IpNet) {
-        for (ordinal, (turn, starts_handle)) in self.by_block.remove(&block).unwrap_or_default() {
-            self.queue.remove(&(turn, block, ordinal));
-            self.handles -= usize::from(starts_handle);
+        for (ordinal, waiting) in self.by_block.remove(&block).unwrap_or_default() {
+            self.queue.remove(&(waiting.turn, block, ordinal));
+            self.handles -= usize::from(waiting.starts_handle);
         }
     }
 }

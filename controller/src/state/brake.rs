@@ -52,11 +52,11 @@ impl Counted {
     /// Returns the share of the allocations that would be released, including those released within
     /// the window.
     pub fn share(&self) -> f64 {
-        let of = self.total + self.released;
-        if of == 0 {
+        let allocations = self.total + self.released;
+        if allocations == 0 {
             0.0
         } else {
-            (self.due + self.released) as f64 / of as f64
+            (self.due + self.released) as f64 / allocations as f64
         }
     }
 }

@@ -84,24 +84,24 @@ pub enum TimerKey {
 #[derive(Clone, Debug, Default)]
 pub struct Timers {
     by_time: OrdSet<(Time, TimerKey)>,
-    of: SharedMap<TimerKey, Time>,
+    by_key: SharedMap<TimerKey, Time>,
 }
 
 impl Timers {
     /// Sets the timer of `subject` to `at`, unless an earlier time is set already.
     pub fn lower(&mut self, subject: TimerKey, at: Time) {
-        match self.of.get(&subject) {
+        match self.by_key.get(&subject) {
             Some(before) if *before <= at => return,
             Some(before) => drop(self.by_time.remove(&(*before, subject))),
             None => {}
         }
-        self.of.insert(subject, at);
+        self.by_key.insert(subject, at);
         self.by_time.insert((at, subject));
     }
 
     /// Removes the timer of `subject`.
     pub fn clear(&mut self, subject: TimerKey) {
-        if let Some(at) = self.of.remove(&subject) {
+        if let Some(at) = self.by_key.remove(&subject) {
             self.by_time.remove(&(at, subject));
         }
     }
@@ -260,12 +260,14 @@ impl Ledger {
         let known = entries
             .get(&slot.ordinal)
             .filter(|e| e.seq == slot.seq && e.entry == slot.entry);
-        let again = |e: &LeakEntry| {
-            leak == Leak::PodRecreated && (e.leak, e.recreated) != (leak, recreated)
+        let has_new_pod = |e: &LeakEntry| {
+            leak == Leak::PodRecreated && (e.leak != leak || e.recreated != recreated)
         };
-        let (since, held) = known.map_or((now, None), |e| {
-            (if again(e) { now } else { e.since }, e.held)
-        });
+        let since = match known {
+            Some(known) if !has_new_pod(known) => known.since,
+            _ => now,
+        };
+        let held = known.and_then(|known| known.held);
         entries.insert(
             slot.ordinal,
             LeakEntry {
@@ -283,7 +285,10 @@ impl Ledger {
 
     /// Returns the time since the last pass that was planned, if a gate has been closed in between.
     pub(crate) fn unobserved(&self, now: Time) -> Option<TimeDelta> {
-        Some(now - self.observed.filter(|_| self.interrupted)?)
+        if !self.interrupted {
+            return None;
+        }
+        Some(now - self.observed?)
     }
 
     /// Extends every wait by the time behind a closed gate, which is not observation. The waits do
@@ -294,15 +299,18 @@ impl Ledger {
         };
         self.tally = Tally::default();
         for (_, entries) in self.leaks.iter_mut() {
-            entries.values_mut().for_each(|entry| entry.since += gap);
+            for entry in entries.values_mut() {
+                entry.since += gap;
+            }
         }
         let later = |(cidr, empty): (&IpNet, &EmptyBlock)| {
             let since = empty.since + gap;
             (*cidr, EmptyBlock { since, ..*empty })
         };
         self.empties = self.empties.iter().map(later).collect();
-        let patient = self.departures.patient.values_mut();
-        patient.for_each(|since| *since += gap);
+        for since in self.departures.patient.values_mut() {
+            *since += gap;
+        }
     }
 
     /// Returns the recorded leak of an address, if any.
@@ -333,9 +341,9 @@ impl Ledger {
 
     /// Forgets the leaks of a block except those with the ordinals `still`, which must be sorted.
     pub fn keep_leaks(&mut self, block: IpNet, still: &[u16]) {
-        self.keep_shown_of(block, |shown| {
-            !matches!(shown,
-            PreviewedAction::Address(o) if still.binary_search(o).is_err())
+        self.keep_shown_of(block, |shown| match shown {
+            PreviewedAction::Address(ordinal) => still.binary_search(ordinal).is_ok(),
+            PreviewedAction::Collection | PreviewedAction::Block(_) => true,
         });
         if let Some(entries) = self.leaks.get_mut(&block) {
             self.tally.outdate(block);
@@ -414,12 +422,12 @@ impl Ledger {
         } else {
             acts.get(&target).map_or(0, |before| before.failures) + 1
         };
-        let until = now
-            + if worked {
-                SETTLE
-            } else {
-                retry_after(failures)
-            };
+        let pause = if worked {
+            SETTLE
+        } else {
+            retry_after(failures)
+        };
+        let until = now + pause;
         acts.insert(
             target,
             Acted {
@@ -447,7 +455,7 @@ impl Ledger {
 
     /// Returns whether audit mode has reported an action at this sequence number.
     pub fn was_shown(&self, block: IpNet, what: &PreviewedAction, seq: i64) -> bool {
-        self.shown.get(&block).and_then(|of| of.get(what)) == Some(&seq)
+        self.shown.get(&block).and_then(|shown| shown.get(what)) == Some(&seq)
     }
 
     /// Returns the number of reported actions that are recorded.
@@ -479,9 +487,9 @@ impl Ledger {
     }
 
     fn keep_shown_of(&mut self, block: IpNet, keep: impl Fn(&PreviewedAction) -> bool) {
-        if let Some(of) = self.shown.get_mut(&block) {
-            of.retain(|shown, _| keep(shown));
-            if of.is_empty() {
+        if let Some(actions) = self.shown.get_mut(&block) {
+            actions.retain(|shown, _| keep(shown));
+            if actions.is_empty() {
                 self.shown.remove(&block);
             }
         }

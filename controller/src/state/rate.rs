@@ -30,19 +30,26 @@ impl Rate {
     /// one second. Otherwise a mass release would need a block write and a recheck for every few
     /// addresses.
     pub(crate) fn batch(&self, addresses: usize) -> i64 {
-        (addresses as u64)
+        let tokens = (addresses as u64)
             .min(self.per_second)
             .min(self.burst)
-            .max(1) as i64
-            * TOKEN
+            .max(1);
+        tokens as i64 * TOKEN
     }
 }
 
 /// A token bucket. A handle takes all its tokens at once, so the level may become negative.
 #[derive(Clone, Debug, Default)]
 pub struct Bucket {
-    /// Thousandths of tokens, and the time of that level.
-    level: Option<(i64, Time)>,
+    level: Option<Level>,
+}
+
+/// The content of a bucket at one time.
+#[derive(Clone, Copy, Debug)]
+struct Level {
+    /// Thousandths of tokens.
+    amount: i64,
+    at: Time,
 }
 
 /// Level of one token.
@@ -54,28 +61,31 @@ impl Bucket {
         let full = rate.burst as i64 * TOKEN;
         let level = match self.level {
             None => full,
-            Some((level, at)) => {
-                let new = (now - at)
-                    .num_milliseconds()
-                    .max(0)
-                    .saturating_mul(rate.per_second as i64);
-                level.saturating_add(new).min(full)
+            Some(Level { amount, at }) => {
+                let elapsed = (now - at).num_milliseconds().max(0);
+                let added = elapsed.saturating_mul(rate.per_second as i64);
+                amount.saturating_add(added).min(full)
             }
         };
-        self.level = Some((level, now));
+        self.set(level, now);
         level
     }
 
     /// Sets the level.
     pub(crate) fn set(&mut self, level: i64, now: Time) {
-        self.level = Some((level, now));
+        self.level = Some(Level {
+            amount: level,
+            at: now,
+        });
     }
 
     /// Returns the time at which the level reaches `wanted`.
     pub(crate) fn next(&self, rate: &Rate, wanted: i64) -> Time {
-        let (level, at) = self.level.unwrap_or((0, Time::MIN_UTC));
-        at + TimeDelta::milliseconds(
-            ((wanted - level).max(0) as u64).div_ceil(rate.per_second.max(1)) as i64,
-        )
+        let Level { amount, at } = self.level.unwrap_or(Level {
+            amount: 0,
+            at: Time::MIN_UTC,
+        });
+        let missing = (wanted - amount).max(0) as u64;
+        at + TimeDelta::milliseconds(missing.div_ceil(rate.per_second.max(1)) as i64)
     }
 }

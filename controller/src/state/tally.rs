@@ -24,8 +24,15 @@ pub(crate) struct Tally {
     outdated: OrdSet<IpNet>,
     /// Times at which a count changes although its block does not.
     expiry: Timers,
-    /// What all counts depend on: the grace periods, and the other names of existing nodes.
-    basis: Option<(GracePeriods, HashSet<Box<str>>)>,
+    basis: Option<Basis>,
+}
+
+/// What all counts depend on.
+#[derive(Clone)]
+struct Basis {
+    limits: GracePeriods,
+    /// Other names of existing nodes.
+    aliases: HashSet<Box<str>>,
 }
 
 /// A tally follows from the view and the rest of the ledger, so it tells no two ledgers apart.
@@ -56,9 +63,12 @@ impl Tally {
         now: Time,
     ) -> Option<Vec<IpNet>> {
         let basis = self.basis.as_ref();
-        if basis.is_none_or(|basis| basis.0 != limits || basis.1 != *aliases) {
+        if basis.is_none_or(|basis| basis.limits != limits || basis.aliases != *aliases) {
             *self = Self {
-                basis: Some((limits, aliases.clone())),
+                basis: Some(Basis {
+                    limits,
+                    aliases: aliases.clone(),
+                }),
                 ..Self::default()
             };
             return None;

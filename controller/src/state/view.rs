@@ -1,6 +1,7 @@
 //! The only cache of cluster state. [`View::apply`] is its only writer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipam::audit::{AuditSnapshot, Finding};
 use ipam::capacity::{RoomCache, Survey};
@@ -50,6 +51,17 @@ pub enum NotReady {
     /// The operator's own pod was not found in the cluster.
     #[error("{0}: the operator may be connected to the wrong cluster")]
     SelfCheck(String),
+}
+
+/// Why the operator does not find itself in the cluster.
+#[derive(Debug, thiserror::Error)]
+enum SelfCheckError {
+    #[error("the operator's own pod {pod} was not found")]
+    PodMissing { pod: String },
+    #[error("the node of the operator's own pod {pod} was not found")]
+    NodeMissing { pod: String },
+    #[error("the operator's own address {ip} is in block {block}, but not in use there")]
+    AddressNotInUse { ip: IpAddr, block: IpNet },
 }
 
 /// A condition that must hold before the operator decides anything.
@@ -182,12 +194,12 @@ impl View {
     pub fn apply(&mut self, update: &Update) {
         self.review.apply(update);
         match update {
-            Update::Block(RowEvent::Synced) => self.full(ResourceKind::Block),
-            Update::Affinity(RowEvent::Synced) => self.full(ResourceKind::Affinity),
-            Update::Pool(RowEvent::Synced) => self.full(ResourceKind::Pool),
-            Update::Reservation(RowEvent::Synced) => self.full(ResourceKind::Reservation),
-            Update::Config(Ok(RowEvent::Synced)) => self.full(ResourceKind::Config),
-            Update::Cluster(Ok(RowEvent::Synced)) => self.full(ResourceKind::Cluster),
+            Update::Block(RowEvent::Synced) => self.mark_synced(ResourceKind::Block),
+            Update::Affinity(RowEvent::Synced) => self.mark_synced(ResourceKind::Affinity),
+            Update::Pool(RowEvent::Synced) => self.mark_synced(ResourceKind::Pool),
+            Update::Reservation(RowEvent::Synced) => self.mark_synced(ResourceKind::Reservation),
+            Update::Config(Ok(RowEvent::Synced)) => self.mark_synced(ResourceKind::Config),
+            Update::Cluster(Ok(RowEvent::Synced)) => self.mark_synced(ResourceKind::Cluster),
             Update::Sync(watched, sync) => self.set_sync(*watched, sync.clone()),
             Update::OtherGroup(group) => self.other_group = *group,
             Update::Config(config) => {
@@ -207,39 +219,7 @@ impl View {
                 self.cache.mark_all();
             }
             Update::Pool(event) => {
-                let before: Vec<_> = self.pools().map(|row| row.value.cidr.clone()).collect();
-                match event {
-                    RowEvent::Put(row) => {
-                        // The opt-out of the pool may now cover other blocks.
-                        if row
-                            .value
-                            .cidr
-                            .as_ref()
-                            .is_ok_and(|cidr| self.annotated.put_pool(&row.key, *cidr))
-                        {
-                            self.cache.mark_all();
-                        }
-                        self.pools.insert(row.key.clone(), row.clone());
-                    }
-                    RowEvent::Gone(name) => drop(self.pools.remove(name)),
-                    RowEvent::Synced => {}
-                }
-                // A node keeps its last block only while a pool contains the block.
-                if !self.pools().map(|row| &row.value.cidr).eq(&before) {
-                    self.cache.mark_all();
-                }
-                // The last CIDR of a deleted pool is kept while the pool has blocks: the
-                // configuration may opt the pool out.
-                let Self {
-                    pools,
-                    cache,
-                    annotated,
-                    ..
-                } = self;
-                annotated.keep_pools(|name, cidr| {
-                    pools.contains_key(name)
-                        || cache.blocks().any(|(_, block)| cidr.contains(&block.cidr))
-                });
+                self.apply_pool(event);
                 update.apply(&mut self.cache);
             }
             Update::Block(event) => {
@@ -250,7 +230,9 @@ impl View {
                 self.room.apply_reservation(event);
                 update.apply(&mut self.cache);
             }
-            Update::OptOut(watched, name, says) => self.opt_out(*watched, name, says.clone()),
+            Update::OptOut(watched, name, opt_out) => {
+                self.apply_opt_out(*watched, name, opt_out.clone())
+            }
             Update::Node(name, facts) => {
                 if matches!(facts, Lookup::Seen(_)) {
                     self.left_opted_out.remove(name);
@@ -261,24 +243,58 @@ impl View {
         }
     }
 
-    fn opt_out(&mut self, watched: ResourceKind, name: &str, says: Option<OptOut>) {
-        if self.annotated.of(watched, name) == says.as_ref() {
+    fn apply_pool(&mut self, event: &RowEvent<PoolKind>) {
+        let before: Vec<_> = self.pools().map(|row| row.value.cidr.clone()).collect();
+        match event {
+            RowEvent::Put(row) => {
+                // The opt-out of the pool may now cover other blocks.
+                if let Ok(cidr) = &row.value.cidr
+                    && self.annotated.put_pool(&row.key, *cidr)
+                {
+                    self.cache.mark_all();
+                }
+                self.pools.insert(row.key.clone(), row.clone());
+            }
+            RowEvent::Gone(name) => drop(self.pools.remove(name)),
+            RowEvent::Synced => {}
+        }
+        // A node keeps its last block only while a pool contains the block.
+        if !self.pools().map(|row| &row.value.cidr).eq(&before) {
+            self.cache.mark_all();
+        }
+        // The last CIDR of a deleted pool is kept while the pool has blocks: the configuration may
+        // opt the pool out.
+        self.annotated.keep_pools(|name, cidr| {
+            self.pools.contains_key(name)
+                || self
+                    .cache
+                    .blocks()
+                    .any(|(_, block)| cidr.contains(&block.cidr))
+        });
+    }
+
+    fn apply_opt_out(&mut self, watched: ResourceKind, name: &str, opt_out: Option<OptOut>) {
+        if self.annotated.of(watched, name) == opt_out.as_ref() {
             return;
         }
-        let said = self
+        let was_opted_out = self
             .annotated
             .get(OptOutKind::Node, name)
             .is_some_and(OptOut::holds);
         // The annotation disappears with the node, but the addresses of an opted-out node must
         // still wait for the grace period. Nodes may disappear while their list is not synced, when
         // the absence of a node proves nothing yet.
-        if watched == ResourceKind::Node && says.is_none() && said && !self.cache.has_node(name) {
+        if watched == ResourceKind::Node
+            && opt_out.is_none()
+            && was_opted_out
+            && !self.cache.has_node(name)
+        {
             let cache = &self.cache;
             self.left_opted_out
                 .retain(|left| cache.node_id(left).is_some());
             self.left_opted_out.insert(name.into());
         }
-        self.annotated.put(watched, name, says);
+        self.annotated.put(watched, name, opt_out);
         self.cache.mark_all();
     }
 
@@ -324,14 +340,17 @@ impl View {
     /// of them is missing or cannot be decoded.
     pub(crate) fn survey(&self, now: Time) -> Option<Survey> {
         let holds = &self.cache.holds;
-        if holds.unknown_pools || holds.all_blocks || !self.live && self.pools.is_empty() {
+        if holds.unknown_pools || holds.all_blocks || (!self.live && self.pools.is_empty()) {
             return None;
         }
         self.at(Gate::Synced).ok()?;
         let pools = self.pools().cloned().collect();
         let config = self.ipam_config().ok()?;
         let takes_over = self.capabilities.has(Feature::EmptyBlockTakeOver);
-        Some((self.room).survey(&self.cache, pools, config, takes_over, now))
+        Some(
+            self.room
+                .survey(&self.cache, pools, config, takes_over, now),
+        )
     }
 
     /// Returns the sync state of a kind, or `None` if nothing is known yet.
@@ -363,7 +382,7 @@ impl View {
             .map(|c| c.guid.as_str())
     }
 
-    fn full(&mut self, watched: ResourceKind) {
+    fn mark_synced(&mut self, watched: ResourceKind) {
         self.set_sync(watched, SyncState::Full);
     }
 
@@ -422,38 +441,8 @@ impl View {
             Gate::ApiGroupStable => self
                 .other_group
                 .map_or(Ok(()), |group| Err(NotReady::OtherGroup(group))),
-            Gate::Synced => {
-                let served = |w: &ResourceKind| self.sync.get(w) != Some(&SyncState::NotServed);
-                if self.live && !self.sync.is_empty() && !IPAM.iter().any(served) {
-                    return Err(NotReady::NotSynced(
-                        "the API server serves no IPAM objects of Calico: Calico is not installed or \
-                         keeps its data in etcd, so the operator can release nothing".into(),
-                    ));
-                }
-                let lacking: Vec<String> = self
-                    .required()
-                    .iter()
-                    .filter_map(|w| self.lacks(*w))
-                    .collect();
-                if lacking.is_empty() {
-                    Ok(())
-                } else {
-                    Err(NotReady::NotSynced(lacking.join(", ")))
-                }
-            }
-            Gate::ClusterMatches => match self.guid() {
-                Some(found) if !self.cluster_guid.is_empty() && found != self.cluster_guid => {
-                    Err(NotReady::WrongCluster {
-                        found: found.into(),
-                        wanted: self.cluster_guid.clone(),
-                    })
-                }
-                None if !self.cluster_guid.is_empty() => Err(NotReady::WrongCluster {
-                    found: "unknown".into(),
-                    wanted: self.cluster_guid.clone(),
-                }),
-                _ => Ok(()),
-            },
+            Gate::Synced => self.check_synced(),
+            Gate::ClusterMatches => self.check_guid(),
             Gate::DatastoreReady => match &self.cluster {
                 Some(Err(e)) => Err(NotReady::ClusterUnclear(e.clone())),
                 None if self.live => Err(NotReady::NoClusterInformation),
@@ -465,13 +454,47 @@ impl View {
                 _ => Ok(()),
             },
             Gate::IpamConfigValid => self.ipam_config().map(drop),
-            Gate::SelfCheck => self.self_check().map_err(NotReady::SelfCheck),
+            Gate::SelfCheck => self
+                .self_check()
+                .map_err(|e| NotReady::SelfCheck(e.to_string())),
         }
+    }
+
+    fn check_synced(&self) -> Result<(), NotReady> {
+        let served = |kind: &ResourceKind| self.sync.get(kind) != Some(&SyncState::NotServed);
+        if self.live && !self.sync.is_empty() && !IPAM.iter().any(served) {
+            return Err(NotReady::NotSynced(
+                "the API server serves no IPAM objects of Calico: Calico is not installed or \
+                 keeps its data in etcd, so the operator can release nothing"
+                    .into(),
+            ));
+        }
+        let lacking: Vec<String> = self
+            .required()
+            .iter()
+            .filter_map(|kind| self.lacks(*kind))
+            .collect();
+        if lacking.is_empty() {
+            Ok(())
+        } else {
+            Err(NotReady::NotSynced(lacking.join(", ")))
+        }
+    }
+
+    fn check_guid(&self) -> Result<(), NotReady> {
+        let wanted = self.cluster_guid.as_str();
+        if wanted.is_empty() || self.guid() == Some(wanted) {
+            return Ok(());
+        }
+        Err(NotReady::WrongCluster {
+            found: self.guid().unwrap_or("unknown").into(),
+            wanted: wanted.into(),
+        })
     }
 
     /// Checks that the operator's own pod and its node exist, and that each address of the pod that
     /// lies in a block is in use there. This detects a connection to the wrong cluster.
-    fn self_check(&self) -> Result<(), String> {
+    fn self_check(&self) -> Result<(), SelfCheckError> {
         let Some(me) = &self.me else { return Ok(()) };
         let pod = format!("{}/{}", me.namespace, me.name);
         let found = self
@@ -479,35 +502,30 @@ impl View {
             .pod_id(&me.namespace, &me.name)
             .map(|id| self.cache.pod(id));
         let Some(Lookup::Seen(facts)) = found else {
-            return Err(format!("the operator's own pod {pod} was not found"));
+            return Err(SelfCheckError::PodMissing { pod });
         };
-        let node = facts
+        let node_exists = facts
             .node
-            .filter(|n| matches!(self.cache.node(*n), Lookup::Seen(())));
-        if node.is_none() {
-            return Err(format!(
-                "the node of the operator's own pod {pod} was not found"
-            ));
+            .is_some_and(|node| self.cache.node(node) == Lookup::Seen(()));
+        if !node_exists {
+            return Err(SelfCheckError::NodeMissing { pod });
         }
-        for ip in facts.ips.iter().filter(|_| !facts.host_network) {
-            let Some((_, block)) = self.cache.blocks_with(*ip).next() else {
+        if facts.host_network {
+            return Ok(());
+        }
+        for &ip in &facts.ips {
+            let Some((_, block)) = self.cache.blocks_with(ip).next() else {
                 continue;
             };
-            let in_use = |block, slot| {
-                matches!(
-                    judge(&self.cache.allocation(block, slot), &self.cache),
-                    Verdict::InUse(_)
-                )
-            };
-            if !self
-                .cache
-                .allocations_at(*ip)
-                .any(|(_, block, slot)| in_use(block, slot))
-            {
-                return Err(format!(
-                    "the operator's own address {ip} is in block {}, but not in use there",
-                    block.cidr
-                ));
+            let is_in_use = self.cache.allocations_at(ip).any(|(_, block, slot)| {
+                let verdict = judge(&self.cache.allocation(block, slot), &self.cache);
+                matches!(verdict, Verdict::InUse(_))
+            });
+            if !is_in_use {
+                return Err(SelfCheckError::AddressNotInUse {
+                    ip,
+                    block: block.cidr,
+                });
             }
         }
         Ok(())
