@@ -13,7 +13,7 @@ use ipam_accounting::inventory::Quarantine;
 use serde_json::Value;
 
 use crate::names::cidr_of_name;
-use crate::wire::FieldError;
+use crate::wire::{FieldError, field_error};
 
 /// An object that cannot be decoded, with the fields that could be read.
 #[derive(Clone, Debug)]
@@ -193,7 +193,7 @@ mod tests {
 
     fn quarantined(kind: &str, spec: Value, rows: Option<&[Row<HandleKind>]>) -> Quarantine {
         let object = json!({"metadata": {"name": "o"}, "spec": spec});
-        let error = FieldError::new("spec", "is wrong");
+        let error = field_error("spec", "is wrong");
         holds([&QuarantinedObject::new(kind, &object, &error)], rows)
     }
 

@@ -129,22 +129,6 @@ impl Capabilities {
         }
     }
 
-    /// Adds what the OpenAPI v3 document of an API group says.
-    pub(crate) fn with_schemas(mut self, group: ApiGroup, document: &Value) -> Self {
-        let schemas = document["components"]["schemas"].as_object();
-        for feature in Feature::ALL {
-            let (kind, field) = feature.field(group);
-            let fields = schemas
-                .into_iter()
-                .flat_map(|schemas| schemas.values())
-                .find(|schema| schema["x-kubernetes-group-version-kind"][0]["kind"] == kind)
-                .and_then(|schema| schema["properties"]["spec"]["properties"].as_object());
-            self.served
-                .extend(fields.map(|fields| (*feature, fields.contains_key(field))));
-        }
-        self
-    }
-
     /// Returns the release of Calico, or `None` if the cluster does not name one.
     pub fn release(&self) -> Option<CalicoRelease> {
         self.release
@@ -219,6 +203,27 @@ impl Capabilities {
     }
 }
 
+/// Adds what the OpenAPI v3 document of an API group says.
+pub(crate) fn with_schemas(
+    mut known: Capabilities,
+    group: ApiGroup,
+    document: &Value,
+) -> Capabilities {
+    let schemas = document["components"]["schemas"].as_object();
+    for feature in Feature::ALL {
+        let (kind, field) = feature.field(group);
+        let fields = schemas
+            .into_iter()
+            .flat_map(|schemas| schemas.values())
+            .find(|schema| schema["x-kubernetes-group-version-kind"][0]["kind"] == kind)
+            .and_then(|schema| schema["properties"]["spec"]["properties"].as_object());
+        known
+            .served
+            .extend(fields.map(|fields| (*feature, fields.contains_key(field))));
+    }
+    known
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -262,7 +267,7 @@ mod tests {
             "a": schema("IPAMBlock", json!({"cidr": {}})),
             "b": schema("IPAMConfig", json!({"kubeVirtVMAddressPersistence": {}})),
         }}});
-        let with = |version| Capabilities::new(version, "").with_schemas(ApiGroup::V1, &document);
+        let with = |version| with_schemas(Capabilities::new(version, ""), ApiGroup::V1, &document);
         let (yes, no) = (Some(true), Some(false));
         assert_eq!(known(&with("")), [None, no, yes, no]);
         assert_eq!(known(&with("v3.33.0")), [yes, yes, yes, no]);

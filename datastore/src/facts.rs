@@ -344,28 +344,7 @@ impl CoreObject {
     /// annotation that reports the network as removed may be a late write for an older sandbox, so
     /// the pod counts as finished only if no container is running either.
     fn finished_from(&self) -> Option<DateTime<Utc>> {
-        self.deleted_until().filter(|_| !self.runs())
-    }
-
-    /// Returns the time by which a pod should be gone that is being deleted, and whose network has
-    /// been removed.
-    pub(crate) fn deleted_until(&self) -> Option<DateTime<Utc>> {
-        let deleted =
-            DateTime::parse_from_rfc3339(text(&self.metadata.as_ref()?.deletion_timestamp)?)
-                .ok()?;
-        (self.lacks_network()).then(|| deleted.to_utc().checked_add_signed(AFTER_DELETION))?
-    }
-
-    /// Returns whether the annotations of a pod say that its network has been removed.
-    pub(crate) fn lacks_network(&self) -> bool {
-        // All annotations must be empty: one that still names an address may be the newer one.
-        let names_none = [POD_IP, POD_IPS, AWS_IPS]
-            .into_iter()
-            .all(|key| self.annotation(key).is_none_or(str::is_empty));
-        names_none
-            && [POD_IP, AWS_IPS]
-                .into_iter()
-                .any(|key| self.annotation(key) == Some(""))
+        deleted_until(self).filter(|_| !self.runs())
     }
 
     /// Returns whether the kubelet tries to set up a sandbox for a pod with these facts: the status
@@ -475,18 +454,6 @@ impl CoreObject {
         OptOut::of(|key| self.annotation(key).map(str::to_owned))
     }
 
-    /// Returns the keys that look like an opt-out, but have no effect.
-    pub(crate) fn stray_keys(&self, can_opt_out: bool) -> Vec<StrayKey> {
-        let metadata = self.metadata.as_ref();
-        let labels = metadata.iter().flat_map(|m| &m.labels);
-        let annotations = metadata.iter().flat_map(|m| &m.annotations);
-        StrayKey::among(
-            can_opt_out,
-            labels.flat_map(BTreeMap::keys),
-            annotations.flat_map(BTreeMap::keys),
-        )
-    }
-
     /// Extracts the facts of a VM instance.
     pub fn vmi(&self) -> VmiFacts {
         VmiFacts {
@@ -515,6 +482,38 @@ impl CoreObject {
         let owners = self.metadata.iter().flat_map(|m| m.owner_references.iter());
         owners.flatten().any(|o| o.kind.as_deref() == Some(kind))
     }
+}
+
+/// Returns the time by which a pod should be gone that is being deleted, and whose network has
+/// been removed.
+pub(crate) fn deleted_until(pod: &CoreObject) -> Option<DateTime<Utc>> {
+    let deleted =
+        DateTime::parse_from_rfc3339(text(&pod.metadata.as_ref()?.deletion_timestamp)?).ok()?;
+    lacks_network(pod).then(|| deleted.to_utc().checked_add_signed(AFTER_DELETION))?
+}
+
+/// Returns whether the annotations of a pod say that its network has been removed.
+pub(crate) fn lacks_network(pod: &CoreObject) -> bool {
+    // All annotations must be empty: one that still names an address may be the newer one.
+    let names_none = [POD_IP, POD_IPS, AWS_IPS]
+        .into_iter()
+        .all(|key| pod.annotation(key).is_none_or(str::is_empty));
+    names_none
+        && [POD_IP, AWS_IPS]
+            .into_iter()
+            .any(|key| pod.annotation(key) == Some(""))
+}
+
+/// Returns the keys that look like an opt-out, but have no effect.
+pub(crate) fn stray_keys_of_object(object: &CoreObject, can_opt_out: bool) -> Vec<StrayKey> {
+    let metadata = object.metadata.as_ref();
+    let labels = metadata.iter().flat_map(|m| &m.labels);
+    let annotations = metadata.iter().flat_map(|m| &m.annotations);
+    StrayKey::among(
+        can_opt_out,
+        labels.flat_map(BTreeMap::keys),
+        annotations.flat_map(BTreeMap::keys),
+    )
 }
 
 /// Parses an address or a CIDR. Of a CIDR the address is taken: `10.0.0.9/24` yields 10.0.0.9. An

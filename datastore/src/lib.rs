@@ -56,6 +56,7 @@ pub mod program;
 pub mod pseudonyms;
 pub mod release_rules;
 pub mod requests;
+mod resources;
 mod services;
 pub mod text;
 pub mod update;

@@ -15,13 +15,15 @@ pub(crate) enum Readiness {
     /// There is no cluster information.
     #[default]
     Missing,
+    /// The datastore may be used.
     Ready,
+    /// The datastore is locked.
     Locked,
 }
 
 impl Readiness {
     /// Reads a cluster information. Calico ignores objects of another name than `default`.
-    pub(crate) fn of(object: &Value) -> Self {
+    pub(crate) fn read(object: &Value) -> Self {
         match object["spec"]["datastoreReady"].as_bool() {
             _ if object["metadata"]["name"] != "default" => Self::Missing,
             Some(false) => Self::Locked,
@@ -47,20 +49,21 @@ pub enum Migration {
 }
 
 impl Migration {
-    pub(crate) fn of(v1: Readiness, v3: Readiness) -> Self {
-        match (v1, v3) {
-            (Readiness::Ready, Readiness::Ready) => Self::BothReady,
-            (Readiness::Ready, _) | (_, Readiness::Missing) => Self::NotStarted,
-            (_, Readiness::Locked) => Self::BothLocked,
-            (_, Readiness::Ready) => Self::Finished,
-        }
-    }
-
     /// Returns the API group whose objects count.
     pub fn group(self) -> ApiGroup {
         match self {
             Self::NotStarted | Self::BothReady | Self::Unknown => ApiGroup::V1,
             Self::BothLocked | Self::Finished => ApiGroup::V3,
         }
+    }
+}
+
+/// Returns the state that the cluster information of the two groups shows.
+pub(crate) fn migration_state(v1: Readiness, v3: Readiness) -> Migration {
+    match (v1, v3) {
+        (Readiness::Ready, Readiness::Ready) => Migration::BothReady,
+        (Readiness::Ready, _) | (_, Readiness::Missing) => Migration::NotStarted,
+        (_, Readiness::Locked) => Migration::BothLocked,
+        (_, Readiness::Ready) => Migration::Finished,
     }
 }

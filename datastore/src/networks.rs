@@ -95,7 +95,7 @@ impl NetworkConfig {
 
 impl Networks {
     /// Extracts what one object says. Returns `None` for an object of another kind or purpose.
-    pub(crate) fn from_object(object: &Map<String, Value>) -> Option<Self> {
+    pub fn from_object(object: &Map<String, Value>) -> Option<Self> {
         let field = |name: &str| object.get(name).unwrap_or(&Value::Null);
         let metadata = field("metadata");
         let name = metadata["name"].as_str()?;
@@ -123,13 +123,13 @@ impl Networks {
     }
 
     /// Adds what further objects say.
-    pub(crate) fn merge(&mut self, more: Self) {
+    pub fn merge(&mut self, more: Self) {
         self.configs.extend(more.configs);
         self.unread.extend(more.unread);
     }
 
     /// Returns the objects for a dump.
-    pub(crate) fn to_objects(&self) -> Vec<Value> {
+    pub fn to_objects(&self) -> Vec<Value> {
         let mut objects = Vec::from_iter(self.configs.iter().map(NetworkConfig::to_object));
         if !self.unread.is_empty() {
             let kinds = Vec::from_iter(self.unread.iter().map(String::as_str)).join(",");

@@ -15,7 +15,7 @@ use crate::facts::{
 };
 use crate::group::ApiGroup;
 use crate::networks::{ATTACHMENT, CONFIG_MAP, only_addresses};
-use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey};
+use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey, stray_keys_of_pool};
 use crate::requests::KEYS as REQUESTS;
 use crate::wire::{MANAGED_BY, V3_METADATA, Wire, decode, encode, is_of_tigera_operator};
 use crate::workloads::{POD_TEMPLATE, TEMPLATE_HASH};
@@ -169,7 +169,7 @@ impl Pseudonyms {
     /// example, an annotation may contain the whole object as a user has written it.
     fn settings(&self, object: Map<String, Value>) -> Value {
         let opt_out = OptOut::read(&object);
-        let stray = StrayKey::of_pool(&object);
+        let stray = stray_keys_of_pool(&object);
         let mut object = Value::Object(object);
         let is_managed = is_of_tigera_operator(&object["metadata"]);
         let hidden = object["metadata"]["annotations"][V3_METADATA].as_str();

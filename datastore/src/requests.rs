@@ -154,20 +154,30 @@ pub struct PodRequests {
     chosen_families: BTreeMap<String, [bool; 2]>,
     /// Names of pods, each followed by [`END`]. A list would take three times the memory.
     groups: BTreeMap<PodGroup, String>,
-    pub(crate) templates: BTreeSet<Template>,
+    templates: BTreeSet<Template>,
     pub(crate) networks: Networks,
-    pub(crate) has_undecodable_namespace: bool,
+    has_undecodable_namespace: bool,
 }
 
 /// A character that no valid name contains.
 const END: char = '\0';
 
-/// What is kept of a pod or namespace.
+/// What is kept of an object that may request pools or addresses.
 #[derive(Debug)]
 pub(crate) enum Requester {
+    /// A namespace, with its annotations.
     Namespace(RequestAnnotations),
+    /// A namespace whose annotations are unknown.
+    UndecodableNamespace,
+    /// CNI configurations.
+    Networks(Networks),
+    /// The template of a workload.
+    Template(Template),
+    /// A pod that has or needs a sandbox.
     Pod {
+        /// What it shares with similar pods.
         group: PodGroup,
+        /// Whether it waits for an address.
         waits: bool,
         /// The families that the pod has got without naming its addresses.
         served: Option<[bool; 2]>,
@@ -175,10 +185,12 @@ pub(crate) enum Requester {
 }
 
 impl Requester {
+    /// Reads a namespace.
     pub(crate) fn of_namespace(namespace: &CoreObject) -> Self {
         Self::Namespace(RequestAnnotations::of(namespace))
     }
 
+    /// Reads a pod; `None` if it neither has nor needs a sandbox.
     pub(crate) fn of_pod(pod: &CoreObject, facts: &PodFacts<String>) -> Option<Self> {
         if !facts.vouches() {
             return None;
@@ -207,54 +219,6 @@ fn add_families(all: &mut BTreeMap<String, [bool; 2]>, namespace: String, [v4, v
 }
 
 impl PodRequests {
-    /// Forgets the annotations that the CNI plugin of this Calico does not read.
-    pub(crate) fn restrict_to(&mut self, calico: &Capabilities) {
-        if calico.reads_ip_families() {
-            return;
-        }
-        for annotations in self
-            .waiting
-            .values_mut()
-            .chain(self.namespaces.values_mut())
-        {
-            annotations.set(FAMILIES, None);
-        }
-        for (mut group, names) in std::mem::take(&mut self.groups) {
-            group.annotations.set(FAMILIES, None);
-            self.groups.entry(group).or_default().push_str(&names);
-        }
-        for (namespace, served) in std::mem::take(&mut self.chosen_families) {
-            add_families(&mut self.families, namespace, served);
-        }
-    }
-
-    pub(crate) fn add(&mut self, namespace: &str, name: &str, object: Requester) {
-        match object {
-            Requester::Namespace(own) => drop(self.namespaces.insert(name.into(), own)),
-            Requester::Pod {
-                group,
-                waits,
-                served,
-            } => {
-                if waits {
-                    let own = group.annotations.clone();
-                    self.waiting.insert(format!("{namespace}/{name}"), own);
-                }
-                if let Some(served) = served {
-                    let known = if group.annotations.0.contains_key(FAMILIES) {
-                        &mut self.chosen_families
-                    } else {
-                        &mut self.families
-                    };
-                    add_families(known, namespace.into(), served);
-                }
-                let names = self.groups.entry(group).or_default();
-                names.push_str(name);
-                names.push(END);
-            }
-        }
-    }
-
     /// Returns the names of all pods that have not finished and do not use the host's network, in
     /// groups. A pod that a dump contains twice is named twice.
     pub fn groups(&self) -> impl Iterator<Item = (&PodGroup, impl Iterator<Item = &str>)> {
@@ -303,6 +267,63 @@ impl PodRequests {
         let own = self.waiting.get(&format!("{namespace}/{pod}"));
         let none = RequestAnnotations::default();
         own.unwrap_or(&none).request(self.namespaces.get(namespace))
+    }
+}
+
+/// Forgets the annotations that the CNI plugin of this Calico does not read.
+pub(crate) fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
+    if calico.reads_ip_families() {
+        return;
+    }
+    for annotations in requests
+        .waiting
+        .values_mut()
+        .chain(requests.namespaces.values_mut())
+    {
+        annotations.set(FAMILIES, None);
+    }
+    for (mut group, names) in std::mem::take(&mut requests.groups) {
+        group.annotations.set(FAMILIES, None);
+        requests.groups.entry(group).or_default().push_str(&names);
+    }
+    for (namespace, served) in std::mem::take(&mut requests.chosen_families) {
+        add_families(&mut requests.families, namespace, served);
+    }
+}
+
+/// Records what an object requests. The names matter only for pods and namespaces.
+pub(crate) fn add_requester(
+    requests: &mut PodRequests,
+    namespace: &str,
+    name: &str,
+    object: Requester,
+) {
+    match object {
+        Requester::Namespace(own) => drop(requests.namespaces.insert(name.into(), own)),
+        Requester::UndecodableNamespace => requests.has_undecodable_namespace = true,
+        Requester::Networks(networks) => requests.networks.merge(networks),
+        Requester::Template(template) => drop(requests.templates.insert(template)),
+        Requester::Pod {
+            group,
+            waits,
+            served,
+        } => {
+            if waits {
+                let own = group.annotations.clone();
+                requests.waiting.insert(format!("{namespace}/{name}"), own);
+            }
+            if let Some(served) = served {
+                let known = if group.annotations.0.contains_key(FAMILIES) {
+                    &mut requests.chosen_families
+                } else {
+                    &mut requests.families
+                };
+                add_families(known, namespace.into(), served);
+            }
+            let names = requests.groups.entry(group).or_default();
+            names.push_str(name);
+            names.push(END);
+        }
     }
 }
 

@@ -231,19 +231,6 @@ pub enum Update {
 }
 
 impl Update {
-    /// Returns the stray keys of an object, whose namespace may be empty.
-    pub(crate) fn stray_keys(
-        kind: ResourceKind,
-        namespace: &str,
-        name: &str,
-        keys: Vec<StrayKey>,
-    ) -> Self {
-        match namespace {
-            "" => Self::StrayKeys(kind, name.into(), keys),
-            _ => Self::StrayKeys(kind, format!("{namespace}/{name}"), keys),
-        }
-    }
-
     /// Applies the change to a cache. Configuration, cluster information, settings, opt-outs and
     /// synchronisation states are not part of the cache and are ignored.
     pub fn apply(&self, cache: &mut Inventory) {
@@ -305,6 +292,19 @@ impl Update {
             | Update::Sync(..)
             | Update::OtherGroup(_) => {}
         }
+    }
+}
+
+/// Returns the stray keys of an object, whose namespace may be empty.
+pub(crate) fn stray_keys_update(
+    kind: ResourceKind,
+    namespace: &str,
+    name: &str,
+    keys: Vec<StrayKey>,
+) -> Update {
+    match namespace {
+        "" => Update::StrayKeys(kind, name.into(), keys),
+        _ => Update::StrayKeys(kind, format!("{namespace}/{name}"), keys),
     }
 }
 

@@ -111,66 +111,63 @@ pub(crate) fn has_template(kind: &str) -> bool {
     kind == POD_TEMPLATE || KINDS.iter().any(|known| known.kind == kind)
 }
 
-impl Template {
-    /// Extracts the template of a workload, or one that `collect` has written. Returns `None` if it
-    /// requests nothing, or if no pod will be made from it.
-    pub(crate) fn from_object(object: &Map<String, Value>) -> Option<Self> {
-        let field = |name: &str| object.get(name).unwrap_or(&Value::Null);
-        let version = text(field("apiVersion"));
-        let kind = text(field("kind"));
-        let metadata = field("metadata");
-        let owner = items(&metadata["ownerReferences"]).find(|o| o["controller"] == true);
-        let (workload, template) = if (version, kind) == ("v1", POD_TEMPLATE) {
-            let [version, kind, name] = ["apiVersion", "kind", "name"].map(|f| Some(&owner?[f]));
-            let workload = Workload::new(text(version?), text(kind?), text(name?));
-            (workload, field("template"))
-        } else {
-            KINDS
-                .iter()
-                .find(|k| k.version == version && k.kind == kind)?;
-            let workload = Workload::new(version, kind, text(&metadata["name"]));
-            let path = workload.template_path()[1..].iter();
-            (workload, path.fold(field("spec"), |at, name| &at[name]))
-        };
-        let is_idle = match kind {
-            // The template of the Deployment counts; its other revisions are history.
-            "ReplicaSet" => owner.is_some_and(|owner| owner["kind"] == "Deployment"),
-            "Job" => items(&field("status")["conditions"]).any(|c| {
-                c["status"] == "True" && matches!(text(&c["type"]), "Complete" | "Failed")
-            }),
-            _ => false,
-        };
-        let all = &template["metadata"]["annotations"];
-        let annotations = RequestAnnotations::among(|key| all[key].as_str());
-        let counts = !is_idle && template["spec"]["hostNetwork"] != true;
-        (counts && !annotations.is_empty()).then(|| Self {
-            namespace: text(&metadata["namespace"]).into(),
-            workload,
-            annotations,
-        })
-    }
+/// Returns the template as an object for a dump.
+pub(crate) fn template_object(template: &Template) -> Value {
+    let Workload { kind, name, group } = &template.workload;
+    let version = match group.as_str() {
+        "" => "v1".into(),
+        group => format!("{group}/v1"),
+    };
+    let owner = json!({"apiVersion": version, "kind": kind, "name": name, "controller": true});
+    let annotations = template.annotations.iter();
+    let annotations: Map<_, _> = annotations.map(|(k, v)| (k.into(), v.into())).collect();
+    json!({
+        "apiVersion": "v1",
+        "kind": POD_TEMPLATE,
+        "metadata": {
+            "namespace": template.namespace,
+            "name": format!("{}.{name}", kind.to_lowercase()),
+            "ownerReferences": [owner],
+        },
+        "template": {"metadata": {"annotations": annotations}},
+    })
+}
 
-    /// Returns the template as an object for a dump.
-    pub(crate) fn to_object(&self) -> Value {
-        let Workload { kind, name, group } = &self.workload;
-        let version = match group.as_str() {
-            "" => "v1".into(),
-            group => format!("{group}/v1"),
-        };
-        let owner = json!({"apiVersion": version, "kind": kind, "name": name, "controller": true});
-        let annotations = self.annotations.iter();
-        let annotations: Map<_, _> = annotations.map(|(k, v)| (k.into(), v.into())).collect();
-        json!({
-            "apiVersion": "v1",
-            "kind": POD_TEMPLATE,
-            "metadata": {
-                "namespace": self.namespace,
-                "name": format!("{}.{name}", kind.to_lowercase()),
-                "ownerReferences": [owner],
-            },
-            "template": {"metadata": {"annotations": annotations}},
-        })
-    }
+/// Extracts the template of a workload, or one that `collect` has written. Returns `None` if it
+/// requests nothing, or if no pod will be made from it.
+pub(crate) fn read_template(object: &Map<String, Value>) -> Option<Template> {
+    let field = |name: &str| object.get(name).unwrap_or(&Value::Null);
+    let version = text(field("apiVersion"));
+    let kind = text(field("kind"));
+    let metadata = field("metadata");
+    let owner = items(&metadata["ownerReferences"]).find(|o| o["controller"] == true);
+    let (workload, template) = if (version, kind) == ("v1", POD_TEMPLATE) {
+        let [version, kind, name] = ["apiVersion", "kind", "name"].map(|f| Some(&owner?[f]));
+        let workload = Workload::new(text(version?), text(kind?), text(name?));
+        (workload, field("template"))
+    } else {
+        KINDS
+            .iter()
+            .find(|k| k.version == version && k.kind == kind)?;
+        let workload = Workload::new(version, kind, text(&metadata["name"]));
+        let path = workload.template_path()[1..].iter();
+        (workload, path.fold(field("spec"), |at, name| &at[name]))
+    };
+    let is_idle = match kind {
+        // The template of the Deployment counts; its other revisions are history.
+        "ReplicaSet" => owner.is_some_and(|owner| owner["kind"] == "Deployment"),
+        "Job" => items(&field("status")["conditions"])
+            .any(|c| c["status"] == "True" && matches!(text(&c["type"]), "Complete" | "Failed")),
+        _ => false,
+    };
+    let all = &template["metadata"]["annotations"];
+    let annotations = RequestAnnotations::among(|key| all[key].as_str());
+    let counts = !is_idle && template["spec"]["hostNetwork"] != true;
+    (counts && !annotations.is_empty()).then(|| Template {
+        namespace: text(&metadata["namespace"]).into(),
+        workload,
+        annotations,
+    })
 }
 
 #[cfg(test)]
@@ -196,7 +193,7 @@ mod tests {
     }
 
     fn template(object: &Value) -> Option<Template> {
-        Template::from_object(object.as_object().expect("an object"))
+        read_template(object.as_object().expect("an object"))
     }
 
     #[test]
@@ -234,9 +231,9 @@ mod tests {
             "metadata": {"name": "secret", "namespace": "secret"},
             "spec": {"template": {"metadata": {"annotations": annotations}}}});
         let whole = template(&deployment).expect("requests a pool");
-        assert_eq!(template(&whole.to_object()).as_ref(), Some(&whole));
+        assert_eq!(template(&template_object(&whole)).as_ref(), Some(&whole));
         let pod = names.core(pruned(&pod));
-        let hidden = names.core(whole.to_object());
+        let hidden = names.core(template_object(&whole));
         assert!(
             !format!("{pod}{hidden}").contains("secret"),
             "{pod}{hidden}"

@@ -13,7 +13,7 @@ use super::objects::objects;
 use crate::group::ApiGroup;
 use crate::input::piece::Piece;
 use crate::input::stream::Stream;
-use crate::migration::{Migration, Readiness};
+use crate::migration::{Migration, Readiness, migration_state};
 use crate::wire::stored_kinds;
 
 const GROUPS: [ApiGroup; 2] = [ApiGroup::V1, ApiGroup::V3];
@@ -61,7 +61,7 @@ impl Contents {
         let kind = object["kind"].as_str().unwrap_or_default();
         self.resources.extend(resource(kind, group));
         if kind == "ClusterInformation" && self.readiness == Readiness::Missing {
-            self.readiness = Readiness::of(object);
+            self.readiness = Readiness::read(object);
         }
     }
 }
@@ -143,7 +143,7 @@ impl Groups {
         if v1.resources.is_empty() || v3.resources.is_empty() {
             return Ok((Self::default(), None));
         }
-        let migration = Migration::of(v1.readiness, v3.readiness);
+        let migration = migration_state(v1.readiness, v3.readiness);
         let group = match (v1.stores(), v3.stores()) {
             (true, true) if [v1.readiness, v3.readiness] == [Readiness::Missing; 2] => {
                 let why = "both API groups have IPAM objects, and only ClusterInformation shows \

@@ -37,9 +37,9 @@ use crate::bad::{QuarantinedObject, concerns_handles, holds};
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
 use crate::opt_out::OptOut;
-use crate::requests::PodRequests;
+use crate::requests::{PodRequests, Requester, add_requester, restrict_requests};
 use crate::update::{ControllerSettings, ResourceKind, Update};
-use crate::wire::FieldError;
+use crate::wire::{FieldError, field_error};
 
 /// Loads dumps from files, folders and archives; `-` is standard input. Changes for a cache are
 /// passed to `sink`, and the number of objects read so far to `progress`.
@@ -284,7 +284,7 @@ impl Loader<'_> {
             Before::Different => {
                 let object =
                     serde_json::json!({ "metadata": { "namespace": namespace, "name": name } });
-                self.quarantine(kind, &object, &FieldError::new("object", TWICE));
+                self.quarantine(kind, &object, &field_error("object", TWICE));
             }
         }
     }
@@ -304,7 +304,9 @@ impl Loader<'_> {
     /// Counts and quarantines an object that cannot be decoded.
     pub(crate) fn bad_core(&mut self, kind: &str, object: &Value, error: &FieldError) {
         self.count(kind);
-        self.requests.has_undecodable_namespace |= kind == "Namespace";
+        if kind == "Namespace" {
+            add_requester(&mut self.requests, "", "", Requester::UndecodableNamespace);
+        }
         self.quarantine(kind, object, error);
     }
 
@@ -414,7 +416,8 @@ impl Loader<'_> {
             gaps: self.gaps,
             mark,
         };
-        dump.requests.restrict_to(&dump.capabilities());
+        let calico = dump.capabilities();
+        restrict_requests(&mut dump.requests, &calico);
         dump
     }
 }

@@ -58,7 +58,7 @@ pub struct Dump {
     /// Blocks and handles of a cluster, in addition to those of the store.
     pub(super) packed: Option<Arc<Packed>>,
     /// Started when the latest list of a cluster began to arrive.
-    pub(crate) latest: Option<ipam::MonotonicClock>,
+    pub(super) latest: Option<ipam::MonotonicClock>,
     pub(super) complete: BTreeSet<&'static str>,
     pub(super) gaps: BTreeSet<&'static str>,
     /// Mark for a saved copy.
@@ -98,15 +98,15 @@ impl Dump {
         )
         .with_packed(self.packed.clone())
     }
+}
 
-    /// Replaces or removes a row of a cluster. The cache is not told.
-    pub(crate) fn replace<K: StoredKind>(&mut self, key: &K::Key, row: Option<Row<K>>) {
-        if let Some(packed) = &mut self.packed {
-            Arc::make_mut(packed).remove::<K>(key);
-        }
-        match row {
-            Some(row) => self.store.put(row, false),
-            None => drop(self.store.take::<K>(key)),
-        }
+/// Replaces or removes a row of a cluster. The cache is not told.
+pub(crate) fn replace_row<K: StoredKind>(dump: &mut Dump, key: &K::Key, row: Option<Row<K>>) {
+    if let Some(packed) = &mut dump.packed {
+        Arc::make_mut(packed).remove::<K>(key);
+    }
+    match row {
+        Some(row) => dump.store.put(row, false),
+        None => drop(dump.store.take::<K>(key)),
     }
 }

@@ -25,6 +25,7 @@ pub use self::input::Input;
 pub(crate) use self::load::Loader;
 pub use self::load::{load, load_facts};
 pub use self::loaded::Dump;
+pub(crate) use self::loaded::replace_row;
 pub(crate) use self::mark::Mark;
 pub(crate) use self::packed::Packed;
 pub use self::rows::DumpRows;

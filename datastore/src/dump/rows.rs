@@ -1,5 +1,6 @@
 //! The rows of a dump, of which blocks and handles may stay in the files.
 
+use std::any::Any;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::thread;
@@ -176,12 +177,20 @@ fn decode_batch<K: Wire>(
     Ok(rows)
 }
 
+/// Returns a row of a known kind to generic code that has asked for this kind.
+fn same_kind<Known: Kind, K: Kind>(row: Scanned<Known>) -> Scanned<K> {
+    let mut row = Some(row);
+    let same = (&mut row as &mut dyn Any).downcast_mut::<Option<Scanned<K>>>();
+    same.and_then(Option::take)
+        .expect("kinds of the same name are the same type")
+}
+
 fn read_only<T>() -> Result<T, StoreError> {
     Err(StoreError::Invalid("a dump is read-only".into()))
 }
 
 /// Rows in the files can only be scanned: operations would look up too many single ones.
-impl<K: Wire + StoredKind> Table<K> for DumpRows {
+impl<K: StoredKind> Table<K> for DumpRows {
     async fn get(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
         if self.files_of::<K>().is_some() {
             return Err(StoreError::NotServed(K::NAME));
@@ -209,8 +218,12 @@ impl<K: Wire + StoredKind> Table<K> for DumpRows {
             }
             return Table::<K>::scan(&self.memory, each).await;
         };
-        self.read::<K>(inputs, left, &|_| true, each)
-            .map_err(|e| StoreError::Unavailable(e.to_string()))
+        let read = if K::NAME == BlockKind::NAME {
+            self.read::<BlockKind>(inputs, left, &|_| true, &mut |row| each(same_kind(row)))
+        } else {
+            self.read::<HandleKind>(inputs, left, &|_| true, &mut |row| each(same_kind(row)))
+        };
+        read.map_err(|e| StoreError::Unavailable(e.to_string()))
     }
 
     async fn create(&self, _: &K::Key, _: K::Value) -> Result<Row<K>, StoreError> {
@@ -226,39 +239,6 @@ impl<K: Wire + StoredKind> Table<K> for DumpRows {
     }
 
     async fn purge(&self, _: &Row<K>) -> Result<(), StoreError> {
-        read_only()
-    }
-}
-
-impl Table<NodeKind> for DumpRows {
-    async fn get(&self, key: &String) -> Result<Option<Row<NodeKind>>, StoreError> {
-        Table::<NodeKind>::get(&self.memory, key).await
-    }
-
-    async fn list(&self, (): &(), fresh: Freshness) -> Result<Listing<NodeKind>, StoreError> {
-        Table::<NodeKind>::list(&self.memory, &(), fresh).await
-    }
-
-    async fn scan(
-        &self,
-        each: &mut (dyn FnMut(Scanned<NodeKind>) + Send),
-    ) -> Result<(), StoreError> {
-        Table::<NodeKind>::scan(&self.memory, each).await
-    }
-
-    async fn create(&self, _: &String, _: Node) -> Result<Row<NodeKind>, StoreError> {
-        read_only()
-    }
-
-    async fn update(&self, _: Row<NodeKind>) -> Result<Row<NodeKind>, StoreError> {
-        read_only()
-    }
-
-    async fn delete(&self, _: &Row<NodeKind>) -> Result<(), StoreError> {
-        read_only()
-    }
-
-    async fn purge(&self, _: &Row<NodeKind>) -> Result<(), StoreError> {
         read_only()
     }
 }

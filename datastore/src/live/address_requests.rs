@@ -7,6 +7,7 @@ use ipam::StoreError;
 use ipam::store::Freshness;
 use serde_json::Value;
 
+use super::reader::ObjectReader;
 use super::store::KubeStore;
 use crate::requests::ADDRESSES;
 pub use crate::requests::POOLS;
@@ -35,7 +36,7 @@ pub async fn address_requests(
         of_namespaces.insert(name, POOLS.map(|key| list(&namespace, key)));
     };
     let path = "/api/v1/namespaces";
-    store
+    ObjectReader::new(store)
         .each("Namespace", path, "", Freshness::Latest, &mut take)
         .await?;
     let mut requests = BTreeMap::new();
@@ -57,7 +58,7 @@ pub async fn address_requests(
         requests.insert(format!("{namespace}/{name}"), request);
     };
     let selector = "&fieldSelector=status.phase%3DPending";
-    store
+    ObjectReader::new(store)
         .each(
             "Pod",
             "/api/v1/pods",

@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::connection::Connection;
+use super::reader::ObjectReader;
 use super::store::{KubeStore, escaped};
 
 /// Time after which an admin port counts as not responding.
@@ -61,7 +62,7 @@ pub async fn operator_pods(
             images: containers.map(|c| text(&c["image"])).collect(),
         });
     };
-    store
+    ObjectReader::new(store)
         .each("Pod", &path, &selector, Freshness::Latest, &mut take)
         .await?;
     Ok(pods)

@@ -35,10 +35,10 @@ use tokio::time::timeout;
 use self::claims::{Claim, claims, is_still_conflict};
 use self::objects::{CurrentObjects, WantedObjects};
 use super::direct_reads::{self, Found};
-use super::kinds::place;
 use super::recheck::LiveEvidence;
 use super::store::KubeStore;
-use crate::dump::Dump;
+use crate::dump::{Dump, replace_row};
+use crate::resources::place;
 use crate::update::{ResourceKind, Update};
 use crate::wire::Wire as _;
 
@@ -386,7 +386,7 @@ pub(super) fn remove_allocations(
         let cooldown = None::<TimeDelta>;
         drop(row.value.release(addresses, Time::UNIX_EPOCH, cooldown));
         Update::Block(RowEvent::Put(row.clone())).apply(cache);
-        dump.replace(cidr, Some(row));
+        replace_row(dump, cidr, Some(row));
     }
     blocks.into_keys().collect()
 }

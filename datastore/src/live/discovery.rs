@@ -10,10 +10,10 @@ use serde_json::Value;
 use super::connection::{ConnectError, Connection};
 use super::response::{ApiResponse, Purpose};
 use super::store::KubeStore;
-use crate::capabilities::Capabilities;
+use crate::capabilities::{Capabilities, with_schemas};
 pub use crate::compat::discovery::*;
 use crate::group::ApiGroup;
-use crate::migration::{Migration, Readiness};
+use crate::migration::{Migration, Readiness, migration_state};
 
 /// Returns the groups of Calico among the names of API groups, v1 first.
 pub(crate) fn listed<'a>(groups: impl IntoIterator<Item = &'a str>) -> Vec<ApiGroup> {
@@ -80,13 +80,13 @@ async fn readiness(connection: &Connection, group: ApiGroup) -> Result<Readiness
     let path = format!("/apis/{}/clusterinformations", group.api_version());
     match json(connection.read(Purpose::List, kind, &path).await, kind) {
         Ok(list) => Ok(items(&list["items"])
-            .map(Readiness::of)
+            .map(Readiness::read)
             .find(|readiness| *readiness != Readiness::Missing)
             .unwrap_or_default()),
         Err(StoreError::Forbidden(_)) => {
             let path = format!("{path}/default");
             let object = json(connection.read(Purpose::Get, kind, &path).await, kind)?;
-            Ok(Readiness::of(&object))
+            Ok(Readiness::read(&object))
         }
         Err(e) => Err(e),
     }
@@ -119,7 +119,7 @@ async fn find(connection: &Connection) -> Result<Found, StoreError> {
         Some(true) if !v1_serves => Found::Group(ApiGroup::V3),
         Some(true) => {
             let v3 = readiness(connection, ApiGroup::V3).await?;
-            Found::Group(Migration::of(v1?, v3).group())
+            Found::Group(migration_state(v1?, v3).group())
         }
     })
 }
@@ -181,7 +181,7 @@ pub async fn migration(connection: &Connection) -> Result<Option<Migration>, Con
             return Ok((v1 != Readiness::Ready).then_some(Migration::Unknown));
         }
         let v3 = readiness(connection, ApiGroup::V3).await?;
-        Ok(Some(Migration::of(v1, v3)))
+        Ok(Some(migration_state(v1, v3)))
     };
     state.await.map_err(failed)
 }
@@ -196,7 +196,7 @@ pub async fn with_served_schemas(store: &KubeStore, known: Capabilities) -> Capa
         .await;
     let body = answer.into_result(Purpose::Get, "OpenAPI").ok();
     match body.and_then(|body| serde_json::from_slice(&body).ok()) {
-        Some(document) => known.with_schemas(store.group(), &document),
+        Some(document) => with_schemas(known, store.group(), &document),
         None => known,
     }
 }

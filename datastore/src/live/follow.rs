@@ -22,13 +22,16 @@ use tokio::time::{interval, timeout};
 use super::connection::Connection;
 use super::discovery::served_group;
 use super::feed::{FeedEvent, KindWatcher, Timings};
-use super::kinds::{DecodedEvent, Decoder, place, shape};
+use super::kinds::{DecodedEvent, Decoder, shape};
 use super::object::{ListedObject, Name};
 use super::quarantine::{Answer, QuarantineTracker, answers};
+use super::reader::ObjectReader;
 use super::response::Purpose;
 use super::store::KubeStore;
 use super::traffic::TrafficCounts;
 pub use crate::compat::follow::*;
+use crate::live::object::read_object;
+use crate::resources::place;
 use crate::update::{ResourceKind, SyncState, Update};
 
 /// Capacity of the channel in messages.
@@ -308,7 +311,7 @@ async fn reread(
     let shape = shape(watched);
     let mut events = Vec::new();
     let mut take = |text: &RawValue| {
-        let object = ListedObject::read(text, shape).ok();
+        let object = read_object(text, shape).ok();
         let object = object.filter(|object| names.contains(&object.name));
         events.extend(object.map(|object| FeedEvent::Put(object.name, object.content)));
     };
@@ -317,7 +320,8 @@ async fn reread(
         Some(name) => format!("&fieldSelector=metadata.name%3D{}", name.1),
         None => String::new(),
     };
-    let list = store.each_text(kind, &path, &selector, Freshness::Latest, &mut take);
+    let list =
+        ObjectReader::new(store).each_text(kind, &path, &selector, Freshness::Latest, &mut take);
     let why = match timeout(REREAD_TIMEOUT, list).await {
         Ok(Ok(_)) => return events,
         Ok(Err(e)) => e.to_string(),

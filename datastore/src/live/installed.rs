@@ -8,6 +8,7 @@ use ipam::store::Freshness;
 use serde_json::Value;
 
 use super::admin::OPERATOR;
+use super::reader::ObjectReader;
 use super::remembered::LeaseName;
 use super::response::Purpose;
 use super::store::{KubeStore, escaped};
@@ -129,7 +130,8 @@ pub async fn installed_operators(
                 }
             }
         };
-        let list = store.each(kind, path, &selector, Freshness::Latest, &mut take);
+        let list =
+            ObjectReader::new(store).each(kind, path, &selector, Freshness::Latest, &mut take);
         match list.await {
             Ok(_) => {}
             Err(StoreError::Forbidden(_)) if kind == "Deployment" => {
@@ -176,9 +178,7 @@ async fn read(store: &KubeStore, source: Source) -> (String, Result<String, Stri
     };
     let path = [&namespace, &name].map(|part| escaped(part));
     let path = format!("/api/v1/namespaces/{}", path.join("/configmaps/"));
-    let (connection, kind) = (store.connection(), "ConfigMap");
-    let response = connection.read(Purpose::Get, kind, &path).await;
-    let body = response.into_result(Purpose::Get, kind);
+    let body = ObjectReader::new(store).get("ConfigMap", &path).await;
     let read = body.map_err(|e| e.to_string()).and_then(|body| {
         let object: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
         let text = object["data"][&key].as_str().map(str::to_owned);

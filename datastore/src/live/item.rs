@@ -5,6 +5,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::malformed::Malformed;
 use super::object::{ListedObject, Shape};
 use crate::facts::protobuf::{Node, Pod};
+use crate::live::object::read_object;
 
 /// An object in JSON, or the fields that are read of a pod or node in protobuf.
 #[derive(Debug)]
@@ -21,7 +22,7 @@ impl Item {
     /// The item is not an object, or the object has no name.
     pub fn into_object(self, shape: Shape) -> Result<ListedObject, Malformed> {
         match self {
-            Self::Json(text) => ListedObject::read(&text, shape),
+            Self::Json(text) => read_object(&text, shape),
             Self::Pod(pod) => ListedObject::from_core((*pod).into()).require_name(),
             Self::Node(node) => ListedObject::from_core((*node).into()).require_name(),
         }

@@ -11,10 +11,11 @@ use serde_json::{Map, Value};
 use super::feed::FeedEvent;
 use super::object::{Content, Name, Shape, fields};
 use crate::bad::QuarantinedObject;
-use crate::facts::CoreObject;
+use crate::facts::{CoreObject, stray_keys_of_object};
 use crate::group::ApiGroup;
-use crate::opt_out::{OptOut, StrayKey};
-use crate::update::{ControllerSettings, ResourceKind, SyncState, Update};
+use crate::opt_out::{OptOut, StrayKey, stray_keys_of_pool};
+use crate::resources::place;
+use crate::update::{ControllerSettings, ResourceKind, SyncState, Update, stray_keys_update};
 use crate::wire::{FieldError, Wire, decode_item};
 
 /// Name of the only object of a singleton kind.
@@ -33,36 +34,6 @@ pub(super) enum DecodedEvent {
     Invalidated(String),
 }
 
-/// Returns the `kind` and the API path of a resource.
-pub(super) fn place(watched: ResourceKind, group: ApiGroup) -> (&'static str, String) {
-    let (root, kind, plural) = match watched {
-        ResourceKind::Pod => ("/api/v1", "Pod", "pods"),
-        ResourceKind::Node => ("/api/v1", "Node", "nodes"),
-        ResourceKind::Namespace => ("/api/v1", "Namespace", "namespaces"),
-        ResourceKind::Vm => ("/apis/kubevirt.io/v1", "VirtualMachine", "virtualmachines"),
-        ResourceKind::Vmi => (
-            "/apis/kubevirt.io/v1",
-            "VirtualMachineInstance",
-            "virtualmachineinstances",
-        ),
-        ResourceKind::Block => row::<BlockKind>(group),
-        ResourceKind::Affinity => row::<AffinityKind>(group),
-        ResourceKind::Pool => row::<PoolKind>(group),
-        ResourceKind::Reservation => row::<ReservationKind>(group),
-        ResourceKind::Config => row::<ConfigKind>(group),
-        ResourceKind::Cluster => row::<ClusterKind>(group),
-        ResourceKind::Settings => (
-            "",
-            "KubeControllersConfiguration",
-            "kubecontrollersconfigurations",
-        ),
-    };
-    if root.is_empty() {
-        return (kind, format!("/apis/{}/{plural}", group.api_version()));
-    }
-    (kind, format!("{root}/{plural}"))
-}
-
 /// Returns how much of the objects of a kind is decoded.
 pub(super) fn shape(watched: ResourceKind) -> Shape {
     match watched {
@@ -73,20 +44,6 @@ pub(super) fn shape(watched: ResourceKind) -> Shape {
         | ResourceKind::Vmi => Shape::Core,
         _ => Shape::Row,
     }
-}
-
-/// Returns the watched resource for a `kind` of either API group.
-pub fn of_kind(kind: &str) -> Option<ResourceKind> {
-    let matches = |watched: &ResourceKind| {
-        [ApiGroup::V1, ApiGroup::V3]
-            .into_iter()
-            .any(|group| place(*watched, group).0 == kind)
-    };
-    ResourceKind::ALL.into_iter().find(matches)
-}
-
-fn row<K: Wire>(group: ApiGroup) -> (&'static str, &'static str, &'static str) {
-    ("", K::kind(group), K::plural(group))
 }
 
 /// Converts the events of one kind into updates.
@@ -213,7 +170,7 @@ impl Decoder {
                 self.objects.put_core(&name, &core, &mut updates);
                 let can_opt_out =
                     matches!(self.watched, ResourceKind::Node | ResourceKind::Namespace);
-                updates.extend(self.stray_keys(&name, core.stray_keys(can_opt_out)));
+                updates.extend(self.stray_keys(&name, stray_keys_of_object(&core, can_opt_out)));
                 return updates
                     .into_iter()
                     .map(DecodedEvent::Update)
@@ -224,7 +181,7 @@ impl Decoder {
                 self.note_completeness(&name, &map);
                 let opt_out = OptOut::read(&map);
                 if self.watched == ResourceKind::Pool {
-                    updates.extend(self.stray_keys(&name, StrayKey::of_pool(&map)));
+                    updates.extend(self.stray_keys(&name, stray_keys_of_pool(&map)));
                 }
                 match self.objects.put(&name, map, &mut updates) {
                     Ok(()) => {
@@ -306,7 +263,7 @@ impl Decoder {
         } else if !self.stray.remove(name) {
             return None;
         }
-        Some(Update::stray_keys(self.watched, &name.0, &name.1, keys))
+        Some(stray_keys_update(self.watched, &name.0, &name.1, keys))
     }
 
     fn good(&mut self, name: Name) -> Option<DecodedEvent> {

@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use super::connection::Connection;
 use super::direct_reads;
-use super::kinds::place;
 use super::object::path_of;
 use super::response::Purpose;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
+use crate::resources::place;
 use crate::update::{ControllerSettings, ResourceKind};
 
 /// Reads the current state of a pod, node, VM or VM instance by namespace (empty for nodes) and

@@ -35,8 +35,9 @@ use super::store::KubeStore;
 use super::times::{ObjectTimes, times};
 use crate::dump::{Dump, Loader};
 use crate::facts::CoreObject;
+use crate::requests::restrict_requests;
 use crate::update::{ResourceKind, Update};
-use crate::wire::{FieldError, Wire, decode_item};
+use crate::wire::{FieldError, Wire, decode_item, field_error};
 
 /// Maximum number of concurrent requests.
 const AT_ONCE: usize = 32;
@@ -207,9 +208,7 @@ impl Excerpt {
             } else if key.kind != Kind::Service {
                 match CoreObject::deserialize(object) {
                     Ok(core) => loader.core(&core),
-                    Err(e) => {
-                        loader.bad_core(kind, object, &FieldError::new("object", e.to_string()))
-                    }
+                    Err(e) => loader.bad_core(kind, object, &field_error("object", e.to_string())),
                 }
             }
         }
@@ -280,7 +279,8 @@ impl Excerpt {
             dump.store.put(node, false);
         }
         (dump.namespaces, dump.requests) = (part.namespaces, part.requests);
-        dump.requests.restrict_to(&dump.capabilities());
+        let calico = dump.capabilities();
+        restrict_requests(&mut dump.requests, &calico);
         Ok(())
     }
 

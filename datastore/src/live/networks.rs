@@ -4,6 +4,7 @@ use ipam::StoreError;
 use ipam::store::Freshness;
 use serde_json::{Map, Value};
 
+use super::reader::ObjectReader;
 use super::response::Purpose;
 use super::store::{KubeStore, unreadable};
 use crate::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONFIG_MAP, Networks};
@@ -26,14 +27,9 @@ pub async fn networks(store: &KubeStore) -> Result<Networks, StoreError> {
     Ok(all)
 }
 
-async fn get(store: &KubeStore, kind: &'static str, path: &str) -> Result<Vec<u8>, StoreError> {
-    let response = store.connection().read(Purpose::Get, kind, path).await;
-    response.into_result(Purpose::Get, kind)
-}
-
 async fn calico_config(store: &KubeStore) -> Result<Networks, StoreError> {
     let path = format!("/api/v1/namespaces/kube-system/configmaps/{CALICO_CONFIG}");
-    let body = get(store, CONFIG_MAP, &path).await?;
+    let body = ObjectReader::new(store).get(CONFIG_MAP, &path).await?;
     let object = serde_json::from_slice(&body).map_err(|e| unreadable(CONFIG_MAP, &e))?;
     Ok(Networks::from_object(&object).unwrap_or_default())
 }
@@ -41,7 +37,7 @@ async fn calico_config(store: &KubeStore) -> Result<Networks, StoreError> {
 async fn attachments(store: &KubeStore) -> Result<Networks, StoreError> {
     // The server checks the permission for a list before it looks whether the kind exists.
     let group = format!("/apis/{ATTACHMENT_VERSION}");
-    get(store, ATTACHMENT, &group).await?;
+    ObjectReader::new(store).get(ATTACHMENT, &group).await?;
     let mut all = Networks::default();
     let mut take = |mut object: Map<String, Value>| {
         // Items of a list need not name their kind.
@@ -50,7 +46,7 @@ async fn attachments(store: &KubeStore) -> Result<Networks, StoreError> {
         all.merge(Networks::from_object(&object).unwrap_or_default());
     };
     let path = format!("{group}/network-attachment-definitions");
-    let listed = store.each(ATTACHMENT, &path, "", Freshness::Latest, &mut take);
+    let listed = ObjectReader::new(store).each(ATTACHMENT, &path, "", Freshness::Latest, &mut take);
     listed.await?;
     Ok(all)
 }

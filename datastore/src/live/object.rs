@@ -57,27 +57,6 @@ pub struct ListedObject {
 }
 
 impl ListedObject {
-    /// Decodes an object.
-    ///
-    /// # Errors
-    /// The text is not an object, or the object has no name.
-    pub(super) fn read(text: &RawValue, shape: Shape) -> Result<Self, Malformed> {
-        let object = match shape {
-            Shape::Core => {
-                match CoreObject::deserialize(&mut serde_json::Deserializer::from_str(text.get())) {
-                    Ok(core) => Self::from_core(core),
-                    Err(e) => Self::from_fields(serde_json::from_str(text.get())?, |map| {
-                        Content::Unclear(map, e.to_string())
-                    }),
-                }
-            }
-            Shape::Row => Self::from_fields(serde_json::from_str(text.get())?, |map| {
-                Content::Row(map, text.to_owned())
-            }),
-        };
-        object.require_name()
-    }
-
     pub(super) fn require_name(self) -> Result<Self, Malformed> {
         if self.name.1.is_empty() {
             Err(Malformed::NoName)
@@ -121,6 +100,27 @@ impl ListedObject {
             content: content(map),
         }
     }
+}
+
+/// Decodes an object.
+///
+/// # Errors
+/// The text is not an object, or the object has no name.
+pub(super) fn read_object(text: &RawValue, shape: Shape) -> Result<ListedObject, Malformed> {
+    let object = match shape {
+        Shape::Core => {
+            match CoreObject::deserialize(&mut serde_json::Deserializer::from_str(text.get())) {
+                Ok(core) => ListedObject::from_core(core),
+                Err(e) => ListedObject::from_fields(serde_json::from_str(text.get())?, |map| {
+                    Content::Unclear(map, e.to_string())
+                }),
+            }
+        }
+        Shape::Row => ListedObject::from_fields(serde_json::from_str(text.get())?, |map| {
+            Content::Row(map, text.to_owned())
+        }),
+    };
+    object.require_name()
 }
 
 /// Decodes all fields of an object.

@@ -4,6 +4,7 @@ use ipam::store::Freshness;
 use serde::de::IgnoredAny;
 
 use super::discovery::served_group;
+use super::reader::ObjectReader;
 use super::store::KubeStore;
 
 /// The state of Calico in a cluster that serves none of its API groups.
@@ -24,7 +25,7 @@ pub async fn presence(store: &KubeStore) -> Option<Presence> {
     let selector = "&labelSelector=k8s-app%20in%20(calico-node,canal)";
     let mut found = Presence::NotInstalled;
     let mut take = |_: IgnoredAny| found = Presence::OtherDatastore;
-    let pods = store.each(
+    let pods = ObjectReader::new(store).each(
         "Pod",
         "/api/v1/pods",
         selector,

@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::object::{Name, fields};
+use super::reader::ObjectReader;
 use super::store::KubeStore;
 use crate::bad::{QuarantinedObject, holds};
 use crate::update::ResourceKind;
@@ -276,7 +277,7 @@ async fn listed(store: &KubeStore, question: &Question) -> Result<Answer, StoreE
             )),
         }
     };
-    store
+    ObjectReader::new(store)
         .each_text(
             kind,
             &store.path::<HandleKind>(None),

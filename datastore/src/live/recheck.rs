@@ -27,7 +27,7 @@ use ipam_accounting::schedule::Wait;
 use ipam_accounting::{Evidence, Inventory, Time, Verdict, judge};
 
 use crate::facts::CoreObject;
-use crate::live::{self, Connection};
+use crate::live::{Connection, lookup};
 use crate::update::ResourceKind;
 
 /// What an existing node says about its addresses.
@@ -105,28 +105,28 @@ pub struct ClusterRecheck {
 impl Recheck for ClusterRecheck {
     async fn pod(&self, namespace: &str, name: &str) -> Option<Lookup<PodFacts<String>>> {
         Some(
-            live::lookup(&self.connection, ResourceKind::Pod, namespace, name)
+            lookup(&self.connection, ResourceKind::Pod, namespace, name)
                 .await
                 .map(|o| o.pod()),
         )
     }
     async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
         Some(
-            live::lookup(&self.connection, ResourceKind::Node, "", name)
+            lookup(&self.connection, ResourceKind::Node, "", name)
                 .await
                 .map(|node| LiveNode::of(&node)),
         )
     }
     async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {
         Some(
-            live::lookup(&self.connection, ResourceKind::Vm, namespace, name)
+            lookup(&self.connection, ResourceKind::Vm, namespace, name)
                 .await
                 .map(|_| ()),
         )
     }
     async fn vmi(&self, namespace: &str, name: &str) -> Option<Lookup<VmiFacts>> {
         Some(
-            live::lookup(&self.connection, ResourceKind::Vmi, namespace, name)
+            lookup(&self.connection, ResourceKind::Vmi, namespace, name)
                 .await
                 .map(|o| o.vmi()),
         )

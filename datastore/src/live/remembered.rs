@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::reader::ObjectReader;
 use super::response::Purpose;
 use super::store::{KubeStore, escaped};
 
@@ -56,7 +57,8 @@ pub async fn remembered_pools(
     let selector = escaped("metadata.namespace!=kube-node-lease");
     let selector = format!("&fieldSelector={selector}");
     let path = format!("{LEASES}/leases");
-    let list = store.each("Lease", &path, &selector, Freshness::Latest, &mut take);
+    let list =
+        ObjectReader::new(store).each("Lease", &path, &selector, Freshness::Latest, &mut take);
     match list.await {
         Ok(_) => {}
         Err(StoreError::Forbidden(_)) if !installed.is_empty() => {
@@ -75,8 +77,7 @@ async fn get(store: &KubeStore, lease: &LeaseName) -> Result<Option<Value>, Stor
     let namespace = escaped(&lease.namespace);
     let name = escaped(&lease.name);
     let path = format!("{LEASES}/namespaces/{namespace}/leases/{name}");
-    let response = store.connection().read(Purpose::Get, "Lease", &path).await;
-    match response.into_result(Purpose::Get, "Lease") {
+    match ObjectReader::new(store).get("Lease", &path).await {
         Ok(body) => serde_json::from_slice(&body)
             .map(Some)
             .map_err(|e| StoreError::Unavailable(format!("Lease {lease} cannot be read: {e}"))),

@@ -10,6 +10,7 @@ use ipam::store::Freshness;
 use ipam_accounting::inventory::Services;
 use serde_json::Value;
 
+use super::reader::ObjectReader;
 use super::store::KubeStore;
 use crate::services;
 
@@ -34,7 +35,7 @@ pub async fn sandbox_failures(store: &KubeStore) -> Result<Vec<SandboxFailure>, 
     let mut failures: Vec<SandboxFailure> = Vec::new();
     let mut take = |event: Value| failures.extend(failure(&event));
     let selector = "&fieldSelector=reason%3DFailedCreatePodSandBox";
-    store
+    ObjectReader::new(store)
         .each(
             "Event",
             "/api/v1/events",
@@ -59,7 +60,7 @@ pub async fn service_addresses(store: &KubeStore) -> Result<BTreeMap<IpAddr, Str
         found.insert(key, facts);
     };
     let (kind, path) = (services::KIND, services::PATH);
-    store
+    ObjectReader::new(store)
         .each(kind, path, "", Freshness::Latest, &mut take)
         .await?;
     Ok(found.into_addresses())

@@ -10,16 +10,18 @@ use ipam::store::Kind as _;
 use ipam::{MonotonicClock, StoreError};
 use serde_json::value::RawValue;
 
-use super::kinds::place;
 use super::object::{fields, lean_row};
+use super::reader::ObjectReader;
 use super::selection::{EVERY_SERVICE, Kinds};
 use super::store::{KubeStore, unreadable};
 use crate::dump::{Dump, DumpError, Loader, Packed};
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
+use crate::resources::place;
 use crate::services;
+use crate::text::one_line;
 use crate::update::{ResourceKind, Update};
-use crate::wire::{FieldError, stored_kinds};
+use crate::wire::{FieldError, field_error, stored_kinds};
 
 /// Reads every kind with consistent lists. Blocks are read before pods, nodes and VMs: an address
 /// assigned in the meantime is missing from the dump, but its pod is present, so the address of an
@@ -129,7 +131,10 @@ impl ClusterRead {
         sink: &mut (dyn FnMut(Update) + Send),
     ) -> Result<Dump, DumpError> {
         let read = self.tapped(store, sink, &|_, _| {}).await;
-        read.map_err(|(kind, e)| DumpError::new(kind, e.to_string()))
+        read.map_err(|(kind, e)| DumpError {
+            place: kind.into(),
+            why: one_line(&e.to_string()).into(),
+        })
     }
 
     /// Does the same as [`Self::run`], and also passes every object to `tap`.
@@ -182,9 +187,7 @@ impl ClusterRead {
         side_by_side(all).await?;
         let objects = reader.objects.into_inner();
         let objects = objects.unwrap_or_else(PoisonError::into_inner);
-        let mut dump = objects.loader.finish_live(objects.packed);
-        dump.latest = objects.latest;
-        Ok(dump)
+        Ok(objects.loader.finish_live(objects.packed, objects.latest))
     }
 }
 
@@ -235,7 +238,9 @@ impl<'sink> Reader<'_, 'sink> {
                 failed.get_or_insert(why);
             }
         };
-        let listed = self.store.each_item(kind, &list.path, &mut take).await;
+        let listed = ObjectReader::new(self.store)
+            .each_item(kind, &list.path, &mut take)
+            .await;
         begin();
         match (listed, failed) {
             (Ok(_), None) => self.objects().loader.listed(kind),
@@ -294,7 +299,7 @@ impl Objects<'_> {
                 core.kind = Some(kind.into());
                 loader.core(&core);
             }
-            Err(e) => loader.bad_core(kind, &whole()?, &FieldError::new("object", e.to_string())),
+            Err(e) => loader.bad_core(kind, &whole()?, &field_error("object", e.to_string())),
         }
         Ok(())
     }
@@ -436,7 +441,7 @@ mod tests {
         let sink = &mut |_| {};
         let read = ClusterRead::of(Kinds::ALL).run(&store, sink);
         let dump = server.during(read, answer).await.expect("read");
-        assert!(dump.latest.is_some() && dump.age() <= last.elapsed());
+        assert!(!dump.age().is_zero() && dump.age() <= last.elapsed());
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,5 +1,7 @@
 //! Rows of a live API server.
 
+mod table;
+
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -12,28 +14,26 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
+use self::table::KubeTable;
 use super::connection::Connection;
 use super::direct_reads;
 use super::list::{ListReader, ListRequest};
 use super::object::{Shape, name_of};
+use super::reader::{ObjectReader, PAGE, limit, request, small_page};
 use super::response::{ApiResponse, Purpose, deleted};
 use super::strict;
 use crate::bad::QuarantinedObject;
 use crate::facts::CoreObject;
 use crate::group::ApiGroup;
-use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_item, encode};
-
-/// Number of objects per page of a list.
-const PAGE: usize = 500;
-/// Number of blocks per page where memory matters: a block with 64 allocations takes 20 kB.
-const SMALL_PAGE_OF_BLOCKS: usize = 100;
-/// Maximum number of attempts of a list that has to start again.
-const LISTS: usize = 3;
+use crate::wire::{
+    Decoded, FieldError, NodeClass, Wire, WireClass, WireObject, decode, decode_item, encode,
+};
 
 /// API path of the nodes.
 const NODES: &str = "/api/v1/nodes";
 
-/// Access to the rows of one API group of a server.
+/// Access to the rows of one API group of a server. It is a [`Table`] of each kind that implements
+/// [`Wire`], and of nodes.
 #[derive(Clone, Debug)]
 pub struct KubeStore {
     connection: Connection,
@@ -42,38 +42,6 @@ pub struct KubeStore {
 
 pub(super) fn unreadable(kind: &str, e: &dyn std::fmt::Display) -> StoreError {
     StoreError::Invalid(format!("{kind} cannot be decoded: {e}"))
-}
-
-/// Returns the page size of a list. A cached list has no limit, because a limit would turn it
-/// into a consistent read.
-fn limit(fresh: Freshness) -> Option<usize> {
-    (fresh == Freshness::Latest).then_some(PAGE)
-}
-
-/// Returns the page size for lists that are processed page by page, whose memory use depends on the
-/// page size.
-pub(super) fn small_page(kind: &str) -> usize {
-    if kind == BlockKind::NAME {
-        SMALL_PAGE_OF_BLOCKS
-    } else {
-        PAGE
-    }
-}
-
-/// Returns a request for objects with all their fields.
-fn request<'a>(
-    kind: &'static str,
-    path: &'a str,
-    selector: &'a str,
-    limit: Option<usize>,
-) -> ListRequest<'a> {
-    ListRequest {
-        kind,
-        path,
-        selector,
-        limit,
-        shape: Shape::Row,
-    }
 }
 
 /// Escapes a text for use in a URL.
@@ -104,126 +72,6 @@ impl KubeStore {
             K::plural(self.group)
         );
         name.map_or(all.clone(), |name| format!("{all}/{name}"))
-    }
-
-    /// Passes every item of a list to `f`, as it arrives. `None` means that the list restarts, for
-    /// example because its continue token has expired: the caller must discard all previous items.
-    /// Returns the revision of the list.
-    async fn items(
-        &self,
-        request: ListRequest<'_>,
-        f: &mut (dyn FnMut(Option<&RawValue>) + Send),
-    ) -> Result<String, StoreError> {
-        let (mut reader, mut attempts) = (ListReader::new(&self.connection, request), 1);
-        loop {
-            match reader.next().await {
-                Ok(part) => {
-                    for item in part.items {
-                        let text = item.into_json().map_err(|e| unreadable(request.kind, &e))?;
-                        f(Some(&text));
-                    }
-                    if let Some(revision) = part.revision {
-                        return Ok(revision);
-                    }
-                }
-                Err(StoreError::Conflict) if attempts < LISTS => {
-                    attempts += 1;
-                    f(None);
-                }
-                Err(e) => return Err(e),
-            }
-        }
-    }
-
-    /// Passes every item of a list to `f` once, even if the list restarts. An item from before a
-    /// restart was current at some time during the call, which is all that one list shows, too.
-    async fn each_once(
-        &self,
-        request: ListRequest<'_>,
-        f: &mut (dyn FnMut(&RawValue) + Send),
-    ) -> Result<String, StoreError> {
-        // The names of a million objects would take 150 MB. The hashes have a random key.
-        let (hasher, mut delivered, mut restarted) = (RandomState::new(), HashSet::new(), false);
-        let take = &mut |item: Option<&RawValue>| match item {
-            Some(item) => {
-                let name = name_of(item).map(|name| hasher.hash_one(name));
-                if name.is_none_or(|name| delivered.insert(name)) || !restarted {
-                    f(item);
-                }
-            }
-            None => restarted = true,
-        };
-        self.items(request, take).await
-    }
-
-    pub(super) async fn each_decoded<T: DeserializeOwned>(
-        &self,
-        request: ListRequest<'_>,
-        f: &mut (dyn FnMut(T) + Send),
-    ) -> Result<String, StoreError> {
-        let mut failed = None;
-        let mut take = |item: &RawValue| match serde_json::from_str(item.get()) {
-            Ok(item) => f(item),
-            Err(e) => drop(failed.get_or_insert(e)),
-        };
-        let revision = self.each_once(request, &mut take).await?;
-        failed.map_or(Ok(revision), |e| Err(unreadable(request.kind, &e)))
-    }
-
-    /// Decodes every item of a list, as it arrives, and passes it to `f`. Returns the revision of
-    /// the list.
-    pub(super) async fn each<T: DeserializeOwned>(
-        &self,
-        kind: &'static str,
-        path: &str,
-        selector: &str,
-        fresh: Freshness,
-        f: &mut (dyn FnMut(T) + Send),
-    ) -> Result<String, StoreError> {
-        self.each_decoded(request(kind, path, selector, limit(fresh)), f)
-            .await
-    }
-
-    /// Does the same as [`Self::each`] for a consistent list of all objects. Pods and nodes may
-    /// have only the fields of a [`CoreObject`], which is much cheaper for both sides.
-    pub(super) async fn each_trimmed<T: DeserializeOwned>(
-        &self,
-        kind: &'static str,
-        path: &str,
-        f: &mut (dyn FnMut(T) + Send),
-    ) -> Result<String, StoreError> {
-        let request = ListRequest {
-            shape: Shape::Core,
-            ..request(kind, path, "", Some(PAGE))
-        };
-        self.each_decoded(request, f).await
-    }
-
-    /// Does the same as [`Self::each_trimmed`], and passes the items as JSON text.
-    pub(super) async fn each_item(
-        &self,
-        kind: &'static str,
-        path: &str,
-        f: &mut (dyn FnMut(&RawValue) + Send),
-    ) -> Result<String, StoreError> {
-        let request = ListRequest {
-            shape: Shape::Core,
-            ..request(kind, path, "", Some(small_page(kind)))
-        };
-        self.each_once(request, f).await
-    }
-
-    /// Passes every item of a list to `f` as JSON text. Returns the revision of the list.
-    pub(super) async fn each_text(
-        &self,
-        kind: &'static str,
-        path: &str,
-        selector: &str,
-        fresh: Freshness,
-        f: &mut (dyn FnMut(&RawValue) + Send),
-    ) -> Result<String, StoreError> {
-        self.each_once(request(kind, path, selector, limit(fresh)), f)
-            .await
     }
 
     /// Reads the object of a key, including a half-deleted one; `None` if there is none.
@@ -258,7 +106,7 @@ impl KubeStore {
             selector.map_or(String::new(), |s| format!("&labelSelector={}", escaped(&s)));
         let path = self.path::<K>(None);
         let request = request(K::NAME, &path, &selector, limit);
-        self.items(request, each).await.map(drop)
+        ObjectReader::new(self).items(request, each).await.map(drop)
     }
 
     fn read_item<K: Wire>(&self, item: &RawValue) -> Scanned<K> {
@@ -311,7 +159,7 @@ impl KubeStore {
             shape: Shape::Core,
             ..request(NodeKind::NAME, NODES, "", limit)
         };
-        self.items(request, each).await.map(drop)
+        ObjectReader::new(self).items(request, each).await.map(drop)
     }
 
     fn stored<K: Wire>(&self, body: &[u8]) -> Result<Decoded<K>, String> {
@@ -381,9 +229,10 @@ impl KubeStore {
     }
 }
 
-impl<K: Wire> Table<K> for KubeStore {
+impl<K: Wire> Table<K> for KubeTable<WireClass> {
     async fn get(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
         let decoded = self
+            .store
             .object::<K>(key)
             .await?
             .filter(|decoded| !decoded.half_deleted);
@@ -407,6 +256,7 @@ impl<K: Wire> Table<K> for KubeStore {
             Scanned::Restart => listing = Listing::default(),
         };
         match self
+            .store
             .scanned::<K>(K::selector(select), limit(fresh), each)
             .await
         {
@@ -418,11 +268,14 @@ impl<K: Wire> Table<K> for KubeStore {
     }
 
     async fn scan(&self, each: &mut (dyn FnMut(Scanned<K>) + Send)) -> Result<(), StoreError> {
-        self.scanned(None, Some(small_page(K::NAME)), each).await
+        self.store
+            .scanned(None, Some(small_page(K::NAME)), each)
+            .await
     }
 
     async fn half_deleted_row(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
         let decoded = self
+            .store
             .object::<K>(key)
             .await?
             .filter(|decoded| decoded.half_deleted);
@@ -430,34 +283,45 @@ impl<K: Wire> Table<K> for KubeStore {
     }
 
     async fn create(&self, key: &K::Key, value: K::Value) -> Result<Row<K>, StoreError> {
-        self.create_row(&Row {
-            key: key.clone(),
-            value,
-            revision: Revision(String::new()),
-            uid: Uid(String::new()),
-            extra: Extra::NONE,
-        })
-        .await
+        self.store
+            .create_row(&Row {
+                key: key.clone(),
+                value,
+                revision: Revision(String::new()),
+                uid: Uid(String::new()),
+                extra: Extra::NONE,
+            })
+            .await
     }
 
     async fn update(&self, row: Row<K>) -> Result<Row<K>, StoreError> {
-        let mut object = WireObject(encode(&row, self.group));
+        let mut object = WireObject(encode(&row, self.store.group));
         let metadata = object.metadata_mut();
         metadata.insert("resourceVersion".into(), row.revision.0.clone().into());
         metadata.insert("uid".into(), row.uid.0.clone().into());
-        let path = self.path::<K>(Some(&K::object_name(&row.key)));
+        let path = self.store.path::<K>(Some(&K::object_name(&row.key)));
         let body = Value::Object(object.0).to_string();
-        let answer = strict::write(&self.connection, Purpose::Update, K::NAME, &path, body).await?;
-        let body = self.conditional(&row, answer, Purpose::Update).await?;
-        self.written(&body)
+        let answer = strict::write(
+            &self.store.connection,
+            Purpose::Update,
+            K::NAME,
+            &path,
+            body,
+        )
+        .await?;
+        let body = self
+            .store
+            .conditional(&row, answer, Purpose::Update)
+            .await?;
+        self.store.written(&body)
     }
 
     async fn delete(&self, row: &Row<K>) -> Result<(), StoreError> {
-        self.remove(row).await
+        self.store.remove(row).await
     }
 
     async fn purge(&self, row: &Row<K>) -> Result<(), StoreError> {
-        self.remove(row).await
+        self.store.remove(row).await
     }
 }
 
@@ -480,10 +344,11 @@ fn only_read<T>() -> Result<T, StoreError> {
     Err(StoreError::Invalid("nodes are read-only".into()))
 }
 
-impl Table<NodeKind> for KubeStore {
+impl Table<NodeKind> for KubeTable<NodeClass> {
     async fn get(&self, name: &String) -> Result<Option<Row<NodeKind>>, StoreError> {
         let path = format!("{NODES}/{name}");
         match self
+            .store
             .connection
             .read(Purpose::Get, NodeKind::NAME, &path)
             .await
@@ -505,7 +370,7 @@ impl Table<NodeKind> for KubeStore {
             Scanned::Bad(bad) => listing.undecodable.push(bad),
             Scanned::Restart => listing = Listing::default(),
         };
-        self.scanned_nodes(limit(fresh), each).await?;
+        self.store.scanned_nodes(limit(fresh), each).await?;
         listing.rows.sort_by(|a, b| a.key.cmp(&b.key));
         Ok(listing)
     }
@@ -514,7 +379,7 @@ impl Table<NodeKind> for KubeStore {
         &self,
         each: &mut (dyn FnMut(Scanned<NodeKind>) + Send),
     ) -> Result<(), StoreError> {
-        self.scanned_nodes(Some(PAGE), each).await
+        self.store.scanned_nodes(Some(PAGE), each).await
     }
 
     async fn create(&self, _: &String, _: Node) -> Result<Row<NodeKind>, StoreError> {

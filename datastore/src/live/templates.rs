@@ -4,8 +4,9 @@ use ipam::StoreError;
 use ipam::store::Freshness;
 use serde_json::{Map, Value};
 
+use super::reader::ObjectReader;
 use super::store::KubeStore;
-use crate::workloads::{KINDS, Template, WorkloadKind};
+use crate::workloads::{KINDS, Template, WorkloadKind, read_template, template_object};
 
 /// Lists all kinds of workloads, and returns the templates that request pools or addresses.
 ///
@@ -25,9 +26,9 @@ pub async fn templates(store: &KubeStore) -> Result<Vec<Template>, StoreError> {
             // Items of a list do not name their kind.
             object.insert("apiVersion".into(), version.into());
             object.insert("kind".into(), kind.into());
-            found.extend(Template::from_object(&object));
+            found.extend(read_template(&object));
         };
-        let listed = store.each(kind, &path, "", Freshness::Latest, &mut take);
+        let listed = ObjectReader::new(store).each(kind, &path, "", Freshness::Latest, &mut take);
         match listed.await {
             Err(StoreError::NotServed(_)) if kind == "VirtualMachine" => {}
             listed => drop(listed?),
@@ -49,5 +50,5 @@ pub(super) async fn collect_templates(store: &KubeStore) -> Result<Option<Vec<Va
         Err(StoreError::Forbidden(_) | StoreError::NotServed(_)) => return Ok(None),
         found => found?,
     };
-    Ok(Some(found.iter().map(Template::to_object).collect()))
+    Ok(Some(found.iter().map(template_object).collect()))
 }

@@ -4,10 +4,10 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use super::connection::Connection;
-use super::kinds::place;
 use super::response::Purpose;
 use super::store::escaped;
 use crate::group::ApiGroup;
+use crate::resources::place;
 use crate::update::ResourceKind;
 
 /// Times of a pod or node.

@@ -5,7 +5,7 @@ mod stray;
 use serde_json::{Map, Value};
 
 pub use self::stray::StrayKey;
-pub(crate) use self::stray::resembling;
+pub(crate) use self::stray::{resembling, stray_keys_of_pool};
 use crate::wire::V3_METADATA;
 
 /// Key of the annotation, on pools, namespaces and nodes.

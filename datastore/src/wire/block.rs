@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::{FieldError, Fields, Wire, WireObject, integer, time};
 use crate::group::ApiGroup;
 use crate::names;
+use crate::wire::field_error;
 
 impl Wire for BlockKind {
     fn take(object: &mut WireObject, _: ApiGroup) -> Result<(BlockCidr, Block, bool), FieldError> {
@@ -59,9 +60,9 @@ impl Wire for BlockKind {
             .into_iter()
             .find(|defect| defect.bad)
         {
-            Some(defect) => Err(FieldError::new("spec", defect.message)),
+            Some(defect) => Err(field_error("spec", defect.message)),
             // Whoever finishes the deletion would free addresses that may be in use.
-            None if half_deleted && !block.is_empty() => Err(FieldError::new(
+            None if half_deleted && !block.is_empty() => Err(field_error(
                 "spec.deleted",
                 "is set although addresses are allocated",
             )),
@@ -135,13 +136,13 @@ fn ordinals(spec: &mut Fields<'_>) -> Result<Vec<u32>, FieldError> {
 
 fn small(value: &Value, path: impl Fn() -> String) -> Result<u32, FieldError> {
     let n = integer(value, &path)?;
-    u32::try_from(n).map_err(|_| FieldError::new(path(), format!("{n} is out of range")))
+    u32::try_from(n).map_err(|_| field_error(path(), format!("{n} is out of range")))
 }
 
 fn attribute(value: Value, i: usize) -> Result<Attribute, FieldError> {
     let path = format!("spec.attributes[{i}]");
     let Value::Object(mut map) = value else {
-        return Err(FieldError::new(path, "is not an object"));
+        return Err(field_error(path, "is not an object"));
     };
     let mut fields = Fields {
         map: &mut map,

@@ -11,7 +11,8 @@ mod singles;
 
 use chrono::{DateTime, Datelike as _, SecondsFormat, Utc};
 use ipam::model::{
-    AffinityKind, BlockKind, ClusterKind, ConfigKind, HandleKind, PoolKind, ReservationKind,
+    AffinityKind, BlockKind, ClusterKind, ConfigKind, HandleKind, NodeKind, PoolKind,
+    ReservationKind,
 };
 use ipam::store::{Extra, Kind, Revision, Row, Uid};
 use serde_json::{Map, Value, json};
@@ -37,12 +38,11 @@ pub struct FieldError {
     pub why: String,
 }
 
-impl FieldError {
-    pub(crate) fn new(field: impl Into<String>, why: impl Into<String>) -> Self {
-        Self {
-            field: field.into(),
-            why: why.into(),
-        }
+/// Returns the error for the field with this path.
+pub(crate) fn field_error(field: impl Into<String>, why: impl Into<String>) -> FieldError {
+    FieldError {
+        field: field.into(),
+        why: why.into(),
     }
 }
 
@@ -100,6 +100,31 @@ pub trait Wire: Kind {
     }
 }
 
+/// A kind that a store has a table for: a kind of [`Wire`], or nodes.
+///
+/// Only this crate may assume that nodes will never implement `Wire`. So a store in another crate
+/// cannot implement `Table` once for `K: Wire` and once for nodes. It tells them apart by this trait.
+pub trait TableKind: Kind {
+    /// [`WireClass`] or [`NodeClass`].
+    type Class: Send + Sync;
+}
+
+/// The class of the kinds that implement [`Wire`].
+#[derive(Debug)]
+pub enum WireClass {}
+
+/// The class of nodes, which are only read.
+#[derive(Debug)]
+pub enum NodeClass {}
+
+impl<K: Wire> TableKind for K {
+    type Class = WireClass;
+}
+
+impl TableKind for NodeKind {
+    type Class = NodeClass;
+}
+
 /// Returns `kind` and plural name of every kind that a group stores.
 pub fn stored_kinds(group: ApiGroup) -> [(&'static str, &'static str); 8] {
     fn of<K: Wire>(group: ApiGroup) -> (&'static str, &'static str) {
@@ -146,8 +171,8 @@ impl WireObject {
                 map,
                 path: "spec".into(),
             }),
-            Some(_) => Err(FieldError::new("spec", "is not an object")),
-            None => Err(FieldError::new("spec", "is missing")),
+            Some(_) => Err(field_error("spec", "is not an object")),
+            None => Err(field_error("spec", "is missing")),
         }
     }
 
@@ -179,7 +204,7 @@ impl Fields<'_> {
     }
 
     pub(crate) fn error(&self, name: &str, why: impl Into<String>) -> FieldError {
-        FieldError::new(self.field(name), why)
+        field_error(self.field(name), why)
     }
 
     /// Takes the value of a field. A field that is `null` counts as absent.
@@ -267,7 +292,7 @@ pub(crate) fn integer(value: &Value, path: impl FnOnce() -> String) -> Result<i6
         None if value.is_u64() => format!("{value} is 2^63 or more"),
         None => format!("{value} is not an integer"),
     };
-    Err(FieldError::new(path(), why))
+    Err(field_error(path(), why))
 }
 
 /// Formats a time in whole seconds. Rounds up, because rounding down would end a cooldown too
@@ -302,7 +327,7 @@ pub(crate) fn decode_from<K: Wire>(
 ) -> Result<Decoded<K>, FieldError> {
     let (key, value, half_deleted) = K::take(object, group)?;
     if object.name() != K::object_name(&key) {
-        return Err(FieldError::new(
+        return Err(field_error(
             "metadata.name",
             format!(
                 "{:?} is not the name of its object, {:?}",

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::{FieldError, Wire, WireObject};
 use crate::group::ApiGroup;
 use crate::names;
+use crate::wire::field_error;
 
 fn state(text: &str) -> Option<AffinityState> {
     Some(match text {
@@ -32,8 +33,7 @@ fn state_text(state: AffinityState) -> &'static str {
 
 /// Decodes the `deleted` flag: a string in v1, parsed like Go's `ParseBool`, and a boolean in v3.
 fn deleted(value: Option<Value>) -> Result<bool, FieldError> {
-    let error =
-        |what: String| FieldError::new("spec.deleted", format!("{what} is not true or false"));
+    let error = |what: String| field_error("spec.deleted", format!("{what} is not true or false"));
     match value {
         None => Ok(false),
         Some(Value::Bool(b)) => Ok(b),

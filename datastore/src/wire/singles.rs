@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::{FieldError, Wire, WireObject, member};
 use crate::group::ApiGroup;
+use crate::wire::field_error;
 
 impl Wire for ConfigKind {
     const OPTIONAL: bool = true;
@@ -28,7 +29,7 @@ impl Wire for ConfigKind {
         };
         let number = |name: &str, n: Option<i64>| {
             u32::try_from(n.unwrap_or(0))
-                .map_err(|_| FieldError::new(format!("spec.{name}"), "is out of range"))
+                .map_err(|_| field_error(format!("spec.{name}"), "is out of range"))
         };
         let config = Config {
             strict_affinity: spec.flag("strictAffinity")?.unwrap_or(false),

@@ -16,19 +16,19 @@ use super::super::objects::{Contents, contents, flaw_of_other, hash};
 use super::super::places::Place;
 use super::super::rows::{is_left, row_hash};
 use super::{Before, CORE, Loader, TWICE};
-use crate::facts::{CoreObject, NETWORKS};
+use crate::facts::{CoreObject, NETWORKS, stray_keys_of_object};
 use crate::group::ApiGroup;
 use crate::input::flaw::{Flaw, FlawKind};
 use crate::input::parse::typed;
 use crate::input::piece::{Head, TextFormat};
-use crate::live::of_kind;
 use crate::networks::{Networks, may_configure};
-use crate::opt_out::{OptOut, StrayKey};
-use crate::requests::Requester;
+use crate::opt_out::{OptOut, StrayKey, stray_keys_of_pool};
+use crate::requests::{Requester, add_requester};
+use crate::resources::of_kind;
 use crate::services;
-use crate::update::{ControllerSettings, ResourceKind, Update};
-use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from};
-use crate::workloads::{POD_TEMPLATE, Template, has_template};
+use crate::update::{ControllerSettings, ResourceKind, Update, stray_keys_update};
+use crate::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from, field_error};
+use crate::workloads::{POD_TEMPLATE, Template, has_template, read_template};
 
 const NO_KIND: &str = "this is not a Kubernetes object: kind or apiVersion is missing";
 
@@ -142,10 +142,10 @@ fn decode_object(
 ) -> Result<DecodedObject, String> {
     if let Some(networks) = Networks::from_object(&object) {
         return Ok(DecodedObject::other(move |loader| {
-            loader.requests.networks.merge(networks)
+            add_requester(&mut loader.requests, "", "", Requester::Networks(networks))
         }));
     }
-    let Some(template) = Template::from_object(&object) else {
+    let Some(template) = read_template(&object) else {
         return decode_by_kind(object, leave);
     };
     let kind = object.get("kind").and_then(Value::as_str);
@@ -155,7 +155,7 @@ fn decode_object(
     let owner = is_owner.then(|| decode_by_kind(object, leave));
     let owner = owner.transpose()?;
     Ok(DecodedObject::other(move |loader| {
-        loader.requests.templates.insert(template);
+        add_requester(&mut loader.requests, "", "", Requester::Template(template));
         if is_collected {
             loader.count(POD_TEMPLATE);
         }
@@ -182,7 +182,7 @@ fn decode_by_kind(
         None => match serde_json::from_value::<CoreObject>(Value::Object(object.clone())) {
             Ok(core) => decode_core(&core),
             Err(e) => {
-                let error = FieldError::new("object", e.to_string());
+                let error = field_error("object", e.to_string());
                 DecodedObject::other(move |loader| loader.bad_core(&kind, &object.into(), &error))
             }
         },
@@ -198,7 +198,7 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
     }
     let metadata = core.metadata.as_ref();
     let Some(name) = metadata.and_then(|m| m.name.clone()) else {
-        let error = FieldError::new("metadata.name", "is missing");
+        let error = field_error("metadata.name", "is missing");
         return DecodedObject::other(move |loader| loader.bad_core(&kind, &Value::Null, &error));
     };
     let about_node =
@@ -213,15 +213,15 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
         _ => (kind == "Namespace").then(|| Requester::of_namespace(core)),
     };
     let key = hash(&(&kind, &namespace, &name));
-    let stray = core.stray_keys(about_node.is_some());
+    let stray = stray_keys_of_object(core, about_node.is_some());
     let stray = Some(stray).filter(|keys| !keys.is_empty());
     let stray =
-        stray.and_then(|keys| Some(Update::stray_keys(of_kind(&kind)?, &namespace, &name, keys)));
+        stray.and_then(|keys| Some(stray_keys_update(of_kind(&kind)?, &namespace, &name, keys)));
     DecodedObject::other(move |loader| {
         loader.count(&kind);
         loader.pass(stray);
         if let Some(requester) = requester {
-            loader.requests.add(&namespace, &name, requester);
+            add_requester(&mut loader.requests, &namespace, &name, requester);
         }
         if let Some((labels, opt_out)) = about_node {
             loader.labelled(&kind, &name, labels, opt_out);
@@ -274,7 +274,7 @@ pub(super) fn decode_row(
         "IPPool" => {
             let name = row.1.get("metadata").and_then(|m| m["name"].as_str());
             let opt_out = name.map(|name| (name.to_owned(), OptOut::read(&row.1)));
-            let stray = StrayKey::of_pool(&row.1);
+            let stray = stray_keys_of_pool(&row.1);
             let put = put::<PoolKind>(row, |e| Some(Update::Pool(e)));
             Box::new(|loader| {
                 if let Some((name, opt_out)) = opt_out {
@@ -355,7 +355,7 @@ fn put<K: Wire + StoredKind>(
                 left.repeated.insert(hashed, false);
             }
             loader.pass(update(RowEvent::Gone(key)));
-            Some(FieldError::new("object", TWICE))
+            Some(field_error("object", TWICE))
         }
     })
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ipam::MonotonicClock;
 use ipam::model::{BlockKind, HandleKind};
 use ipam::store::{Kind as _, Row, RowEvent};
 
@@ -45,8 +46,12 @@ impl Loader<'_> {
         }
     }
 
-    /// Returns the dump of a cluster.
-    pub(crate) fn finish_live(self, mut packed: Option<Packed>) -> Dump {
+    /// Returns the dump of a cluster. `latest` was started when its latest list began to arrive.
+    pub(crate) fn finish_live(
+        self,
+        mut packed: Option<Packed>,
+        latest: Option<MonotonicClock>,
+    ) -> Dump {
         // The quarantine of a block depends on the handles that name it.
         if let Some(packed) = packed.as_mut().filter(|_| concerns_handles(&self.bad)) {
             for row in packed.take_handles() {
@@ -55,6 +60,7 @@ impl Loader<'_> {
         }
         let mut dump = self.finish(Vec::new(), &[]);
         dump.packed = packed.map(Arc::new);
+        dump.latest = latest;
         dump
     }
 }

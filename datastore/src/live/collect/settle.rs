@@ -18,7 +18,7 @@ use ipam_accounting::{Inventory, Time};
 use serde_json::{Map, Value};
 
 use crate::audit::audit_cluster;
-use crate::dump::Dump;
+use crate::dump::{Dump, replace_row};
 use crate::facts::{TUNNELS, address};
 use crate::group::ApiGroup;
 use crate::live::confirm::{Place, Suspects, remove_allocations, remove_other_leaks};
@@ -233,7 +233,7 @@ impl Settling {
     fn unpack<K: Wire + StoredKind>(&mut self, key: &K::Key) {
         if self.dump.store.peek::<K>(key).is_none() {
             let row = self.dump.rows().find::<K>(key);
-            self.dump.replace(key, row);
+            replace_row(&mut self.dump, key, row);
         }
     }
 

@@ -11,13 +11,14 @@ use ipam_accounting::inventory::{Services, Slot, Trust};
 use ipam_accounting::{Inventory, Time};
 use serde_json::value::RawValue;
 
-use crate::facts::CoreObject;
+use crate::facts::{CoreObject, deleted_until, lacks_network};
 use crate::live::direct_reads;
-use crate::live::kinds::place;
 use crate::live::lookup::lookup;
-use crate::live::object::{Content, ListedObject, Name, Shape};
+use crate::live::object::{Content, ListedObject, Name, Shape, read_object};
+use crate::live::reader::ObjectReader;
 use crate::live::recheck::{LiveNode, Recheck};
 use crate::live::store::KubeStore;
+use crate::resources::place;
 use crate::services;
 use crate::update::{ResourceKind, Update};
 
@@ -78,8 +79,8 @@ impl WantedObjects {
             let mut facts = object.pod();
             facts.finish(Some(now));
             CurrentPod {
-                lacks_network: facts.vouches() && object.lacks_network(),
-                is_leaving: object.deleted_until().is_some_and(|until| now < until),
+                lacks_network: facts.vouches() && lacks_network(object),
+                is_leaving: deleted_until(object).is_some_and(|until| now < until),
                 facts,
             }
         };
@@ -120,7 +121,7 @@ impl WantedObjects {
         let mut found: Found<T> = absent.collect();
         let mut revisions = BTreeMap::new();
         let mut take = |item: &RawValue| {
-            if let Ok(object) = ListedObject::read(item, Shape::Core)
+            if let Ok(object) = read_object(item, Shape::Core)
                 && let Some(state) = found.get_mut(&object.name)
             {
                 *state = match object.content {
@@ -131,7 +132,9 @@ impl WantedObjects {
             }
         };
         let (kind, path) = place(kind, store.group());
-        store.each_item(kind, &path, &mut take).await?;
+        ObjectReader::new(store)
+            .each_item(kind, &path, &mut take)
+            .await?;
         for name in names {
             let found = match revisions.remove(name) {
                 Some(revision) => direct_reads::Found::Revision(revision),
@@ -166,7 +169,9 @@ impl WantedObjects {
             };
             let kind = services::KIND;
             let path = services::PATH;
-            store.each_trimmed(kind, path, &mut take).await?;
+            ObjectReader::new(store)
+                .each_trimmed(kind, path, &mut take)
+                .await?;
             all.trust = Trust::Full;
         }
         Ok(all)

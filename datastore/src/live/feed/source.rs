@@ -19,8 +19,9 @@ use crate::live::list::{ListReader, ListRequest, Part};
 use crate::live::object::{Name, Shape, path_of};
 use crate::live::page::PageParser;
 use crate::live::protobuf::Schema;
+use crate::live::reader::small_page;
 use crate::live::response::{ApiResponse, Purpose};
-use crate::live::store::{escaped, small_page, unreadable};
+use crate::live::store::{escaped, unreadable};
 use crate::live::watch::{Broken, Event, Events};
 
 const EXPIRED: &str = "the resource version has expired";

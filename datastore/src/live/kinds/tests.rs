@@ -3,13 +3,14 @@
 use serde_json::json;
 
 use super::*;
-use crate::live::object::ListedObject;
+use crate::live::object::{ListedObject, read_object};
 use crate::opt_out::DO_NOT_RELEASE;
+use crate::resources::of_kind;
 
 /// Returns the events for an object, each as `opt-out YES`, `node`, `pool` or `bad`.
 fn put(decoder: &mut Decoder, object: &Value) -> Vec<String> {
     let text = RawValue::from_string(object.to_string()).expect("JSON");
-    let object = ListedObject::read(&text, shape(decoder.watched)).expect("an object");
+    let object = read_object(&text, shape(decoder.watched)).expect("an object");
     decode(decoder, FeedEvent::Put(object.name, object.content))
 }
 

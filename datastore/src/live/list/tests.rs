@@ -6,6 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::live::fake::{Server, page, refusal, send};
 use crate::live::protobuf::tests::list;
+use crate::live::reader::ObjectReader;
 
 const PODS: &str = "/api/v1/pods";
 const FIRST: &str = "GET /api/v1/pods?limit=500";
@@ -39,7 +40,7 @@ async fn listed(answers: &[(u16, String)]) -> (String, Vec<String>) {
     let mut names = String::new();
     let store = server.store();
     let take = &mut |pod: Value| names.extend(pod["metadata"]["name"].as_str());
-    let list = store.each("Pod", PODS, "", Freshness::Latest, take);
+    let list = ObjectReader::new(&store).each("Pod", PODS, "", Freshness::Latest, take);
     let (done, requests) = server.answering(answers.into(), list).await;
     assert_eq!(done, Ok("9".into()));
     (names, requests.into_iter().map(|(what, _)| what).collect())
@@ -160,7 +161,7 @@ async fn failed_long_response_is_not_requested_again_for_that_kind() {
         ] {
             let count = answers.len();
             let take = &mut |_: Value| ();
-            let list = store.each(kind, PODS, "", Freshness::Latest, take);
+            let list = ObjectReader::new(&store).each(kind, PODS, "", Freshness::Latest, take);
             let (done, requests) = server.answering(answers, list).await;
             assert_eq!((done, requests.len()), (Ok("9".into()), count));
         }

@@ -17,7 +17,7 @@ use crate::group::ApiGroup;
 use crate::live::connection::{ConnectError, Connection};
 use crate::live::discovery::{discover, failed, groups};
 use crate::live::store::KubeStore;
-use crate::migration::{Migration, Readiness};
+use crate::migration::{Migration, Readiness, migration_state};
 use crate::update::ResourceKind;
 
 /// The result of a narrow read.
@@ -97,7 +97,7 @@ enum Guess {
 fn readiness(excerpt: &Excerpt) -> Readiness {
     let mut objects = excerpt.of_kind(Kind::Watched(ResourceKind::Cluster));
     let first = objects.next();
-    first.map_or(Readiness::Missing, |(_, object)| Readiness::of(object))
+    first.map_or(Readiness::Missing, |(_, object)| Readiness::read(object))
 }
 
 async fn guess(connection: &Connection) -> Result<Guess, StoreError> {
@@ -119,7 +119,7 @@ async fn guess(connection: &Connection) -> Result<Guess, StoreError> {
     v3.as_mut().await;
     Ok(match (v1, v3.take_output()) {
         (_, Some(v3)) if listed == [ApiGroup::V3] => Guess::Certain(ApiGroup::V3, v3),
-        (Ok(v1), Some(Ok(v3))) => match Migration::of(readiness(&v1), readiness(&v3)).group() {
+        (Ok(v1), Some(Ok(v3))) => match migration_state(readiness(&v1), readiness(&v3)).group() {
             ApiGroup::V1 => Guess::IfServed(ApiGroup::V1, v1),
             ApiGroup::V3 => Guess::IfServed(ApiGroup::V3, v3),
         },

@@ -6,12 +6,14 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use crate::group::ApiGroup;
-use crate::live::kinds::{place, shape};
+use crate::live::kinds::shape;
 use crate::live::list::ListRequest;
 use crate::live::object::Shape;
+use crate::live::reader::{ObjectReader, small_page};
 use crate::live::response::Purpose;
-use crate::live::store::{KubeStore, escaped, small_page, unreadable};
+use crate::live::store::{KubeStore, escaped, unreadable};
 use crate::names::{affinity_selector, cidr_name};
+use crate::resources::place;
 use crate::services;
 use crate::update::ResourceKind;
 use crate::wire::Wire as _;
@@ -174,7 +176,9 @@ async fn list(
     };
     let mut objects = Vec::new();
     let mut take = |object: Value| objects.push(object);
-    store.each_decoded(request, &mut take).await?;
+    ObjectReader::new(store)
+        .each_decoded(request, &mut take)
+        .await?;
     Ok(objects)
 }
 
@@ -192,8 +196,7 @@ async fn get(store: &KubeStore, key: &Key) -> Result<Vec<Value>, StoreError> {
         path = format!("{root}/namespaces/{namespace}/{plural}");
     }
     let own = format!("{path}/{name}");
-    let answer = store.connection().read(Purpose::Get, kind, &own).await;
-    match answer.into_result(Purpose::Get, kind) {
+    match ObjectReader::new(store).get(kind, &own).await {
         Ok(body) => match serde_json::from_slice::<Value>(&body) {
             Ok(object) if object["metadata"]["name"] == name.as_str() => Ok(vec![object]),
             Ok(_) => Err(unreadable(

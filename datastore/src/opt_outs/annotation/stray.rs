@@ -73,20 +73,20 @@ impl StrayKey {
         keys.dedup();
         keys
     }
+}
 
-    /// Returns the stray keys of a pool, including those in the v3 metadata that a v1 object stores.
-    pub(crate) fn of_pool(pool: &Map<String, Value>) -> Vec<Self> {
-        let outside = pool.get("metadata").unwrap_or(&Value::Null);
-        let inside = outside["annotations"][V3_METADATA].as_str();
-        let inside: Value = inside
-            .and_then(|text| serde_json::from_str(text).ok())
-            .unwrap_or_default();
-        let keys = |field: &'static str| {
-            let maps = [outside, &inside].map(|metadata| metadata[field].as_object());
-            maps.into_iter().flatten().flat_map(Map::keys)
-        };
-        Self::among(true, keys("labels"), keys("annotations"))
-    }
+/// Returns the stray keys of a pool, including those in the v3 metadata that a v1 object stores.
+pub(crate) fn stray_keys_of_pool(pool: &Map<String, Value>) -> Vec<StrayKey> {
+    let outside = pool.get("metadata").unwrap_or(&Value::Null);
+    let inside = outside["annotations"][V3_METADATA].as_str();
+    let inside: Value = inside
+        .and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default();
+    let keys = |field: &'static str| {
+        let maps = [outside, &inside].map(|metadata| metadata[field].as_object());
+        maps.into_iter().flatten().flat_map(Map::keys)
+    };
+    StrayKey::among(true, keys("labels"), keys("annotations"))
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
     fn keys_in_the_v3_metadata_of_a_pool_are_found() {
         let stray = |inside: Value| {
             let pool = json!({"metadata": {"annotations": {V3_METADATA: inside.to_string()}}});
-            StrayKey::of_pool(pool.as_object().expect("a map"))
+            stray_keys_of_pool(pool.as_object().expect("a map"))
         };
         let key = json!({DO_NOT_RELEASE: "true"});
         let label = StrayKey::Label(DO_NOT_RELEASE.into());

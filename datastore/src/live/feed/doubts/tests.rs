@@ -9,8 +9,9 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::live::direct_reads::relists;
 use crate::live::fake::{BodySender, ReceivedRequest, Server, absent, now, refusal, send};
-use crate::live::kinds::{place, shape};
+use crate::live::kinds::shape;
 use crate::live::{FeedEvent, KindWatcher, Timings, lookup};
+use crate::resources::place;
 use crate::update::ResourceKind;
 
 const LIST: &str = "GET /api/v1/pods?limit=500";
