@@ -1,17 +1,12 @@
-//! Names of release 251a9ad that have been renamed or removed since.
+//! Names of version 251a9ad that have been renamed or removed since, and a module that only users of
+//! the library still call.
 //!
 //! Each module is re-exported by the module of the same name. Nothing else in the crate uses these
 //! names. `docs/upgrading.md` lists what could not be kept.
 
 #![expect(deprecated, reason = "the old names refer to each other")]
 
-use std::sync::Arc;
-
-use ipam::Time;
-
-use crate::live::Connection;
-use crate::live::traffic::{Relist, Traffic};
-use crate::update::ResourceKind;
+pub mod address_requests;
 
 pub(crate) mod discovery {
     use super::group::Group;
@@ -20,7 +15,7 @@ pub(crate) mod discovery {
     #[doc(hidden)]
     #[deprecated = "use `discover`"]
     pub fn choose<'a>(groups: impl IntoIterator<Item = &'a str>) -> Group {
-        let listed = crate::live::discovery::listed(groups);
+        let listed = ipam_client::discovery::listed(groups);
         listed.first().copied().unwrap_or(Group::V1)
     }
 }
@@ -174,40 +169,4 @@ pub(crate) mod wire {
     // Unlike a type alias, a re-export also names the constructor.
     #[doc(hidden)]
     pub use crate::wire::WireObject as Object;
-}
-
-#[doc(hidden)]
-impl Connection {
-    #[deprecated = "renamed to `with_heartbeat`"]
-    #[must_use]
-    pub fn with_pulse(self, pulse: Arc<dyn Fn() + Send + Sync>) -> Self {
-        self.with_heartbeat(pulse)
-    }
-}
-
-#[doc(hidden)]
-impl Traffic {
-    #[deprecated = "renamed to `event`"]
-    pub fn told(&self, kind: &'static str, now: Time) {
-        self.event(kind, now);
-    }
-}
-
-#[doc(hidden)]
-impl Relist {
-    #[deprecated = "use `as_str`, which has a hyphen in place of the underscore"]
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::RevisionBack => "revision_back",
-            _ => self.as_str(),
-        }
-    }
-}
-
-#[doc(hidden)]
-impl ResourceKind {
-    #[deprecated = "renamed to `as_str`"]
-    pub fn word(self) -> &'static str {
-        self.as_str()
-    }
 }

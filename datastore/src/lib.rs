@@ -11,68 +11,137 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! | module | content |
-//! |---|---|
-//! | [`group`] | the two API groups that store Calico's objects |
-//! | [`migration`] | which group counts while both store objects |
-//! | [`capabilities`] | what the cluster's release of Calico can do |
-//! | [`names`] | object names, labels, handle ids |
-//! | [`wire`] | conversion between stored objects and rows; unknown fields are preserved |
-//! | [`facts`] | the facts extracted from pods, nodes, VMs and VM instances |
-//! | [`requests`] | the pods that wait for an address, and what their annotations request |
-//! | [`workloads`] | the controllers of pods, and what their templates request |
-//! | [`networks`] | the pools and addresses that CNI configurations and secondary networks request |
-//! | [`update`] | changes that watches and dumps report to a cache |
-//! | `bad` | quarantine of objects that cannot be decoded |
-//! | [`opt_outs`] | objects whose addresses must not be released |
-//! | [`input`] | folders, archives, encodings and syntax of all files that are read |
-//! | [`config_file`] | the text of the operator's configuration file |
-//! | [`text`] | parsers of what users type, and safe output of text from a cluster |
-//! | [`live`] | a live API server as a store |
-//! | [`pseudonyms`] | replacement of names in dumps |
-//! | [`dump`] | the output of `kubectl get -o yaml` as a store, and back |
-//! | [`files`] | writing of files through a temporary name |
+//! This crate is a facade: it re-exports the stable part of `ipam-objects`, `ipam-dump`,
+//! `ipam-client` and `ipam-inspect`. Their other items may change in any version.
 
-mod advice;
-mod audit;
-mod bad;
-pub mod capabilities;
+// Whatever is named here must keep working for ever, including each public method of a type.
+// So the items are listed one by one, and only those that users of the library need are added.
+
 mod compat;
-pub mod config_file;
-pub mod dump;
-mod explained;
-pub mod facts;
-pub mod files;
-pub mod group;
-pub mod input;
 pub mod live;
-pub mod migration;
-pub mod names;
-pub mod networks;
 
-pub mod opt_outs;
-#[doc(hidden)]
-pub mod program;
-pub mod pseudonyms;
-pub mod release_rules;
-pub mod requests;
-mod resources;
-mod services;
-pub mod text;
-pub mod update;
-pub mod wire;
-pub mod workloads;
+pub use ipam_client::KubeStore;
+pub use ipam_dump::{Dump, DumpError, load};
+pub use ipam_inspect::{
+    advice, audit_cluster, brake_allowance, explained, restore_251a9ad, tunnel_pools,
+};
+pub use ipam_objects::{ApiGroup, Update};
 
-pub use advice::{advice, advice_for_any, brake_allowance};
-pub use audit::{all_findings, audit_cluster, tunnel_pools};
-pub use compat::group::*;
-pub use dump::{Dump, DumpError, load};
-pub use explained::compat::restore_251a9ad;
-pub use explained::explained;
-pub use group::ApiGroup;
-pub use live::KubeStore;
-pub use opt_outs::annotation as opt_out;
-pub use update::Update;
+pub use self::compat::group::*;
+pub use self::opt_outs::annotation as opt_out;
+
+/// What the cluster's version of Calico can do.
+pub mod capabilities {
+    pub use ipam_objects::capabilities::{CalicoRelease, Capabilities, Feature};
+}
+
+/// The text of the operator's configuration file.
+pub mod config_file {
+    pub use ipam_dump::config_file::{parse, read, take_header};
+}
+
+/// The output of `kubectl get -o yaml` as a store, and back.
+pub mod dump {
+    pub use ipam_dump::{CompleteKind, Dump, DumpError, DumpRows, Input, load, load_facts, save};
+
+    pub use crate::compat::dump::*;
+}
+
+/// The facts extracted from pods, nodes, VMs and VM instances.
+pub mod facts {
+    pub use ipam_objects::facts::{CoreObject, Metadata, TUNNELS, pruned};
+}
+
+/// Writing of files, so that a failure loses nothing.
+pub mod files {
+    pub use ipam_dump::files::{refuse_input, write_file};
+}
+
+/// The two API groups that store Calico's objects.
+pub mod group {
+    pub use ipam_objects::group::ApiGroup;
+
+    pub use crate::compat::group::*;
+}
+
+/// Reading of JSON files in all encodings and packings that a dump may have.
+pub mod input {
+    pub use ipam_dump::input::{JsonText, read_json};
+}
+
+/// Which API group counts while both store objects.
+pub mod migration {
+    pub use ipam_objects::migration::Migration;
+}
+
+/// Names and labels of objects.
+pub mod names {
+    pub use ipam_objects::names::{
+        LABEL_HASH, LABEL_TYPE, LABEL_VERSION, affinity_labels, affinity_name, affinity_selector,
+        calico_uid, cidr_name, cidr_of_name, handle_name,
+    };
+
+    pub use crate::compat::names::*;
+}
+
+/// Pools, namespaces, nodes and CIDRs whose addresses must not be released.
+pub mod opt_outs {
+    pub use ipam_inspect::opt_outs::{
+        ActiveOptOuts, OptOutAnnotations, OptOutKind, OptOutReview, OptOutSettings, OptOutWarning,
+        OptOuts,
+    };
+
+    /// The annotation that forbids releasing the addresses of a pool, namespace or node.
+    pub mod annotation {
+        pub use ipam_objects::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey};
+    }
+}
+
+/// Replacement of names in dumps.
+pub mod pseudonyms {
+    pub use ipam_objects::pseudonyms::Pseudonyms;
+}
+
+/// The pods that wait for an address, and what their annotations request.
+pub mod requests {
+    pub use ipam_objects::requests::{
+        ADDRESSES, FAMILIES, FLOATING, InvalidAnnotation, NO_IPAM, POOLS, PodGroup, PodRequest,
+        PodRequests, RequestAnnotations,
+    };
+}
+
+/// Parsers of what users type, and safe output of text from a cluster.
+pub mod text {
+    pub use ipam_objects::text::{
+        BOOLEANS, DURATION_UNITS, ObjectKind, address, boolean, cidr, duration, escape_json,
+        go_duration, integer, ip, is_unprintable, listen_address, namespace_name, network,
+        node_name, one_line, pool_name, quoted, share, time, to_rfc3339, url,
+    };
+
+    pub use crate::compat::text::*;
+}
+
+/// Changes that watches and dumps report to a cache.
+pub mod update {
+    pub use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState, Update};
+
+    pub use crate::compat::update::*;
+}
+
+/// Conversion between stored objects and rows. Unknown fields are preserved.
+pub mod wire {
+    pub use ipam_objects::wire::{
+        ClusterDetails, Decoded, FieldError, PoolControllers, Wire, WireObject, decode, encode,
+        locked, part_of_pool, stored_kinds,
+    };
+
+    pub use crate::compat::wire::*;
+}
+
+/// The controllers of pods, and what their templates request.
+pub mod workloads {
+    pub use ipam_objects::workloads::{POD_TEMPLATE, Template, Workload};
+}
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library.md")]

@@ -1,4 +1,4 @@
-//! Gives any bytes to the layers of `ipam_datastore::input`, and checks that
+//! Gives any bytes to the layers of `ipam_dump::input`, and checks that
 //!
 //! * the result does not depend on the parts in which the bytes arrive,
 //! * the place of each object has its text, because rows are read again from there, and
@@ -7,7 +7,7 @@
 #![no_main]
 
 #[allow(dead_code, unused_imports, reason = "files and reports are not fuzzed")]
-#[path = "../../../datastore/src/input/mod.rs"]
+#[path = "../../../datastore/dump/src/input/mod.rs"]
 mod input;
 
 use std::io::Read;

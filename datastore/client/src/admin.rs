@@ -1,0 +1,194 @@
+//! Reads the admin port of the operator's pods.
+//!
+//! The admin port listens only on the loopback interface of the pod, so the request is sent through
+//! a port-forward of the API server.
+
+use std::time::Duration;
+
+use ipam::StoreError;
+use ipam::store::Freshness;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::connection::Connection;
+use crate::reader::ObjectReader;
+use crate::store::{KubeStore, escaped};
+
+/// Time after which an admin port counts as not responding.
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// A pod of the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OperatorPod {
+    /// Namespace of the pod.
+    pub namespace: String,
+    /// Name of the pod.
+    pub name: String,
+    /// Phase of the pod, such as `Running`.
+    pub phase: String,
+    /// Images of the pod's containers.
+    pub images: Vec<String>,
+}
+
+/// Label selector of the operator's pods, unless the chart was installed under another name.
+pub const OPERATOR: &str = "app.kubernetes.io/name=ipam-operator";
+
+/// Returns the pods that a label selector selects in a namespace, or in all namespaces if
+/// `namespace` is `None`.
+///
+/// # Errors
+/// The pods cannot be listed.
+pub async fn operator_pods(
+    store: &KubeStore,
+    namespace: Option<&str>,
+    selector: &str,
+) -> Result<Vec<OperatorPod>, StoreError> {
+    let path = namespace.map_or("/api/v1/pods".into(), |ns| {
+        format!("/api/v1/namespaces/{}/pods", escaped(ns))
+    });
+    let selector = format!("&labelSelector={}", escaped(selector));
+    let mut pods = Vec::new();
+    let mut take = |pod: Value| {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+        pods.push(OperatorPod {
+            namespace: text(&pod["metadata"]["namespace"]),
+            name: text(&pod["metadata"]["name"]),
+            phase: text(&pod["status"]["phase"]),
+            images: containers.map(|c| text(&c["image"])).collect(),
+        });
+    };
+    ObjectReader::new(store)
+        .each("Pod", &path, &selector, Freshness::Latest, &mut take)
+        .await?;
+    Ok(pods)
+}
+
+/// Reads a path of a pod's admin port as JSON, through a port-forward.
+///
+/// # Errors
+/// A message, if the port cannot be reached or the response is not JSON.
+pub async fn read_admin_port(
+    connection: &Connection,
+    pod: &OperatorPod,
+    port: u16,
+    path: &str,
+) -> Result<Value, String> {
+    let pods: Api<Pod> = Api::namespaced(connection.client(), &pod.namespace);
+    let mut forwarder = pods
+        .portforward(&pod.name, &[port])
+        .await
+        .map_err(|e| match e {
+            kube::Error::Api(status) => format!("the API server refused: {}", status.message),
+            e => ipam::error::chain(&e),
+        })?;
+    let stream = forwarder
+        .take_stream(port)
+        .ok_or_else(|| format!("port {port} was not forwarded"))?;
+    within_limit(get(stream, path)).await
+}
+
+/// Reads a path of an admin port that is reachable at `address`, a host name or IP address with a
+/// port, as JSON.
+///
+/// # Errors
+/// A message, if the port cannot be reached or the response is not JSON.
+pub async fn read_admin_address(address: &str, path: &str) -> Result<Value, String> {
+    within_limit(async {
+        let stream = TcpStream::connect(address)
+            .await
+            .map_err(|e| e.to_string())?;
+        get(stream, path).await
+    })
+    .await
+}
+
+/// Ends an attempt to read from an admin port that does not respond.
+async fn within_limit<T>(attempt: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let ended = timeout(LIMIT, attempt).await;
+    ended.unwrap_or_else(|_| Err(format!("no response within {} s", LIMIT.as_secs())))
+}
+
+/// Sends one GET request. The server closes the connection after the response.
+async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str) -> Result<Value, String> {
+    let failed = |e: std::io::Error| e.to_string();
+    let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.map_err(failed)?;
+    let text = String::from_utf8_lossy(&response);
+    let (head, body) = text
+        .split_once("\r\n\r\n")
+        .ok_or("the response is not HTTP")?;
+    let status = head.split_whitespace().nth(1).unwrap_or_default();
+    if status != "200" {
+        return Err(format!("HTTP status {status}"));
+    }
+    serde_json::from_str(body).map_err(|e| format!("the response is not JSON: {e}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::fake::{Server, page};
+
+    #[tokio::test(start_paused = true)]
+    async fn operator_pods_are_selected_by_namespace_and_label() {
+        let mut server = Server::new();
+        let store = server.store();
+        let pod = json!({"metadata": {"namespace": "ipam", "name": "operator-0"},
+            "spec": {"containers": [{"image": "ipam-operator:1"}]}, "status": {"phase": "Running"}});
+        let found = OperatorPod {
+            namespace: "ipam".into(),
+            name: "operator-0".into(),
+            phase: "Running".into(),
+            images: vec!["ipam-operator:1".into()],
+        };
+        for (namespace, path) in [
+            (None, "/api/v1/pods"),
+            (Some("ipam"), "/api/v1/namespaces/ipam/pods"),
+        ] {
+            let answers = vec![(200, page("1", "", std::slice::from_ref(&pod)))];
+            let read = operator_pods(&store, namespace, "a=b");
+            let (pods, requests) = server.answering(answers, read).await;
+            assert_eq!(pods, Ok(vec![found.clone()]));
+            let query = format!("GET {path}?limit=500&labelSelector=a%3Db");
+            assert_eq!(requests[0].0, query);
+        }
+    }
+
+    #[tokio::test]
+    async fn admin_port_must_answer_with_status_200_and_json() {
+        for (response, want) in [
+            (
+                "HTTP/1.0 200 OK\r\n\r\n{\"mode\": \"audit\"}",
+                Ok(json!({"mode": "audit"})),
+            ),
+            (
+                "HTTP/1.0 503 Service Unavailable\r\n\r\n{}",
+                Err("HTTP status 503"),
+            ),
+            ("{}", Err("the response is not HTTP")),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let address = listener.local_addr().expect("bound").to_string();
+            let serve = async {
+                let (mut stream, _) = listener.accept().await.expect("a client");
+                let mut request = [0; 256];
+                let read = stream.read(&mut request).await.expect("a request");
+                assert!(request[..read].starts_with(b"GET /status HTTP/1.0\r\n"));
+                let sent = stream.write_all(response.as_bytes()).await;
+                sent.expect("the client reads");
+            };
+            let (read, ()) = tokio::join!(read_admin_address(&address, "/status"), serve);
+            assert_eq!(read, want.map_err(str::to_owned));
+        }
+    }
+}

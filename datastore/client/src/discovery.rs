@@ -1,0 +1,279 @@
+//! Detection of the API group that a cluster uses, and of the schemas that it serves.
+//!
+//! The group that serves `IPAMBlock` counts. Calico's API server shows some v1 objects in v3, but
+//! never the blocks. If both groups serve blocks, the state of Calico's [`Migration`] decides.
+
+use http::StatusCode;
+use ipam::StoreError;
+use ipam_objects::capabilities::{Capabilities, with_schemas};
+use ipam_objects::group::ApiGroup;
+use ipam_objects::migration::{Migration, Readiness, migration_state};
+use serde_json::Value;
+
+use crate::connection::{ConnectError, Connection};
+use crate::response::{ApiResponse, Purpose};
+use crate::store::KubeStore;
+
+/// Returns the groups of Calico among the names of API groups, v1 first.
+pub fn listed<'a>(groups: impl IntoIterator<Item = &'a str>) -> Vec<ApiGroup> {
+    let groups: Vec<&str> = groups.into_iter().collect();
+    let has = |group: &ApiGroup| {
+        group
+            .api_version()
+            .split_once('/')
+            .is_some_and(|(name, _)| groups.contains(&name))
+    };
+    [ApiGroup::V1, ApiGroup::V3]
+        .into_iter()
+        .filter(has)
+        .collect()
+}
+
+/// Returns the error for a discovery that has failed.
+pub fn failed(e: StoreError) -> ConnectError {
+    ConnectError::new(format!("discovery: {}", ipam::error::chain(&e)))
+}
+
+/// Returns the JSON of a response, which is null if the path does not exist.
+fn json(answer: ApiResponse, kind: &'static str) -> Result<Value, StoreError> {
+    match answer.into_result(Purpose::Get, kind) {
+        Ok(body) => serde_json::from_slice(&body).map_err(|e| StoreError::Invalid(e.to_string())),
+        Err(StoreError::Absent | StoreError::NotServed(_)) => Ok(Value::Null),
+        Err(e) => Err(e),
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Returns those of Calico's API groups that the server lists.
+pub async fn groups(connection: &Connection) -> Result<Vec<ApiGroup>, StoreError> {
+    let answer = connection.read(Purpose::Get, "APIGroup", "/apis").await;
+    let body = answer.into_result(Purpose::Get, "APIGroup")?;
+    let found: Value =
+        serde_json::from_slice(&body).map_err(|e| StoreError::Invalid(e.to_string()))?;
+    Ok(listed(
+        items(&found["groups"]).filter_map(|group| group["name"].as_str()),
+    ))
+}
+
+/// Returns whether a group serves blocks, or `None` for the status 503, with which the API server
+/// reports that an aggregated server is down.
+async fn serves_blocks(
+    connection: &Connection,
+    group: ApiGroup,
+) -> Result<Option<bool>, StoreError> {
+    let path = format!("/apis/{}", group.api_version());
+    let answer = connection.read(Purpose::Get, "APIGroup", &path).await;
+    if group == ApiGroup::V3 && answer.code() == Some(StatusCode::SERVICE_UNAVAILABLE) {
+        return Ok(None);
+    }
+    let found = json(answer, "APIGroup")?;
+    let mut resources = items(&found["resources"]);
+    Ok(Some(resources.any(|r| r["name"] == "ipamblocks")))
+}
+
+/// Reads the cluster information of a group. The operator may only list it, and a user of `ipamctl
+/// lock` may only get it.
+async fn readiness(connection: &Connection, group: ApiGroup) -> Result<Readiness, StoreError> {
+    let kind = "ClusterInformation";
+    let path = format!("/apis/{}/clusterinformations", group.api_version());
+    match json(connection.read(Purpose::List, kind, &path).await, kind) {
+        Ok(list) => Ok(items(&list["items"])
+            .map(Readiness::read)
+            .find(|readiness| *readiness != Readiness::Missing)
+            .unwrap_or_default()),
+        Err(StoreError::Forbidden(_)) => {
+            let path = format!("{path}/default");
+            let object = json(connection.read(Purpose::Get, kind, &path).await, kind)?;
+            Ok(Readiness::read(&object))
+        }
+        Err(e) => Err(e),
+    }
+}
+
+/// What the server says about the API group.
+enum Found {
+    /// The server lists no group of Calico.
+    Nothing,
+    Group(ApiGroup),
+    /// v1 is not ready, and v3 is unavailable, probably because it is an aggregated server.
+    OnlyV1Responds,
+}
+
+async fn find(connection: &Connection) -> Result<Found, StoreError> {
+    match groups(connection).await?[..] {
+        [] => return Ok(Found::Nothing),
+        [only] => return Ok(Found::Group(only)),
+        _ => {}
+    }
+    // The usual cluster is recognised without a request to Calico's API server, which may be down.
+    let v1_serves = serves_blocks(connection, ApiGroup::V1).await? == Some(true);
+    let v1 = readiness(connection, ApiGroup::V1).await;
+    if v1_serves && v1 == Ok(Readiness::Ready) {
+        return Ok(Found::Group(ApiGroup::V1));
+    }
+    Ok(match serves_blocks(connection, ApiGroup::V3).await? {
+        None => Found::OnlyV1Responds,
+        Some(false) => Found::Group(ApiGroup::V1),
+        Some(true) if !v1_serves => Found::Group(ApiGroup::V3),
+        Some(true) => {
+            let v3 = readiness(connection, ApiGroup::V3).await?;
+            Found::Group(migration_state(v1?, v3).group())
+        }
+    })
+}
+
+/// Returns the [`initial_group`], or v1 if there is none, as Calico does.
+///
+/// # Errors
+/// The server does not respond, or refuses a request.
+pub async fn discover(connection: &Connection) -> Result<ApiGroup, ConnectError> {
+    Ok(initial_group(connection).await?.unwrap_or(ApiGroup::V1))
+}
+
+/// Returns the API group for a client that has none yet: the [`served_group`], or v1 if v3 is
+/// unavailable. A locked cluster must stay usable while Calico's API server is down.
+///
+/// # Errors
+/// The server does not respond, or refuses a request.
+pub async fn initial_group(connection: &Connection) -> Result<Option<ApiGroup>, ConnectError> {
+    Ok(match find(connection).await.map_err(failed)? {
+        Found::Nothing => None,
+        Found::Group(group) => Some(group),
+        Found::OnlyV1Responds => Some(ApiGroup::V1),
+    })
+}
+
+/// Queries which API group the cluster uses. Returns `None` if the server lists neither, because
+/// Calico is not installed or because the server is still starting.
+///
+/// # Errors
+/// The server does not respond, or refuses a request. This says nothing about the group.
+pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, ConnectError> {
+    match find(connection).await.map_err(failed)? {
+        Found::Nothing => Ok(None),
+        Found::Group(group) => Ok(Some(group)),
+        Found::OnlyV1Responds => Err(ConnectError::new(format!(
+            "discovery: {} is unavailable",
+            ApiGroup::V3
+        ))),
+    }
+}
+
+/// Returns the state of Calico's migration, or `None` if it is certain that only one group counts.
+///
+/// # Errors
+/// The server does not respond, or refuses a request.
+pub async fn migration(connection: &Connection) -> Result<Option<Migration>, ConnectError> {
+    let state = async {
+        if groups(connection).await?.len() < 2
+            || serves_blocks(connection, ApiGroup::V1).await? != Some(true)
+        {
+            return Ok(None);
+        }
+        let v3_serves = serves_blocks(connection, ApiGroup::V3).await?;
+        if v3_serves == Some(false) {
+            return Ok(None);
+        }
+        let v1 = readiness(connection, ApiGroup::V1).await?;
+        if v3_serves.is_none() {
+            return Ok((v1 != Readiness::Ready).then_some(Migration::Unknown));
+        }
+        let v3 = readiness(connection, ApiGroup::V3).await?;
+        Ok(Some(migration_state(v1, v3)))
+    };
+    state.await.map_err(failed)
+}
+
+/// Adds what the schemas of the store's API group say to the capabilities of the cluster
+/// information. Schemas that cannot be read add nothing.
+pub async fn with_served_schemas(store: &KubeStore, known: Capabilities) -> Capabilities {
+    let path = format!("/openapi/v3/apis/{}", store.group().api_version());
+    let answer = store
+        .connection()
+        .read(Purpose::Get, "OpenAPI", &path)
+        .await;
+    let body = answer.into_result(Purpose::Get, "OpenAPI").ok();
+    match body.and_then(|body| serde_json::from_slice(&body).ok()) {
+        Some(document) => with_schemas(known, store.group(), &document),
+        None => known,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake::{ReceivedRequest, Server, page, refusal, row};
+
+    /// Answers for a group in one of the states of the test's table.
+    fn answer(state: &str, path: &str) -> (u16, String) {
+        let information = row("default", &json!({"datastoreReady": state != "locked"}));
+        let resource = if state == "view" {
+            "ippools"
+        } else {
+            "ipamblocks"
+        };
+        match (state, path) {
+            ("down", _) => refusal(503),
+            (_, "") => (200, json!({"resources": [{"name": resource}]}).to_string()),
+            ("get-only", "/clusterinformations/default") => (200, information.to_string()),
+            ("forbidden" | "get-only", _) => refusal(403),
+            ("failing", _) => refusal(500),
+            ("empty", _) => (200, page("1", "", &[])),
+            _ => (200, page("1", "", &[information])),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_group_with_the_current_blocks_is_chosen() {
+        let (v1, v3) = (Ok(Some(ApiGroup::V1)), Ok(Some(ApiGroup::V3)));
+        // The states of v1 and v3, the group at the start, and the group for a running operator.
+        for (of_v1, of_v3, initial, later) in [
+            ("unlisted", "unlisted", Ok(None), Ok(None)),
+            ("locked", "unlisted", v1, v1),
+            ("unlisted", "locked", v3, v3),
+            ("ready", "down", v1, v1),
+            ("locked", "view", v1, v1),
+            ("forbidden", "view", v1, v1),
+            ("ready", "ready", v1, v1),
+            ("ready", "locked", v1, v1),
+            ("locked", "empty", v1, v1),
+            ("locked", "locked", v3, v3),
+            ("locked", "ready", v3, v3),
+            ("locked", "get-only", v3, v3),
+            ("empty", "ready", v3, v3),
+            ("view", "ready", v3, v3),
+            ("locked", "down", v1, Err(())),
+            ("locked", "failing", Err(()), Err(())),
+            ("locked", "forbidden", Err(()), Err(())),
+            ("failing", "ready", Err(()), Err(())),
+        ] {
+            let states = [
+                ("crd.projectcalico.org", of_v1),
+                ("projectcalico.org", of_v3),
+            ];
+            let cluster = |request: &ReceivedRequest| {
+                for (group, state) in states {
+                    if let Some(rest) = request.what.strip_prefix(&format!("GET /apis/{group}/")) {
+                        return answer(state, &rest["v1".len()..]);
+                    }
+                }
+                let listed = states.iter().filter(|(_, state)| *state != "unlisted");
+                let names: Vec<_> = listed.map(|(name, _)| json!({ "name": name })).collect();
+                (200, json!({ "groups": names }).to_string())
+            };
+            let mut server = Server::new();
+            let connection = server.connection.clone();
+            let both = async {
+                let initial = initial_group(&connection).await.map_err(drop);
+                (initial, served_group(&connection).await.map_err(drop))
+            };
+            let found = server.during(both, cluster).await;
+            assert_eq!(found, (initial, later), "v1 {of_v1}, v3 {of_v3}");
+        }
+    }
+}

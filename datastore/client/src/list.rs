@@ -1,0 +1,272 @@
+//! One list of a kind, read in the way that costs the API server least.
+//!
+//! Every list begins with a page, which is all that most kinds have. If many items remain and the
+//! server can serve a consistent list from its watch cache, the page is dropped and the list is read
+//! as one response: further pages often come from etcd, at several times the CPU time.
+
+use std::time::Duration;
+
+use http_body_util::BodyExt as _;
+use ipam::StoreError;
+use ipam::error::chain;
+use kube::client::Body;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::connection::{Connection, Target};
+use crate::item::Item;
+use crate::malformed::Malformed;
+use crate::object::Shape;
+use crate::page::{Page, PageParser};
+use crate::protobuf::Schema;
+use crate::response::Purpose;
+use crate::store::{escaped, unreadable};
+
+const LOG_TARGET: &str = "ipam_datastore::live::list";
+
+/// Number of items after the first page from which one response is cheaper than pages.
+const MANY: u64 = 1000;
+/// First version of Kubernetes that serves a consistent list from its cache.
+const CACHES_LISTS: (u32, u32) = (1, 31);
+/// First version that encodes a list item by item. Older ones build the response in memory.
+const STREAMS_LISTS: (u32, u32) = (1, 33);
+/// Size in bytes of the largest response that a server is asked to build in memory.
+const LARGEST_BUILT: u64 = 100 << 20;
+/// Number of bytes of a long response that are parsed together.
+const PART: usize = 256 << 10;
+/// Maximum time for the next part of a long response.
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest pause that a busy server may ask for without failing the list.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Time for which a kind is read in pages after its one response has failed. For example, the server
+/// ends a response that takes more than a minute, and would do so again.
+const PAGED: Duration = Duration::from_secs(3600);
+
+/// What is listed.
+#[derive(Clone, Copy, Debug)]
+pub struct ListRequest<'a> {
+    /// The kind, for errors and counters.
+    pub kind: &'static str,
+    /// The API path of the list.
+    pub path: &'a str,
+    /// Further parameters, each with a leading `&`.
+    pub selector: &'a str,
+    /// Size of a page of a consistent list. `None` accepts outdated objects from the server's
+    /// cache, in a single response.
+    pub limit: Option<usize>,
+    /// With [`Shape::Core`], items may lack the fields that are not read.
+    pub shape: Shape,
+}
+
+/// Some items of a list.
+pub(crate) struct Part {
+    pub items: Vec<Item>,
+    /// Revision of the list, in its last part.
+    pub revision: Option<String>,
+}
+
+/// Why a response with all items cannot be read to its end.
+#[derive(Debug, thiserror::Error)]
+enum BrokenResponse {
+    #[error("the response has stalled")]
+    Stalled,
+    #[error("{}", chain(.0))]
+    Connection(kube::Error),
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
+}
+
+enum Position {
+    Start,
+    /// Before the page of this continue token.
+    Page(String),
+    /// Within a response with all items.
+    Within(Body, Box<PageParser>),
+}
+
+/// Reads a list part by part. After the last part or an error, it starts again.
+pub(crate) struct ListReader {
+    connection: Connection,
+    kind: &'static str,
+    path: String,
+    selector: String,
+    limit: Option<usize>,
+    schema: Option<Schema>,
+    position: Position,
+    /// Size of the last page in bytes.
+    page_size: u64,
+    /// Whether the list is read as JSON, because a page of protobuf was invalid.
+    json: bool,
+}
+
+impl ListReader {
+    pub fn new(connection: &Connection, request: ListRequest<'_>) -> Self {
+        Self {
+            connection: connection.clone(),
+            kind: request.kind,
+            path: request.path.into(),
+            selector: request.selector.into(),
+            limit: request.limit,
+            schema: Schema::at(request.path).filter(|_| request.shape == Shape::Core),
+            position: Position::Start,
+            page_size: 0,
+            json: false,
+        }
+    }
+
+    /// Abandons the current list.
+    pub fn restart(&mut self) {
+        self.position = Position::Start;
+    }
+
+    /// Returns the next part.
+    ///
+    /// # Errors
+    /// [`StoreError::Conflict`] if it is worth starting again at once: the continue token has
+    /// expired, or the list will be read in another way.
+    pub async fn next(&mut self) -> Result<Part, StoreError> {
+        let part = match std::mem::replace(&mut self.position, Position::Start) {
+            Position::Start => self.first().await,
+            Position::Page(token) => {
+                let page = self.page(&format!("&continue={}", escaped(&token))).await?;
+                Ok(self.part(page))
+            }
+            Position::Within(body, parser) => self.within(body, parser).await,
+        }?;
+        self.json &= part.revision.is_none();
+        Ok(part)
+    }
+
+    fn schema(&self) -> Option<Schema> {
+        self.schema.filter(|_| !self.json)
+    }
+
+    fn target<'a>(&self, path: &'a str) -> Target<'a> {
+        let accept = Schema::accept(self.schema());
+        Target { path, accept }
+    }
+
+    async fn first(&mut self) -> Result<Part, StoreError> {
+        let page = self.page("").await?;
+        let remaining = page.end.remaining_item_count.unwrap_or_default();
+        let size = (self.page_size / page.items.len().max(1) as u64).saturating_mul(remaining);
+        let needed = if size <= LARGEST_BUILT {
+            CACHES_LISTS
+        } else {
+            STREAMS_LISTS
+        };
+        let is_long = remaining >= MANY && !self.connection.is_paged(self.kind);
+        if is_long && version(self.connection.clone()).await >= Some(needed) {
+            let path = format!("{}?{}", self.path, self.selector.trim_start_matches('&'));
+            let connection = self.connection.clone();
+            let target = self.target(&path);
+            match connection.open_list(self.kind, target).await {
+                Ok(body) => {
+                    drop(page);
+                    let parser = PageParser::new(self.schema());
+                    return self.within(body, parser.into()).await;
+                }
+                // A busy server rejects large requests first, so the pages are continued.
+                Err(refusal) => {
+                    if refusal.code().is_none_or(|code| code.is_server_error()) {
+                        self.fall_back_to_pages(&refusal.describe());
+                    }
+                    match refusal.pause().unwrap_or_default() {
+                        pause if pause > LONGEST_PAUSE => {
+                            refusal.into_result(Purpose::List, self.kind)?;
+                        }
+                        pause => drop(timeout(pause, std::future::pending::<()>()).await),
+                    }
+                }
+            }
+        }
+        Ok(self.part(page))
+    }
+
+    async fn page(&mut self, token: &str) -> Result<Page, StoreError> {
+        let path = &self.path;
+        let selector = &self.selector;
+        let path = match self.limit {
+            Some(limit) => format!("{path}?limit={limit}{selector}{token}"),
+            None if token.is_empty() => format!("{path}?resourceVersion=0{selector}"),
+            None => format!("{path}?{selector}{token}"),
+        };
+        let connection = self.connection.clone();
+        let target = self.target(&path);
+        let answer = connection.read_page(self.kind, target).await;
+        let mut parser = PageParser::new(self.schema());
+        self.page_size = parser.receive(&answer.into_result(Purpose::List, self.kind)?) as u64;
+        parser.finish().map_err(|why| match self.schema() {
+            Some(_) => self.fall_back_to_json(&why.to_string()),
+            None => unreadable(self.kind, &why),
+        })
+    }
+
+    fn part(&mut self, Page { items, end }: Page) -> Part {
+        let revision = end.next.is_none().then_some(end.resource_version);
+        self.position = end.next.map_or(Position::Start, Position::Page);
+        Part { items, revision }
+    }
+
+    async fn within(
+        &mut self,
+        mut body: Body,
+        mut parser: Box<PageParser>,
+    ) -> Result<Part, StoreError> {
+        let received = timeout(PART_TIMEOUT, receive(&mut body, &mut parser)).await;
+        let has_ended = received.unwrap_or(Err(BrokenResponse::Stalled));
+        let part = has_ended.and_then(|has_ended| {
+            if has_ended {
+                return Ok(self.part(parser.finish()?));
+            }
+            let items = parser.items()?;
+            self.position = Position::Within(body, parser);
+            Ok(Part {
+                items,
+                revision: None,
+            })
+        });
+        part.map_err(|why| {
+            self.fall_back_to_pages(&why.to_string());
+            StoreError::Conflict
+        })
+    }
+
+    fn fall_back_to_pages(&self, error: &str) {
+        tracing::warn!(target: LOG_TARGET, kind = self.kind, error, "list failed, retrying in pages");
+        self.connection.page_for(self.kind, PAGED);
+    }
+
+    fn fall_back_to_json(&mut self, error: &str) -> StoreError {
+        tracing::warn!(target: LOG_TARGET, kind = self.kind, error, "list failed, retrying as JSON");
+        self.json = true;
+        StoreError::Conflict
+    }
+}
+
+/// Receives the bytes of a part. Returns whether the response has ended.
+async fn receive(body: &mut Body, parser: &mut PageParser) -> Result<bool, BrokenResponse> {
+    // An incomplete item is parsed again, so the amount doubles if it is long.
+    let enough = PART.max(2 * parser.receive(&[]));
+    while let Some(frame) = body.frame().await {
+        let data = frame.map_err(BrokenResponse::Connection)?.into_data();
+        if parser.receive(&data.unwrap_or_default()) >= enough {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns the major and minor version as which the server behaves.
+async fn version(connection: Connection) -> Option<(u32, u32)> {
+    let answer = connection.read(Purpose::Get, "Version", "/version").await;
+    let body = answer.into_result(Purpose::Get, "Version");
+    let version: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
+    // Some providers append a plus sign.
+    let number = |key: &str| version[key].as_str()?.trim_end_matches('+').parse().ok();
+    let emulated = number("emulationMajor").zip(number("emulationMinor"));
+    emulated.or(number("major").zip(number("minor")))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! The requests with which lists are read, against an in-memory API server.
+
+use ipam::store::Freshness;
+use serde_json::json;
+
+use super::*;
+use crate::fake::{Server, page, refusal, send};
+use crate::protobuf::tests::list;
+use crate::reader::ObjectReader;
+
+const PODS: &str = "/api/v1/pods";
+const FIRST: &str = "GET /api/v1/pods?limit=500";
+const SECOND: &str = "GET /api/v1/pods?limit=500&continue=t";
+const WHOLE: &str = "GET /api/v1/pods?";
+const VERSION: &str = "GET /version";
+
+fn pods(names: &str) -> Vec<Value> {
+    let pod = |name| json!({"metadata": {"name": name}});
+    names.chars().map(pod).collect()
+}
+
+fn first(remaining: u64) -> (u16, String) {
+    let metadata =
+        json!({"resourceVersion": "8", "continue": "t", "remainingItemCount": remaining});
+    let list = json!({"metadata": metadata, "items": pods("a")});
+    (200, list.to_string())
+}
+
+fn last(names: &str) -> (u16, String) {
+    (200, page("9", "", &pods(names)))
+}
+
+fn version(minor: &str) -> (u16, String) {
+    (200, json!({"major": "1", "minor": minor}).to_string())
+}
+
+/// Returns the names of the listed pods, and the requests.
+async fn listed(answers: &[(u16, String)]) -> (String, Vec<String>) {
+    let mut server = Server::new();
+    let mut names = String::new();
+    let store = server.store();
+    let take = &mut |pod: Value| names.extend(pod["metadata"]["name"].as_str());
+    let list = ObjectReader::new(&store).each("Pod", PODS, "", Freshness::Latest, take);
+    let (done, requests) = server.answering(answers.into(), list).await;
+    assert_eq!(done, Ok("9".into()));
+    (names, requests.into_iter().map(|(what, _)| what).collect())
+}
+
+fn reader(server: &Server) -> ListReader {
+    let request = ListRequest {
+        kind: "Pod",
+        path: PODS,
+        selector: "",
+        limit: Some(500),
+        shape: Shape::Core,
+    };
+    ListReader::new(&server.connection, request)
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_list_is_one_response_only_if_that_suits_the_server() {
+    let emulating = json!({"major": "1", "minor": "33", "emulationMajor": "1",
+        "emulationMinor": "32"});
+    let huge = 2_000_000;
+    for (version, remaining, rest, request) in [
+        (version("33"), huge, "ab", WHOLE),
+        (version("37+"), 1000, "ab", WHOLE),
+        (version("32"), huge, "b", SECOND),
+        (version("31"), 100_000, "ab", WHOLE),
+        (version("30"), 1000, "b", SECOND),
+        (version(""), 1000, "b", SECOND),
+        ((200, emulating.to_string()), huge, "b", SECOND),
+        (refusal(403), 1000, "b", SECOND),
+    ] {
+        let (names, requests) = listed(&[first(remaining), version, last(rest)]).await;
+        assert_eq!(requests, [FIRST, VERSION, request]);
+        assert_eq!(names, "ab");
+    }
+    assert_eq!(listed(&[first(999), last("b")]).await.1, [FIRST, SECOND]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_replace_a_long_response_that_is_refused_or_breaks_off() {
+    let start = [first(1000), version("33")];
+    let (names, requests) = listed(&[&start[..], &[refusal(429), last("b")]].concat()).await;
+    assert_eq!(requests, [FIRST, VERSION, WHOLE, SECOND]);
+    assert_eq!(names, "ab");
+    let half = (200, last("abc").1[..60].into());
+    let (names, requests) = listed(&[&start[..], &[half, first(1000), last("b")]].concat()).await;
+    assert_eq!(requests, [FIRST, VERSION, WHOLE, FIRST, SECOND]);
+    assert_eq!(names, "ab");
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_restarts_after_an_expired_token_and_delivers_each_object_once() {
+    let (names, requests) = listed(&[first(1), refusal(410), last("0ab")]).await;
+    assert_eq!(requests, [FIRST, SECOND, FIRST]);
+    assert_eq!(names, "a0b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_response_is_delivered_as_it_arrives_until_it_stalls() {
+    let mut server = Server::new();
+    let mut reader = reader(&server);
+    let serve = async {
+        for (code, body) in [first(1000), version("33")] {
+            server.request().await.answer(code, &[], &body).await;
+        }
+        let mut body = server.request().await.begin(200, &[]);
+        send(
+            &mut body,
+            &(r#"{"items":["#.to_owned() + &"{},".repeat(PART)),
+        )
+        .await;
+        body
+    };
+    let (part, _body) = tokio::join!(reader.next(), serve);
+    let part = part.expect("a part");
+    assert_eq!((part.items.len(), part.revision), (PART, None));
+    assert_eq!(reader.next().await.err(), Some(StoreError::Conflict));
+}
+
+#[tokio::test(start_paused = true)]
+async fn json_is_requested_once_after_invalid_protobuf() {
+    let mut server = Server::new();
+    let mut reader = reader(&server);
+    let valid = list("Pod", &pods("ab"));
+    for (body, protobuf, items) in [
+        (&valid[..20], true, None),
+        (last("a").1.as_bytes(), false, Some(1)),
+        (&valid, true, Some(2)),
+    ] {
+        let serve = async {
+            let request = server.request().await;
+            assert_eq!(request.accept.contains("protobuf"), protobuf);
+            let mut sender = request.begin(200, &[]);
+            sender.send_data(body.to_vec().into()).await.expect("sent");
+        };
+        let (part, ()) = tokio::join!(reader.next(), serve);
+        assert_eq!(part.ok().map(|part| part.items.len()), items);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_long_response_is_not_requested_again_for_that_kind() {
+    let half = (200, last("abc").1[..60].into());
+    for (failure, is_remembered) in [
+        (vec![refusal(504), last("b")], true),
+        (vec![half, first(1000), last("b")], true),
+        (vec![refusal(429), last("b")], false),
+    ] {
+        let mut server = Server::new();
+        let store = server.store();
+        let start = [first(1000), version("33")];
+        let whole = [&start[..], &[last("ab")]].concat();
+        let pages = vec![first(1000), last("b")];
+        for (kind, answers) in [
+            ("Pod", [&start[..], &failure[..]].concat()),
+            ("Pod", if is_remembered { pages } else { whole.clone() }),
+            ("Other", whole),
+        ] {
+            let count = answers.len();
+            let take = &mut |_: Value| ();
+            let list = ObjectReader::new(&store).each(kind, PODS, "", Freshness::Latest, take);
+            let (done, requests) = server.answering(answers, list).await;
+            assert_eq!((done, requests.len()), (Ok("9".into()), count));
+        }
+        server.connection.page_for("Pod", Duration::ZERO);
+        assert!(!server.connection.is_paged("Pod"), "the time has passed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_connection_leads_to_pages_of_protobuf() {
+    for has_headers in [false, true] {
+        let mut server = Server::new();
+        let mut reader = reader(&server);
+        let serve = async {
+            for (code, body) in [first(1000), version("33")] {
+                server.request().await.answer(code, &[], &body).await;
+            }
+            let request = server.request().await;
+            if has_headers {
+                request.begin(200, &[]).abort(std::io::Error::other("cut"));
+            }
+        };
+        let (part, ()) = tokio::join!(reader.next(), serve);
+        assert_eq!(part.is_err(), has_headers);
+        reader.restart();
+        let answer = |request: &crate::fake::ReceivedRequest| {
+            assert_eq!(request.what, FIRST);
+            assert!(request.accept.contains("protobuf"));
+            first(1000)
+        };
+        assert!(server.during(reader.next(), answer).await.is_ok());
+    }
+}

@@ -1,0 +1,52 @@
+//! The CNI configurations that a cluster stores.
+
+use ipam::StoreError;
+use ipam::store::Freshness;
+use ipam_objects::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONFIG_MAP, Networks};
+use serde_json::{Map, Value};
+
+use crate::reader::ObjectReader;
+use crate::response::Purpose;
+use crate::store::{KubeStore, unreadable};
+
+/// Reads the ConfigMap of Calico's manifests, and the NetworkAttachmentDefinitions.
+///
+/// # Errors
+/// An object cannot be read for another reason than a missing permission.
+pub async fn networks(store: &KubeStore) -> Result<Networks, StoreError> {
+    let mut all = Networks::default();
+    let (default, secondary) = futures::join!(calico_config(store), attachments(store));
+    for (kind, read) in [(CONFIG_MAP, default), (ATTACHMENT, secondary)] {
+        match read {
+            Ok(found) => all.merge(found),
+            Err(StoreError::Absent | StoreError::NotServed(_)) => {}
+            Err(StoreError::Forbidden(_)) => drop(all.unread.insert(kind.into())),
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(all)
+}
+
+async fn calico_config(store: &KubeStore) -> Result<Networks, StoreError> {
+    let path = format!("/api/v1/namespaces/kube-system/configmaps/{CALICO_CONFIG}");
+    let body = ObjectReader::new(store).get(CONFIG_MAP, &path).await?;
+    let object = serde_json::from_slice(&body).map_err(|e| unreadable(CONFIG_MAP, &e))?;
+    Ok(Networks::from_object(&object).unwrap_or_default())
+}
+
+async fn attachments(store: &KubeStore) -> Result<Networks, StoreError> {
+    // The server checks the permission for a list before it looks whether the kind exists.
+    let group = format!("/apis/{ATTACHMENT_VERSION}");
+    ObjectReader::new(store).get(ATTACHMENT, &group).await?;
+    let mut all = Networks::default();
+    let mut take = |mut object: Map<String, Value>| {
+        // Items of a list need not name their kind.
+        object.insert("apiVersion".into(), ATTACHMENT_VERSION.into());
+        object.insert("kind".into(), ATTACHMENT.into());
+        all.merge(Networks::from_object(&object).unwrap_or_default());
+    };
+    let path = format!("{group}/network-attachment-definitions");
+    let listed = ObjectReader::new(store).each(ATTACHMENT, &path, "", Freshness::Latest, &mut take);
+    listed.await?;
+    Ok(all)
+}

@@ -1,0 +1,196 @@
+//! Reads of objects of any kind, as JSON.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+
+use ipam::model::BlockKind;
+use ipam::store::{Freshness, Kind as _, StoreError};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use crate::connection::Connection;
+use crate::list::{ListReader, ListRequest};
+use crate::object::{Shape, name_of};
+use crate::response::Purpose;
+use crate::store::{KubeStore, unreadable};
+
+/// Number of objects per page of a list.
+pub(crate) const PAGE: usize = 500;
+/// Number of blocks per page where memory matters: a block with 64 allocations takes 20 kB.
+const SMALL_PAGE_OF_BLOCKS: usize = 100;
+/// Maximum number of attempts of a list that has to start again.
+const LISTS: usize = 3;
+
+/// Returns the page size of a list. A cached list has no limit, because a limit would turn it
+/// into a consistent read.
+pub(crate) fn limit(fresh: Freshness) -> Option<usize> {
+    (fresh == Freshness::Latest).then_some(PAGE)
+}
+
+/// Returns the page size for lists that are processed page by page, whose memory use depends on the
+/// page size.
+pub fn small_page(kind: &str) -> usize {
+    if kind == BlockKind::NAME {
+        SMALL_PAGE_OF_BLOCKS
+    } else {
+        PAGE
+    }
+}
+
+/// Returns a request for objects with all their fields.
+pub(crate) fn request<'a>(
+    kind: &'static str,
+    path: &'a str,
+    selector: &'a str,
+    limit: Option<usize>,
+) -> ListRequest<'a> {
+    ListRequest {
+        kind,
+        path,
+        selector,
+        limit,
+        shape: Shape::Row,
+    }
+}
+
+/// Gets and lists objects by their API path.
+#[derive(Clone, Copy, Debug)]
+pub struct ObjectReader<'a> {
+    connection: &'a Connection,
+}
+
+impl<'a> ObjectReader<'a> {
+    /// Creates a reader that uses the connection of a store.
+    pub fn new(store: &'a KubeStore) -> Self {
+        Self {
+            connection: store.connection(),
+        }
+    }
+
+    /// Returns the text of one object.
+    pub async fn get(self, kind: &'static str, path: &str) -> Result<Vec<u8>, StoreError> {
+        let response = self.connection.read(Purpose::Get, kind, path).await;
+        response.into_result(Purpose::Get, kind)
+    }
+
+    /// Passes every item of a list to `f`, as it arrives. `None` means that the list restarts, for
+    /// example because its continue token has expired: the caller must discard all previous items.
+    /// Returns the revision of the list.
+    pub async fn items(
+        self,
+        request: ListRequest<'_>,
+        f: &mut (dyn FnMut(Option<&RawValue>) + Send),
+    ) -> Result<String, StoreError> {
+        let (mut reader, mut attempts) = (ListReader::new(self.connection, request), 1);
+        loop {
+            match reader.next().await {
+                Ok(part) => {
+                    for item in part.items {
+                        let text = item.into_json().map_err(|e| unreadable(request.kind, &e))?;
+                        f(Some(&text));
+                    }
+                    if let Some(revision) = part.revision {
+                        return Ok(revision);
+                    }
+                }
+                Err(StoreError::Conflict) if attempts < LISTS => {
+                    attempts += 1;
+                    f(None);
+                }
+                Err(e) => return Err(e),
+            }
+        }
+    }
+
+    /// Passes every item of a list to `f` once, even if the list restarts. An item from before a
+    /// restart was current at some time during the call, which is all that one list shows, too.
+    async fn each_once(
+        self,
+        request: ListRequest<'_>,
+        f: &mut (dyn FnMut(&RawValue) + Send),
+    ) -> Result<String, StoreError> {
+        // The names of a million objects would take 150 MB. The hashes have a random key.
+        let (hasher, mut delivered, mut restarted) = (RandomState::new(), HashSet::new(), false);
+        let take = &mut |item: Option<&RawValue>| match item {
+            Some(item) => {
+                let name = name_of(item).map(|name| hasher.hash_one(name));
+                if name.is_none_or(|name| delivered.insert(name)) || !restarted {
+                    f(item);
+                }
+            }
+            None => restarted = true,
+        };
+        self.items(request, take).await
+    }
+
+    /// Does the same as [`Self::each`] for any request.
+    pub async fn each_decoded<T: DeserializeOwned>(
+        self,
+        request: ListRequest<'_>,
+        f: &mut (dyn FnMut(T) + Send),
+    ) -> Result<String, StoreError> {
+        let mut failed = None;
+        let mut take = |item: &RawValue| match serde_json::from_str(item.get()) {
+            Ok(item) => f(item),
+            Err(e) => drop(failed.get_or_insert(e)),
+        };
+        let revision = self.each_once(request, &mut take).await?;
+        failed.map_or(Ok(revision), |e| Err(unreadable(request.kind, &e)))
+    }
+
+    /// Decodes every item of a list, as it arrives, and passes it to `f`. Returns the revision of
+    /// the list.
+    pub async fn each<T: DeserializeOwned>(
+        self,
+        kind: &'static str,
+        path: &str,
+        selector: &str,
+        fresh: Freshness,
+        f: &mut (dyn FnMut(T) + Send),
+    ) -> Result<String, StoreError> {
+        self.each_decoded(request(kind, path, selector, limit(fresh)), f)
+            .await
+    }
+
+    /// Does the same as [`Self::each`] for a consistent list of all objects. Pods and nodes may
+    /// have only the fields of a [`CoreObject`](ipam_objects::facts::CoreObject), which is much cheaper for both sides.
+    pub async fn each_trimmed<T: DeserializeOwned>(
+        self,
+        kind: &'static str,
+        path: &str,
+        f: &mut (dyn FnMut(T) + Send),
+    ) -> Result<String, StoreError> {
+        let request = ListRequest {
+            shape: Shape::Core,
+            ..request(kind, path, "", Some(PAGE))
+        };
+        self.each_decoded(request, f).await
+    }
+
+    /// Does the same as [`Self::each_trimmed`], and passes the items as JSON text.
+    pub async fn each_item(
+        self,
+        kind: &'static str,
+        path: &str,
+        f: &mut (dyn FnMut(&RawValue) + Send),
+    ) -> Result<String, StoreError> {
+        let request = ListRequest {
+            shape: Shape::Core,
+            ..request(kind, path, "", Some(small_page(kind)))
+        };
+        self.each_once(request, f).await
+    }
+
+    /// Passes every item of a list to `f` as JSON text. Returns the revision of the list.
+    pub async fn each_text(
+        self,
+        kind: &'static str,
+        path: &str,
+        selector: &str,
+        fresh: Freshness,
+        f: &mut (dyn FnMut(&RawValue) + Send),
+    ) -> Result<String, StoreError> {
+        self.each_once(request(kind, path, selector, limit(fresh)), f)
+            .await
+    }
+}

@@ -1,0 +1,54 @@
+//! Writes with fields that the CRDs of older Calico releases lack.
+//!
+//! The API server drops unknown fields silently. That is harmless for most of them, such as the
+//! `type` of an affinity. But a dropped setting has no effect, and a released address without
+//! `releasedAt` stays allocated for ever. The server is asked to refuse such a write as a whole.
+
+use ipam::StoreError;
+use ipam_objects::capabilities::Feature;
+
+use crate::connection::Connection;
+use crate::response::{ApiResponse, Purpose};
+
+/// Fields that must not be dropped, each with the feature that it belongs to.
+const ESSENTIAL: [(&str, Feature); 4] = [
+    ("ipCooldownSeconds", Feature::Cooldown),
+    ("releasedAt", Feature::Cooldown),
+    ("kubeVirtVMAddressPersistence", Feature::VmPersistence),
+    ("alternateOwnerAttrs", Feature::VmPersistence),
+];
+
+/// Creates or updates an object.
+///
+/// # Errors
+/// The server would drop an essential field. Nothing was written.
+pub(crate) async fn write(
+    connection: &Connection,
+    purpose: Purpose,
+    kind: &'static str,
+    path: &str,
+    body: String,
+) -> Result<ApiResponse, StoreError> {
+    let is_sent = |(field, _): &(&str, Feature)| body.contains(&format!("\"{field}\":"));
+    if ESSENTIAL.iter().any(is_sent) {
+        let path = format!("{path}?fieldValidation=Strict");
+        let answer = connection
+            .write(purpose, kind, &path, body.clone().into_bytes())
+            .await;
+        let refusal = match &answer {
+            ApiResponse::Http(code, text) if code.as_u16() == 400 => String::from_utf8_lossy(text),
+            _ => return Ok(answer),
+        };
+        if !refusal.contains("unknown field") {
+            return Ok(answer);
+        }
+        if let Some((field, feature)) = ESSENTIAL.iter().find(|(f, _)| refusal.contains(f)) {
+            return Err(StoreError::Invalid(format!(
+                "{kind} has no field {field}, which needs the CRDs of Calico {} or later",
+                feature.since()
+            )));
+        }
+        // Nothing was written, and only fields that may be dropped are unknown.
+    }
+    Ok(connection.write(purpose, kind, path, body.into()).await)
+}

@@ -1,0 +1,198 @@
+//! What the absence of an object from a dump proves.
+
+use std::collections::BTreeSet;
+
+use ipam::audit::MissingKinds;
+use ipam_accounting::facts::Lookup;
+use ipam_accounting::inventory::{Completeness, Trust};
+use ipam_objects::update::Update;
+
+use super::Loader;
+use crate::complete::CompleteKind;
+use crate::mark::Mark;
+
+/// Kinds of the owners of addresses.
+const OWNERS: [&str; 4] = ["Pod", "Node", "VirtualMachine", "VirtualMachineInstance"];
+
+impl Loader<'_> {
+    /// Determines of which kinds the dump has all objects, and of which it lacks some. `stated` are
+    /// the kinds that the user declares complete.
+    pub(super) fn settle_kinds(&mut self, stated: &[CompleteKind]) {
+        let is_stated = |kind: &&str| kind.parse().is_ok_and(|k| stated.contains(&k));
+        let mut noted = BTreeSet::new();
+        for mut shortfall in self.coverage.shortfalls() {
+            let certain = shortfall.certain;
+            shortfall.kinds.retain(|kind| certain || !is_stated(kind));
+            let kinds = Vec::from_iter(shortfall.kinds);
+            let note = format!(
+                "{}: a missing {} proves nothing ({})",
+                shortfall.why,
+                kinds.join(" or "),
+                shortfall.remedy
+            );
+            if !kinds.is_empty() && noted.insert(note.clone()) {
+                self.notes.push(note);
+            }
+            self.partial.extend(kinds);
+        }
+        self.complete.extend(OWNERS.into_iter().filter(is_stated));
+        self.complete
+            .extend(self.listed.union(&self.coverage.marked));
+        self.complete.retain(|kind| !self.partial.contains(kind));
+        if self.partial.contains("Pod") {
+            for (namespace, name) in std::mem::take(&mut self.coverage.cut_pods) {
+                (self.sink)(Update::Pod(namespace, name, Lookup::Unsure));
+            }
+        }
+    }
+
+    /// Returns whether the dump is known to have all objects of a kind.
+    pub(super) fn is_complete(&self, kind: &str) -> bool {
+        self.complete.contains(kind)
+    }
+
+    /// Returns whether the objects were listed from a cluster.
+    fn is_live(&self) -> bool {
+        !self.listed.is_empty() || !self.unread.is_empty()
+    }
+
+    /// Returns whether a kind seems to have been left out of the dump.
+    fn lacks(&self, kind: &str) -> bool {
+        !self.counts.contains_key(kind) && !self.is_complete(kind)
+    }
+
+    /// Returns whether a kind is missing although it was wanted.
+    fn misses(&self, kind: &str) -> bool {
+        self.lacks(kind) && !self.unread.contains(kind)
+    }
+
+    /// Returns whether nothing shows that objects of a kind are missing.
+    fn has(&self, kind: &str) -> bool {
+        !self.lacks(kind) && !self.partial.contains(kind)
+    }
+
+    pub(super) fn completeness(&mut self) -> Completeness {
+        let trusted = |kind: &str| self.has(kind) && !self.nameless.contains(kind);
+        let namespaces = &self.owners.present.pods;
+        let pods = match namespaces.first() {
+            _ if !trusted("Pod") => Trust::Nothing,
+            Some(only) if namespaces.len() == 1 && !self.is_complete("Pod") => {
+                Trust::Namespace(only.clone())
+            }
+            _ => Trust::Full,
+        };
+        let completeness = Completeness {
+            pods,
+            nodes: trusted("Node"),
+            vms: trusted("VirtualMachine"),
+            vmis: trusted("VirtualMachineInstance"),
+            affinities: self.has("BlockAffinity"),
+            // For a dump, `has` above requires at least one object of the kind.
+            not_if_empty: self.is_live(),
+        };
+        let missing: Vec<&str> = OWNERS.into_iter().filter(|k| self.misses(k)).collect();
+        if self.is_live() {
+            // Most clusters have no KubeVirt, and no address that depends on it.
+            if !missing.is_empty() && !self.owners.named.vms.is_empty() {
+                self.notes.push(format!(
+                    "the cluster serves no {}: allocations that depend on them are kept",
+                    missing.join(", no ")
+                ));
+            }
+        } else if !missing.is_empty() {
+            self.notes.push(format!(
+                "the dump has no {}: allocations that depend on them are kept (--complete KIND \
+                 states that the cluster has none)",
+                missing.join(", no ")
+            ));
+        }
+        if let Trust::Namespace(only) = &completeness.pods {
+            self.notes.push(format!(
+                "all pods of the dump are in namespace {only}: pods of other namespaces are unknown \
+                 (--complete Pod states that there are none)"
+            ));
+        }
+        if self.coverage.is_backup && !self.is_complete("Pod") {
+            self.gaps.insert("Pod");
+            self.notes.push(
+                "a Velero backup lacks the pods that are being deleted or that its filters exclude: \
+                 their addresses are shown as leaked without proof (if it has all pods of the \
+                 cluster, add --complete Pod)"
+                    .into(),
+            );
+        }
+        if completeness.pods != Trust::Full {
+            self.gaps.insert("Pod");
+        }
+        completeness
+    }
+
+    /// Returns the kinds of rows of which the dump has no object or not all, and adds a note that
+    /// names the former.
+    pub(super) fn missing(&mut self) -> MissingKinds {
+        let kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
+        let names: Vec<&str> = kinds.into_iter().filter(|k| self.misses(k)).collect();
+        if !names.is_empty() {
+            let source = match self.is_live() {
+                true => "the cluster serves",
+                false => "the dump has",
+            };
+            self.notes.push(format!(
+                "{source} no {}: checks that need them are skipped",
+                names.join(", no ")
+            ));
+        }
+        let [blocks, affinities, handles, pools] = kinds.map(|kind| !self.has(kind));
+        if blocks {
+            self.gaps.insert("IPAMBlock");
+        }
+        MissingKinds {
+            blocks,
+            affinities,
+            handles,
+            pools,
+        }
+    }
+
+    /// Adds a note if objects that may have an opt-out are missing.
+    pub(super) fn note_opt_outs(&mut self) {
+        // A namespace that only allocations name may have been deleted, but not that of a pod.
+        let unlisted =
+            |names: &BTreeSet<String>| names.iter().any(|n| !self.labels.contains_key(n));
+        let (named, present) = (&self.owners.named, &self.owners.present);
+        if !self.is_complete("Namespace")
+            && unlisted(&present.pods)
+            && (unlisted(&named.pods) || unlisted(&named.vms))
+        {
+            self.gaps.insert("Namespace");
+        }
+        let mut missing = Vec::new();
+        for kind in ["Namespace", "Node", "IPPool"] {
+            if !self.has(kind) || self.gaps.contains(kind) {
+                self.gaps.insert(kind);
+                let amount = if self.lacks(kind) { "no" } else { "not every" };
+                if !self.unread.contains(kind) {
+                    missing.push(format!("{amount} {kind}"));
+                }
+            }
+        }
+        if !missing.is_empty() {
+            self.notes.push(format!(
+                "the dump has {}: their opt-outs are unknown, and are not applied",
+                missing.join(", ")
+            ));
+        }
+    }
+
+    /// Returns the mark for a saved copy of the dump. A simulation changes the number of rows, so
+    /// the mark does not call them complete.
+    pub(super) fn mark(&self) -> Mark {
+        let mut mark = Mark(self.partial.iter().map(|kind| (*kind, None)).collect());
+        for kind in OWNERS.into_iter().chain(["Namespace"]) {
+            if self.is_complete(kind) {
+                mark.complete(kind, self.counts.get(kind).copied().unwrap_or(0));
+            }
+        }
+        mark
+    }
+}

@@ -1,0 +1,361 @@
+//! Decoding of the objects of a dump. An object is decoded without knowledge of the others, so that
+//! several threads can share the work.
+
+use ipam::mem::StoredKind;
+use ipam::model::{
+    AffinityKind, BlockKind, ClusterKind, ConfigKind, HandleKind, PoolKind, ReservationKind,
+};
+use ipam::store::RowEvent;
+use ipam_accounting::facts::Lookup;
+use ipam_objects::facts::{CoreObject, NETWORKS, stray_keys_of_object};
+use ipam_objects::group::ApiGroup;
+use ipam_objects::networks::{Networks, may_configure};
+use ipam_objects::opt_out::{OptOut, StrayKey, stray_keys_of_pool};
+use ipam_objects::requests::{Requester, add_requester};
+use ipam_objects::resources::of_kind;
+use ipam_objects::services;
+use ipam_objects::update::{ControllerSettings, ResourceKind, Update, stray_keys_update};
+use ipam_objects::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from, field_error};
+use ipam_objects::workloads::{POD_TEMPLATE, Template, has_template, read_template};
+use serde_json::{Map, Value};
+
+use super::{Before, CORE, Loader, TWICE};
+use crate::batch::{Batch, BatchedText};
+use crate::groups::is_used;
+use crate::input::flaw::{Flaw, FlawKind};
+use crate::input::parse::typed;
+use crate::input::piece::{Head, TextFormat};
+use crate::objects::{Contents, contents, flaw_of_other, hash};
+use crate::places::Place;
+use crate::rows::{is_left, row_hash};
+use crate::source::Input;
+
+const NO_KIND: &str = "this is not a Kubernetes object: kind or apiVersion is missing";
+
+/// Applies a decoded object to a loader. Returns why the object cannot be used, if that is so.
+type Apply = Box<dyn FnOnce(&mut Loader<'_>) -> Option<FieldError> + Send>;
+
+/// A decoded object.
+pub(super) struct DecodedObject {
+    /// Kind and API group, if the object is a row that is used.
+    pub row: Option<(String, ApiGroup)>,
+    pub apply: Apply,
+}
+
+impl DecodedObject {
+    /// Returns an object that is not a row, or not used.
+    fn other(apply: impl FnOnce(&mut Loader<'_>) + Send + 'static) -> Self {
+        Self {
+            row: None,
+            apply: Box::new(|loader| {
+                apply(loader);
+                None
+            }),
+        }
+    }
+}
+
+/// The objects and lists in a text, each with its kind, which is `List` for every list.
+pub(super) type DecodedText = Vec<Result<(String, DecodedObject), Flaw>>;
+
+/// Decodes the texts of a batch. `leave` says whether blocks and handles stay in the files.
+pub(super) fn decode_batch(batch: &Batch, inputs: &[Input], leave: bool) -> Vec<DecodedText> {
+    let decode = |(text, at): (&str, &BatchedText)| {
+        let place = &at.place;
+        decode_text(
+            text,
+            place.source.form,
+            &|| at.head(inputs),
+            leave.then_some(place),
+        )
+    };
+    batch.texts().map(decode).collect()
+}
+
+fn decode_text(
+    text: &str,
+    form: TextFormat,
+    head: &dyn Fn() -> Result<Head, Flaw>,
+    leave: Option<&Place>,
+) -> DecodedText {
+    if let Some(core) = core_object(text, form, head) {
+        let decoded = decode_core(&core);
+        return vec![Ok((core.kind.unwrap_or_default(), decoded))];
+    }
+    let Contents { objects, lists } = match contents(text, form, head) {
+        Ok(contents) => contents,
+        Err(flaw) => return vec![Err(flaw)],
+    };
+    let objects = objects.into_iter().map(|object| {
+        let Head { kind, api_version } = Head::of(&object);
+        let Some((kind, _)) = kind.zip(api_version) else {
+            return Err(Flaw::new(flaw_of_other(&object.into()), 1, NO_KIND));
+        };
+        let decoded = decode_object(object, leave);
+        Ok((
+            kind,
+            decoded.map_err(|why| Flaw::new(FlawKind::Lost, 1, why))?,
+        ))
+    });
+    let lists = lists.into_iter().map(|list| {
+        let kind = if list.head.kind.is_some() { "List" } else { "" };
+        Ok((
+            kind.into(),
+            DecodedObject::other(|loader| loader.coverage.list(list)),
+        ))
+    });
+    objects.chain(lists).collect()
+}
+
+/// Decodes a text directly into the fields that are used, if its object is not a row. Most objects
+/// of a dump are pods.
+fn core_object(
+    text: &str,
+    form: TextFormat,
+    head: &dyn Fn() -> Result<Head, Flaw>,
+) -> Option<CoreObject> {
+    // The text of a row contains the name of its API group.
+    if text.contains("projectcalico.org/v1") || text.contains("projectcalico.org/v3") {
+        return None;
+    }
+    let mut core = typed::<CoreObject>(text, form)?;
+    if core.kind.is_none()
+        && let Ok(head) = head()
+        && let Some((kind, version)) = head.of_items()
+    {
+        core.kind = Some(kind.into());
+        core.api_version.get_or_insert_with(|| version.into());
+    }
+    let is_row = ApiGroup::of(core.api_version.as_deref()?).is_some();
+    let is_list = core.kind.as_deref()?.ends_with("List");
+    let is_service = core.kind.as_deref() == Some(services::KIND);
+    let name = core.metadata.as_ref().and_then(|m| m.name.as_deref());
+    let may_request = has_template(core.kind.as_deref()?)
+        && (text.contains("cni.projectcalico.org") || text.contains(NETWORKS))
+        || may_configure(core.kind.as_deref()?, name.unwrap_or_default());
+    (!is_row && !is_list && !is_service && !may_request).then_some(core)
+}
+
+fn decode_object(
+    object: Map<String, Value>,
+    leave: Option<&Place>,
+) -> Result<DecodedObject, String> {
+    if let Some(networks) = Networks::from_object(&object) {
+        return Ok(DecodedObject::other(move |loader| {
+            add_requester(&mut loader.requests, "", "", Requester::Networks(networks))
+        }));
+    }
+    let Some(template) = read_template(&object) else {
+        return decode_by_kind(object, leave);
+    };
+    let kind = object.get("kind").and_then(Value::as_str);
+    let is_collected = kind == Some(POD_TEMPLATE);
+    // A virtual machine is also an owner of addresses.
+    let is_owner = kind == Some("VirtualMachine");
+    let owner = is_owner.then(|| decode_by_kind(object, leave));
+    let owner = owner.transpose()?;
+    Ok(DecodedObject::other(move |loader| {
+        add_requester(&mut loader.requests, "", "", Requester::Template(template));
+        if is_collected {
+            loader.count(POD_TEMPLATE);
+        }
+        drop(owner.map(|owner| (owner.apply)(loader)));
+    }))
+}
+
+fn decode_by_kind(
+    object: Map<String, Value>,
+    leave: Option<&Place>,
+) -> Result<DecodedObject, String> {
+    let of = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
+    let (Some(kind), Some(version)) = (of("kind"), of("apiVersion")) else {
+        return Err(NO_KIND.into());
+    };
+    Ok(match ApiGroup::of(&version) {
+        Some(group) => decode_row(&kind, group, object, leave),
+        None if version == "v1" && kind == services::KIND => {
+            DecodedObject::other(move |loader| loader.service(&object.into()))
+        }
+        None if !CORE.contains(&(version.as_str(), kind.as_str())) => {
+            DecodedObject::other(move |loader| loader.not_used(&kind, &version))
+        }
+        None => match serde_json::from_value::<CoreObject>(Value::Object(object.clone())) {
+            Ok(core) => decode_core(&core),
+            Err(e) => {
+                let error = field_error("object", e.to_string());
+                DecodedObject::other(move |loader| loader.bad_core(&kind, &object.into(), &error))
+            }
+        },
+    })
+}
+
+/// Extracts what is used of an object that is not a row.
+pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
+    let kind = core.kind.clone().unwrap_or_default();
+    let version = core.api_version.clone().unwrap_or_default();
+    if !CORE.contains(&(version.as_str(), kind.as_str())) {
+        return DecodedObject::other(move |loader| loader.not_used(&kind, &version));
+    }
+    let metadata = core.metadata.as_ref();
+    let Some(name) = metadata.and_then(|m| m.name.clone()) else {
+        let error = field_error("metadata.name", "is missing");
+        return DecodedObject::other(move |loader| loader.bad_core(&kind, &Value::Null, &error));
+    };
+    let about_node =
+        matches!(kind.as_str(), "Node" | "Namespace").then(|| (core.node_labels(), core.opt_out()));
+    let namespace = metadata
+        .and_then(|m| m.namespace.clone())
+        .filter(|_| kind != "Node")
+        .unwrap_or_default();
+    let facts = facts(core, &kind, &namespace, &name);
+    let requester = match &facts {
+        Some((_, Update::Pod(_, _, Lookup::Seen(pod)))) => Requester::of_pod(core, pod),
+        _ => (kind == "Namespace").then(|| Requester::of_namespace(core)),
+    };
+    let key = hash(&(&kind, &namespace, &name));
+    let stray = stray_keys_of_object(core, about_node.is_some());
+    let stray = Some(stray).filter(|keys| !keys.is_empty());
+    let stray =
+        stray.and_then(|keys| Some(stray_keys_update(of_kind(&kind)?, &namespace, &name, keys)));
+    DecodedObject::other(move |loader| {
+        loader.count(&kind);
+        loader.pass(stray);
+        if let Some(requester) = requester {
+            add_requester(&mut loader.requests, &namespace, &name, requester);
+        }
+        if let Some((labels, opt_out)) = about_node {
+            loader.labelled(&kind, &name, labels, opt_out);
+        }
+        if let Some((content, update)) = facts {
+            loader.once((&kind, &namespace, &name), (key, content), update);
+        }
+    })
+}
+
+/// Extracts the facts of an object, with their hash. There are none of a namespace.
+fn facts(core: &CoreObject, kind: &str, namespace: &str, name: &str) -> Option<(u64, Update)> {
+    let (namespace, name) = (namespace.to_owned(), name.to_owned());
+    Some(match kind {
+        "Pod" => {
+            let facts = core.pod();
+            let content = hash(&facts);
+            (content, Update::Pod(namespace, name, Lookup::Seen(facts)))
+        }
+        "Node" => {
+            let facts = core.node();
+            (hash(&facts), Update::Node(name, Lookup::Seen(facts)))
+        }
+        "VirtualMachine" => (0, Update::Vm(namespace, name, Lookup::Seen(()))),
+        "VirtualMachineInstance" => {
+            let facts = core.vmi();
+            let content = hash(&facts);
+            (content, Update::Vmi(namespace, name, Lookup::Seen(facts)))
+        }
+        _ => return None,
+    })
+}
+
+/// Decodes a row. `leave` is its place, if blocks and handles stay in the files.
+pub(super) fn decode_row(
+    kind: &str,
+    group: ApiGroup,
+    object: Map<String, Value>,
+    leave: Option<&Place>,
+) -> DecodedObject {
+    let kind = kind.to_owned();
+    if !is_used(&kind, group) {
+        return DecodedObject::other(move |loader| loader.not_used(&kind, group.api_version()));
+    }
+    let row = (group, object, leave);
+    let apply: Apply = match kind.as_str() {
+        "IPAMBlock" => put::<BlockKind>(row, |e| Some(Update::Block(e))),
+        "BlockAffinity" => put::<AffinityKind>(row, |e| Some(Update::Affinity(e))),
+        "IPAMHandle" => put::<HandleKind>(row, |_| None),
+        "IPPool" => {
+            let name = row.1.get("metadata").and_then(|m| m["name"].as_str());
+            let opt_out = name.map(|name| (name.to_owned(), OptOut::read(&row.1)));
+            let stray = stray_keys_of_pool(&row.1);
+            let put = put::<PoolKind>(row, |e| Some(Update::Pool(e)));
+            Box::new(|loader| {
+                if let Some((name, opt_out)) = opt_out {
+                    if !stray.is_empty() {
+                        (loader.sink)(Update::StrayKeys(ResourceKind::Pool, name.clone(), stray));
+                    }
+                    loader.opt_out(ResourceKind::Pool, name, opt_out);
+                }
+                put(loader)
+            })
+        }
+        "IPReservation" => put::<ReservationKind>(row, |e| Some(Update::Reservation(e))),
+        "IPAMConfig" | "IPAMConfiguration" => {
+            put::<ConfigKind>(row, |e| Some(Update::Config(Ok(e))))
+        }
+        "ClusterInformation" => put::<ClusterKind>(row, |e| Some(Update::Cluster(Ok(e)))),
+        "KubeControllersConfiguration" => {
+            let (settings, note) = ControllerSettings::read(&row.1);
+            Box::new(move |loader| {
+                loader.notes.extend(note);
+                loader.settings = Some(settings);
+                (loader.sink)(Update::Settings(Some(settings)));
+                None
+            })
+        }
+        _ => Box::new(|_| None),
+    };
+    DecodedObject {
+        row: Some((kind, group)),
+        apply,
+    }
+}
+
+/// Decodes a row that is stored, or whose place is, and passed to the sink.
+fn put<K: Wire + StoredKind>(
+    (group, object, leave): (ApiGroup, Map<String, Value>, Option<&Place>),
+    update: fn(RowEvent<K>) -> Option<Update>,
+) -> Apply {
+    let content = hash(&object);
+    let place = leave.filter(|_| is_left::<K>()).cloned();
+    let decoded = match &place {
+        Some(_) => decode_from::<K>(&mut WireObject(object), group),
+        None => decode::<K>(object, group),
+    };
+    let Decoded { row, half_deleted } = match decoded {
+        Ok(decoded) => decoded,
+        Err(e) => return Box::new(|_| Some(e)),
+    };
+    let key = row.key.clone();
+    let hashed = row_hash::<K>(&key);
+    let stored = place.is_none().then(|| row.clone());
+    let first = update(if half_deleted {
+        RowEvent::Gone(key.clone())
+    } else {
+        RowEvent::Put(row)
+    });
+    Box::new(move |loader| match loader.compare(hashed, content) {
+        Before::Nothing => {
+            if let Some(place) = place {
+                let left = loader.left.get_or_insert_default();
+                left.places.entry(K::NAME).or_default().add(hashed, place);
+            }
+            if let Some(row) = stored {
+                loader.store.put(row, half_deleted);
+            }
+            loader.pass(first);
+            None
+        }
+        Before::Same => {
+            if let Some(left) = &mut loader.left {
+                left.repeated.entry(hashed).or_insert(true);
+            }
+            None
+        }
+        Before::Different => {
+            loader.store.take::<K>(&key);
+            if let Some(left) = &mut loader.left {
+                left.repeated.insert(hashed, false);
+            }
+            loader.pass(update(RowEvent::Gone(key)));
+            Some(field_error("object", TWICE))
+        }
+    })
+}

@@ -1,0 +1,264 @@
+//! What it means that a file has no objects, or cannot be read to its end.
+//!
+//! A damaged file that the user has named is an error. One in a folder or an archive is not,
+//! because bundles have such files; instead, the kinds that it may have had are incomplete.
+
+use std::collections::BTreeSet;
+
+use ipam_accounting::plural::quantity;
+use ipam_objects::text::one_line;
+
+use super::Loader;
+use super::coverage::Shortfall;
+use super::outline::Outline;
+use crate::bundle::{Failure, Look, kind_of_file, kinds_of_path, path_names};
+use crate::error::DumpError;
+use crate::input::flaw::{Flaw, FlawKind};
+use crate::input::packing::Origin;
+use crate::mark::{KINDS, tracked};
+
+/// Number of files that a note names, and of those that get a note each if that adds no kind.
+const LISTED: usize = 3;
+
+type Kinds = BTreeSet<&'static str>;
+
+/// What the objects and flaws of a text have shown so far.
+pub(super) struct TextState {
+    pub name: String,
+    origin: Origin,
+    look: Look,
+    /// Kinds of its objects.
+    kinds: BTreeSet<String>,
+    /// The flaw to report: the first one, unless that is only the effect of a later one.
+    flaw: Option<Flaw>,
+    /// Whether a flaw shows that objects are lost.
+    is_damaged: bool,
+}
+
+impl TextState {
+    pub fn new(name: &str, origin: Origin, look: Look) -> Self {
+        Self {
+            name: one_line(name).into(),
+            origin,
+            look,
+            kinds: BTreeSet::new(),
+            flaw: None,
+            is_damaged: false,
+        }
+    }
+
+    /// Records an object or a list.
+    pub fn object(&mut self, kind: String) {
+        if !kind.is_empty() {
+            self.kinds.insert(kind);
+        }
+    }
+
+    /// Records a flaw.
+    ///
+    /// # Errors
+    /// The user has named the file, and the flaw shows that it is damaged.
+    pub fn flaw(&mut self, flaw: Flaw) -> Result<(), DumpError> {
+        let Look {
+            is_data, resembles, ..
+        } = self.look;
+        let is_early = flaw.kind == FlawKind::Unended;
+        self.is_damaged |= match flaw.kind {
+            FlawKind::Foreign => false,
+            FlawKind::Syntax => resembles || self.origin.is_chosen() && is_data,
+            FlawKind::Binary => resembles || is_data,
+            FlawKind::Lost | FlawKind::Unended => true,
+        };
+        if self
+            .flaw
+            .as_ref()
+            .is_none_or(|first| first.kind == FlawKind::Unended)
+        {
+            self.flaw = Some(flaw);
+        }
+        match self.error() {
+            Some(error) if self.is_damaged && self.origin.is_chosen() && !is_early => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn error(&self) -> Option<DumpError> {
+        let flaw = self.flaw.as_ref()?;
+        Some(DumpError::new(flaw.place(&self.name), &flaw.why))
+    }
+
+    /// Returns the kinds of which the text may have had further objects.
+    fn suspects(&self) -> Kinds {
+        let named = kinds_of_path(&self.name);
+        let is_as_named = match self.kinds.is_empty() {
+            true => !named.is_empty(),
+            false => self.kinds.iter().all(|kind| path_names(&self.name, kind)),
+        };
+        if self.origin == Origin::Container || !is_as_named {
+            return KINDS.into();
+        }
+        let seen = self.kinds.iter().filter_map(|kind| tracked(kind));
+        seen.chain(named).collect()
+    }
+}
+
+/// What was skipped or lost in all texts so far.
+#[derive(Default)]
+pub(super) struct Losses {
+    /// Number of texts without objects, and the first names.
+    skipped: (u64, Vec<String>),
+    /// Number of warnings, prompts and logs around objects, and the place of the first.
+    remarks: (u64, Option<String>),
+    shortfalls: Vec<Shortfall>,
+    lost: Kinds,
+    /// Errors that are all that a file has, where neither they nor its path name a kind.
+    unattributed: Vec<String>,
+    /// Kinds that have a file of their own with a whole list.
+    listed: Kinds,
+    /// Number of losses that have no note of their own.
+    further: u64,
+    /// Why the first text that the user has named has no objects.
+    refusal: Option<DumpError>,
+    has_objects: bool,
+}
+
+impl Losses {
+    /// Counts a text without objects.
+    pub fn skip(&mut self, name: &str) {
+        self.skipped.0 += 1;
+        if self.skipped.1.len() < LISTED {
+            self.skipped.1.push(one_line(name).into());
+        }
+    }
+
+    /// Ends a text, and returns whether it has a flaw.
+    ///
+    /// # Errors
+    /// The user has named the file, and it is damaged.
+    pub fn end(&mut self, text: &mut TextState, outline: &Outline) -> Result<bool, DumpError> {
+        // The API server responds with a Status in place of the objects that it refuses.
+        let has_status = text.kinds.remove("Status");
+        let has_lists =
+            text.kinds.remove("List") || outline.lists.iter().any(|l| l.head.kind.is_some());
+        let has_objects = has_lists || !text.kinds.is_empty();
+        self.has_objects |= has_objects;
+        let errors = outline.errors.iter();
+        let mut errors =
+            errors.map(|(line, why)| DumpError::new(format!("{}:{line}", text.name), why));
+        let mut expected = Kinds::new();
+        if text.look.is_data && !has_objects {
+            expected = kinds_of_path(&text.name);
+        }
+        for error in errors.clone() {
+            match Failure::of(&error.why) {
+                Failure::NotServed(kinds) => expected.retain(|kind| !kinds.contains(kind)),
+                Failure::Of(kinds) => self.lose(kinds, error.to_string()),
+                Failure::Unknown => self.lose_unnamed(text, has_objects, error.to_string()),
+            }
+        }
+        if has_status {
+            let why = format!("{} has an error of the API server", text.name);
+            self.lose_unnamed(text, has_objects, why);
+        }
+        if has_lists && !has_status && outline.errors.is_empty() && text.flaw.is_none() {
+            let kind = kind_of_file(&text.name);
+            self.listed
+                .extend(kind.filter(|kind| text.kinds.iter().all(|other| other == kind)));
+        }
+        match text.error().filter(|_| text.is_damaged || has_objects) {
+            Some(error) if text.origin.is_chosen() => return Err(error),
+            Some(error) => self.lose(text.suspects(), error.to_string()),
+            None if has_objects => {
+                self.remarks.0 += outline.remarks.0;
+                if outline.remarks.0 > 0 && self.remarks.1.is_none() {
+                    self.remarks.1 = Some(format!("{}:{}", text.name, outline.remarks.1));
+                }
+            }
+            None => {
+                self.skip(&text.name);
+                if !expected.is_subset(&self.lost) {
+                    self.lose(expected, format!("{} has no Kubernetes objects", text.name));
+                }
+                if text.origin.is_chosen() && self.refusal.is_none() {
+                    self.refusal = errors.next().or(text.error());
+                }
+            }
+        }
+        Ok(text.flaw.is_some())
+    }
+
+    /// Records an error that names no resource.
+    fn lose_unnamed(&mut self, text: &TextState, has_objects: bool, why: String) {
+        if has_objects || !kinds_of_path(&text.name).is_empty() {
+            self.lose(text.suspects(), why);
+        } else {
+            self.unattributed.push(why);
+        }
+    }
+
+    fn lose(&mut self, kinds: Kinds, why: String) {
+        if self.shortfalls.len() >= LISTED && kinds.is_subset(&self.lost) {
+            self.further += 1;
+            return;
+        }
+        self.lost.extend(&kinds);
+        self.shortfalls.push(Shortfall {
+            kinds,
+            why,
+            remedy: "replace the file, or leave it out if it had no such objects",
+            certain: true,
+        });
+    }
+
+    /// Passes the notes and the incomplete kinds to the loader.
+    ///
+    /// # Errors
+    /// No text has objects, and one that the user has named shows why.
+    pub fn finish(mut self, loader: &mut Loader<'_>) -> Result<(), DumpError> {
+        // The command that failed was not the one that listed a kind which another file has.
+        let mut unlisted = Kinds::from(KINDS);
+        unlisted
+            .retain(|kind| !self.listed.contains(kind) && !loader.coverage.marked.contains(kind));
+        for why in std::mem::take(&mut self.unattributed) {
+            self.lose(unlisted.clone(), why);
+        }
+        if let Some(refusal) = self.refusal.filter(|_| !self.has_objects) {
+            return Err(refusal);
+        }
+        if let (count @ 1.., names) = self.skipped {
+            let more = count - names.len() as u64;
+            loader.notes.push(format!(
+                "skipped {} without Kubernetes objects: {}{}",
+                quantity(count, "file", "files"),
+                names.join(", "),
+                if more > 0 {
+                    format!(" and {more} more")
+                } else {
+                    String::new()
+                }
+            ));
+        }
+        if let (count, Some(first)) = self.remarks {
+            let what = quantity(count, "warning, prompt or log", "warnings, prompts or logs");
+            loader.notes.push(format!(
+                "skipped {what} around the objects, starting at {first}"
+            ));
+        }
+        for shortfall in self.shortfalls {
+            match shortfall.kinds.is_empty() {
+                true => loader.notes.push(format!(
+                    "{}: objects of this file are missing",
+                    shortfall.why
+                )),
+                false => loader.coverage.lacks(shortfall),
+            }
+        }
+        if self.further > 0 {
+            let what = quantity(self.further, "further error", "further errors");
+            loader
+                .notes
+                .push(format!("the files have {what} of this sort"));
+        }
+        Ok(())
+    }
+}

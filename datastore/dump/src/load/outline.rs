@@ -1,0 +1,103 @@
+//! The text around the objects of a file: its lists, its noise, and how it ends.
+
+use serde_json::Value;
+
+use crate::input::flaw::Flaw;
+use crate::input::noise::Noise;
+use crate::input::piece::{Head, List, Piece, TextFormat};
+use crate::mark::Mark;
+use crate::objects::objects;
+
+/// Number of the errors of kubectl that are kept of a file, and the length of each.
+const ERRORS: (usize, usize) = (100, 300);
+
+/// What the pieces of a file show, apart from its objects.
+#[derive(Default)]
+pub(super) struct Outline {
+    /// The mark in the comments at its start.
+    pub mark: Option<Mark>,
+    /// The lists that have ended.
+    pub lists: Vec<List>,
+    /// Errors of kubectl, each with its line.
+    pub errors: Vec<(usize, String)>,
+    /// Number of warnings, prompts and logs, and the line of the first.
+    pub remarks: (u64, usize),
+    /// The end of the file, if it was probably cut off.
+    pub cut: Option<Cut>,
+    /// Format and list of the last object, unless text follows that shows its end.
+    open: Option<(TextFormat, Option<usize>)>,
+    /// Text of that object.
+    text: String,
+}
+
+/// The end of a file that was probably cut off.
+pub(super) struct Cut {
+    /// Namespace and name of the last object, if it is a pod.
+    pub pod: Option<(String, String)>,
+}
+
+impl Outline {
+    /// Takes the next piece of the file.
+    pub fn take(&mut self, piece: Piece<'_>) {
+        match piece {
+            Piece::Frame(_) => self.open = None,
+            Piece::Object(object) => {
+                // JSON and YAML in flow style cannot be parsed without their end.
+                let closed =
+                    object.form == TextFormat::Flow || object.text.trim_end().ends_with('}');
+                self.open = (!closed).then_some((object.form, object.list));
+                if !closed {
+                    object.text.clone_into(&mut self.text);
+                }
+            }
+            Piece::End(_, list) => self.lists.push(list),
+            Piece::Noise(noise, line, text) => {
+                if self.remarks.0 == 0 {
+                    self.remarks.1 = line;
+                }
+                self.remarks.0 += 1;
+                if noise == Noise::Error && self.errors.len() < ERRORS.0 {
+                    self.errors
+                        .push((line, text.chars().take(ERRORS.1).collect()));
+                } else if noise == Noise::Error {
+                    // An error that names no resource stands for all others.
+                    self.errors[ERRORS.0 - 1] = (line, "kubectl has reported many errors".into());
+                }
+            }
+        }
+    }
+
+    /// Ends the file, and finds out whether it ends in the middle of a line or of a pod. YAML in
+    /// block style has no end, so a cut at any other place cannot be detected.
+    pub fn end(&mut self, head: &dyn Fn(Option<usize>) -> Result<Head, Flaw>) {
+        let text = std::mem::take(&mut self.text);
+        self.cut = self
+            .open
+            .filter(|(form, _)| !is_whole(&text, *form))
+            .and_then(|(form, list)| {
+                let last = Value::Object(objects(&text, form, &|| head(list)).ok()?.pop()?);
+                let (is_pod, metadata) = (last["kind"] == "Pod", &last["metadata"]);
+                // Every pod has a spec, and every stored one a phase.
+                let in_pod = last["spec"].is_null()
+                    || (!metadata["resourceVersion"].is_null()
+                        && last["status"]["phase"].is_null());
+                let field = |name: &str| metadata[name].as_str().unwrap_or_default().to_owned();
+                (!text.ends_with('\n') || (is_pod && in_pod)).then(|| Cut {
+                    pod: is_pod.then(|| (field("namespace"), field("name"))),
+                })
+            });
+    }
+}
+
+/// Returns whether the lines of an object show that it is not cut off. This saves parsing each
+/// object twice if each has a file of its own.
+fn is_whole(text: &str, form: TextFormat) -> bool {
+    let mut lines = text.lines();
+    let is_pod = || text.contains("Pod");
+    text.ends_with('\n')
+        && form == TextFormat::Document
+        && (!is_pod()
+            || lines.any(|l| l == "spec:")
+                && lines.any(|l| l == "status:")
+                && lines.any(|l| l.starts_with("  phase: ")))
+}

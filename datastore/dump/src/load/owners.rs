@@ -1,0 +1,264 @@
+//! Owners of allocations that a dump may lack although it has other objects of their kind, because
+//! it was made of some namespaces or nodes only.
+
+use std::collections::BTreeSet;
+
+use ipam::model::BlockKind;
+use ipam::store::{Row, RowEvent};
+use ipam::{BlockCidr, StoreError};
+use ipam_accounting::facts::{Lookup, OwnerClass, classify};
+use ipam_accounting::inventory::{Completeness, Trust};
+use ipam_objects::update::{ResourceKind, Update};
+
+use super::Loader;
+use crate::objects::hash;
+use crate::rows::DumpRows;
+
+/// Number of names that a note lists.
+const LISTED: usize = 5;
+
+type Names = BTreeSet<String>;
+
+/// Where pods and virtual machines are.
+#[derive(Default)]
+pub(super) struct Homes {
+    /// Namespaces of pods.
+    pub pods: Names,
+    /// Namespaces of virtual machines and their instances.
+    pub vms: Names,
+    /// Nodes of pods.
+    nodes: Names,
+}
+
+/// What the objects of a dump say about each other.
+#[derive(Default)]
+pub(super) struct Owners {
+    /// Homes of the owners that allocations name.
+    pub named: Homes,
+    /// Homes of the objects of the dump.
+    pub present: Homes,
+    blocks: BTreeSet<BlockCidr>,
+    /// Nodes that own a block or an allocation.
+    hosts: Names,
+    /// Names of the `Node` objects.
+    nodes: Names,
+    /// Nodes of unfinished pods.
+    busy: Names,
+    /// Namespaces with an opt-out.
+    opted_out: Names,
+    /// Whether a pod uses the host network. Every node has such a pod: Calico's own.
+    host_network: bool,
+}
+
+fn add(names: &mut Names, name: &str) {
+    if !names.contains(name) {
+        names.insert(name.into());
+    }
+}
+
+fn without(names: &Names, others: &Names) -> Names {
+    names.difference(others).cloned().collect()
+}
+
+/// Formats names for a note, such as `nodes a, b`.
+fn listed(noun: &str, names: &Names) -> String {
+    let first: Vec<&str> = names.iter().take(LISTED).map(String::as_str).collect();
+    match names.len() {
+        1 => format!("{noun} {}", first[0]),
+        n if n <= LISTED => format!("{noun}s {}", first.join(", ")),
+        n => format!("{noun}s {} and {} more", first.join(", "), n - LISTED),
+    }
+}
+
+/// A pod or virtual machine, by namespace and name.
+type Owner<'a> = OwnerClass<(&'a str, &'a str), (&'a str, &'a str)>;
+
+/// Returns the owner and the node of each attribute entry that is not cooling.
+fn owners_of(block: &Row<BlockKind>) -> impl Iterator<Item = (Owner<'_>, Option<&str>)> {
+    let entries = block.value.attributes.iter();
+    let entries = entries.filter(|entry| entry.released_at.is_none());
+    entries.map(|entry| classify(entry.handle.as_deref(), &entry.active, &entry.alternate))
+}
+
+impl Owners {
+    /// Records an object of the dump.
+    pub fn take(&mut self, update: &Update) {
+        match update {
+            Update::Block(RowEvent::Put(row)) => {
+                self.blocks.insert(row.key);
+                if let Some(ipam::Owner::Host(host)) = row.value.owner() {
+                    self.hosts.insert(host);
+                }
+                for (owner, node) in owners_of(row) {
+                    if let Some(node) = node {
+                        add(&mut self.hosts, node);
+                    }
+                    match owner {
+                        OwnerClass::Pod((namespace, _)) => {
+                            add(&mut self.named.pods, namespace);
+                            node.into_iter().for_each(|n| add(&mut self.named.nodes, n));
+                        }
+                        OwnerClass::Vm(Some((namespace, _))) => add(&mut self.named.vms, namespace),
+                        _ => {}
+                    }
+                }
+            }
+            Update::Pod(namespace, _, pod) => {
+                add(&mut self.present.pods, namespace);
+                if let Lookup::Seen(pod) = pod
+                    && let Some(node) = &pod.node
+                {
+                    add(&mut self.present.nodes, node);
+                    self.host_network |= pod.host_network;
+                    if pod.finished.is_none() {
+                        add(&mut self.busy, node);
+                    }
+                }
+            }
+            Update::Vm(namespace, ..) | Update::Vmi(namespace, ..) => {
+                add(&mut self.present.vms, namespace)
+            }
+            Update::Node(name, _) => add(&mut self.nodes, name),
+            Update::OptOut(ResourceKind::Namespace, name, Some(says)) if says.holds() => {
+                add(&mut self.opted_out, name)
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the nodes that a selection of both Nodes and pods seems to have left out. Each of
+    /// them looks like a deleted node, so only the numbers tell: they are the majority, or the dump
+    /// has the form that the selection of a single node gives it.
+    fn unselected_nodes(&self) -> Names {
+        let shown = &self.nodes | &self.present.nodes;
+        let absent = without(&self.hosts, &shown);
+        let is_of_one_node = shown.len() == 1 && self.host_network;
+        if is_of_one_node || absent.len() > shown.len() {
+            absent
+        } else {
+            Names::new()
+        }
+    }
+}
+
+impl Loader<'_> {
+    /// Reports the owners as uncertain of which the dump proves nothing, with notes.
+    ///
+    /// # Errors
+    /// The blocks cannot be read again.
+    pub(super) fn doubt_owners(
+        &mut self,
+        trusted: &Completeness,
+        rows: &DumpRows,
+    ) -> Result<(), StoreError> {
+        if trusted.nodes && !self.is_complete("Node") {
+            self.doubt_nodes();
+        }
+        let mut unknown = Homes::default();
+        if trusted.pods == Trust::Full && !self.is_complete("Pod") {
+            (unknown.pods, unknown.nodes) = self.homes_without_pods();
+        }
+        // If either kind is complete, a node that has neither object was deleted.
+        let may_be_selection = !self.is_complete("Node") && !self.is_complete("Pod");
+        if may_be_selection && (trusted.nodes || trusted.pods != Trust::Nothing) {
+            unknown.nodes.extend(self.doubt_unselected_nodes());
+        }
+        let vm_kinds = ["VirtualMachine", "VirtualMachineInstance"];
+        let [vms, vmis] = vm_kinds.map(|kind| !self.is_complete(kind));
+        if trusted.vms && trusted.vmis && (vms || vmis) {
+            unknown.vms = without(&self.owners.named.vms, &self.owners.present.vms);
+        }
+        if !unknown.vms.is_empty() {
+            self.notes.push(format!(
+                "the dump has no virtual machine of {}: their addresses are unknown (if there are \
+                 none, add --complete VirtualMachine --complete VirtualMachineInstance)",
+                listed("namespace", &unknown.vms)
+            ));
+        }
+        if unknown.pods.is_empty() && unknown.nodes.is_empty() && unknown.vms.is_empty() {
+            return Ok(());
+        }
+        // Reading the blocks again in this case takes less memory than keeping all names.
+        rows.some::<BlockKind>(&self.owners.blocks, &mut |row| {
+            for (owner, node) in owners_of(&row) {
+                match owner {
+                    OwnerClass::Pod((namespace, name))
+                        if (unknown.pods.contains(namespace)
+                            || node.is_some_and(|node| unknown.nodes.contains(node)))
+                            && !self.seen.contains_key(&hash(&("Pod", namespace, name))) =>
+                    {
+                        (self.sink)(Update::Pod(namespace.into(), name.into(), Lookup::Unsure))
+                    }
+                    OwnerClass::Vm(Some((namespace, name))) if unknown.vms.contains(namespace) => {
+                        (self.sink)(Update::Vm(namespace.into(), name.into(), Lookup::Unsure))
+                    }
+                    _ => {}
+                }
+            }
+        })
+    }
+
+    /// Reports the nodes as uncertain that the dump lacks although pods run on them.
+    fn doubt_nodes(&mut self) {
+        let nodes = without(&self.owners.busy, &self.owners.nodes);
+        if nodes.is_empty() {
+            return;
+        }
+        self.gaps.insert("Node");
+        self.notes.push(format!(
+            "the dump has pods of {}, but no such Node: these nodes are unknown (if they were \
+             deleted, add --complete Node)",
+            listed("node", &nodes)
+        ));
+        for node in nodes {
+            (self.sink)(Update::Node(node, Lookup::Unsure));
+        }
+    }
+
+    /// Reports the nodes as uncertain that the dump seems to have left out together with their pods,
+    /// and returns them.
+    fn doubt_unselected_nodes(&mut self) -> Names {
+        let nodes = self.owners.unselected_nodes();
+        if nodes.is_empty() {
+            return nodes;
+        }
+        self.gaps.extend(["Node", "Pod"]);
+        self.notes.push(format!(
+            "the dump has no Node and no pod of {}, as if it had been limited to some nodes: their \
+             addresses are unknown (if these nodes were deleted, add --complete Node)",
+            listed("node", &nodes)
+        ));
+        for node in &nodes {
+            (self.sink)(Update::Node(node.clone(), Lookup::Unsure));
+        }
+        nodes
+    }
+
+    /// Returns the namespaces and the nodes whose pods are unknown, and adds notes.
+    fn homes_without_pods(&mut self) -> (Names, Names) {
+        let Owners { named, present, .. } = &self.owners;
+        // Nothing is released in a namespace with an opt-out, so its leaks can be shown as held.
+        let (held, namespaces): (Names, Names) = without(&named.pods, &present.pods)
+            .into_iter()
+            .partition(|namespace| self.owners.opted_out.contains(namespace));
+        let mut nodes = without(&named.nodes, &present.nodes);
+        nodes.retain(|node| self.owners.host_network && self.owners.nodes.contains(node));
+        let unknown = "the addresses of these pods are unknown";
+        let maybe = "the addresses of these pods are held, and are shown as leaked without proof";
+        for (noun, names, consequence) in [
+            ("namespace", &namespaces, unknown),
+            ("node", &nodes, unknown),
+            ("the opted-out namespace", &held, maybe),
+        ] {
+            if !names.is_empty() {
+                self.gaps.insert("Pod");
+                self.notes.push(format!(
+                    "the dump has no pod of {}: {consequence} (if the dump has all pods of the \
+                     cluster, add --complete Pod)",
+                    listed(noun, names)
+                ));
+            }
+        }
+        (namespaces, nodes)
+    }
+}

@@ -1,0 +1,268 @@
+//! Reads the objects of a cluster in the form that dumps have.
+
+mod settle;
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
+
+use flate2::Compression;
+use flate2::bufread::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+use ipam::{Clock as _, StoreError, SystemClock};
+use ipam_accounting::{Inventory, Time};
+use ipam_client::networks::networks;
+use ipam_client::object::fields;
+use ipam_client::store::{KubeStore, unreadable};
+use ipam_client::templates::{collect_templates, is_drained};
+use ipam_dump::Mark;
+use ipam_objects::facts::pruned;
+use ipam_objects::group::ApiGroup;
+use ipam_objects::networks::Networks;
+use ipam_objects::pseudonyms::Pseudonyms;
+use ipam_objects::services;
+use ipam_objects::update::Update;
+use ipam_objects::workloads::POD_TEMPLATE;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+
+use self::settle::Settling;
+use crate::selection::{EVERY_SERVICE, Kinds};
+use crate::snapshot::{ClusterRead, KindList, lists};
+
+/// Passes every object that a dump needs to `each`. Pods, nodes and VMs contain only the fields that
+/// are read. With `pseudonyms`, names of nodes, namespaces, pods and VMs are replaced.
+///
+/// The objects show only leaks and findings that a [second read](crate::confirm) has confirmed:
+/// allocations that were being made or released during the read are left out.
+///
+/// # Errors
+/// A kind cannot be read.
+pub async fn collect(
+    store: &KubeStore,
+    pseudonyms: Option<&Pseudonyms>,
+    each: &mut (dyn FnMut(Value) + Send),
+) -> Result<(), StoreError> {
+    collect_list(store, pseudonyms, each).await.map(drop)
+}
+
+/// Does the same as [`collect`], and returns the `metadata` for a list of these objects, by which a
+/// reader knows of which kinds the list has all objects.
+///
+/// # Errors
+/// Those of [`collect`].
+pub async fn collect_list(
+    store: &KubeStore,
+    pseudonyms: Option<&Pseudonyms>,
+    each: &mut (dyn FnMut(Value) + Send),
+) -> Result<Value, StoreError> {
+    let read = CollectedCluster::read(store, SystemClock.now(), &mut || {}).await?;
+    read.objects(pseudonyms, each)
+}
+
+/// The texts of the objects of one kind, compressed: they wait in memory until the second read has
+/// ended. Each ends with a zero byte, which JSON never contains.
+type Texts = DeflateEncoder<Vec<u8>>;
+
+/// The objects of a cluster, ready to be written as a dump.
+#[derive(Debug)]
+pub struct CollectedCluster {
+    group: ApiGroup,
+    /// The kinds that the server has listed, in the order of a dump.
+    kinds: Vec<(KindList, Option<Texts>)>,
+    edits: settle::Edits,
+    /// The templates of workloads, if a pool is being drained and the user may list them.
+    templates: Option<Vec<Value>>,
+    networks: Networks,
+}
+
+impl CollectedCluster {
+    /// Reads a cluster, and confirms its leaks and findings. `progress` is called for each object.
+    ///
+    /// # Errors
+    /// A kind cannot be read.
+    pub async fn read(
+        store: &KubeStore,
+        now: Time,
+        progress: &mut (dyn FnMut() + Send),
+    ) -> Result<Self, StoreError> {
+        let mut cache = Inventory::new();
+        let shared = Mutex::new((BTreeMap::<&str, Texts>::new(), progress));
+        let needs_templates = AtomicBool::new(false);
+        let tap = |list: &KindList, item: &RawValue| {
+            if list.kind == "IPPool" && fields(item).is_ok_and(|pool| is_drained(list.kind, &pool))
+            {
+                needs_templates.store(true, Relaxed);
+            }
+            let (texts, progress) = &mut *shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let new = || Texts::new(Vec::new(), Compression::fast());
+            let texts = texts.entry(list.kind).or_insert_with(new);
+            let written = texts.write_all(&[item.get().as_bytes(), &[0]].concat());
+            written.expect("writes to memory succeed");
+            progress();
+        };
+        let mut read = ClusterRead::of(Kinds::ALL.with(EVERY_SERVICE));
+        read.is_lenient = true;
+        let sink = &mut |update: Update| update.apply(&mut cache);
+        let dump = read.tapped(store, sink, &tap).await.map_err(|(_, e)| e)?;
+        cache.set_services(dump.services.clone());
+        let (mut texts, _) = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let group = store.group();
+        let mut kinds = Vec::new();
+        for list in lists(group) {
+            let texts = texts.remove(list.kind);
+            kinds.extend(dump.is_complete(list.kind).then_some((list, texts)));
+        }
+        let has_services = dump.is_complete(services::KIND);
+        let objects = Settling {
+            dump,
+            cache,
+            group,
+            now,
+        };
+        let edits = objects.edits(store).await?;
+        let templates = if needs_templates.into_inner() {
+            collect_templates(store).await?
+        } else {
+            None
+        };
+        let mut networks = networks(store).await?;
+        if !has_services {
+            networks.unread.insert(services::KIND.into());
+        }
+        Ok(Self {
+            group,
+            kinds,
+            edits,
+            templates,
+            networks,
+        })
+    }
+
+    /// Returns the number of leaks and findings that the second read did not confirm.
+    pub fn changed(&self) -> usize {
+        self.edits.changed
+    }
+
+    /// Does the rest of [`collect_list`].
+    ///
+    /// # Errors
+    /// An item of a list is not an object.
+    pub fn objects(
+        mut self,
+        pseudonyms: Option<&Pseudonyms>,
+        each: &mut dyn FnMut(Value),
+    ) -> Result<Value, StoreError> {
+        let mut mark = Mark::default();
+        for (list, texts) in self.kinds {
+            let mut objects = 0;
+            let mut write = |object| {
+                if let Some(object) = published(&list, self.group, pseudonyms, object) {
+                    objects += 1;
+                    each(object);
+                }
+            };
+            let mut take = |object: Map<String, Value>| {
+                if let Some(Value::Object(object)) = self.edits.apply(list.kind, object.into()) {
+                    write(object);
+                }
+            };
+            let done = texts.map_or(Ok(()), |texts| each_object(texts, &mut take));
+            done.map_err(|e| unreadable(list.kind, &e))?;
+            self.edits.added(list.kind).into_iter().for_each(write);
+            mark.complete(list.kind, objects);
+        }
+        if let Some(templates) = self.templates {
+            mark.complete(POD_TEMPLATE, templates.len() as u64);
+            for object in templates {
+                each(core(pseudonyms, object));
+            }
+        }
+        for object in self.networks.to_objects() {
+            each(core(pseudonyms, object));
+        }
+        Ok(mark.metadata())
+    }
+}
+
+fn each_object(texts: Texts, each: &mut dyn FnMut(Map<String, Value>)) -> io::Result<()> {
+    let bytes = texts.finish()?;
+    for text in BufReader::new(DeflateDecoder::new(&bytes[..])).split(0) {
+        each(serde_json::from_slice(&text?)?);
+    }
+    Ok(())
+}
+
+/// Returns an item of a list as a dump has it.
+fn published(
+    list: &KindList,
+    group: ApiGroup,
+    pseudonyms: Option<&Pseudonyms>,
+    mut object: Map<String, Value>,
+) -> Option<Value> {
+    object.insert("apiVersion".into(), list.version.into());
+    object.insert("kind".into(), list.kind.into());
+    if list.is_row {
+        if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+            metadata.remove("managedFields");
+        }
+        return match pseudonyms {
+            None => Some(object.into()),
+            Some(names) => names.row(list.kind, group, object),
+        };
+    }
+    let object = match list.kind {
+        services::KIND => services::pruned(&object.into()),
+        _ => pruned(&object.into()),
+    };
+    Some(core(pseudonyms, object))
+}
+
+fn core(pseudonyms: Option<&Pseudonyms>, object: Value) -> Value {
+    match pseudonyms {
+        None => object,
+        Some(names) => names.core(object),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ipam_client::fake::{ReceivedRequest, Server, empty_block, page, refusal};
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn objects_of_every_served_kind_are_collected_without_private_fields() {
+        let mut server = Server::new();
+        let store = server.store();
+        let answer = |request: &ReceivedRequest| {
+            let items = if request.what.contains("/ipamblocks?") {
+                let metadata = json!({"name": "10-0-0-0-30", "managedFields": []});
+                vec![json!({"metadata": metadata, "spec": empty_block()})]
+            } else if request.what.contains("/pods?") {
+                vec![json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "volumes": []}})]
+            } else if request.what.contains("/kubevirt.io/") {
+                return refusal(404);
+            } else {
+                Vec::new()
+            };
+            (200, page("1", "", &items))
+        };
+        let mut objects = Vec::new();
+        let each = &mut |object: Value| objects.push(object);
+        let done = server
+            .during(collect_list(&store, None, each), answer)
+            .await;
+        let mark = "BlockAffinity=0,IPAMBlock=1,IPAMHandle=0,IPPool=0,Namespace=0,Node=0,Pod=1,\
+                    Service=0";
+        let metadata = json!({"annotations": {"ipam-operator/objects": mark}});
+        assert_eq!(done, Ok(metadata), "virtual machines are not served");
+        let block = json!({"apiVersion": "projectcalico.org/v3", "kind": "IPAMBlock",
+            "metadata": {"name": "10-0-0-0-30"}, "spec": empty_block()});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},
+            "spec": {"nodeName": "n"}, "status": {}});
+        assert_eq!(objects, [block, pod]);
+    }
+}

@@ -1,0 +1,42 @@
+//! What both programs find out about a cluster or a dump: snapshots, opt-outs, and the reads that
+//! confirm a leak.
+//!
+//! This crate has no stable interface. Other projects use `ipam-datastore`, which re-exports the
+//! stable part.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`snapshot`](mod@snapshot) | a cluster read once; [`Kinds`] says what is left out |
+//! | [`narrow`] | only the objects that concern one address, pod, node or handle |
+//! | [`collect`] | a cluster read once, as the objects of a dump |
+//! | [`confirm`] | the second read, which confirms leaks and findings |
+//! | [`release_rules`] | what keeps a leaked address, for the operator and `ipamctl` alike |
+//! | [`recheck`] | the last read of owners and nodes before a release |
+//! | [`opt_outs`] | objects whose addresses must not be released |
+//! | [`installed`] | the configuration files of installed operators |
+//! | [`remembered`] | the excluded pools that an operator has recorded in its Lease |
+//! | [`sandboxes`] | the events of pods without a network |
+//! | `audit`, `advice` | the audit of a cluster, and the remedy for each finding |
+//! | `explained` | the explanation of an address as JSON |
+
+mod advice;
+mod audit;
+pub mod collect;
+pub mod confirm;
+mod explained;
+pub mod installed;
+pub mod narrow;
+pub mod opt_outs;
+pub mod recheck;
+pub mod release_rules;
+pub mod remembered;
+pub mod sandboxes;
+mod selection;
+pub mod snapshot;
+
+pub use advice::{advice, advice_for_any, brake_allowance};
+pub use audit::{all_findings, audit_cluster, tunnel_pools};
+pub use explained::compat::restore_251a9ad;
+pub use explained::explained;
+pub use selection::{EVERY_SERVICE, Kinds};
+pub use snapshot::{ClusterRead, snapshot};

@@ -1,0 +1,529 @@
+//! The live recheck before a release: reads the owner and the node from the API server, and judges
+//! the allocation again with the same rules as the planner. The operator and `ipamctl release` both
+//! use it.
+//!
+//! # Guarantees
+//!
+//! An address is released only if this evidence, which is newer than the decision, still proves that it
+//! is leaked. A read that fails keeps the address.
+//!
+//! # Assumptions
+//!
+//! A pod that starts after the recheck gets a new allocation. The release names the old one
+//! exactly, so it cannot affect the new one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use chrono::TimeDelta;
+use futures::StreamExt as _;
+use ipam_accounting::facts::{
+    Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds, VmId, VmiFacts,
+};
+use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
+use ipam_accounting::judge::{Leak, SandboxRelation, Unknown, node_has_departed};
+use ipam_accounting::schedule::Wait;
+use ipam_accounting::{Evidence, Inventory, Time, Verdict, judge};
+use ipam_client::{Connection, lookup};
+use ipam_objects::facts::CoreObject;
+use ipam_objects::update::ResourceKind;
+
+/// What an existing node says about its addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LiveNode {
+    /// Whether the node is opted out.
+    pub opted_out: bool,
+    /// Tunnel addresses that the node reports.
+    pub tunnels: Vec<IpAddr>,
+}
+
+impl LiveNode {
+    fn of(object: &CoreObject) -> Self {
+        let tunnels = object.node().tunnels.iter().map(|t| t.ip).collect();
+        Self {
+            opted_out: object.opt_out().is_some_and(|says| says.holds()),
+            tunnels,
+        }
+    }
+}
+
+/// Source of live evidence for the recheck. By default every method returns `None`, which means
+/// that there is nothing fresher than the cache.
+pub trait Recheck: Send + Sync {
+    /// Reads a pod.
+    fn pod(
+        &self,
+        _namespace: &str,
+        _name: &str,
+    ) -> impl Future<Output = Option<Lookup<PodFacts<String>>>> + Send {
+        std::future::ready(None)
+    }
+    /// Reads a node.
+    fn node(&self, _name: &str) -> impl Future<Output = Option<Lookup<LiveNode>>> + Send {
+        std::future::ready(None)
+    }
+    /// Reads a virtual machine.
+    fn vm(&self, _namespace: &str, _name: &str) -> impl Future<Output = Option<Lookup<()>>> + Send {
+        std::future::ready(None)
+    }
+    /// Reads a virtual machine instance.
+    fn vmi(
+        &self,
+        _namespace: &str,
+        _name: &str,
+    ) -> impl Future<Output = Option<Lookup<VmiFacts>>> + Send {
+        std::future::ready(None)
+    }
+    /// Returns the maximum number of concurrent requests.
+    fn at_once(&self) -> usize {
+        16
+    }
+    /// Completes at the deadline for all requests of one kind. Objects that have not been read by
+    /// then are `Unsure`.
+    fn time_limit(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+}
+
+/// The recheck for a dump, which cannot have changed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NoRecheck;
+
+impl Recheck for NoRecheck {}
+
+/// The recheck against a live cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterRecheck {
+    /// Connection to the API server.
+    pub connection: Connection,
+    /// Maximum number of concurrent requests per kind.
+    pub at_once: usize,
+}
+
+impl Recheck for ClusterRecheck {
+    async fn pod(&self, namespace: &str, name: &str) -> Option<Lookup<PodFacts<String>>> {
+        Some(
+            lookup(&self.connection, ResourceKind::Pod, namespace, name)
+                .await
+                .map(|o| o.pod()),
+        )
+    }
+    async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
+        Some(
+            lookup(&self.connection, ResourceKind::Node, "", name)
+                .await
+                .map(|node| LiveNode::of(&node)),
+        )
+    }
+    async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {
+        Some(
+            lookup(&self.connection, ResourceKind::Vm, namespace, name)
+                .await
+                .map(|_| ()),
+        )
+    }
+    async fn vmi(&self, namespace: &str, name: &str) -> Option<Lookup<VmiFacts>> {
+        Some(
+            lookup(&self.connection, ResourceKind::Vmi, namespace, name)
+                .await
+                .map(|o| o.vmi()),
+        )
+    }
+    fn at_once(&self) -> usize {
+        self.at_once
+    }
+    async fn time_limit(&self) {
+        drop(tokio::time::timeout(RECHECK_TIMEOUT, std::future::pending::<()>()).await);
+    }
+}
+
+/// Deadline for all requests of one kind, so that a slow server does not stall the caller.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Seconds after which a pod has certainly reported a new address.
+pub const REPORTED_AFTER: u32 = 600;
+
+/// The terms on which a release was decided.
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    /// Whether leaks have waited as the schedule demands. A user may release them at once.
+    pub scheduled: bool,
+    /// Whether a user vouches that allocations without a known owner are unused.
+    pub unowned: bool,
+    /// Cooldown of released addresses.
+    pub cooldown: TimeDelta,
+}
+
+/// Why an allocation must be kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Objection {
+    /// The allocation is not leaked, but has this verdict.
+    NotLeaked(Verdict),
+    /// The allocation has not waited for a grace period, and its pod may be about to report it.
+    Young,
+    /// The node of the allocation is opted out.
+    OptedOut,
+    /// The release relies on the departure of the node, which is no longer certain.
+    NodePresent,
+    /// The write would also free an address of the block that is in use.
+    FreesUsed,
+}
+
+/// The evidence of the cache, overlaid with live objects.
+pub struct LiveEvidence<'a> {
+    cache: &'a Inventory,
+    pods: BTreeMap<PodId, Lookup<PodFacts>>,
+    nodes: BTreeMap<NodeId, Lookup<()>>,
+    /// Addresses that live pods use, each with the first of these pods.
+    reporters: BTreeMap<IpAddr, PodId>,
+    /// Tunnel addresses, with the nodes that report them.
+    tunnels: BTreeMap<IpAddr, NodeId>,
+    /// Nodes that are opted out.
+    opted_out: BTreeSet<NodeId>,
+    vms: BTreeMap<VmId, Lookup<()>>,
+    vmis: BTreeMap<VmId, Lookup<VmiFacts>>,
+}
+
+/// Stands for a node that is not in the cache, and therefore is not the node of any allocation.
+const UNKNOWN_NODE_ID: NodeId = NodeId(u32::MAX);
+
+impl<'a> LiveEvidence<'a> {
+    /// Returns the evidence of the cache alone.
+    pub fn cached(cache: &'a Inventory) -> Self {
+        Self {
+            cache,
+            pods: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            reporters: BTreeMap::new(),
+            tunnels: BTreeMap::new(),
+            opted_out: BTreeSet::new(),
+            vms: BTreeMap::new(),
+            vmis: BTreeMap::new(),
+        }
+    }
+
+    /// Reads the owners and nodes of allocations, each object once, with a limited number of
+    /// concurrent requests.
+    pub async fn gather(
+        cache: &'a Inventory,
+        recheck: &impl Recheck,
+        allocations: impl Iterator<Item = AllocRef>,
+    ) -> Self {
+        let (mut pods, mut nodes, mut vms) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for at in allocations.flat_map(|at| cache.rivals(&[at]).into_iter().chain([at])) {
+            let Some((_, slot)) = cache.slot(at) else {
+                continue;
+            };
+            nodes.extend(slot.node());
+            match slot.class() {
+                OwnerClass::Pod(pod) => drop(pods.insert(pod)),
+                OwnerClass::Vm(Some(vm)) => drop(vms.insert(vm)),
+                _ => {}
+            }
+        }
+        let pods = read_concurrently(pods, recheck, |pod| async move {
+            let (namespace, name) = cache.pod_name(pod);
+            let answer = recheck.pod(namespace, name).await?;
+            Some(answer.map(|f| {
+                let mut facts = f.map_node(|n| cache.node_id(&n).unwrap_or(UNKNOWN_NODE_ID));
+                facts.finish(cache.time());
+                facts
+            }))
+        });
+        let nodes = read_concurrently(nodes, recheck, |node| recheck.node(cache.node_text(node)));
+        let vmis = read_concurrently(vms.clone(), recheck, |vm| async move {
+            let (namespace, name) = cache.vm_name(vm);
+            recheck.vmi(namespace, name).await
+        });
+        let vms = read_concurrently(vms, recheck, |vm| async move {
+            let (namespace, name) = cache.vm_name(vm);
+            recheck.vm(namespace, name).await
+        });
+        // All kinds are read concurrently, so that the answers are from about the same time.
+        let (nodes, pods, vms, vmis) = futures::join!(nodes, pods, vms, vmis);
+        let (mut opted_out, mut tunnels) = (BTreeSet::new(), BTreeMap::new());
+        for (node, live) in &nodes {
+            if let Lookup::Seen(live) = live {
+                opted_out.extend(live.opted_out.then_some(*node));
+                tunnels.extend(live.tunnels.iter().map(|ip| (*ip, *node)));
+            }
+        }
+        let mut reporters = BTreeMap::new();
+        for (pod, live) in &pods {
+            if let Lookup::Seen(live) = live
+                && live.vouches()
+            {
+                for ip in &live.ips {
+                    reporters.entry(*ip).or_insert(*pod);
+                }
+            }
+        }
+        let nodes = nodes
+            .into_iter()
+            .map(|(node, n)| (node, n.map(|_| ())))
+            .collect();
+        Self {
+            cache,
+            pods,
+            nodes,
+            reporters,
+            tunnels,
+            opted_out,
+            vms,
+            vmis,
+        }
+    }
+
+    /// Returns why the allocation at `at` must be kept, or `None` if its release is confirmed.
+    /// `wait` is what the leak had to wait for when its release was decided.
+    pub fn objection(&self, at: AllocRef, wait: Wait, terms: Terms) -> Option<Objection> {
+        let Some((block, slot)) = self.cache.slot(at) else {
+            return Some(Objection::NotLeaked(Verdict::Unknown(Unknown::NoOwner)));
+        };
+        // The address may be in use through its allocation in another block.
+        let rivals = self.cache.rivals(&[at]);
+        let mut rivals = rivals.into_iter().filter_map(|at| self.cache.slot(at));
+        let of_rival = |(block, slot)| {
+            let wait = self.cache.member(block, slot, Time::UNIX_EPOCH).wait;
+            self.keeps(block, slot, wait, terms)
+        };
+        self.keeps(block, slot, wait, terms)
+            .or_else(|| rivals.find_map(of_rival))
+            .or_else(|| {
+                self.frees_used(block, terms)
+                    .then_some(Objection::FreesUsed)
+            })
+    }
+
+    /// Returns why an allocation must be kept, or `None` if it is still a leak.
+    fn keeps(
+        &self,
+        block: &CachedBlock,
+        slot: &Slot,
+        wait: Wait,
+        terms: Terms,
+    ) -> Option<Objection> {
+        if slot.node().is_some_and(|n| self.opted_out.contains(&n)) {
+            return Some(Objection::OptedOut);
+        }
+        let allocation = self.cache.allocation(block, slot);
+        let leak = match judge(&allocation, self) {
+            Verdict::Leaked(leak) => leak,
+            Verdict::Unknown(Unknown::NoOwner) if terms.unowned => return None,
+            verdict => return Some(Objection::NotLeaked(verdict)),
+        };
+        if wait == Wait::Now && !node_has_departed(&allocation, self) {
+            return Some(Objection::NodePresent);
+        }
+        let has_waited = terms.scheduled && wait != Wait::Now;
+        let now = self.cache.time().and_then(UnixSeconds::of);
+        (!has_waited && is_young(leak, allocation.allocated, now)).then_some(Objection::Young)
+    }
+
+    /// Returns whether a release in a block would also free an address that a pod or node which
+    /// was just read reports.
+    fn frees_used(&self, block: &CachedBlock, terms: Terms) -> bool {
+        let range = block.cidr.network()..=block.cidr.broadcast();
+        let pods = self.reporters.range(range.clone()).map(|(ip, _)| ip);
+        let mut reported = pods.chain(self.tunnels.range(range).map(|(ip, _)| ip));
+        self.cache.frees_more(block.cidr, terms.cooldown)
+            && reported.any(|ip| !block.has_owner_at(*ip))
+    }
+
+    /// Returns a description of the observed state of an allocation's owner and node.
+    pub fn describe(&self, at: AllocRef) -> String {
+        let Some((_, slot)) = self.cache.slot(at) else {
+            return String::new();
+        };
+        let mut seen = Vec::new();
+        let mut say = |what: &str, name: &str, state: Option<&'static str>| {
+            seen.push(format!(
+                "{what} {name}: {}",
+                state.unwrap_or("not rechecked")
+            ));
+        };
+        fn result_name<T>(lookup: Option<&Lookup<T>>) -> Option<&'static str> {
+            lookup.map(|l| match l {
+                Lookup::Seen(_) => "exists",
+                Lookup::Absent => "does not exist",
+                Lookup::Unsure => "unknown",
+            })
+        }
+        match slot.class() {
+            OwnerClass::Pod(pod) => say(
+                "pod",
+                self.cache.pod_text(pod),
+                result_name(self.pods.get(&pod)),
+            ),
+            OwnerClass::Vm(Some(vm)) => {
+                say("VM", self.cache.vm_text(vm), result_name(self.vms.get(&vm)));
+                say(
+                    "VM instance",
+                    self.cache.vm_text(vm),
+                    result_name(self.vmis.get(&vm)),
+                );
+            }
+            _ => {}
+        }
+        if let Some(node) = slot.node() {
+            say(
+                "node",
+                self.cache.node_text(node),
+                result_name(self.nodes.get(&node)),
+            );
+        }
+        seen.join("; ")
+    }
+}
+
+impl Evidence for LiveEvidence<'_> {
+    fn node(&self, node: NodeId) -> Lookup<()> {
+        self.nodes
+            .get(&node)
+            .copied()
+            .unwrap_or_else(|| self.cache.node(node))
+    }
+
+    fn pod(&self, pod: PodId) -> Lookup<&PodFacts> {
+        match self.pods.get(&pod) {
+            Some(Lookup::Seen(facts)) => Lookup::Seen(facts),
+            Some(Lookup::Absent) => Lookup::Absent,
+            Some(Lookup::Unsure) => Lookup::Unsure,
+            None => self.cache.pod(pod),
+        }
+    }
+
+    fn vm(&self, vm: VmId) -> Lookup<()> {
+        self.vms
+            .get(&vm)
+            .copied()
+            .unwrap_or_else(|| self.cache.vm(vm))
+    }
+
+    fn vmi(&self, vm: VmId) -> Lookup<VmiFacts> {
+        self.vmis
+            .get(&vm)
+            .copied()
+            .unwrap_or_else(|| self.cache.vmi(vm))
+    }
+
+    fn reporter(&self, ip: IpAddr, owner: Option<PodId>) -> Option<PodId> {
+        let live = self.reporters.get(&ip).copied();
+        live.or_else(|| self.cache.reporter(ip, owner))
+    }
+
+    fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId> {
+        let (live, known) = (
+            self.tunnels.get(&ip).copied(),
+            self.cache.node_reporter(ip, of),
+        );
+        known.filter(|node| of == Some(*node)).or(live).or(known)
+    }
+
+    fn sandbox_relation(&self, ip: IpAddr, pod: PodId, facts: &PodFacts) -> SandboxRelation {
+        self.cache.sandbox_relation(ip, pod, facts)
+    }
+}
+
+/// Returns whether an allocation may belong to a new sandbox of a pod that still reports the
+/// address of its old one.
+fn is_young(leak: Leak, allocated: Option<UnixSeconds>, now: Option<UnixSeconds>) -> bool {
+    let pod_exists = matches!(
+        leak,
+        Leak::PodOtherAddress | Leak::PodOtherNode | Leak::PodRecreated | Leak::SandboxReplaced
+    );
+    let recent = |at| now.is_none_or(|now| now.since(at) < REPORTED_AFTER);
+    pod_exists && allocated.is_some_and(recent)
+}
+
+/// Returns whether a node is absent at this moment. Without live evidence, the cache decides.
+pub async fn node_is_absent(cache: &Inventory, recheck: &impl Recheck, name: &str) -> bool {
+    match read_concurrently([name].into(), recheck, |name| recheck.node(name))
+        .await
+        .remove(name)
+    {
+        Some(answer) => answer.is_absent(),
+        None => cache
+            .node_id(name)
+            .is_some_and(|node| cache.node(node).is_absent()),
+    }
+}
+
+/// Reads objects concurrently. Objects without live evidence are omitted, and objects that were not
+/// read before the deadline are `Unsure`.
+async fn read_concurrently<K: Copy + Ord, T, F: Future<Output = Option<Lookup<T>>>>(
+    about: BTreeSet<K>,
+    recheck: &impl Recheck,
+    ask: impl Fn(K) -> F,
+) -> BTreeMap<K, Lookup<T>> {
+    let questions = futures::stream::iter(about.iter().copied()).map(|key| {
+        let answer = ask(key);
+        async move { (key, answer.await) }
+    });
+    let in_time = questions
+        .buffer_unordered(recheck.at_once())
+        .take_until(Box::pin(recheck.time_limit()));
+    let mut answers: BTreeMap<K, Option<Lookup<T>>> = in_time.collect().await;
+    about
+        .into_iter()
+        .filter_map(|key| Some((key, answers.remove(&key).unwrap_or(Some(Lookup::Unsure))?)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Poll;
+
+    use super::*;
+
+    #[test]
+    fn queries_without_a_timely_answer_are_unsure() {
+        struct ShortTimeout;
+        impl Recheck for ShortTimeout {
+            fn time_limit(&self) -> impl Future<Output = ()> + Send {
+                let mut times = 0;
+                std::future::poll_fn(move |context| {
+                    times += 1;
+                    context.waker().wake_by_ref();
+                    if times < 20 {
+                        Poll::Pending
+                    } else {
+                        Poll::Ready(())
+                    }
+                })
+            }
+        }
+        let answers = read_concurrently([1, 2, 3, 4].into(), &ShortTimeout, |n| async move {
+            match n {
+                1 => Some(Lookup::Seen("here")),
+                2 => Some(Lookup::Absent),
+                3 => None,
+                _ => std::future::pending().await,
+            }
+        });
+        let want = [
+            (1, Lookup::Seen("here")),
+            (2, Lookup::Absent),
+            (4, Lookup::Unsure),
+        ];
+        assert_eq!(futures::executor::block_on(answers), want.into());
+    }
+
+    /// A pod whose sandbox was recreated reports its old address until the new sandbox is ready.
+    #[test]
+    fn a_new_address_of_an_existing_pod_is_young_for_ten_minutes() {
+        let at = |seconds: u32| {
+            UnixSeconds::parse(&format!(
+                "2026-01-01T00:{:02}:{:02}Z",
+                seconds / 60,
+                seconds % 60
+            ))
+        };
+        let other = Leak::PodOtherAddress;
+        assert!(is_young(other, at(0), at(599)));
+        assert!(!is_young(other, at(0), at(600)));
+        assert!(!is_young(other, None, at(0)));
+        assert!(!is_young(Leak::PodGone, at(0), at(1)));
+    }
+}

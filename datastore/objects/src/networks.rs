@@ -1,0 +1,212 @@
+//! The pools that CNI configurations name, and the addresses that pods request on secondary networks.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde_json::{Deserializer, Map, Value, json};
+
+use crate::facts::{NETWORKS, address};
+use crate::requests::{PodRequests, RequestAnnotations};
+
+/// Kind of the object with the configuration of the default network.
+pub const CONFIG_MAP: &str = "ConfigMap";
+/// Kind of the objects with the configurations of Multus.
+pub const ATTACHMENT: &str = "NetworkAttachmentDefinition";
+/// `apiVersion` of an [`ATTACHMENT`].
+pub const ATTACHMENT_VERSION: &str = "k8s.cni.cncf.io/v1";
+/// Name of the ConfigMap from which Calico's manifests install the CNI configuration.
+pub const CALICO_CONFIG: &str = "calico-config";
+/// Key of the configuration in that ConfigMap.
+const CONFIG_KEY: &str = "cni_network_config";
+/// Name of the ConfigMap by which a dump says which kinds `collect` was not allowed to read.
+const UNREAD: &str = "ipamctl-unread";
+
+/// A CNI configuration that the cluster stores.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct NetworkConfig {
+    /// [`CONFIG_MAP`] or [`ATTACHMENT`].
+    pub kind: &'static str,
+    /// Namespace of the object.
+    pub namespace: String,
+    /// Name of the object.
+    pub name: String,
+    /// Names or CIDRs in `ipv4_pools` and `ipv6_pools`; `None` if a list cannot be decoded.
+    pub pools: Option<Vec<String>>,
+}
+
+/// The CNI configurations of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Networks {
+    /// That of the default network, and those of the other networks that may name a pool.
+    pub configs: BTreeSet<NetworkConfig>,
+    /// Kinds that may name a pool, and that the reader was not allowed to read.
+    pub unread: BTreeSet<String>,
+}
+
+/// Returns the CNI configurations that the files of a dump contain.
+pub fn networks_in_files(requests: &PodRequests) -> &Networks {
+    &requests.networks
+}
+
+/// Returns whether [`Networks::from_object`] may have a use for an object.
+pub fn may_configure(kind: &str, name: &str) -> bool {
+    kind == ATTACHMENT || kind == CONFIG_MAP && [CALICO_CONFIG, UNREAD].contains(&name)
+}
+
+/// Returns the pools that a configuration names, or `None` if a list cannot be decoded. The text is
+/// searched, because placeholders such as `__CNI_MTU__` keep it from being JSON.
+fn named_pools(config: &str) -> Option<Vec<String>> {
+    // The plugin ignores the case of keys.
+    let lower = config.to_ascii_lowercase();
+    let mut pools = Vec::new();
+    for key in [r#""ipv4_pools""#, r#""ipv6_pools""#] {
+        for (at, _) in lower.match_indices(key) {
+            let value = config[at + key.len()..].trim_start().strip_prefix(':')?;
+            let mut values = Deserializer::from_str(value).into_iter::<Option<Vec<String>>>();
+            pools.extend(values.next()?.ok()?.unwrap_or_default());
+        }
+    }
+    // The installer replaces a placeholder, which may stand for any pool.
+    let has_placeholder = pools.iter().any(|pool| pool.contains("__"));
+    (!has_placeholder).then_some(pools)
+}
+
+impl NetworkConfig {
+    /// Returns an object for a dump, which has nothing of the configuration but its pools.
+    fn to_object(&self) -> Value {
+        let pools = match &self.pools {
+            Some(pools) => json!(pools),
+            None => json!("invalid"),
+        };
+        // Names of pools do not show their family, and readers look at both lists.
+        let config = json!({"ipam": {"ipv4_pools": pools}}).to_string();
+        let metadata = json!({"namespace": self.namespace, "name": self.name});
+        if self.kind == CONFIG_MAP {
+            json!({"apiVersion": "v1", "kind": CONFIG_MAP, "metadata": metadata,
+                "data": {CONFIG_KEY: config}})
+        } else {
+            json!({"apiVersion": ATTACHMENT_VERSION, "kind": ATTACHMENT, "metadata": metadata,
+                "spec": {"config": config}})
+        }
+    }
+}
+
+impl Networks {
+    /// Extracts what one object says. Returns `None` for an object of another kind or purpose.
+    pub fn from_object(object: &Map<String, Value>) -> Option<Self> {
+        let field = |name: &str| object.get(name).unwrap_or(&Value::Null);
+        let metadata = field("metadata");
+        let name = metadata["name"].as_str()?;
+        let mut found = Self::default();
+        let (kind, config) = match (field("apiVersion").as_str()?, field("kind").as_str()?) {
+            ("v1", CONFIG_MAP) if name == UNREAD => {
+                let kinds = field("data")["kinds"].as_str()?.split(',');
+                found.unread = kinds.map(Into::into).collect();
+                return Some(found);
+            }
+            ("v1", CONFIG_MAP) if name == CALICO_CONFIG => (CONFIG_MAP, &field("data")[CONFIG_KEY]),
+            (ATTACHMENT_VERSION, ATTACHMENT) => (ATTACHMENT, &field("spec")["config"]),
+            _ => return None,
+        };
+        let pools = named_pools(config.as_str()?);
+        if kind == CONFIG_MAP || pools != Some(Vec::new()) {
+            found.configs.insert(NetworkConfig {
+                kind,
+                namespace: metadata["namespace"].as_str().unwrap_or_default().into(),
+                name: name.into(),
+                pools,
+            });
+        }
+        Some(found)
+    }
+
+    /// Adds what further objects say.
+    pub fn merge(&mut self, more: Self) {
+        self.configs.extend(more.configs);
+        self.unread.extend(more.unread);
+    }
+
+    /// Returns the objects for a dump.
+    pub fn to_objects(&self) -> Vec<Value> {
+        let mut objects = Vec::from_iter(self.configs.iter().map(NetworkConfig::to_object));
+        if !self.unread.is_empty() {
+            let kinds = Vec::from_iter(self.unread.iter().map(String::as_str)).join(",");
+            objects.push(json!({"apiVersion": "v1", "kind": CONFIG_MAP,
+                "metadata": {"name": UNREAD}, "data": {"kinds": kinds}}));
+        }
+        objects
+    }
+}
+
+/// Returns the addresses in a value of the annotation by which pods select secondary networks.
+fn selected_addresses(selection: &str) -> Vec<IpAddr> {
+    let networks: Vec<Value> = serde_json::from_str(selection).unwrap_or_default();
+    let lists = networks.iter().filter_map(|entry| entry["ips"].as_array());
+    let entries = lists.flatten();
+    entries.filter_map(|ip| address(ip.as_str()?)).collect()
+}
+
+/// Returns a value of that annotation with nothing but its addresses, if it has any.
+pub(crate) fn only_addresses(selection: &str) -> Option<String> {
+    let ips = selected_addresses(selection);
+    (!ips.is_empty()).then(|| json!([{ "ips": ips }]).to_string())
+}
+
+/// Returns the addresses that a pod or template requests on secondary networks.
+pub fn secondary_addresses(annotations: &RequestAnnotations) -> Vec<IpAddr> {
+    let selection = annotations.iter().find(|(key, _)| *key == NETWORKS);
+    selection.map_or_else(Vec::new, |(_, value)| selected_addresses(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pools_are_found_in_a_configuration_that_is_no_json() {
+        for (config, want) in [
+            (r#"{"mtu": __CNI_MTU__}"#, Some(vec![])),
+            (r#"{"ipv4_pools": null, "mtu": 1}"#, Some(vec![])),
+            (
+                r#"{"mtu": __CNI_MTU__, "IPv4_Pools" : ["A"], "ipv6_pools":["b","c"]}"#,
+                Some(vec!["A", "b", "c"]),
+            ),
+            (r#"{"ipv4_pools": __POOLS__}"#, None),
+            (r#"{"ipv4_pools": ["__POOL__"]}"#, None),
+            (r#"{"ipv4_pools": ["a""#, None),
+        ] {
+            let want = want.map(|names| names.into_iter().map(String::from).collect());
+            assert_eq!(named_pools(config), want, "{config}");
+        }
+    }
+
+    #[test]
+    fn objects_for_a_dump_say_the_same_without_private_data() {
+        let read = |objects: &[Value]| {
+            let mut all = Networks::default();
+            for object in objects {
+                let object = object.as_object().expect("an object");
+                all.merge(Networks::from_object(object).expect("is used"));
+            }
+            all
+        };
+        let attachment = |name: &str, config: &str| {
+            json!({"apiVersion": ATTACHMENT_VERSION, "kind": ATTACHMENT,
+                "metadata": {"namespace": "ns", "name": name}, "spec": {"config": config}})
+        };
+        let mut whole = read(&[
+            json!({"apiVersion": "v1", "kind": CONFIG_MAP, "metadata": {"name": CALICO_CONFIG},
+                "data": {CONFIG_KEY: r#"{"token": "secret"}"#, "other": "secret"}}),
+            attachment("named", r#"{"ipv6_pools": ["p"], "token": "secret"}"#),
+            attachment("invalid", r#"{"ipv4_pools": secret}"#),
+            attachment("secret", "{}"),
+        ]);
+        whole.unread.extend(["Service".into(), ATTACHMENT.into()]);
+        let objects = whole.to_objects();
+        assert!(!json!(objects).to_string().contains("secret"));
+        assert_eq!(whole.configs.len(), 3);
+        assert_eq!(read(&objects), whole);
+    }
+}
