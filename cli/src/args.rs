@@ -9,9 +9,9 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches};
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::schedule::GracePeriods;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::dump::CompleteKind;
-use ipam_datastore::text::{duration, ip, namespace_name, time};
+use ipam_dump::CompleteKind;
+use ipam_objects::ApiGroup;
+use ipam_objects::text::{duration, ip, namespace_name, time};
 
 use crate::Error;
 

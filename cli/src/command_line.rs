@@ -1,7 +1,7 @@
 //! The commands of `ipamctl`.
 
 use clap::{Parser, Subcommand};
-use ipam_datastore::program::version_and_revision;
+use ipam_objects::program::version_and_revision;
 
 use crate::commands::check::CheckArgs;
 use crate::commands::collect::CollectArgs;

@@ -113,8 +113,8 @@ pub(crate) fn explanation(
         return Ok(text);
     }
     let e = loaded.explanation(ip);
-    let mut all = ipam_datastore::explained(&e);
-    ipam_datastore::restore_251a9ad(&e, &mut all);
+    let mut all = ipam_inspect::explained(&e);
+    ipam_inspect::restore_251a9ad(&e, &mut all);
     if let Some((at, wait)) = e.allocation.and_then(|a| Some((a.at, a.wait?))) {
         let (_, held) = loaded.leak_state(at, wait, limits, now);
         all["when"] = when(held.is_some(), wait).into();

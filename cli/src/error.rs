@@ -5,7 +5,7 @@
 pub enum Error {
     /// The input files cannot be used.
     #[error(transparent)]
-    Dump(#[from] ipam_datastore::DumpError),
+    Dump(#[from] ipam_dump::DumpError),
     /// The input files contain no IPAM objects.
     #[error(
         "the files contain no IPAM objects of Calico: write them with `ipamctl collect`, or include \
@@ -33,10 +33,10 @@ pub enum Error {
     NoInput,
     /// The API server at this address does not respond as expected.
     #[error("{0}")]
-    Server(String, #[source] ipam_datastore::live::ConnectError),
+    Server(String, #[source] ipam_client::ConnectError),
     /// The cluster cannot be reached.
     #[error(transparent)]
-    Connect(#[from] ipam_datastore::live::ConnectError),
+    Connect(#[from] ipam_client::ConnectError),
     /// The API server refused a request.
     #[error(transparent)]
     Store(#[from] ipam::StoreError),

@@ -45,7 +45,7 @@ pub mod watch;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
-use ipam_datastore::text::one_line;
+use ipam_objects::text::one_line;
 
 pub use crate::command_line as command;
 use crate::command_line::{Cli, Command};

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::CommandFactory as _;
 use clap::error::{ContextKind, ErrorKind};
 use ipam_allocator as _;
-use ipam_datastore::text::duration;
+use ipam_objects::text::duration;
 use ipamctl::command::Cli;
 use ipamctl::split::USAGE;
 
@@ -50,7 +50,7 @@ fn replacement(e: &clap::Error) -> Option<&'static str> {
 }
 
 fn main() -> ExitCode {
-    ipam_datastore::program::set_revision(ipam_revision::revision!());
+    ipam_objects::program::set_revision(ipam_revision::revision!());
     match parsed() {
         Ok(cli) => ipamctl::run(&cli),
         Err(e) => {

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ipam_datastore::config_file;
-use ipam_datastore::live::installed::{InstalledOperators, installed_operators};
-use ipam_datastore::live::remembered::{LeaseName, remembered_pools};
-use ipam_datastore::opt_outs::{OptOutEffects, OptOutKind, OptOutSettings};
+use ipam_dump::config_file;
+use ipam_inspect::installed::{InstalledOperators, installed_operators};
+use ipam_inspect::opt_outs::{OptOutEffects, OptOutKind, OptOutSettings};
+use ipam_inspect::remembered::{LeaseName, remembered_pools};
 
 use crate::Error;
 use crate::output::note;

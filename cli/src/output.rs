@@ -8,7 +8,7 @@ use std::path::Path;
 use clap::{Args, ValueEnum};
 use console::{Alignment, Color, Term, measure_text_width, pad_str, style, truncate_str};
 use ipam::audit::ObjectName;
-use ipam_datastore::text::{escape_json, one_line};
+use ipam_objects::text::{escape_json, one_line};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::Value;

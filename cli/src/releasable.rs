@@ -11,7 +11,7 @@ use ipam_accounting::Time;
 use ipam_accounting::facts::HandleKey;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::GracePeriods;
-use ipam_datastore::release_rules::{Decision, Obstacle, ReleaseRules};
+use ipam_inspect::release_rules::{Decision, Obstacle, ReleaseRules};
 
 use crate::snapshot::Loaded;
 

@@ -18,16 +18,15 @@ use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::{AllocRef, Slot};
 use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
-use ipam_datastore::capabilities::Capabilities;
-use ipam_datastore::dump::{CompleteKind, DumpRows, load_facts};
-use ipam_datastore::live::discovery::{discover, with_served_schemas};
-use ipam_datastore::live::{
-    Access, ClusterRead, ConnectError, Connection, EVERY_SERVICE, Endpoint, Kinds,
-};
-use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
-use ipam_datastore::release_rules::Obstacle;
-use ipam_datastore::wire::ClusterDetails;
-use ipam_datastore::{ApiGroup, Dump, KubeStore, Update};
+use ipam_client::discovery::{discover, with_served_schemas};
+use ipam_client::{Access, ConnectError, Connection, Endpoint, KubeStore};
+use ipam_dump::{CompleteKind, Dump, DumpRows, load_facts};
+use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
+use ipam_inspect::release_rules::Obstacle;
+use ipam_inspect::{ClusterRead, EVERY_SERVICE, Kinds};
+use ipam_objects::capabilities::Capabilities;
+use ipam_objects::wire::ClusterDetails;
+use ipam_objects::{ApiGroup, Update};
 use tokio::runtime::Runtime;
 
 pub(crate) use self::confirm::{basic_findings, note_changed};

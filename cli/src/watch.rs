@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use console::Term;
-use ipam_datastore::text::duration;
+use ipam_objects::text::duration;
 use tokio::time::interval;
 
 use crate::Error;

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use chrono::{DateTime, Utc};
 use clap::{Arg, ArgMatches, Args, FromArgMatches, Parser, Subcommand, ValueEnum};
-use ipam_datastore::dump::CompleteKind;
-use ipam_datastore::program::version_and_revision;
-use ipam_datastore::text::time;
+use ipam_dump::CompleteKind;
+use ipam_objects::program::version_and_revision;
+use ipam_objects::text::time;
 
 use crate::config::Overrides;
 use crate::config::keys::{KEYS, ValueKind};

@@ -96,7 +96,7 @@ impl Compatibility {
         mut out: Value,
     ) -> Value {
         if self == Self::Release251a9ad {
-            ipam_datastore::restore_251a9ad(&Explanation::of(cache, ip), &mut out);
+            ipam_inspect::restore_251a9ad(&Explanation::of(cache, ip), &mut out);
             if let Some(Value::String(state)) = out.get_mut("state") {
                 *state = old_value("state", state).to_owned();
             }

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::text::go_duration;
+use ipam_objects::ApiGroup;
+use ipam_objects::text::go_duration;
 use serde_json::Value;
 
 pub use self::file::Reload;

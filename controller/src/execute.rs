@@ -18,7 +18,7 @@ use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::ids::{BlockCidr, Owner};
 use ipam::model::Config;
 use ipam::{Clock, Datastore, Error, Ipam, KnownHandles, Outcome, Release, Revision, StoreError};
-use ipam_datastore::live::recheck::{LiveEvidence, node_is_absent};
+use ipam_inspect::recheck::{LiveEvidence, node_is_absent};
 
 use crate::execute::cancellation::{CancellableStore, Cancellation};
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};

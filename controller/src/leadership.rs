@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use ipam::{Clock as _, MonotonicClock, SystemClock};
 use ipam_accounting::Time;
-use ipam_datastore::live::{Connection, Dependency};
+use ipam_client::{Connection, Dependency};
 use k8s_openapi::api::coordination::v1::Lease as LeaseObject;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;

@@ -13,13 +13,13 @@ use chrono::SubsecRound as _;
 use clap::Parser as _;
 use ipam::{Clock as _, SystemClock};
 use ipam_allocator as _;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::dump::save;
-use ipam_datastore::files::refuse_input;
-use ipam_datastore::live::discovery::discover;
-use ipam_datastore::live::{Access, Connection, DISCOVERY_INTERVAL, controllers_settings};
-use ipam_datastore::opt_outs::{ActiveOptOuts, OptOutEffects};
-use ipam_datastore::text::escape_json;
+use ipam_client::discovery::discover;
+use ipam_client::{Access, Connection, DISCOVERY_INTERVAL, controllers_settings};
+use ipam_dump::files::refuse_input;
+use ipam_dump::save;
+use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutEffects};
+use ipam_objects::ApiGroup;
+use ipam_objects::text::escape_json;
 use ipam_operator::args::{
     Cli, ClusterArgs, Command, ConfigArgs, ConfigFormat, HealthcheckArgs, RunArgs, TimelineFormat,
 };
@@ -44,7 +44,7 @@ use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt, reload};
 
 fn main() -> ExitCode {
-    ipam_datastore::program::set_revision(ipam_revision::revision!());
+    ipam_objects::program::set_revision(ipam_revision::revision!());
     let what = match Cli::try_parse() {
         Ok(cli) => cli.command,
         Err(e) => {

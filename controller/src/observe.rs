@@ -26,9 +26,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chrono::TimeDelta;
 use ipam::Clock as _;
 use ipam_accounting::Time;
-use ipam_datastore::update::ResourceKind;
 use ipam_metrics::further as series;
 use ipam_metrics::{AtScrape, MetricsPage, Samples};
+use ipam_objects::update::ResourceKind;
 use tokio::sync::mpsc;
 
 #[doc(hidden)]

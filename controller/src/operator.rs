@@ -9,7 +9,7 @@ use chrono::TimeDelta;
 use ipam::{Clock, Datastore, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
-use ipam_datastore::live::Invalidated;
+use ipam_client::Invalidated;
 use tokio::time::error::Elapsed;
 
 use crate::clocks::{Now, agrees, pause};

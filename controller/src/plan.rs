@@ -20,7 +20,7 @@ use ipam_accounting::Evidence;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, BlockOwner, Dirty};
-use ipam_datastore::release_rules::ReleaseRules;
+use ipam_inspect::release_rules::ReleaseRules;
 use ipnet::IpNet;
 use rustc_hash::FxHashSet;
 

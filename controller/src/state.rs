@@ -19,4 +19,4 @@ pub mod view;
 
 #[doc(hidden)]
 pub use self::sources as feed;
-pub use ipam_datastore::opt_outs;
+pub use ipam_inspect::opt_outs;

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use axum::Router;
 use ipam::MemStore;
-use ipam_datastore::Update;
-use ipam_datastore::live::{Access, Connection};
-use ipam_datastore::update::{ResourceKind, SyncState};
+use ipam_client::{Access, Connection};
+use ipam_objects::Update;
+use ipam_objects::update::{ResourceKind, SyncState};
 use ipam_tests::script::World;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ipam_datastore::ApiGroup;
-use ipam_datastore::capabilities::{CalicoRelease, Capabilities, Feature};
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::{CalicoRelease, Capabilities, Feature};
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::interval;

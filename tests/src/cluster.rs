@@ -25,24 +25,24 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use agents::Agents;
+use checker::{Checker, Limits};
 use http::Method;
 use ipam::MonotonicClock;
-use ipam_datastore::live::Connection;
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::{Connection, KubeStore};
+use ipam_objects::ApiGroup;
 use kube::Client;
+use operators::{NAME, NAMESPACE, Operators, ProcessUsage};
+use plugin::Plugin;
 use serde_json::{Value, json};
 use tokio::sync::{OnceCell, RwLock};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::interval;
+use writes::Write;
 
 use crate::control_plane::{ControlPlane, Process, create, free_ports, helm, tool};
 use crate::proxy::Proxy;
 use crate::{repo, say};
-use agents::Agents;
-use checker::{Checker, Limits};
-use operators::{NAME, NAMESPACE, Operators, ProcessUsage};
-use plugin::Plugin;
-use writes::Write;
 
 /// Interval at which waiting pods and the operator's processes are checked.
 const TICK: Duration = Duration::from_millis(200);

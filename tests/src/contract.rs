@@ -8,14 +8,14 @@ use ipam::model::{
 };
 use ipam::store::{Freshness, Listing, Revision, Row, Scanned, StoreError, Table, Uid};
 use ipam::{Attribute, Block, BlockCidr, Datastore, HandleId, MemStore, Owner, UndecodableObject};
-use ipam_datastore::KubeStore;
-use ipam_datastore::wire::Wire;
+use ipam_client::KubeStore;
+use ipam_objects::capabilities::Feature;
+use ipam_objects::wire::Wire;
 use serde_json::{Value, json};
 
 use crate::calico::has;
 use crate::control_plane::{ControlPlane, get, replace};
 use crate::lab::{cidr, pool};
-use ipam_datastore::capabilities::Feature;
 
 /// A store under test, with operations that only the test needs.
 pub trait Backend {

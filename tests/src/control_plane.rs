@@ -11,9 +11,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use backon::{ConstantBuilder, Retryable};
-use ipam_datastore::ApiGroup;
-use ipam_datastore::live::{Access, Connection};
-use ipam_datastore::wire::stored_kinds;
+use ipam_client::{Access, Connection};
+use ipam_objects::ApiGroup;
+use ipam_objects::wire::stored_kinds;
 use kube::Client;
 use serde::Deserialize as _;
 use serde_json::{Value, json};

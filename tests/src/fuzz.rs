@@ -17,8 +17,8 @@ use std::sync::LazyLock;
 
 use fastrand::Rng;
 use ipam_accounting::Time;
-use ipam_datastore::facts::pruned;
-use ipam_datastore::opt_out::DO_NOT_RELEASE;
+use ipam_objects::facts::pruned;
+use ipam_objects::opt_out::DO_NOT_RELEASE;
 use serde_json::Value;
 use tokio::runtime::Builder;
 

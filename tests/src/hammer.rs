@@ -15,7 +15,7 @@ use ipam::{
     AssignIp, AutoAssign, Clock as _, HandleId, Ipam, Outcome, Owner, Release, SystemClock, Use,
     audit::AuditSnapshot,
 };
-use ipam_datastore::KubeStore;
+use ipam_client::KubeStore;
 
 /// CIDR of the pool, with blocks of eight addresses: few, so that all workers contend for them.
 pub const POOL: &str = "10.9.0.0/25@29";

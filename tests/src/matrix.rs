@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use ipam::model::BlockKind;
 use ipam::{Freshness, MonotonicClock, Table};
-use ipam_datastore::KubeStore;
-use ipam_datastore::live::Access;
+use ipam_client::{Access, KubeStore};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
@@ -100,7 +99,7 @@ impl Case {
                 access = balancer.insert(started).access.clone();
             }
             Way::Busy => {
-                let connection = ipam_datastore::live::Connection::new(access).await;
+                let connection = ipam_client::Connection::new(access).await;
                 let started = Proxy::start(connection.expect("a client").client()).await;
                 access = proxy.insert(started).access();
             }

@@ -11,7 +11,7 @@ use ipam::store::{Extra, Revision, Row, RowEvent, Uid};
 use ipam::{BlockCidr, model::Allocatable};
 use ipam_accounting::facts::{Attrs, Lookup, NodeFacts, PodFacts};
 use ipam_accounting::inventory::{Completeness, Trust};
-use ipam_datastore::Update;
+use ipam_objects::Update;
 use ipam_operator::state::view::View;
 use ipnet::Ipv4Net;
 

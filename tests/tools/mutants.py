@@ -28,8 +28,14 @@ import tree_sitter_rust
 
 # The tests that decide: without servers, and quick enough to run thousands of times. The schedule explorer reaches most mutants, but it
 # needs seconds for each.
-TESTS = "-p ipam-tests --test library --test memory --test churn --test laws -p ipam-accounting -p ipam -p ipam-datastore -p ipam-operator --lib"
-FOLDERS = {"accounting": "ipam-accounting", "ipam": "ipam", "datastore": "ipam-datastore", "controller": "ipam-operator"}
+TESTS = "-p ipam-tests --test library --test memory --test churn --test laws -p ipam-accounting -p ipam -p ipam-client -p ipam-inspect -p ipam-operator --lib"
+FOLDERS = {
+    "accounting": "ipam-accounting",
+    "ipam": "ipam",
+    "datastore/client": "ipam-client",
+    "datastore/inspect": "ipam-inspect",
+    "controller": "ipam-operator",
+}
 # CPU seconds after which a test is too slow to take part.
 TOO_SLOW = 5
 MEMORY = 8 << 30
@@ -177,7 +183,8 @@ def prepare(root, tree):
     (tree / "mutant/src/lib.rs").write_text(SWITCH)
     for folder in FOLDERS:
         manifest = tree / folder / "Cargo.toml"
-        manifest.write_text(manifest.read_text().replace("[dependencies]\n", '[dependencies]\nmutant = { path = "../mutant" }\n', 1))
+        switch = os.path.relpath(tree / "mutant", tree / folder)
+        manifest.write_text(manifest.read_text().replace("[dependencies]\n", f'[dependencies]\nmutant = {{ path = "{switch}" }}\n', 1))
     workspace = tree / "Cargo.toml"
     workspace.write_text(workspace.read_text().replace("members = [", 'members = ["mutant", ', 1))
     return commit

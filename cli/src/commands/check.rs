@@ -226,7 +226,7 @@ impl Problem {
             severity: finding.kind.severity(),
             object: finding.object.clone(),
             message: finding.message.clone(),
-            advice: ipam_datastore::advice_for_any(finding.kind),
+            advice: ipam_inspect::advice_for_any(finding.kind),
             allocation: None,
         }
     }

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
-use ipam_datastore::files::write_file;
-use ipam_datastore::live::collect::CollectedCluster;
-use ipam_datastore::pseudonyms::Pseudonyms;
+use ipam_dump::files::write_file;
+use ipam_inspect::collect::CollectedCluster;
+use ipam_objects::pseudonyms::Pseudonyms;
 use serde_json::Value;
 
 use crate::Error;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
-use ipam_datastore::files::write_file;
+use ipam_dump::files::write_file;
 
 use crate::Error;
 use crate::output::CommandResult;

@@ -3,9 +3,9 @@
 use clap::{ArgGroup, Args, ValueEnum};
 use ipam::model::{Config, ConfigKind};
 use ipam::{Row, StoreError, Table};
-use ipam_datastore::KubeStore;
-use ipam_datastore::capabilities::Feature;
-use ipam_datastore::text::{boolean, duration, integer};
+use ipam_client::KubeStore;
+use ipam_objects::capabilities::Feature;
+use ipam_objects::text::{boolean, duration, integer};
 
 use crate::Error;
 use crate::args::ClusterArgs;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::EntryFingerprint;
-use ipam_datastore::live::Kinds;
+use ipam_inspect::Kinds;
 use schemars::JsonSchema;
 use serde::Serialize;
 

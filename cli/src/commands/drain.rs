@@ -27,11 +27,11 @@ use clap::Args;
 use ipam::Time;
 use ipam::error::chain;
 use ipam_accounting::plural::quantity;
-use ipam_datastore::live::networks::networks;
-use ipam_datastore::live::templates::templates;
-use ipam_datastore::live::{EVERY_SERVICE, Kinds};
-use ipam_datastore::networks::{Networks, networks_in_files};
-use ipam_datastore::workloads::POD_TEMPLATE;
+use ipam_client::networks::networks;
+use ipam_client::templates::templates;
+use ipam_inspect::{EVERY_SERVICE, Kinds};
+use ipam_objects::networks::{Networks, networks_in_files};
+use ipam_objects::workloads::POD_TEMPLATE;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -8,8 +8,8 @@ mod reading;
 mod target;
 
 use clap::Args;
-use ipam_datastore::live::Kinds;
-use ipam_datastore::text::namespace_name;
+use ipam_inspect::Kinds;
+use ipam_objects::text::namespace_name;
 
 pub use self::address::{ExplainedAddress, RelatedAddress};
 pub use self::target::ExplainTarget;

@@ -4,9 +4,9 @@
 use clap::Args;
 use ipam::model::ClusterKind;
 use ipam::{Row, StoreError, Table};
-use ipam_datastore::ApiGroup;
-use ipam_datastore::migration::Migration;
-use ipam_datastore::wire::{ClusterDetails, locked};
+use ipam_objects::ApiGroup;
+use ipam_objects::migration::Migration;
+use ipam_objects::wire::{ClusterDetails, locked};
 use schemars::JsonSchema;
 use serde::Serialize;
 

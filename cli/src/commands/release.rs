@@ -22,7 +22,7 @@ use clap::Args;
 use ipam::error::chain;
 use ipam::{Ipam, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
-use ipam_datastore::live::recheck::LiveEvidence;
+use ipam_inspect::recheck::LiveEvidence;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -10,7 +10,7 @@ use ipam::error::chain;
 use ipam::repair::Repaired;
 use ipam::{Clock as _, Ipam, MonotonicClock};
 use ipam_accounting::plural::quantity;
-use ipam_datastore::text::duration;
+use ipam_objects::text::duration;
 use schemars::JsonSchema;
 use serde::Serialize;
 

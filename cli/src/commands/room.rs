@@ -11,10 +11,10 @@ use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, PoolRoom, contests};
 use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
-use ipam_datastore::capabilities::Feature;
-use ipam_datastore::live::Kinds;
-use ipam_datastore::requests::{POOLS, PodRequest};
-use ipam_datastore::text::{integer, namespace_name, node_name};
+use ipam_inspect::Kinds;
+use ipam_objects::capabilities::Feature;
+use ipam_objects::requests::{POOLS, PodRequest};
+use ipam_objects::text::{integer, namespace_name, node_name};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -10,7 +10,7 @@ mod reading;
 
 use clap::Args;
 use ipam::model::Config;
-use ipam_datastore::text::node_name;
+use ipam_objects::text::node_name;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -3,11 +3,11 @@
 use clap::Args;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
-use ipam_datastore::brake_allowance;
-use ipam_datastore::live::admin::{
+use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
-use ipam_datastore::text::{integer, namespace_name, url};
+use ipam_inspect::brake_allowance;
+use ipam_objects::text::{integer, namespace_name, url};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

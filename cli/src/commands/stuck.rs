@@ -16,10 +16,10 @@ use ipam::pools::{Family, PoolRequest, Use, qualify};
 use ipam_accounting::facts::{Lookup, UnixSeconds};
 use ipam_accounting::inventory::{BlockOwner, Trust};
 use ipam_accounting::{Evidence as _, Time};
-use ipam_datastore::live::Kinds;
-use ipam_datastore::live::sandboxes::sandbox_failures;
-use ipam_datastore::requests::PodRequest;
-use ipam_datastore::text::quoted;
+use ipam_inspect::Kinds;
+use ipam_inspect::sandboxes::sandbox_failures;
+use ipam_objects::requests::PodRequest;
+use ipam_objects::text::quoted;
 use schemars::JsonSchema;
 use serde::Serialize;
 

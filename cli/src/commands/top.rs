@@ -9,7 +9,7 @@ use ipam::model::PoolKind;
 use ipam::pools::PoolState;
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::{Counts, Evidence as _, Inventory, Verdict, judge};
-use ipam_datastore::text::integer;
+use ipam_objects::text::integer;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use ipam::error::chain;
-use ipam_datastore::capabilities::{Capabilities, Feature};
-use ipam_datastore::live::admin::{OPERATOR, operator_pods};
-use ipam_datastore::live::lookup::server_version;
-use ipam_datastore::program;
-use ipam_datastore::wire::ClusterDetails;
+use ipam_client::admin::{OPERATOR, operator_pods};
+use ipam_client::lookup::server_version;
+use ipam_objects::capabilities::{Capabilities, Feature};
+use ipam_objects::program;
+use ipam_objects::wire::ClusterDetails;
 use schemars::JsonSchema;
 use serde::Serialize;
 

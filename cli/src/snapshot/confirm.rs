@@ -5,8 +5,8 @@ use ipam::audit::{AnyFinding, AuditSnapshot, Finding};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
-use ipam_datastore::all_findings;
-use ipam_datastore::live::confirm::Suspects;
+use ipam_inspect::all_findings;
+use ipam_inspect::confirm::Suspects;
 
 use super::Loaded;
 use crate::output::note;

@@ -2,11 +2,12 @@
 
 use ipam::model::ClusterKind;
 use ipam::{Row, StoreError, Table};
-use ipam_datastore::capabilities::Capabilities;
-use ipam_datastore::live::discovery::migration;
-use ipam_datastore::migration::Migration;
-use ipam_datastore::wire::ClusterDetails;
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_client::discovery::migration;
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::Capabilities;
+use ipam_objects::migration::Migration;
+use ipam_objects::wire::ClusterDetails;
 
 use super::ClusterClient;
 use crate::Error;

@@ -8,9 +8,9 @@ use ipam::model::HandleKind;
 use ipam::store::RowEvent;
 use ipam::{HandleId, Row, StoreError};
 use ipam_accounting::explain::{Explanation, UNREPORTED};
-use ipam_datastore::Update;
-use ipam_datastore::live::narrow::{self, Excerpt, Subject, has_served_pod};
-use ipam_datastore::live::{ClusterRead, Kinds};
+use ipam_inspect::narrow::{self, Excerpt, Subject, has_served_pod};
+use ipam_inspect::{ClusterRead, Kinds};
+use ipam_objects::Update;
 
 use super::{ClusterClient, Loaded, loaded_kinds, obstacle, read_kinds, read_with};
 use crate::Error;

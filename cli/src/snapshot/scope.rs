@@ -7,9 +7,9 @@ use ipam::audit::IpamScope;
 use ipam::capacity::Capacity;
 use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
 use ipam::store::Kind as _;
-use ipam_datastore::DumpError;
-use ipam_datastore::capabilities::Feature;
-use ipam_datastore::live::presence::{Presence, presence};
+use ipam_client::presence::{Presence, presence};
+use ipam_dump::DumpError;
+use ipam_objects::capabilities::Feature;
 
 use super::{ClusterClient, Loaded};
 use crate::Error;

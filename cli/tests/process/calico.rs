@@ -3,7 +3,7 @@
 
 use ipam::model::{ConfigKind, HandleKind};
 use ipam::{Freshness, Table};
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::calico;
 use ipam_tests::control_plane::{create, get, remove};
 use serde_json::{Value, json};

@@ -2,7 +2,6 @@
 //! loopback.
 
 use std::path::PathBuf;
-
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
@@ -10,7 +9,7 @@ use axum::body::to_bytes;
 use axum::extract::Request;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use http::StatusCode;
-use ipam_datastore::live::{Access, Connection};
+use ipam_client::{Access, Connection};
 use ipam_operator::http::ports::{PortLimits, serve};
 use ipam_operator::http::tls::Certificate;
 use ipam_tests::control_plane::{ControlPlane, get};
@@ -377,7 +376,7 @@ async fn an_api_server_accepts_the_certificate_of_a_plugin_and_records_the_write
     let certificate = params.self_signed(&key).expect("a certificate").pem();
     std::fs::write(files.file("users"), &certificate).expect("written");
     let trusted = format!("--client-ca-file={}", files.file("users").display());
-    let plane = ControlPlane::start_with(ipam_datastore::ApiGroup::V1, &[&trusted]).await;
+    let plane = ControlPlane::start_with(ipam_objects::ApiGroup::V1, &[&trusted]).await;
     let text = std::fs::read_to_string(plane.file("kubeconfig")).expect("readable");
     let mut config: Value = serde_json::from_str(&text).expect("JSON");
     config["users"][0]["user"] = files.plugin(

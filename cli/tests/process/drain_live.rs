@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use http::Method;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::cluster::TestCluster;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::faults::PluginFault;

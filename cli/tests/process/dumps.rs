@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ipam_datastore::dump::save;
-use ipam_datastore::text::time;
+use ipam_dump::save;
+use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use serde_json::{Value, json};

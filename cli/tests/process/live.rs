@@ -7,7 +7,8 @@ use std::process::Stdio;
 
 use ipam::model::{BlockKind, ConfigKind, HandleKind, PoolKind};
 use ipam::{Freshness, HandleId, Row, Table};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, remove, replace};
 use serde_json::{Value, json};
 
@@ -396,7 +397,7 @@ async fn collects(lab: &Lab) {
             assert_eq!(dump, live);
             assert!(!text.contains("managedFields"));
         }
-        let marked = ipam_datastore::load(&[file.path().into()], &[], &mut |_| {}, &mut |_| {});
+        let marked = ipam_dump::load(&[file.path().into()], &[], &mut |_| {}, &mut |_| {});
         let marked = marked.expect("loads");
         let kinds = ["Pod", "Node", "Namespace", "VirtualMachine", "IPAMBlock"];
         assert_eq!(kinds.map(|kind| marked.is_complete(kind)), [true; 5]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::Method;
 use ipam::model::{BlockKind, HandleKind};
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::proxy::{Proxy, Spoil};
 use ipamctl::args::InputArgs;

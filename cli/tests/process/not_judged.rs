@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::ControlPlane;
 use ipam_tests::forms::{Files, gzip, list, resource, tar, write, yaml};
 use serde_json::{Value, json};

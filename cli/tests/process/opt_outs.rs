@@ -1,6 +1,6 @@
 //! The opt-outs of the operator's configuration, and opt-outs without effect.
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{create, get, remove, replace};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;

@@ -1,6 +1,6 @@
 //! Clusters and pods whose addresses do not come from Calico's IPAM.
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::CommandFactory as _;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::golden::golden_tables;
 use ipamctl::command::Cli;

@@ -7,7 +7,7 @@ use axum::extract::Request;
 use chrono::TimeDelta;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::Time;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, remove};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Parser as _;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{create, get, replace};
 use ipamctl::command::{Cli, Command};
 use ipamctl::repair::{Timer, run_with};

@@ -13,9 +13,9 @@ use std::time::Duration;
 use ipam::mem::StoredKind;
 use ipam::model::{AffinityKind, BlockKind, ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
 use ipam::{ErrorClass, StoreError, Table};
-use ipam_datastore::live::Dependency;
-use ipam_datastore::update::{ResourceKind, SyncState};
-use ipam_datastore::{ApiGroup, KubeStore, Update};
+use ipam_client::{Dependency, KubeStore};
+use ipam_objects::update::{ResourceKind, SyncState};
+use ipam_objects::{ApiGroup, Update};
 use ipam_operator::observe::dependencies::Dependencies;
 use ipam_tests::control_plane::{
     ControlPlane, create, create_namespace, get, remove, replace, tool,

@@ -1,7 +1,7 @@
 //! Arguments as users type them, and text from a cluster in the output.
 
 use clap::Parser as _;
-use ipam_datastore::text::is_unprintable;
+use ipam_objects::text::is_unprintable;
 use ipamctl::command::Cli;
 use serde_json::{Value, json};
 

@@ -27,7 +27,7 @@ pub(crate) fn lease_grace(duration: Duration, grace: Duration) -> Duration {
 /// Returns a warning if [`lease_grace`] shortens the configured value.
 pub(crate) fn lease_grace_warning(duration: &Value, grace: &Value) -> Option<String> {
     let parse = |value: &Value| {
-        let duration = ipam_datastore::text::go_duration(value.as_str()?)?;
+        let duration = ipam_objects::text::go_duration(value.as_str()?)?;
         duration.to_std().ok()
     };
     let grace = parse(grace)?;

@@ -1,7 +1,7 @@
 //! What the Helm chart needs to accept the same configuration as the operator: a schema for the
 //! syntax of values, and the data with which its templates check their ranges.
 
-use ipam_datastore::text::DURATION_UNITS;
+use ipam_objects::text::DURATION_UNITS;
 use serde_json::{Map, Value, json};
 
 use super::keys::{KEYS, Key, ValueKind};

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use ipam_accounting::Time;
-use ipam_datastore::config_file;
-use ipam_datastore::opt_outs::OptOutSettings;
+use ipam_dump::config_file;
+use ipam_inspect::opt_outs::OptOutSettings;
 
 use super::{ConfigError, OperatorConfig, Overrides, Values};
 

@@ -2,8 +2,8 @@
 //! restart, and flag.
 
 use chrono::TimeDelta;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::text::{duration, integer, network, share, time};
+use ipam_objects::ApiGroup;
+use ipam_objects::text::{duration, integer, network, share, time};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! JSON schemas of the configuration: of the usual form of each value, and of every
 //! [spelling](super::spelling). They cannot check the range of a value that is written as a string.
 
-use ipam_datastore::text::DURATION_UNITS;
+use ipam_objects::text::DURATION_UNITS;
 use serde_json::{Map, Value, json};
 
 use super::keys::{KEYS, Key, ValueKind};

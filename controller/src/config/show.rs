@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use ipam_datastore::text::one_line;
-use ipam_datastore::update::ControllerSettings;
+use ipam_objects::text::one_line;
+use ipam_objects::update::ControllerSettings;
 use serde_json::{Value, json};
 
 use super::keys::{KEYS, Key, go_text};

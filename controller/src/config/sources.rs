@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use ipam_datastore::config_file;
-use ipam_datastore::opt_outs::{OptOutKind, OptOutSettings};
+use ipam_dump::config_file;
+use ipam_inspect::opt_outs::{OptOutKind, OptOutSettings};
 use serde_json::{Map, Value};
 
 use super::keys::{KEYS, key};

@@ -1,8 +1,8 @@
 //! Reads a value of the configuration in any of its spellings. The file, flags and variables take
 //! the same ones, and [`chart`](super::chart) gives them to Helm.
 
-use ipam_datastore::ApiGroup;
-use ipam_datastore::text::{
+use ipam_objects::ApiGroup;
+use ipam_objects::text::{
     BOOLEANS, duration, go_duration, integer, listen_address, network, share, time,
 };
 use serde_json::{Value, json};

@@ -95,7 +95,7 @@ fn flags_override_variables_file_and_defaults() {
 fn unset_grace_period_is_shown_as_set_in_the_cluster() {
     let values = Values::gather(&Overrides::default(), None).expect("valid");
     let settings = |leak_grace| {
-        Some(ipam_datastore::update::ControllerSettings {
+        Some(ipam_objects::update::ControllerSettings {
             leak_grace,
             unclear: false,
             other_collector: false,

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use ipam_accounting::Time;
-use ipam_datastore::text::to_rfc3339;
+use ipam_objects::text::to_rfc3339;
 use serde::Serialize;
 
 use crate::plan::{Action, Observed};

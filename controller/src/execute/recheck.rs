@@ -1,9 +1,9 @@
-//! Applies the [recheck](ipam_datastore::live::recheck) to the releases of a plan.
+//! Applies the [recheck](ipam_inspect::recheck) to the releases of a plan.
 
 use chrono::TimeDelta;
 use ipam_accounting::{Inventory, Verdict};
-pub use ipam_datastore::live::recheck::{ClusterRecheck, LiveNode, NoRecheck, Recheck};
-use ipam_datastore::live::recheck::{LiveEvidence, Objection, Terms};
+pub use ipam_inspect::recheck::{ClusterRecheck, LiveNode, NoRecheck, Recheck};
+use ipam_inspect::recheck::{LiveEvidence, Objection, Terms};
 
 use crate::execute::guard::Refusal;
 use crate::plan::Leaked;

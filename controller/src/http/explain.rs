@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::schedule::Wait;
-use ipam_datastore::explained;
-use ipam_datastore::text::to_rfc3339;
+use ipam_inspect::explained;
+use ipam_objects::text::to_rfc3339;
 use serde_json::{Value, json};
 
 use crate::observe::snapshot::StateSnapshot;

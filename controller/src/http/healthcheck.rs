@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::Request;
-use ipam_datastore::text;
+use ipam_objects::text;
 use kube::{Client, Config};
 
 /// Timeout of the request.

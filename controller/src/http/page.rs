@@ -16,7 +16,7 @@ use ipam_accounting::inventory::Reporter;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::set::overlap;
-use ipam_datastore::text::network;
+use ipam_objects::text::network;
 use ipnet::IpNet;
 use maud::{Markup, html};
 
@@ -287,7 +287,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
                 f.kind.name(),
                 f.object.to_string(),
                 f.message.clone(),
-                ipam_datastore::advice(f.kind),
+                ipam_inspect::advice(f.kind),
             )
         })
         .collect();

@@ -1,6 +1,6 @@
 //! Stores the [history](crate::state::history) of the safeguards in an annotation of the Lease.
 
-use ipam_datastore::live::remembered::HISTORY;
+use ipam_inspect::remembered::HISTORY;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 

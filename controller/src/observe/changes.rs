@@ -3,7 +3,7 @@
 use chrono::TimeDelta;
 use ipam_accounting::inventory::EmptyKinds;
 use ipam_accounting::plural::quantity;
-use ipam_datastore::text::to_rfc3339;
+use ipam_objects::text::to_rfc3339;
 
 use super::Observer;
 use crate::clocks::Now;

@@ -1,7 +1,7 @@
 //! Names by which the status page shows the cluster.
 
 use axum::http::Uri;
-use ipam_datastore::live::Endpoint;
+use ipam_client::Endpoint;
 
 /// Names of the cluster that do not depend on its objects; empty if unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

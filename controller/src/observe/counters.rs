@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ipam::ErrorClass;
 use ipam::audit::FindingKind;
 use ipam_accounting::Time;
-use ipam_datastore::live::traffic::{BUCKETS, Durations};
+use ipam_client::traffic::{BUCKETS, Durations};
 use ipam_metrics::Samples;
 use ipam_metrics::further as series;
 

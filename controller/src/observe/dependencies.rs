@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ipam_accounting::Time;
-use ipam_datastore::live::{Connection, Dependency};
+use ipam_client::{Connection, Dependency};
 use ipam_metrics::Samples;
 use ipam_metrics::further as series;
 

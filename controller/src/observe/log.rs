@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ipam::audit::{Finding, FindingKind};
-use ipam_datastore::text::{escape_json, is_unprintable, to_rfc3339};
+use ipam_objects::text::{escape_json, is_unprintable, to_rfc3339};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ipam_datastore::update::ResourceKind;
+use ipam_objects::update::ResourceKind;
 
 use crate::observe::events::{EventAggregator, EventReason, Regarding};
 use crate::observe::snapshot::StateSnapshot;

@@ -2,10 +2,10 @@
 
 use ipam::audit::FindingKind;
 use ipam_accounting::judge::Leak;
-use ipam_datastore::text::to_rfc3339;
-use ipam_datastore::update::{ResourceKind, SyncState};
 use ipam_metrics::Samples;
 use ipam_metrics::further as series;
+use ipam_objects::text::to_rfc3339;
+use ipam_objects::update::{ResourceKind, SyncState};
 use serde_json::{Value, json};
 
 use super::Observer;
@@ -25,7 +25,7 @@ use crate::state::view::{Gate, View};
 
 /// Version and revision of this program.
 pub(super) fn build_labels() -> [&'static str; 2] {
-    use ipam_datastore::program;
+    use ipam_objects::program;
     [program::VERSION, program::revision()]
 }
 

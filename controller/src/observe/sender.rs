@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ipam::{Clock as _, SystemClock};
-use ipam_datastore::live::{Connection, Dependency, uid as uid_at};
-use ipam_datastore::text::is_unprintable;
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::{Connection, Dependency, KubeStore, uid as uid_at};
+use ipam_objects::ApiGroup;
+use ipam_objects::text::is_unprintable;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::{SubsecRound as _, TimeDelta};
 use ipam::Clock as _;
 use ipam_accounting::Time;
-use ipam_datastore::text::to_rfc3339;
+use ipam_objects::text::to_rfc3339;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -290,7 +290,7 @@ impl Status {
             "leader": self.leadership.active(),
             "leaderPod": self.leadership.pod(),
             "version": env!("CARGO_PKG_VERSION"),
-            "revision": ipam_datastore::program::revision(),
+            "revision": ipam_objects::program::revision(),
             "clusterGUID": report.guid,
             "lastPass": report.finished.map(seconds),
             "conditions": self.conditions(&report).all().map(condition).collect::<Vec<_>>(),
@@ -362,7 +362,7 @@ impl ExecutionGuard for Status {
 
 #[cfg(test)]
 mod tests {
-    use ipam_datastore::live::Dependency;
+    use ipam_client::Dependency;
 
     use super::*;
 

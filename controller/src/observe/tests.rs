@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ipam::{ErrorClass, SystemClock};
 use ipam_accounting::inventory::EmptyKinds;
-use ipam_datastore::Update;
-use ipam_datastore::update::{ResourceKind, SyncState};
 use ipam_metrics::UsageReport as Counted;
+use ipam_objects::Update;
+use ipam_objects::update::{ResourceKind, SyncState};
 
 use super::*;
 use crate::config::IndexRepairMode;
@@ -31,7 +31,7 @@ fn leader() -> (Observer, Leadership) {
     let mut observer = Observer::new(clocks, status, &OperatorConfig::default(), queue, false);
     observer.depend_on(Dependencies::new(|| {
         vec![(
-            ipam_datastore::live::Dependency::List("IPAMHandle"),
+            ipam_client::Dependency::List("IPAMHandle"),
             Duration::from_secs(200),
         )]
     }));
@@ -235,8 +235,8 @@ async fn a_zero_grace_period_of_calico_is_explained_in_its_condition() {
         let mut test = Loop::new(QUIET, |_| {});
         let spec = serde_json::json!({"controllers": {"node": {"leakGracePeriod": grace}}});
         let object = serde_json::Map::from_iter([("spec".to_owned(), spec)]);
-        let (settings, _) = ipam_datastore::update::ControllerSettings::read(&object);
-        let update = ipam_datastore::Update::Settings(Some(settings));
+        let (settings, _) = ipam_objects::update::ControllerSettings::read(&object);
+        let update = ipam_objects::Update::Settings(Some(settings));
         test.operator.view.apply(&update);
         test.pass().await;
         let mut conditions = test.context.observer.conditions.all();

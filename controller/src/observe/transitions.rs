@@ -8,7 +8,7 @@ use ipam::model::Config;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::HeldBy;
-use ipam_datastore::opt_out::DO_NOT_RELEASE;
+use ipam_objects::opt_out::DO_NOT_RELEASE;
 
 use crate::observe::departed::DepartedState;
 use crate::observe::events::{EventAggregator, EventReason, Regarding};

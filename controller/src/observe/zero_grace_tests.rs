@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use ipam::model::BlockKind;
 use ipam::store::{Freshness, Table};
-use ipam_datastore::Update;
-use ipam_datastore::update::ControllerSettings;
+use ipam_objects::Update;
+use ipam_objects::update::ControllerSettings;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 

@@ -8,8 +8,8 @@ use ipam::audit::{AuditSnapshot, Finding};
 use ipam::error::chain;
 use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
-use ipam_datastore::KubeStore;
-use ipam_datastore::live::confirm::{Confirmed, Suspects};
+use ipam_client::KubeStore;
+use ipam_inspect::confirm::{Confirmed, Suspects};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 

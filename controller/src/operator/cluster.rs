@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ipam::{Ipam, SystemClock};
-use ipam_datastore::live::discovery::initial_group;
-use ipam_datastore::live::{ClusterWatcher, ConnectError, Connection};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::discovery::initial_group;
+use ipam_client::{ClusterWatcher, ConnectError, Connection, KubeStore};
+use ipam_objects::ApiGroup;
 use tokio::sync::oneshot;
 
 use crate::clocks::pause;

@@ -11,9 +11,9 @@ use ipam::store::RowEvent;
 use ipam_accounting::Time;
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Quarantine;
-use ipam_datastore::Update;
-use ipam_datastore::opt_out::OptOut;
-use ipam_datastore::update::{ControllerSettings, SyncState};
+use ipam_objects::Update;
+use ipam_objects::opt_out::OptOut;
+use ipam_objects::update::{ControllerSettings, SyncState};
 
 use crate::clocks::agrees;
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};

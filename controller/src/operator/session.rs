@@ -10,9 +10,8 @@ use ipam::audit::{AuditSnapshot, Finding, count};
 use ipam::{Clock, Ipam};
 use ipam_accounting::Time;
 use ipam_accounting::{VerdictKind, judge};
-use ipam_datastore::dump::{CompleteKind, load};
-use ipam_datastore::text::to_rfc3339;
-use ipam_datastore::{Dump, DumpError};
+use ipam_dump::{CompleteKind, Dump, DumpError, load};
+use ipam_objects::text::to_rfc3339;
 
 use crate::clocks::{Now, SimClock};
 use crate::config::OperatorConfig;

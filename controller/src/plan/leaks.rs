@@ -7,7 +7,7 @@ use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::{Member, Wait};
 use ipam_accounting::{Inventory, Verdict, judge};
-use ipam_datastore::release_rules::{Decision, Obstacle};
+use ipam_inspect::release_rules::{Decision, Obstacle};
 use rustc_hash::FxHashSet;
 
 use super::{Action, Leaked, Planner};

@@ -4,7 +4,7 @@ use chrono::TimeDelta;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock};
 use ipam_accounting::schedule::{NodeState, departed};
-use ipam_datastore::release_rules::Decision;
+use ipam_inspect::release_rules::Decision;
 
 use super::leaks::ReleaseUnit;
 use super::{Action, Observed, Planner};

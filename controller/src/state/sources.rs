@@ -8,15 +8,15 @@ use ipam::UndecodableObject;
 use ipam::audit::MissingKinds;
 use ipam::model::{AffinityKind, BlockKind, ClusterKind, ConfigKind, PoolKind, ReservationKind};
 use ipam::store::Watch;
-use ipam_datastore::KubeStore;
-use ipam_datastore::live::direct_reads::{self, CONTRADICTED};
-use ipam_datastore::live::of_kind;
-use ipam_datastore::live::traffic::BUCKETS;
-use ipam_datastore::live::{ClusterWatcher, Invalidated};
-use ipam_datastore::update::ResourceKind;
-use ipam_datastore::{Dump, Update};
+use ipam_client::direct_reads::{self, CONTRADICTED};
+use ipam_client::traffic::BUCKETS;
+use ipam_client::{ClusterWatcher, Invalidated, KubeStore};
+use ipam_dump::Dump;
 use ipam_metrics::Samples;
 use ipam_metrics::further as series;
+use ipam_objects::Update;
+use ipam_objects::resources::of_kind;
+use ipam_objects::update::ResourceKind;
 
 /// A source of updates.
 pub trait UpdateSource: Send {

@@ -11,10 +11,11 @@ use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
-use ipam_datastore::capabilities::{Capabilities, Feature};
-use ipam_datastore::opt_out::OptOut;
-use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
-use ipam_datastore::{ApiGroup, Update, audit_cluster};
+use ipam_inspect::audit_cluster;
+use ipam_objects::capabilities::{Capabilities, Feature};
+use ipam_objects::opt_out::OptOut;
+use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
+use ipam_objects::{ApiGroup, Update};
 use ipnet::IpNet;
 
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};

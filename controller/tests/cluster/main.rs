@@ -5,7 +5,7 @@ mod room;
 use std::path::Path;
 use std::time::Duration;
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::load::{self, LoadOptions};
 use ipam_tests::cluster::{TestCluster, scenario, soak};

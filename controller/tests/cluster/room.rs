@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use axum::http::Method;
-use ipam_datastore::ApiGroup;
 use ipam_metrics::further::{NODE_ROOM, POOL_LOW, POOL_WITHOUT};
+use ipam_objects::ApiGroup;
 use ipam_tests::cluster::TestCluster;
 use ipam_tests::cluster::scenario::Scenario;
 use serde_json::{Value, json};

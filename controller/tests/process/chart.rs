@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::http::Method;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::live::{Access, Connection};
+use ipam_client::{Access, Connection};
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, get as get_request, remove, replace};
 use ipam_tests::proxy::{Proxy, Spoil};
 use serde_json::{Value, json};

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ipam::{AutoAssign, Ipam, SystemClock, Use};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
 use ipam_metrics::further::{FINDINGS, LAST_AUDIT};
+use ipam_objects::ApiGroup;
 use ipam_tests::cluster::plugin::{Network, Plugin};
 use ipam_tests::control_plane::{ControlPlane, create, remove};
 use kube::Client;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use clap::Parser as _;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, free_ports, tool};
 use ipam_tests::say;
 use serde_json::json;

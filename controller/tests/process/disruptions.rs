@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures::join;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::cluster::disruptions::{DISRUPTIONS, Disruption, trial};
 
 /// Injects faults one after the other. `DISRUPTION` selects those whose name contains a text. With

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, tool};
 
 use super::chart::until;

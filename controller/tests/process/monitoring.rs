@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
 
-use ipam_datastore::ApiGroup;
 use ipam_metrics::further::{FURTHER, SeriesKind};
 use ipam_monitoring::cases::cases;
 use ipam_monitoring::rules::{ALERTS, RECORDED, groups};
 use ipam_monitoring::series;
 use ipam_monitoring::{dashboards, promtool};
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{helm, tool};
 use ipam_tests::golden::golden;
 use ipam_tests::say;

@@ -5,7 +5,8 @@ use std::io::Write as _;
 
 use ipam::model::BlockKind;
 use ipam::store::{Freshness, Table};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, get as request, remove};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use serde_json::{Value, json};
 
 use super::chart::{Installed, until};

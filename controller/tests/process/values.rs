@@ -7,15 +7,15 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, get, helm, tool};
 use ipam_tests::files;
 use ipam_tests::golden::golden;
 use serde_json::{Value, json};
+use table::{required_values, values};
 
 use super::objects::{Objects, changes, collection, objects};
 use super::repo;
-use table::{required_values, values};
 
 mod derived;
 mod spellings;

@@ -50,8 +50,10 @@ impl Found {
 
 /// The result of a direct read.
 #[derive(Debug)]
-pub(crate) struct DirectRead {
+pub struct DirectRead {
+    /// Namespace and name of the object.
     pub name: Name,
+    /// What the API server has answered.
     pub found: Found,
 }
 
@@ -70,7 +72,7 @@ fn watches(connection: &Connection) -> MutexGuard<'_, Watches> {
 }
 
 /// Returns the future direct reads of the kind at `path`.
-pub(crate) fn subscribe(
+pub fn subscribe(
     connection: &Connection,
     kind: &'static str,
     path: &str,

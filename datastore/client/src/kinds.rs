@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::model::{AffinityKind, BlockKind, ClusterKind, ConfigKind, PoolKind, ReservationKind};
 use ipam::store::RowEvent;
 use ipam_accounting::facts::Lookup;
 use ipam_objects::bad::QuarantinedObject;

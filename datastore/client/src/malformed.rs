@@ -6,7 +6,7 @@ pub(crate) const LONGEST: usize = 64 << 20;
 
 /// A response, or an object in it, that no API server sends.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Malformed {
+pub enum Malformed {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error("{0}")]

@@ -6,7 +6,6 @@ use ipam_objects::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONF
 use serde_json::{Map, Value};
 
 use crate::reader::ObjectReader;
-use crate::response::Purpose;
 use crate::store::{KubeStore, unreadable};
 
 /// Reads the ConfigMap of Calico's manifests, and the NetworkAttachmentDefinitions.

@@ -2,11 +2,8 @@
 
 mod table;
 
-use std::collections::HashSet;
-use std::hash::{BuildHasher as _, RandomState};
-
 use ipam::UndecodableObject;
-use ipam::model::{BlockKind, Node, NodeKind};
+use ipam::model::{Node, NodeKind};
 use ipam::store::{
     Extra, Freshness, Kind, Listing, Revision, Row, Scanned, StoreError, Table, Uid,
 };
@@ -16,15 +13,14 @@ use ipam_objects::group::ApiGroup;
 use ipam_objects::wire::{
     Decoded, FieldError, NodeClass, Wire, WireClass, WireObject, decode, decode_item, encode,
 };
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use self::table::KubeTable;
 use crate::connection::Connection;
 use crate::direct_reads;
-use crate::list::{ListReader, ListRequest};
-use crate::object::{Shape, name_of};
+use crate::list::ListRequest;
+use crate::object::Shape;
 use crate::reader::{ObjectReader, PAGE, limit, request, small_page};
 use crate::response::{ApiResponse, Purpose, deleted};
 use crate::strict;

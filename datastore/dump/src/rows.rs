@@ -7,7 +7,7 @@ use std::thread;
 
 use ipam::MemStore;
 use ipam::mem::StoredKind;
-use ipam::model::{BlockKind, HandleKind, Node, NodeKind};
+use ipam::model::{BlockKind, HandleKind};
 use ipam::store::{Freshness, Kind, Listing, Row, Scanned, StoreError, Table};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::wire::{Decoded, Wire, WireObject, decode_from};

@@ -7,7 +7,6 @@ use ipam::StoreError;
 use ipam::store::Freshness;
 use ipam_client::admin::OPERATOR;
 use ipam_client::reader::ObjectReader;
-use ipam_client::response::Purpose;
 use ipam_client::store::{KubeStore, escaped};
 use ipam_dump::config_file;
 use serde_json::Value;

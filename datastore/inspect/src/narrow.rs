@@ -32,7 +32,7 @@ use ipam_dump::{Dump, Loader};
 use ipam_objects::facts::CoreObject;
 use ipam_objects::requests::restrict_requests;
 use ipam_objects::update::{ResourceKind, Update};
-use ipam_objects::wire::{FieldError, Wire, decode_item, field_error};
+use ipam_objects::wire::{Wire, decode_item, field_error};
 use serde::Deserialize as _;
 use serde_json::Value;
 

@@ -7,7 +7,6 @@ use std::fmt;
 use ipam::StoreError;
 use ipam::store::Freshness;
 use ipam_client::reader::ObjectReader;
-use ipam_client::response::Purpose;
 use ipam_client::store::{KubeStore, escaped};
 use ipnet::IpNet;
 use serde::Deserialize;

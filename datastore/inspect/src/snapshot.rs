@@ -18,7 +18,7 @@ use ipam_objects::resources::place;
 use ipam_objects::services;
 use ipam_objects::text::one_line;
 use ipam_objects::update::{ResourceKind, Update};
-use ipam_objects::wire::{FieldError, field_error, stored_kinds};
+use ipam_objects::wire::{field_error, stored_kinds};
 use serde_json::value::RawValue;
 
 use crate::selection::{EVERY_SERVICE, Kinds};

@@ -13,7 +13,7 @@ use ipam_accounting::inventory::Quarantine;
 use serde_json::Value;
 
 use crate::names::cidr_of_name;
-use crate::wire::{FieldError, field_error};
+use crate::wire::FieldError;
 
 /// An object that cannot be decoded, with the fields that could be read.
 #[derive(Clone, Debug)]
@@ -190,6 +190,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::wire::field_error;
 
     fn quarantined(kind: &str, spec: Value, rows: Option<&[Row<HandleKind>]>) -> Quarantine {
         let object = json!({"metadata": {"name": "o"}, "spec": spec});

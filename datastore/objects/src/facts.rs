@@ -195,6 +195,7 @@ const POD_IPS: &str = "cni.projectcalico.org/podIPs";
 const AWS_IPS: &str = "vpc.amazonaws.com/pod-ips";
 pub(crate) const NETWORK_STATUS: &str = "k8s.v1.cni.cncf.io/network-status";
 pub(crate) const NETWORKS_STATUS: &str = "k8s.v1.cni.cncf.io/networks-status";
+/// Annotation of a pod that asks for secondary networks.
 pub const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
 const CONTAINER_ID: &str = "cni.projectcalico.org/containerID";
 const MIRROR: &str = "kubernetes.io/config.mirror";

@@ -14,7 +14,9 @@ pub const POD_TEMPLATE: &str = "PodTemplate";
 pub struct WorkloadKind {
     /// `apiVersion`.
     pub version: &'static str,
+    /// `kind`.
     pub kind: &'static str,
+    /// The name in API paths.
     pub plural: &'static str,
 }
 

@@ -13,7 +13,8 @@ use ipam::store::{Freshness, Table};
 use ipam::{
     AssignmentSnapshot, AutoAssign, Clock as _, Handle, HandleId, Ipam, Release, SystemClock, Use,
 };
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::lab::pool;
 use serde_json::json;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Parser;
 use data_encoding::BASE64;
 use ipam::MonotonicClock;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::browser::screenshot;
 use ipam_tests::cluster::TestCluster;
 use ipam_tests::cluster::checker::{Checker, Limits};

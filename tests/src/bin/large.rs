@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use ipam::MonotonicClock;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::live::Access;
+use ipam_client::Access;
+use ipam_objects::ApiGroup;
 use ipam_tests::large::{LargeOptions, reader, run};
 use ipam_tests::say;
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipam::{Clock as _, MonotonicClock, SystemClock, Time, TimeDelta};
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 
 use super::checker::Limits;
 use super::scenario::Scenario;

@@ -12,8 +12,7 @@ use ipam::owners::{OwnerUpdate, Side};
 use ipam::{
     AssignIp, Attrs, AutoAssign, Clock as _, Error, Family, HandleId, Ipam, SystemClock, Time, Use,
 };
-use ipam_datastore::KubeStore;
-use ipam_datastore::live::Connection;
+use ipam_client::{Connection, KubeStore};
 use serde_json::Value;
 
 use super::faults::PluginFault;

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 
 use super::{ControlPlane, tool};
 use crate::repo;

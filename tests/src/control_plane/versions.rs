@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use serde_json::Value;
 
 use super::{ControlPlane, tool};

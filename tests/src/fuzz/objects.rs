@@ -3,9 +3,9 @@
 use ipam::model::{
     AffinityKind, BlockKind, ClusterKind, ConfigKind, HandleKind, PoolKind, ReservationKind,
 };
-use ipam_datastore::ApiGroup;
-use ipam_datastore::facts::{CoreObject, pruned};
-use ipam_datastore::wire::{Wire, decode, encode};
+use ipam_objects::ApiGroup;
+use ipam_objects::facts::{CoreObject, pruned};
+use ipam_objects::wire::{Wire, decode, encode};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 

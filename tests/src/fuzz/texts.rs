@@ -4,10 +4,10 @@ use ipam::Selector;
 use ipam::selector::Labels;
 use ipam_accounting::Time;
 use ipam_accounting::facts::{UnixSeconds, container_of_handle, vm_of_handle};
-use ipam_datastore::ApiGroup;
-use ipam_datastore::dump::{load, load_facts, save};
-use ipam_datastore::names::{affinity_name, calico_uid, cidr_name, cidr_of_name};
-use ipam_datastore::text::go_duration;
+use ipam_dump::{load, load_facts, save};
+use ipam_objects::ApiGroup;
+use ipam_objects::names::{affinity_name, calico_uid, cidr_name, cidr_of_name};
+use ipam_objects::text::go_duration;
 use ipam_operator::config::{OperatorConfig, Overrides, Values};
 use ipamctl::check::Report;
 

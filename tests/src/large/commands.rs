@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use ipam_datastore::live::Access;
+use ipam_client::Access;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 

@@ -8,8 +8,8 @@ use ipam::model::{
     AffinityKind, BlockKind, ClusterInfo, ClusterKind, Config, ConfigKind, HandleKind,
 };
 use ipam::store::{Row, Table};
-use ipam_datastore::KubeStore;
-use ipam_datastore::wire::encode;
+use ipam_client::KubeStore;
+use ipam_objects::wire::encode;
 use kube::Client;
 use serde_json::{Value, json};
 

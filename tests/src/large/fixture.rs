@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 
 use super::fill::fill;
 use crate::control_plane::{ControlPlane, snapshot};

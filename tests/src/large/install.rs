@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use ipam_datastore::live::Access;
+use ipam_client::Access;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -9,9 +9,9 @@ use std::process::Command;
 
 use futures::TryFutureExt as _;
 use ipam::MonotonicClock;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::live::{Access, Connection};
-use ipam_datastore::wire::stored_kinds;
+use ipam_client::{Access, Connection};
+use ipam_objects::ApiGroup;
+use ipam_objects::wire::stored_kinds;
 use kube::Client;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-use ipam_datastore::ApiGroup;
 use ipam_metrics::further::{FINDINGS, LEADER, LEAKS, RECLAIMED};
+use ipam_objects::ApiGroup;
 use tokio::runtime::Runtime;
 use tokio::time::interval;
 

@@ -18,9 +18,9 @@ use ipam_accounting::facts::{
     WINDOWS_HANDLE,
 };
 use ipam_accounting::inventory::Trust;
-use ipam_datastore::Update;
-use ipam_datastore::opt_out::OptOut;
-use ipam_datastore::update::{ControllerSettings, ResourceKind, SyncState};
+use ipam_objects::Update;
+use ipam_objects::opt_out::OptOut;
+use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_operator::config::IndexRepairMode;
 use ipam_operator::execute::recheck::LiveNode;
 use ipam_operator::state::brake::Allowance;

@@ -3,8 +3,8 @@
 use chrono::TimeDelta;
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Completeness;
-use ipam_datastore::Update;
-use ipam_datastore::update::{ResourceKind, SyncState};
+use ipam_objects::Update;
+use ipam_objects::update::{ResourceKind, SyncState};
 use ipam_operator::operator::Operator;
 use ipam_operator::state::feed::MemFeed;
 use ipam_operator::state::view::View;

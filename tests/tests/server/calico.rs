@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
 use ipam::{AssignIp, Freshness, HandleId, Ipam, SystemClock, Table};
-use ipam_datastore::capabilities::{Capabilities, Feature};
-use ipam_datastore::live::ClusterWatcher;
-use ipam_datastore::live::discovery::{served_group, with_served_schemas};
-use ipam_datastore::{ApiGroup, KubeStore, Update};
+use ipam_client::discovery::{served_group, with_served_schemas};
+use ipam_client::{ClusterWatcher, KubeStore};
+use ipam_objects::capabilities::{Capabilities, Feature};
+use ipam_objects::{ApiGroup, Update};
 use ipam_tests::control_plane::{ControlPlane, create, get, replace};
 use ipam_tests::lab::ip;
 use ipam_tests::{calico, script};

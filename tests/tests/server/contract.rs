@@ -1,6 +1,6 @@
 //! The same contract tests for three stores: in memory, and a real API server with each API group.
 
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use ipam_tests::contract::{InMemory, LiveRow, contract};
 use ipam_tests::control_plane::ControlPlane;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use http::Method;
-use ipam_datastore::live::{Access, Connection, FeedEvent, KindWatcher, Shape, Timings};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::{Access, Connection, FeedEvent, KindWatcher, KubeStore, Shape, Timings};
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, Versions, remove};
 use ipam_tests::proxy::{Proxied, Spoil};
 use tokio::time::timeout;

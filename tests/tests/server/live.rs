@@ -10,9 +10,10 @@ use ipam::{
     AssignIp, AutoAssign, Block, HandleId, Ipam, Outcome, Owner, Release, SystemClock, Use,
 };
 use ipam_accounting::schedule::GracePeriods;
-use ipam_datastore::text::time;
-use ipam_datastore::wire::Wire;
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_objects::ApiGroup;
+use ipam_objects::text::time;
+use ipam_objects::wire::Wire;
 use ipam_tests::control_plane::{ControlPlane, get, replace};
 use ipam_tests::lab::{all_in, ip};
 use ipam_tests::repo;

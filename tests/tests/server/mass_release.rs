@@ -12,8 +12,8 @@ use ipam::model::{
 use ipam::store::Table;
 use ipam::{Clock, Ipam};
 use ipam_accounting::Time;
-use ipam_datastore::live::ClusterWatcher;
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::{ClusterWatcher, KubeStore};
+use ipam_objects::ApiGroup;
 use ipam_operator::clocks::{Now, SimClock};
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::execute::event::ActionKind;

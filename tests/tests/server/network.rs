@@ -10,7 +10,8 @@ use ipam::model::{
 };
 use ipam::store::{Freshness, Row, Scanned, StoreError, Table};
 use ipam::{AutoAssign, Block, BlockCidr, HandleId, Ipam, SystemClock, Use};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::lab::cidr;
 use ipam_tests::proxy::{Proxied, Spoil};

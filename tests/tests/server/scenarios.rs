@@ -1,7 +1,7 @@
 //! The scenarios of `tests/scenarios`, in memory and on a real API server, in both API groups.
 
-use ipam_datastore::ApiGroup;
-use ipam_datastore::capabilities::Feature;
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::Feature;
 use ipam_tests::control_plane::ControlPlane;
 use ipam_tests::{calico, script};
 

@@ -4,8 +4,8 @@ use clap::Args;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, SubjectRow};
 use ipam_accounting::inventory::{BlockOwner, NO_POOL};
 use ipam_accounting::{Verdict, VerdictKind};
-use ipam_datastore::names::cidr_name;
-use ipam_datastore::text::{node_name, pool_name};
+use ipam_objects::names::cidr_name;
+use ipam_objects::text::{node_name, pool_name};
 use ipnet::IpNet;
 
 use super::{CheckedAllocation, Part};

@@ -13,11 +13,11 @@ use ipam_accounting::facts::is_windows_handle;
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
-use ipam_datastore::ApiGroup;
-use ipam_datastore::files::write_file;
-use ipam_datastore::input::read_json;
-use ipam_datastore::names::calico_uid;
-use ipam_datastore::wire::ClusterDetails;
+use ipam_dump::files::write_file;
+use ipam_dump::input::read_json;
+use ipam_objects::ApiGroup;
+use ipam_objects::names::calico_uid;
+use ipam_objects::wire::ClusterDetails;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{CheckedAllocation, each_allocation};

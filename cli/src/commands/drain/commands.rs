@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ipam_datastore::text::{escape_json, quoted};
+use ipam_objects::text::{escape_json, quoted};
 use serde::{Serialize, Serializer};
 
 use crate::args::ClusterArgs;

@@ -5,7 +5,7 @@ use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_datastore::networks::Networks;
+use ipam_objects::networks::Networks;
 
 use super::pool::Drained;
 use crate::commands::lock::lock_remedy;

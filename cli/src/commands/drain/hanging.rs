@@ -5,7 +5,7 @@ use ipam::Time;
 use ipam::pools::Use;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, UnixSeconds};
-use ipam_datastore::requests::PodRequest;
+use ipam_objects::requests::PodRequest;
 
 use super::pool::Drained;
 use super::residents::is_not_ready;

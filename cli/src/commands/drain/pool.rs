@@ -6,14 +6,12 @@ use ipam::Row;
 use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
-use ipam_datastore::capabilities::CalicoRelease;
-use ipam_datastore::networks::secondary_addresses;
-use ipam_datastore::requests::{
-    ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations,
-};
-use ipam_datastore::text::address;
-use ipam_datastore::tunnel_pools;
-use ipam_datastore::wire::PoolControllers;
+use ipam_inspect::tunnel_pools;
+use ipam_objects::capabilities::CalicoRelease;
+use ipam_objects::networks::secondary_addresses;
+use ipam_objects::requests::{ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations};
+use ipam_objects::text::address;
+use ipam_objects::wire::PoolControllers;
 use ipnet::IpNet;
 use serde_json::Value;
 

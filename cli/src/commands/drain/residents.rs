@@ -7,9 +7,9 @@ use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, judge};
-use ipam_datastore::networks::Networks;
-use ipam_datastore::requests::PodGroup;
-use ipam_datastore::workloads::{Template, Workload};
+use ipam_objects::networks::Networks;
+use ipam_objects::requests::PodGroup;
+use ipam_objects::workloads::{Template, Workload};
 use schemars::JsonSchema;
 use serde::Serialize;
 

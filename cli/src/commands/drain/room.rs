@@ -8,7 +8,7 @@ use ipam::model::{Pool, PoolKind};
 use ipam::pools::{Family, Use, enabled};
 use ipam::{Row, Time};
 use ipam_accounting::facts::NodeId;
-use ipam_datastore::tunnel_pools;
+use ipam_inspect::tunnel_pools;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -8,8 +8,8 @@ mod moving;
 
 use std::collections::BTreeSet;
 
-use ipam_datastore::ApiGroup;
-use ipam_datastore::networks::Networks;
+use ipam_objects::ApiGroup;
+use ipam_objects::networks::Networks;
 use schemars::JsonSchema;
 use serde::Serialize;
 

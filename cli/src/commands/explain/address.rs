@@ -9,8 +9,8 @@ use ipam_accounting::explain::ExplainedAllocation;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Time, Verdict, VerdictKind};
-use ipam_datastore::live::times::object_times;
-use ipam_datastore::text::to_rfc3339;
+use ipam_client::times::object_times;
+use ipam_objects::text::to_rfc3339;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -7,8 +7,8 @@ use ipam::store::Kind as _;
 use ipam::{HandleId, handle_ids};
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass};
 use ipam_accounting::{Evidence as _, Inventory};
-use ipam_datastore::live::narrow::{Subject, is_in_use};
-use ipam_datastore::text::ObjectKind;
+use ipam_inspect::narrow::{Subject, is_in_use};
+use ipam_objects::text::ObjectKind;
 
 use super::ExplainTarget;
 use crate::args::address_of;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipam::HandleId;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId, VmId};
 use ipam_accounting::{Evidence as _, Inventory};
-use ipam_datastore::text::ObjectKind;
+use ipam_objects::text::ObjectKind;
 use ipnet::IpNet;
 
 use crate::Error;

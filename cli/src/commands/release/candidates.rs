@@ -8,8 +8,8 @@ use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, Unknown};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
 use ipam_accounting::{Time, Verdict};
-use ipam_datastore::live::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
-use ipam_datastore::release_rules::{self, Obstacle};
+use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
+use ipam_inspect::release_rules::{self, Obstacle};
 
 use super::evidence::Services;
 use super::{ReleaseResult, ReleaseStatus};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ipam_datastore::live::recheck::{ClusterRecheck, LiveEvidence};
-use ipam_datastore::live::sandboxes::service_addresses;
+use ipam_inspect::recheck::{ClusterRecheck, LiveEvidence};
+use ipam_inspect::sandboxes::service_addresses;
 
 use crate::Error;
 use crate::snapshot::{ClusterClient, Loaded};

@@ -10,9 +10,9 @@ use ipam::model::HandleKind;
 use ipam::repair::Repaired;
 use ipam::{Clock as _, HandleId, Ipam};
 use ipam_accounting::plural::quantity;
-use ipam_datastore::names::calico_uid;
-use ipam_datastore::text::ip;
-use ipam_datastore::wire::ClusterDetails;
+use ipam_objects::names::calico_uid;
+use ipam_objects::text::ip;
+use ipam_objects::wire::ClusterDetails;
 
 use super::candidates::{Expected, Identity};
 use super::{ReleaseResult, ReleaseStatus};

@@ -8,9 +8,9 @@ use std::path::Path;
 
 use clap::Parser as _;
 use ipam_accounting::Time;
-use ipam_datastore::dump::CompleteKind;
-use ipam_datastore::live::recheck::LiveEvidence;
-use ipam_datastore::opt_outs::OptOutSettings;
+use ipam_dump::CompleteKind;
+use ipam_inspect::opt_outs::OptOutSettings;
+use ipam_inspect::recheck::LiveEvidence;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::execute::event::ActionKind;
 use ipam_operator::operator::session::Session;

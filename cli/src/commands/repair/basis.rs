@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::TimeDelta;
 use ipam::model::ClusterKind;
 use ipam::store::{Revision, Row};
-use ipam_datastore::live::discovery::discover;
+use ipam_client::discovery::discover;
 
 use super::RepairArgs;
 use crate::Error;

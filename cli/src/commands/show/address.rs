@@ -7,7 +7,7 @@ use ipam::{BlockCidr, Row};
 use ipam_accounting::explain::UndecodableBlock;
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::judge;
-use ipam_datastore::text::one_line;
+use ipam_objects::text::one_line;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -9,7 +9,7 @@ use ipam::pools::PoolState;
 use ipam_accounting::inventory::{BlockOwner, CachedBlock};
 use ipam_accounting::tracker::PoolId;
 use ipam_accounting::{Counts, Inventory, Time, judge};
-use ipam_datastore::names::cidr_name;
+use ipam_objects::names::cidr_name;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -218,7 +218,7 @@ fn block_row(
         cidr: cidr.to_string(),
         owner: owner.map(|owner| owner.to_string()),
         affinity,
-        claimed_at: claimed.map(ipam_datastore::text::to_rfc3339),
+        claimed_at: claimed.map(ipam_objects::text::to_rfc3339),
         counts: AddressCounts::new(
             cache.tracker.block_counts(cidr).unwrap_or_default(),
             block.map_or(0, |block| leaked_in(cache, block)),

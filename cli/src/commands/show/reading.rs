@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::{Verdict, judge};
-use ipam_datastore::live::Kinds;
-use ipam_datastore::live::narrow::{Subject, is_in_use};
+use ipam_inspect::Kinds;
+use ipam_inspect::narrow::{Subject, is_in_use};
 
 use super::ShowArgs;
 use crate::Error;

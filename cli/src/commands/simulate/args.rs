@@ -5,7 +5,7 @@ use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::model::Config;
 use ipam::pools::Family;
 use ipam::selector::Selector;
-use ipam_datastore::text::{boolean, cidr, integer, ip, namespace_name};
+use ipam_objects::text::{boolean, cidr, integer, ip, namespace_name};
 use ipnet::IpNet;
 
 use super::refused;

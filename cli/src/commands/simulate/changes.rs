@@ -12,7 +12,7 @@ use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Time};
-use ipam_datastore::tunnel_pools;
+use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
 
 use super::args::{SimulateArgs, check_block_size, family_of};

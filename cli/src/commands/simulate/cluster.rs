@@ -10,8 +10,8 @@ use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, NodeId, TUNNEL_TYPES};
 use ipam_accounting::plural::{quantity, readable};
-use ipam_datastore::live::{EVERY_SERVICE, Kinds};
-use ipam_datastore::requests::RequestAnnotations;
+use ipam_inspect::{EVERY_SERVICE, Kinds};
+use ipam_objects::requests::RequestAnnotations;
 use schemars::JsonSchema;
 use serde::Serialize;
 

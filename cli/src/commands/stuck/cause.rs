@@ -4,10 +4,11 @@ use ipam::Error as IpamError;
 use ipam::audit::FindingKind;
 use ipam::model::ConfigKind;
 use ipam::pools::PoolError;
-use ipam_datastore::requests::{InvalidAnnotation, POOLS};
-use ipam_datastore::text::quoted;
-use ipam_datastore::wire::Wire as _;
-use ipam_datastore::{ApiGroup, advice};
+use ipam_inspect::advice;
+use ipam_objects::ApiGroup;
+use ipam_objects::requests::{InvalidAnnotation, POOLS};
+use ipam_objects::text::quoted;
+use ipam_objects::wire::Wire as _;
 
 use super::trial::Waiting;
 

@@ -14,10 +14,10 @@ use ipam::selector::Labels;
 use ipam::{BlockCidr, Error as IpamError, Ipam, MemStore, Row, StoreError, Time};
 use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::BlockOwner;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::capabilities::Feature;
-use ipam_datastore::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
-use ipam_datastore::wire::ClusterDetails;
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::Feature;
+use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
+use ipam_objects::wire::ClusterDetails;
 use ipnet::IpNet;
 
 use super::cause::{Cause, remedy};

@@ -285,7 +285,7 @@ async fn objects_are_rechecked_concurrently() {
             both.wait().await;
         }
         let annotations = json!({ "projectcalico.org/IPv4IPIPTunnelAddr": "10.0.0.1",
-            ipam_datastore::opt_out::DO_NOT_RELEASE: "true" });
+            ipam_objects::opt_out::DO_NOT_RELEASE: "true" });
         let (metadata, more) = match uri.path() {
             "/api/v1/namespaces/ns/pods/p" => {
                 (json!({ "name": "p" }), json!({ "podIP": "10.0.0.7" }))

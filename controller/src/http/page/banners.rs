@@ -1,8 +1,8 @@
 //! Banners above the content of a page: how to read the page, and what needs attention.
 
-use ipam_datastore::brake_allowance;
-use ipam_datastore::text::quoted;
+use ipam_inspect::brake_allowance;
 use ipam_metrics::RUNBOOKS;
+use ipam_objects::text::quoted;
 use maud::{Markup, html};
 
 use crate::observe::conditions::ConditionType;

@@ -5,7 +5,7 @@ use ipam::pools::PoolState;
 use ipam_accounting::Time;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
-use ipam_datastore::program::version_and_revision;
+use ipam_objects::program::version_and_revision;
 use maud::{DOCTYPE, Markup, html};
 
 use super::banners::banners;

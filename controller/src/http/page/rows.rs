@@ -10,7 +10,7 @@ use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
 use ipam_accounting::{Verdict, judge};
-use ipam_datastore::text::network;
+use ipam_objects::text::network;
 use ipnet::IpNet;
 
 use crate::clocks::Now;

@@ -6,8 +6,8 @@ use chrono::TimeDelta;
 use ipam::model::{ClusterKind, ConfigKind};
 use ipam::store::{Extra, Kind, Revision, Row, Uid};
 use ipam_accounting::facts::{NodeFacts, PodFacts, TunnelAddr};
-use ipam_datastore::live::Invalidated;
-use ipam_datastore::update::ResourceKind;
+use ipam_client::Invalidated;
+use ipam_objects::update::ResourceKind;
 use serde_json::json;
 
 use super::*;
@@ -38,7 +38,7 @@ fn cluster(ready: Option<bool>) -> Update {
 
 fn opt_out(name: &str, says: Option<&str>) -> Update {
     let object =
-        json!({ "metadata": { "annotations": { ipam_datastore::opt_out::DO_NOT_RELEASE: says } } });
+        json!({ "metadata": { "annotations": { ipam_objects::opt_out::DO_NOT_RELEASE: says } } });
     Update::OptOut(
         ResourceKind::Namespace,
         name.into(),
@@ -78,7 +78,7 @@ fn only_changed_premises_invalidate_a_plan() {
         Update::Sync(ResourceKind::Pod, SyncState::NotSynced("410".into())),
         Update::Sync(ResourceKind::Vm, SyncState::NotSynced("410".into())),
         Update::Sync(ResourceKind::Block, SyncState::NotServed),
-        Update::OtherGroup(Some(ipam_datastore::ApiGroup::V1)),
+        Update::OtherGroup(Some(ipam_objects::ApiGroup::V1)),
         holds(|holds| holds.all_handles = true),
         holds(|holds| holds.all_nodes = true),
         holds(|holds| holds.all_blocks = true),

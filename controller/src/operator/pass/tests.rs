@@ -7,7 +7,7 @@ use ipam::ids::Owner;
 use ipam::model::{Affinity, AffinityKind, AffinityState, BlockKind};
 use ipam::store::{Extra, Revision, Row, RowEvent, Uid};
 use ipam::{MemStore, SystemClock};
-use ipam_datastore::Update;
+use ipam_objects::Update;
 use ipam_tests::script::start;
 
 use super::*;

@@ -3,7 +3,7 @@
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
-use ipam_datastore::text::to_rfc3339;
+use ipam_objects::text::to_rfc3339;
 
 use super::{Document, summary};
 use crate::execute::event::{ActionEvent, ActionKind};

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use ipam::{AutoAssign, Ipam, Outcome, Release, SystemClock, Use};
-use ipam_datastore::{ApiGroup, KubeStore};
+use ipam_client::KubeStore;
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::remove;
 
 use super::{SET_VALUE, Shell, blocks, repo, start_cluster};

@@ -5,7 +5,7 @@ use ipam_objects::resources::of_kind;
 use serde_json::json;
 
 use super::*;
-use crate::object::{ListedObject, read_object};
+use crate::object::read_object;
 
 /// Returns the events for an object, each as `opt-out YES`, `node`, `pool` or `bad`.
 fn put(decoder: &mut Decoder, object: &Value) -> Vec<String> {

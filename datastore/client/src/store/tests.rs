@@ -2,7 +2,9 @@
 
 use ipam::HandleId;
 use ipam::ids::{BlockCidr, Owner};
-use ipam::model::{AffinityKind, AffinitySelection, AffinityState, ConfigKind, Handle, HandleKind};
+use ipam::model::{
+    AffinityKind, AffinitySelection, AffinityState, BlockKind, ConfigKind, Handle, HandleKind,
+};
 use ipam_objects::names::affinity_labels;
 
 use super::*;

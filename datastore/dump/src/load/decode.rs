@@ -10,13 +10,13 @@ use ipam_accounting::facts::Lookup;
 use ipam_objects::facts::{CoreObject, NETWORKS, stray_keys_of_object};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::{Networks, may_configure};
-use ipam_objects::opt_out::{OptOut, StrayKey, stray_keys_of_pool};
+use ipam_objects::opt_out::{OptOut, stray_keys_of_pool};
 use ipam_objects::requests::{Requester, add_requester};
 use ipam_objects::resources::of_kind;
 use ipam_objects::services;
 use ipam_objects::update::{ControllerSettings, ResourceKind, Update, stray_keys_update};
 use ipam_objects::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from, field_error};
-use ipam_objects::workloads::{POD_TEMPLATE, Template, has_template, read_template};
+use ipam_objects::workloads::{POD_TEMPLATE, has_template, read_template};
 use serde_json::{Map, Value};
 
 use super::{Before, CORE, Loader, TWICE};

@@ -11,7 +11,7 @@ use ipam_accounting::inventory::{Services, Slot, Trust};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::direct_reads;
 use ipam_client::lookup::lookup;
-use ipam_client::object::{Content, ListedObject, Name, Shape, read_object};
+use ipam_client::object::{Content, Name, Shape, read_object};
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
 use ipam_objects::facts::{CoreObject, deleted_until, lacks_network};

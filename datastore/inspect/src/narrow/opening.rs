@@ -14,7 +14,7 @@ use ipam_client::connection::{ConnectError, Connection};
 use ipam_client::discovery::{discover, failed, groups};
 use ipam_client::store::KubeStore;
 use ipam_objects::group::ApiGroup;
-use ipam_objects::migration::{Migration, Readiness, migration_state};
+use ipam_objects::migration::{Readiness, migration_state};
 use ipam_objects::update::ResourceKind;
 
 use super::query::{Kind, Query};

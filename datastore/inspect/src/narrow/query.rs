@@ -6,7 +6,6 @@ use ipam_client::kinds::shape;
 use ipam_client::list::ListRequest;
 use ipam_client::object::Shape;
 use ipam_client::reader::{ObjectReader, small_page};
-use ipam_client::response::Purpose;
 use ipam_client::store::{KubeStore, escaped, unreadable};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::names::{affinity_selector, cidr_name};

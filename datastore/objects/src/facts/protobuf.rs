@@ -12,6 +12,7 @@ use chrono::{DateTime, SecondsFormat};
 use prost::Message;
 use serde::{Serialize, Serializer};
 
+/// The fields of a pod that are read.
 #[derive(Message, Serialize)]
 pub struct Pod {
     #[prost(message, required, tag = "1")]
@@ -22,6 +23,7 @@ pub struct Pod {
     status: PodStatus,
 }
 
+/// The fields of a node that are read.
 #[derive(Message, Serialize)]
 pub struct Node {
     #[prost(message, required, tag = "1")]

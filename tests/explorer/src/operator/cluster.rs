@@ -10,9 +10,9 @@ use std::task::{Context, Poll, Waker};
 use ipam::model::{AffinityKind, AffinityState, BlockKind};
 use ipam::{AutoAssign, Clock as _, HandleId, IpNet, Ipam, MemStore, Owner, Use};
 use ipam_accounting::facts::{Lookup, NodeFacts, PodFacts, UnixSeconds};
-use ipam_datastore::Update;
-use ipam_datastore::opt_out::OptOut;
-use ipam_datastore::update::ResourceKind;
+use ipam_objects::Update;
+use ipam_objects::opt_out::OptOut;
+use ipam_objects::update::ResourceKind;
 use ipam_operator::clocks::SimClock;
 use ipam_operator::execute::recheck::{LiveNode, Recheck};
 

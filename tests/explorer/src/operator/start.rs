@@ -11,8 +11,8 @@ use ipam::model::{
 use ipam::store::{Revision, Row, RowEvent, Uid};
 use ipam::{BlockCidr, MemStore};
 use ipam_accounting::inventory::Quarantine;
-use ipam_datastore::Update;
-use ipam_datastore::update::{ResourceKind, SyncState};
+use ipam_objects::Update;
+use ipam_objects::update::{ResourceKind, SyncState};
 use ipam_operator::clocks::SimClock;
 use ipam_operator::config::{IndexRepairMode, OperatorConfig};
 use ipam_tests::lab::{cidr, pool};

@@ -6,7 +6,7 @@ use chrono::TimeDelta;
 use ipam::model::{AffinityKind, BlockKind};
 use ipam::store::RowEvent;
 use ipam::{MemStore, Owner, Time};
-use ipam_datastore::Update;
+use ipam_objects::Update;
 use ipam_operator::clocks::SimClock;
 use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
 use ipam_operator::state::history::History;

@@ -8,7 +8,7 @@ use data_encoding::BASE64;
 use futures::future::join_all;
 use http::Method;
 use ipam::MonotonicClock;
-use ipam_datastore::ApiGroup;
+use ipam_objects::ApiGroup;
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 use tokio::time::interval;

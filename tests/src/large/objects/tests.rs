@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use ipam_datastore::facts::CoreObject;
+use ipam_objects::facts::CoreObject;
 use serde::Deserialize as _;
 
 use super::*;

@@ -66,7 +66,7 @@ impl OnServer {
                 group,
             )
             .await;
-        let says = ipam_datastore::opt_out::OptOut {
+        let says = ipam_objects::opt_out::OptOut {
             value: if odd { "false" } else { "f" }.into(),
             inside: false,
         };

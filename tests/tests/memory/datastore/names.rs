@@ -1,7 +1,7 @@
 //! Names of objects, compared with those that Calico computes.
 
 use ipam::Owner;
-use ipam_datastore::names;
+use ipam_objects::names;
 use ipam_tests::data;
 use ipnet::IpNet;
 use serde_json::json;

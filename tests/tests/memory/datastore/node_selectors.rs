@@ -46,9 +46,8 @@ fn evaluates_node_selectors_with_the_nodes_of_a_dump() {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(dumped(selector).as_bytes())
             .expect("written");
-        let dump =
-            ipam_datastore::dump::load(&[file.path().to_path_buf()], &[], &mut |_| {}, &mut |_| {})
-                .expect("loads");
+        let dump = ipam_dump::load(&[file.path().to_path_buf()], &[], &mut |_| {}, &mut |_| {})
+            .expect("loads");
         assert!(dump.bad.is_empty(), "{:?}", dump.bad);
         let ipam = ipam::Ipam::new(dump.store.clone(), ipam::SystemClock);
         let done =

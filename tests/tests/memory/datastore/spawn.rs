@@ -10,7 +10,7 @@ use ipam::{
     AssignIp, AutoAssign, Change, Clock, Config, Datastore, EnsureBlock, HandleId, Ipam,
     KnownHandles, MemStore, Owner, Release, SystemClock, Use, modify,
 };
-use ipam_datastore::KubeStore;
+use ipam_client::KubeStore;
 use ipam_tests::faulty::Faulty;
 use ipam_tests::lab::{cidr, ip, net};
 

@@ -7,7 +7,7 @@ use ipam::ErrorClass;
 use ipam::audit::FindingKind;
 use ipam_accounting::Verdict;
 use ipam_accounting::schedule::LeakState;
-use ipam_datastore::opt_outs::OptOutKind;
+use ipam_inspect::opt_outs::OptOutKind;
 use ipam_metrics::further::{FURTHER, SeriesKind, Visibility};
 use ipam_operator::config::keys::KEYS;
 use ipam_operator::execute::event::ActionKind;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use ipam::ErrorClass;
 use ipam::audit::FindingKind;
 use ipam_accounting::Verdict;
-use ipam_datastore::live::traffic::Relist;
+use ipam_client::traffic::Relist;
 use ipam_tests::repo;
 use sha2::{Digest as _, Sha256};
 

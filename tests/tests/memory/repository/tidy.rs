@@ -51,6 +51,39 @@ fn the_library_needs_no_runtime_and_no_serialization() {
     }
 }
 
+/// What the programs need of the inner crates must not have to be promised to users.
+#[test]
+fn the_programs_do_not_use_the_facade() {
+    for program in ["controller", "cli"] {
+        assert!(
+            !dependencies(program).contains("ipam-datastore"),
+            "{program}"
+        );
+    }
+}
+
+/// Users filter the log by `ipam_datastore`, and a line would otherwise have the name of its crate.
+#[test]
+fn the_crates_behind_the_facade_log_under_its_name() {
+    let mut targets = 0;
+    for (file, text) in sources("datastore") {
+        let text: String = text.split_whitespace().collect();
+        let file = file.display();
+        assert!(!text.contains("usetracing::"), "{file}");
+        for level in ["trace", "debug", "info", "warn", "error"] {
+            for call in text.split(&format!("tracing::{level}!(")).skip(1) {
+                assert!(call.starts_with("target:LOG_TARGET,"), "{file}");
+                assert!(
+                    text.contains("LOG_TARGET:&str=\"ipam_datastore::"),
+                    "{file}"
+                );
+                targets += 1;
+            }
+        }
+    }
+    assert!(targets > 0);
+}
+
 fn without_tests(text: &str) -> &str {
     text.split("#[cfg(test)]").next().unwrap_or(text)
 }

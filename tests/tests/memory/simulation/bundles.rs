@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use ipam_datastore::dump::{CompleteKind, load_facts, save};
-use ipam_datastore::text::time;
+use ipam_dump::{CompleteKind, load_facts, save};
+use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use ipam_tests::forms::{

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use ipam_accounting::explain::{Explanation, UndecodableBlock};
-use ipam_datastore::dump::save;
-use ipam_datastore::explained;
-use ipam_datastore::text::time;
+use ipam_dump::save;
+use ipam_inspect::explained;
+use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use ipam_tests::dumps::{file, load};

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use ipam_accounting::VerdictKind;
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::schedule::{GracePeriods, LeakState};
-use ipam_datastore::text::time;
+use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use ipamctl::check::{CheckReport, check};

@@ -1,7 +1,7 @@
 //! Invalid input: unreadable files are refused with a one-line error; single invalid objects are
 //! findings, and nothing that may depend on them is released.
 
-use ipam_datastore::text::time;
+use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::execute::event::ActionKind;
 use ipam_operator::operator::session::Session;

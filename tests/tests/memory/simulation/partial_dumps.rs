@@ -1,7 +1,7 @@
 //! Dumps with only some of the objects: a missing object is evidence only where the dump has all.
 
-use ipam_datastore::dump::{CompleteKind, save};
-use ipam_datastore::text::time;
+use ipam_dump::{CompleteKind, save};
+use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use ipam_tests::dumps::file;

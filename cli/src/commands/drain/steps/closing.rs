@@ -2,8 +2,8 @@
 
 use ipam::pools::{PoolState, Use};
 use ipam_accounting::plural::quantity;
-use ipam_datastore::networks::CONFIG_MAP;
-use ipam_datastore::requests::POOLS;
+use ipam_objects::networks::CONFIG_MAP;
+use ipam_objects::requests::POOLS;
 use serde_json::json;
 
 use super::super::commands::Command;

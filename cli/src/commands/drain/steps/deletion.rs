@@ -3,8 +3,8 @@
 use ipam::pools::{PoolState, Use, enabled};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_datastore::ApiGroup;
-use ipam_datastore::capabilities::CalicoRelease;
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
 use super::{Plan, Step, step};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ipam_datastore::networks::CONFIG_MAP;
-use ipam_datastore::workloads::Workload;
+use ipam_objects::networks::CONFIG_MAP;
+use ipam_objects::workloads::Workload;
 use serde_json::{Value, json};
 
 use super::super::commands::Command;
