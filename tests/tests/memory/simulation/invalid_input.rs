@@ -200,6 +200,8 @@ fn an_undecodable_block_quarantines_its_handles_and_its_node() {
         let handles = ["h0", "h1", "h2"].map(|h| handle(h, "10.0.0.0/30"));
         let document = run(&[&list(&[
             WORLD,
+            // With one node beside two departed ones, the dump would look limited to that node.
+            "- {apiVersion: v1, kind: Node, metadata: {name: second}}\n",
             &bad,
             &other,
             &free,
