@@ -160,6 +160,7 @@ impl ClusterRead {
         let packed = self.is_packed.then(Packed::default);
         let reader = Reader {
             store,
+            kinds: self.kinds,
             is_lenient: self.is_lenient,
             tap,
             objects: Mutex::new(Objects {
@@ -200,6 +201,7 @@ async fn side_by_side(reads: Vec<BoxFuture<'_, Result<(), ListError>>>) -> Resul
 /// The lists of one read, which share a loader.
 struct Reader<'a, 'sink> {
     store: &'a KubeStore,
+    kinds: Kinds,
     is_lenient: bool,
     tap: Tap<'a>,
     objects: Mutex<Objects<'sink>>,
@@ -248,8 +250,12 @@ impl<'sink> Reader<'_, 'sink> {
             (Err(StoreError::NotServed(_)), _) if self.is_lenient || !list.is_required => {}
             (Err(StoreError::Forbidden(_)), _) if kind == services::KIND => {
                 let why = "listing Services is forbidden, so the addresses of load balancers are \
-                           not judged, and pools are not compared with cluster IPs";
-                self.objects().loader.notes.push(why.into());
+                           not judged";
+                let mut note = why.to_owned();
+                if self.kinds.has(EVERY_SERVICE) {
+                    note += ", and pools are not compared with cluster IPs";
+                }
+                self.objects().loader.notes.push(note);
             }
             (Err(e), _) => return Err((kind, e)),
         }
