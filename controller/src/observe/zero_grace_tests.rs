@@ -74,8 +74,7 @@ impl Lab {
     }
 
     async fn allocated(&self) -> Vec<String> {
-        let select = Default::default();
-        let blocks = Table::<BlockKind>::list(&self.test.store, &select, Freshness::Latest).await;
+        let blocks = Table::<BlockKind>::list(&self.test.store, &(), Freshness::Latest).await;
         let mut addresses: Vec<IpAddr> = Vec::new();
         for row in blocks.expect("listed") {
             let owned = row.value.allocated();

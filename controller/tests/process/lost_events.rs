@@ -53,8 +53,7 @@ async fn assign(store: &KubeStore, pod: &str) -> String {
 }
 
 async fn allocated(store: &KubeStore) -> Vec<String> {
-    let select = Default::default();
-    let blocks = Table::<BlockKind>::list(store, &select, Freshness::Latest).await;
+    let blocks = Table::<BlockKind>::list(store, &(), Freshness::Latest).await;
     let mut addresses = Vec::new();
     for row in blocks.expect("listed") {
         let owned = row.value.allocated();

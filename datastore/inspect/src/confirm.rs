@@ -1,4 +1,4 @@
-//! The second read at a live cluster, which confirms leaks and findings.
+//! The second read of a live cluster, which confirms leaks and findings.
 //!
 //! Lists show different moments, and the start or end of a pod takes several writes. So a healthy
 //! cluster always has some objects that look like a leak or a finding, though never the same ones
@@ -7,8 +7,8 @@
 //! # Guarantees
 //!
 //! * Every suspect is confirmed or dropped. If the objects cannot be read, there is no result.
-//! * There are at most two such reads. Each gets few objects of a kind by name, and many with one list.
-//!   With many suspects there is only one.
+//! * The objects are read again at most twice, and only once if there are many suspects. Few
+//!   objects of a kind are read by name, and many with one list.
 //! * While pods start or end, the last read is five seconds after the latest list began.
 
 mod claims;
