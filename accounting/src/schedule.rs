@@ -157,8 +157,10 @@ pub fn release_state(
     members: impl IntoIterator<Item = Member>,
     limits: &GracePeriods,
 ) -> ReleaseState {
-    let (mut leaked, mut held, mut due, mut with_node) =
-        (false, None::<HeldBy>, Some(Time::MIN_UTC), false);
+    let mut leaked = false;
+    let mut held = None::<HeldBy>;
+    let mut due = Some(Time::MIN_UTC);
+    let mut with_node = false;
     for m in members {
         match m.verdict {
             Verdict::Leaked(_) => {
@@ -326,7 +328,8 @@ mod tests {
 
     #[test]
     fn what_each_leak_waits_for() {
-        let (pod, vm) = (OwnerClass::Pod(PodId(0)), OwnerClass::Vm(Some(VmId(0))));
+        let pod = OwnerClass::Pod(PodId(0));
+        let vm = OwnerClass::Vm(Some(VmId(0)));
         assert_eq!(wait(Leak::PodGone, pod, true, false), Wait::Grace);
         assert_eq!(wait(Leak::PodGone, pod, true, true), Wait::Now);
         assert_eq!(
@@ -433,7 +436,8 @@ mod tests {
     #[test]
     fn the_same_address_in_another_block_holds_only_what_nothing_else_holds() {
         let limits = GracePeriods::default();
-        let (leaked, used) = (member(LEAKED, Wait::Grace), member(USED, Wait::Now));
+        let leaked = member(LEAKED, Wait::Grace);
+        let used = member(USED, Wait::Now);
         let late = Member {
             since: at(3),
             ..leaked
@@ -464,11 +468,9 @@ mod tests {
     #[test]
     fn a_departed_node_waits_for_its_slowest_leak() {
         let limits = GracePeriods::default();
-        let (now_leak, slow, tunnel) = (
-            member(LEAKED, Wait::Now),
-            member(LEAKED, Wait::Grace),
-            member(Verdict::Leaked(Leak::NodeGone), Wait::WithNode),
-        );
+        let now_leak = member(LEAKED, Wait::Now);
+        let slow = member(LEAKED, Wait::Grace);
+        let tunnel = member(Verdict::Leaked(Leak::NodeGone), Wait::WithNode);
         assert_eq!(departed([tunnel], &limits, at(0)), NodeState::Ready);
         assert_eq!(
             departed([now_leak, tunnel, slow], &limits, at(14)),

@@ -30,9 +30,10 @@ fn trimmed(word: OsString) -> OsString {
         return word;
     };
     let value = text.split_once('=').map_or(text, |(_, value)| value);
-    match [text, value].iter().any(|name| Path::new(name).exists()) {
-        true => word,
-        false => text.trim().into(),
+    if [text, value].iter().any(|name| Path::new(name).exists()) {
+        word
+    } else {
+        text.trim().into()
     }
 }
 

@@ -211,7 +211,8 @@ impl Screen {
 /// Breaks a text between words into lines of at most `room` columns. A longer word has a line of
 /// its own.
 fn broken(text: &str, room: usize) -> Vec<String> {
-    let (mut lines, mut line) = (Vec::new(), String::new());
+    let mut lines = Vec::new();
+    let mut line = String::new();
     for word in text.split_whitespace().map(one_line) {
         if !line.is_empty() {
             if measure_text_width(&line) + 1 + measure_text_width(&word) > room {
@@ -389,9 +390,12 @@ impl<const N: usize> TextTable<N> {
     /// Leaves out columns until the table fits, the least important first. If the most important
     /// columns alone are too wide, shortens the widest column of text.
     fn fit(&self, widths: &mut [Option<usize>; N], room: usize) {
-        let minimum = |i: usize, width: usize| match self.columns[i].folds {
-            true => width.min(FOLDED),
-            false => width,
+        let minimum = |i: usize, width: usize| {
+            if self.columns[i].folds {
+                width.min(FOLDED)
+            } else {
+                width
+            }
         };
         let total = |widths: &[Option<usize>; N]| {
             let shown = (0..N).filter_map(|i| Some(minimum(i, widths[i]?) + GAP));
@@ -406,7 +410,8 @@ impl<const N: usize> TextTable<N> {
             }
         }
         let needed = total(widths);
-        let (excess, mut spare) = (needed.saturating_sub(room), room.saturating_sub(needed));
+        let excess = needed.saturating_sub(room);
+        let mut spare = room.saturating_sub(needed);
         for i in (0..N).filter(|i| self.columns[*i].folds) {
             if let Some(width) = &mut widths[i] {
                 let more = (*width - minimum(i, *width)).min(spare);

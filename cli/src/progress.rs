@@ -21,7 +21,8 @@ impl Progress {
     /// text, if there is one.
     pub fn new(step: &'static str) -> Self {
         let line = move |state: &ProgressState, out: &mut dyn Write| {
-            let (count, elapsed) = (state.pos(), state.elapsed());
+            let count = state.pos();
+            let elapsed = state.elapsed();
             if elapsed > SHOWN_AFTER {
                 let count = Some(count).filter(|count| *count > 0);
                 let count = count.map_or_else(String::new, |count| format!("{count} "));

@@ -48,10 +48,8 @@ pub fn schema() -> Value {
     let g = &mut generator;
     let summary = CheckSummary::json_schema(g);
     let rooms = RoomSummary::json_schema(g);
-    let (simulation, drain) = (
-        SimulationSummary::json_schema(g),
-        DrainSummary::json_schema(g),
-    );
+    let simulation = SimulationSummary::json_schema(g);
+    let drain = DrainSummary::json_schema(g);
     let lists = [
         list::<Problem>(g, Some(summary)),
         list::<PoolRow>(g, None),

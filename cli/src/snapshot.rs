@@ -361,9 +361,10 @@ fn obstacle(update: &Update) -> Option<String> {
 /// # Errors
 /// The cluster cannot be reached, or the files cannot be used or contain no IPAM objects.
 pub fn loaded(source: &InputArgs, complete: &[CompleteKind]) -> Result<Loaded, Error> {
-    match source.from.is_empty() {
-        true => read(connect(source)?),
-        false => loaded_kinds(source, complete, Kinds::ALL),
+    if source.from.is_empty() {
+        read(connect(source)?)
+    } else {
+        loaded_kinds(source, complete, Kinds::ALL)
     }
 }
 
@@ -379,7 +380,8 @@ pub fn loaded_kinds(
     if source.from.is_empty() {
         return read_kinds(connect(source)?, kinds);
     }
-    let (mut reading, progress) = (Reading::default(), Progress::new("objects read"));
+    let mut reading = Reading::default();
+    let progress = Progress::new("objects read");
     let dump = load_facts(
         &source.from,
         complete,
@@ -415,9 +417,10 @@ pub(crate) fn unconfirmed(
     complete: &[CompleteKind],
     kinds: Kinds,
 ) -> Result<Loaded, Error> {
-    match source.from.is_empty() {
-        true => read_with(connect(source)?, ClusterRead::of(kinds)),
-        false => loaded(source, complete),
+    if source.from.is_empty() {
+        read_with(connect(source)?, ClusterRead::of(kinds))
+    } else {
+        loaded(source, complete)
     }
 }
 
@@ -431,9 +434,10 @@ pub(crate) fn audited(
     for_report: bool,
 ) -> Result<(Loaded, Vec<AnyFinding>, Time), Error> {
     let kinds = Kinds::ALL.with(EVERY_SERVICE);
-    let mut loaded = match source.from.is_empty() {
-        true => read_with(connect(source)?, ClusterRead::of(kinds))?,
-        false => loaded(source, complete)?,
+    let mut loaded = if source.from.is_empty() {
+        read_with(connect(source)?, ClusterRead::of(kinds))?
+    } else {
+        loaded(source, complete)?
     };
     let now = now(&loaded);
     loaded.cache.set_time(Some(now));
@@ -476,7 +480,8 @@ pub fn read_kinds(cluster: ClusterClient, kinds: Kinds) -> Result<Loaded, Error>
 }
 
 fn read_with(cluster: ClusterClient, read: ClusterRead) -> Result<Loaded, Error> {
-    let (mut reading, progress) = (Reading::default(), Progress::new("objects read"));
+    let mut reading = Reading::default();
+    let progress = Progress::new("objects read");
     let mut sink = |update: Update| {
         progress.add();
         reading.take(&update);

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn only_changed_results_are_shown_until_nobody_reads_them() {
-        let (mut ticks, mut shown) = (0, Vec::new());
+        let mut ticks = 0;
+        let mut shown = Vec::new();
         let mut results = ["a", "a", "b", "b", "a", "c"].into_iter();
         let command = || Ok(CommandResult::done(results.next().expect("one is left")));
         let show = |text: &str| {

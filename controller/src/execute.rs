@@ -91,7 +91,8 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         let mut results = Vec::new();
         let mut rest = &handles[..];
         while !rest.is_empty() {
-            let (mut some, mut addresses) = (0, 0);
+            let mut some = 0;
+            let mut addresses = 0;
             while some < rest.len() && addresses < RELEASE_BATCH {
                 addresses += rest[some].len();
                 some += 1;
@@ -113,7 +114,8 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
 
     /// Collects cooled addresses, and releases blocks and affinities.
     async fn clean_up(&self, actions: &[Action]) -> Vec<ActionResult> {
-        let (mut results, mut unfinished) = (Vec::new(), BTreeSet::new());
+        let mut results = Vec::new();
+        let mut unfinished = BTreeSet::new();
         let start = self.guard.seconds();
         for action in actions
             .iter()

@@ -151,7 +151,8 @@ fn memory_grows_linearly_with_the_size_of_the_input() {
         };
         // Some values are created at their first use.
         used(1);
-        let (one, two) = (used(4 << 10), used(8 << 10));
+        let one = used(4 << 10);
+        let two = used(8 << 10);
         // Quadratic memory would be four times as much.
         for (one, two) in one.into_iter().zip(two) {
             assert!(

@@ -352,7 +352,8 @@ async fn scan<K: Kind>(
 /// and the blocks of a large cluster have a million of them. Reservations of Windows hosts and
 /// cooldowns are kept.
 pub(crate) fn without_owners(row: Row<BlockKind>) -> Row<BlockKind> {
-    let (mut block, mut entries) = (row.value, Vec::<Attribute>::new());
+    let mut block = row.value;
+    let mut entries = Vec::<Attribute>::new();
     for index in block.allocations.iter_mut().flatten() {
         let Some(old) = block.attributes.get(*index as usize) else {
             continue;

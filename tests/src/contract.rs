@@ -422,9 +422,10 @@ async fn selections(backend: &impl Backend) {
         state: AffinityState::Confirmed,
         indexed: true,
     };
-    let last = match has(Feature::LoadBalancerIpam) {
-        true => Owner::Virtual("load-balancer".into()),
-        false => Owner::Host("node-3".into()),
+    let last = if has(Feature::LoadBalancerIpam) {
+        Owner::Virtual("load-balancer".into())
+    } else {
+        Owner::Host("node-3".into())
     };
     let keys: Vec<(Owner, BlockCidr)> = [
         (Owner::Host("node-1".into()), "10.0.0.64/26"),

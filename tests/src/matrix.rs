@@ -117,9 +117,10 @@ impl Case {
         let namespace = [("POD_NAMESPACE".into(), "default".into())];
         let _operator = Process::start_with(operator, &arguments, &namespace, &log);
         // Without a watch cache, each compaction ends the revision of a quiet kind.
-        let expiries = match self.flags.contains(&NO_CACHE) {
-            true => duration.as_secs() / COMPACTION.as_secs() + 1,
-            false => 0,
+        let expiries = if self.flags.contains(&NO_CACHE) {
+            duration.as_secs() / COMPACTION.as_secs() + 1
+        } else {
+            0
         };
         let observed = observe(&plane, port, proxy.as_ref(), duration, expiries).await;
         observed.map_err(|problem| {
@@ -197,9 +198,10 @@ async fn observe(
     );
     let disturbed = proxy.is_none_or(|proxy| proxy.disturb(None) > 0);
     let few = lists <= expiries * WATCHED.len() as u64 && (expired == 0 || expiries > 0);
-    match unready == 0 && other == 0 && few && disturbed {
-        true => Ok(summary),
-        false => Err(summary),
+    if unready == 0 && other == 0 && few && disturbed {
+        Ok(summary)
+    } else {
+        Err(summary)
     }
 }
 
@@ -248,8 +250,9 @@ async fn released_all_but(plane: &ControlPlane, want: &[&str]) -> Result<(), Str
         }
         got.iter().eq(want)
     });
-    match reached.await {
-        true => Ok(()),
-        false => Err(format!("allocated are {got:?} instead of {want:?}")),
+    if reached.await {
+        Ok(())
+    } else {
+        Err(format!("allocated are {got:?} instead of {want:?}"))
     }
 }

@@ -32,7 +32,8 @@ impl Inventory {
             let slots = allocations.iter().filter_map(|at| self.slot(*at));
             slots.map(|(block, slot)| member(block, slot)).collect()
         };
-        let (own, beside) = (judged(members), judged(&rivals));
+        let own = judged(members);
+        let beside = judged(&rivals);
         let any = |test: &dyn Fn(&CachedBlock, &Slot) -> bool, allocations: &[AllocRef]| {
             let mut slots = allocations.iter().filter_map(|at| self.slot(*at));
             slots.any(|(block, slot)| test(block, slot))

@@ -260,7 +260,8 @@ pub(crate) fn each_allocation_of(
     now: Time,
     mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
 ) -> Result<(), Error> {
-    let (progress, mut units) = (Progress::new("allocations judged"), UnitStates::new());
+    let progress = Progress::new("allocations judged");
+    let mut units = UnitStates::new();
     let scan = &mut |row: Row<BlockKind>| {
         let Some((id, block)) = loaded.cache.block_of(row.key.net()) else {
             return;
@@ -372,7 +373,8 @@ fn judge(
 pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<CheckReport, Error> {
     loaded.cache.set_time(Some(now));
     let findings = loaded.findings(now)?;
-    let (mut allocations, mut summary) = (Vec::new(), CheckSummary::default());
+    let mut allocations = Vec::new();
+    let mut summary = CheckSummary::default();
     each_allocation(loaded, limits, now, |_, _, checked| {
         summary.count(&checked);
         allocations.push(checked);
@@ -422,7 +424,8 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
         report::write(&loaded, &findings, &limits, now, path, &args.source.files())?;
         doubts::warn_of_absent_nodes(&loaded);
     }
-    let (mut problems, mut summary) = (Vec::new(), CheckSummary::default());
+    let mut problems = Vec::new();
+    let mut summary = CheckSummary::default();
     let blocks = if args.show_all_ips || !args.filter.is_empty() {
         all_blocks(&loaded)
     } else {

@@ -106,12 +106,13 @@ impl ConfigureArgs {
         ];
         let lacking = |(flag, feature)| Some(format!("{flag} {}", calico.requirement(feature)?));
         let lacking: Vec<String> = wanted.into_iter().flatten().filter_map(lacking).collect();
-        match lacking.is_empty() {
-            true => Ok(()),
-            false => Err(Error::Refused(format!(
+        if lacking.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Refused(format!(
                 "{}; nothing was changed",
                 lacking.join("; ")
-            ))),
+            )))
         }
     }
 
@@ -157,12 +158,13 @@ fn require_stored(sent: &Config, stored: &Config) -> Result<(), Error> {
             format!("{property} as {}, not {value}{needs}", stored.value)
         })
         .collect();
-    match differences.is_empty() {
-        true => Ok(()),
-        false => Err(Error::Refused(format!(
+    if differences.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Refused(format!(
             "the API server has stored {}; all other settings were stored as requested",
             differences.join(", and ")
-        ))),
+        )))
     }
 }
 

@@ -102,7 +102,8 @@ fn holders(cache: &Inventory) -> BTreeMap<IpAddr, Holder> {
 
 /// Returns the addresses whose allocation differs, in their order.
 pub fn changes(before: &Inventory, after: &Inventory) -> Vec<ChangedAddress> {
-    let (mut old, new) = (holders(before), holders(after));
+    let mut old = holders(before);
+    let new = holders(after);
     let mut found = Vec::new();
     for (ip, after) in new {
         let before = old.remove(&ip);
@@ -148,8 +149,10 @@ fn text(rows: &[ChangedAddress], screen: &Screen) -> String {
             .map_or_else(Default::default, |h| (h.owner.clone(), h.node.clone()))
     };
     for row in rows {
-        let (before, after) = (of(&row.before), of(&row.after));
-        let (ip, change) = (row.ip.to_string(), row.change.into());
+        let before = of(&row.before);
+        let after = of(&row.after);
+        let ip = row.ip.to_string();
+        let change = row.change.into();
         table.row([ip, change, before.0, after.0, before.1, after.1]);
     }
     table.render(screen)

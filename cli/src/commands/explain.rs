@@ -64,7 +64,8 @@ pub struct ExplainArgs {
 /// There is no such object, or the objects cannot be loaded.
 pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     target::check(&args.target)?;
-    let (text, namespace) = (args.target.as_str(), args.namespace.as_deref());
+    let text = args.target.as_str();
+    let namespace = args.namespace.as_deref();
     // A script does not read the note on what is left out, and takes a short list for a whole one.
     let is_text = matches!(args.output.output, OutputFormat::Table | OutputFormat::Wide);
     let question = Question {
@@ -91,7 +92,8 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
         .into_iter()
         .map(|ip| ExplainedAddress::new(&loaded, ip, &limits, args.judging.now()))
         .collect();
-    let (cache, now) = (&loaded.cache, args.judging.now());
+    let cache = &loaded.cache;
+    let now = args.judging.now();
     let pods: Vec<StuckPod> = match &target {
         ExplainTarget::Pod(pod) => {
             waiting(&loaded, now, |name, _, _| name == cache.pod_text(*pod))?.collect()

@@ -111,9 +111,10 @@ fn find_remedy(loaded: &Loaded) -> &'static str {
         datastoremigrations`: Calico's migration to projectcalico.org/v3 locks both API groups \
         while it runs, and crd.projectcalico.org/v1 must stay locked after it";
     let is_ours = loaded.information().is_some_and(|row| is_our_lock(&row));
-    let without_v3 = match is_ours || !loaded.capabilities().can_migrate() {
-        true => UNLOCK,
-        false => UNSURE,
+    let without_v3 = if is_ours || !loaded.capabilities().can_migrate() {
+        UNLOCK
+    } else {
+        UNSURE
     };
     let Some(cluster) = &loaded.cluster else {
         return without_v3;

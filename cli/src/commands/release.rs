@@ -222,7 +222,8 @@ pub fn confirmed(question: &str) -> Result<bool, Error> {
 
 /// Sorts the decisions into what can be released and the results for everything else.
 fn split(decisions: Vec<Decision>) -> (Vec<Candidate>, Vec<ReleaseResult>) {
-    let (mut release, mut kept) = (Vec::new(), Vec::new());
+    let mut release = Vec::new();
+    let mut kept = Vec::new();
     for decision in decisions {
         match decision {
             Decision::Release(candidate) => release.push(candidate),

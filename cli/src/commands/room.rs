@@ -213,10 +213,8 @@ fn request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Error> {
 
 /// Requires the kinds without which a count would be too high, and notes what is assumed.
 fn check_input(loaded: &Loaded) -> Result<(), Error> {
-    let (missing, has_nodes) = (
-        loaded.dump.missing,
-        loaded.cache.live_nodes().next().is_some(),
-    );
+    let missing = loaded.dump.missing;
+    let has_nodes = loaded.cache.live_nodes().next().is_some();
     let lacking = [
         ("IPPool", missing.pools),
         ("IPAMBlock", missing.blocks),
@@ -269,7 +267,9 @@ fn count(
     args: &RoomArgs,
     now: Time,
 ) -> Result<(Vec<RoomOfNode>, RoomSummary), Error> {
-    let (scope, mut rows, mut summary) = (loaded.scope(), Vec::new(), RoomSummary::default());
+    let scope = loaded.scope();
+    let mut rows = Vec::new();
+    let mut summary = RoomSummary::default();
     if scope.of_cluster().is_none() {
         check_input(loaded)?;
     }
@@ -284,9 +284,10 @@ fn count(
     let mut needy = Vec::new();
     for id in nodes.into_iter().filter(|id| scope.of_node(*id).is_none()) {
         let rooms = demand.rooms(&mut survey, id, &namespace);
-        match rooms.is_empty() {
-            true => summary.without_pool.push(loaded.cache.node_text(id).into()),
-            false => summary.nodes += 1,
+        if rooms.is_empty() {
+            summary.without_pool.push(loaded.cache.node_text(id).into())
+        } else {
+            summary.nodes += 1
         }
         summary.without_room += usize::from(rooms.iter().any(|(_, room)| room.total() == 0));
         for (family, room) in rooms {
@@ -325,7 +326,8 @@ fn count(
 /// Returns whether other nodes decide what the pods of a node need: the families if it has no pod
 /// with an address, and whether its pods have named a pool that does not select it.
 fn depends_on_others(loaded: &Loaded, name: &str) -> bool {
-    let (cache, pools) = (&loaded.cache, loaded.pools());
+    let cache = &loaded.cache;
+    let pools = loaded.pools();
     let node = cache.node_id(name);
     let Some((id, facts)) = node.and_then(|id| Some((id, cache.node_facts(id)?))) else {
         return false;

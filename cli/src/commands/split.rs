@@ -174,9 +174,12 @@ fn find(pools: &[Row<PoolKind>], name: Option<&str>, cidr: Option<IpNet>) -> Opt
 pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
     let (name, number) = args.parsed()?;
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
-    run_on(&cluster, args, name.as_deref(), number).map_err(|e| match args.dry_run {
-        true => e,
-        false => with_reminder(&cluster, e),
+    run_on(&cluster, args, name.as_deref(), number).map_err(|e| {
+        if args.dry_run {
+            e
+        } else {
+            with_reminder(&cluster, e)
+        }
     })
 }
 
@@ -248,11 +251,13 @@ fn opt_out_warning(pool: &str, parts: &[(String, IpNet)]) -> String {
 
 fn text(pool: &str, parts: &[PoolPart]) -> String {
     let done = parts.iter().all(|part| part.created);
-    let (verb, created) = match done {
-        true => ("was successfully", "Created"),
-        false => ("would be", "Would create"),
+    let (verb, created) = if done {
+        ("was successfully", "Created")
+    } else {
+        ("would be", "Would create")
     };
-    let (pool, number) = (one_line(pool), parts.len());
+    let pool = one_line(pool);
+    let number = parts.len();
     let mut text = format!("IP Pool {pool} {verb} split into {number} smaller pools.\n");
     for PoolPart { name, cidr, .. } in parts {
         text += &format!("{created} {} with CIDR {cidr}.\n", one_line(name));
@@ -370,7 +375,9 @@ async fn created_surely(
 /// Calico removes its finalizer from a disabled pool. A deletion before that would make Calico
 /// release the affinities of all blocks, so the deletion names a revision without the finalizer.
 async fn removed_surely(store: &impl Table<PoolKind>, pool: &Row<PoolKind>) -> Result<(), Error> {
-    let (mut failed, mut steps, mut checks) = (StoreError::Conflict, 0, 0);
+    let mut failed = StoreError::Conflict;
+    let mut steps = 0;
+    let mut checks = 0;
     while steps < ATTEMPTS {
         let row = match store.get(&pool.key).await? {
             Some(row) if row.uid == pool.uid && row.value.cidr == pool.value.cidr => row,
@@ -460,7 +467,8 @@ mod tests {
             uid: Uid(key.into()),
             extra: Extra::new(finalizer),
         };
-        let (store, old) = (MemStore::new(), row("old", "10.0.0.0/24"));
+        let store = MemStore::new();
+        let old = row("old", "10.0.0.0/24");
         store.put(old.clone(), false);
         store.put(row("other", "10.0.1.0/24"), false);
         let pools = || -> Vec<(String, bool)> {

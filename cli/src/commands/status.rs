@@ -211,7 +211,8 @@ fn passes(last: &str, next: &str) -> String {
 /// Describes the engaged circuit breaker, with the setting that permits the releases.
 fn brake(status: &Value) -> Option<String> {
     let brake = Some(&status["brake"]).filter(|brake| brake["state"] == "Engaged")?;
-    let (due, total) = (&brake["due"], &brake["total"]);
+    let due = &brake["due"];
+    let total = &brake["total"];
     let setting = brake_allowance(due.as_u64()?, SystemClock.now());
     Some(format!(
         "The circuit breaker holds back the release of {due} of {}. If the releases \

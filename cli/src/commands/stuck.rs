@@ -105,9 +105,10 @@ impl StuckPod {
 /// next attempt would meet.
 fn failing_sandbox(pod: &Waiting<'_>, attempts: usize, next: Cause) -> Cause {
     let target = quoted(&format!("pod/{}/{}", pod.namespace, pod.name));
-    let further = match next.is_shortage {
-        true => format!("; the next attempt gets no address: {}", next.reason),
-        false => String::new(),
+    let further = if next.is_shortage {
+        format!("; the next attempt gets no address: {}", next.reason)
+    } else {
+        String::new()
     };
     Cause {
         reason: format!(
@@ -133,13 +134,15 @@ pub fn waiting<'a>(
     now: Time,
     select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
 ) -> Result<impl Iterator<Item = StuckPod> + 'a, Error> {
-    let (cache, requests) = (&loaded.cache, &loaded.dump.requests);
+    let cache = &loaded.cache;
+    let requests = &loaded.dump.requests;
     let pods = requests.waiting().filter_map(|(namespace, name)| {
         let id = cache.pod_id(namespace, name)?;
         let Lookup::Seen(facts) = cache.pod(id) else {
             return None;
         };
-        let (node, request) = (facts.node?, requests.of(namespace, name));
+        let node = facts.node?;
+        let request = requests.of(namespace, name);
         let is_selected = select(
             cache.pod_text(id),
             cache.node_text(node),
@@ -155,9 +158,10 @@ pub fn waiting<'a>(
         })
     });
     let pods: Vec<Waiting<'a>> = pods.collect();
-    let mut trial = match pods.is_empty() {
-        true => None,
-        false => Some(Trial::new(loaded, now)?),
+    let mut trial = if pods.is_empty() {
+        None
+    } else {
+        Some(Trial::new(loaded, now)?)
     };
     Ok(pods.into_iter().filter_map(move |pod| {
         let attempts = cache.start_attempts(pod.id);
@@ -190,7 +194,8 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
     if locked_by(loaded).is_some() {
         return Ok(Vec::new());
     }
-    let (pools, strict) = (loaded.pools(), loaded.config().strict_affinity);
+    let pools = loaded.pools();
+    let strict = loaded.config().strict_affinity;
     let family = Family::of_ip(ip);
     let could_receive = |pod: &str, node: &str, request: Option<&PodRequest>| {
         let at = usize::from(ip.is_ipv6());

@@ -116,7 +116,8 @@ const STRICT: &str = "strictAffinity is true, so only the node itself can use it
 /// namespace, only its addresses are counted, and no blocks.
 pub fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec<Usage> {
     let cache = &loaded.cache;
-    let (pools, strict) = (loaded.pools(), loaded.config().strict_affinity);
+    let pools = loaded.pools();
+    let strict = loaded.config().strict_affinity;
     let mut rows = BTreeMap::<String, Usage>::new();
     let mut capacity = BTreeMap::<String, Counts>::new();
     for (_, block) in cache.blocks() {

@@ -46,7 +46,8 @@ fn target_after_files(parser: Parser) -> Option<Cli> {
     };
     let parser = parser.mut_subcommand("explain", optional);
     let matches = parser.try_get_matches_from(command_line()).ok()?;
-    let (mut files, mut target) = (0, None);
+    let mut files = 0;
+    let mut target = None;
     let explain = matches.subcommand_matches("explain")?;
     for values in explain.get_raw_occurrences("from")? {
         files += values.len();

@@ -88,8 +88,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<CommandResult, Error> {
 
 /// Prints the key `allocations`, with one line for each. Returns whether the output is still read.
 fn print_allocations(args: &CheckArgs, checked: &Checked) -> Result<bool, Error> {
-    let (loaded, limits) = (&checked.loaded, args.judging.limits());
-    let (mut text, mut separator) = (String::from(",\n  \"allocations\": ["), "");
+    let loaded = &checked.loaded;
+    let limits = args.judging.limits();
+    let mut text = String::from(",\n  \"allocations\": [");
+    let mut separator = "";
     for blocks in batches(loaded) {
         let mut lines = Vec::new();
         each_allocation_of(loaded, &blocks, &limits, checked.now, |row, ordinal, a| {
@@ -118,7 +120,9 @@ fn batches(loaded: &Loaded) -> Vec<BTreeSet<BlockCidr>> {
         let allocations = block.slots.len() + block.cooling as usize;
         Some((BlockCidr::new(block.cidr).ok()?, allocations))
     });
-    let (mut batches, mut batch, mut size) = (Vec::new(), BTreeSet::new(), 0);
+    let mut batches = Vec::new();
+    let mut batch = BTreeSet::new();
+    let mut size = 0;
     for (cidr, allocations) in sized.collect::<BTreeSet<_>>() {
         if size >= BATCH {
             batches.push(std::mem::take(&mut batch));

@@ -50,9 +50,11 @@ impl Loaded {
     /// Returns the findings of the objects as they were read.
     pub(super) fn audit(&self, now: Time) -> Result<Vec<AnyFinding>, StoreError> {
         let _progress = Progress::new("checking the IPAM objects");
-        let (bad, missing) = (self.dump.bad.clone(), self.dump.missing);
+        let bad = self.dump.bad.clone();
+        let missing = self.dump.missing;
         let snapshot = block_on(AuditSnapshot::read_once(&self.rows(), bad, missing))?;
-        let (calico, config) = (self.capabilities(), self.known_config());
+        let calico = self.capabilities();
+        let config = self.known_config();
         Ok(all_findings(&snapshot, &self.cache, calico, config, now))
     }
 
@@ -72,7 +74,8 @@ impl Loaded {
             return Ok(findings);
         };
         let progress = Progress::new("reading suspect objects again");
-        let (suspects, age) = (self.suspects(findings).patient(is_patient), self.dump.age());
+        let suspects = self.suspects(findings).patient(is_patient);
+        let age = self.dump.age();
         let objects = (&mut self.dump, &mut self.cache);
         let confirmed = cluster.wait(suspects.confirm_with_leaks(&cluster.store, objects, age))?;
         drop(progress);

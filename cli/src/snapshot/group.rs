@@ -61,7 +61,8 @@ impl ClusterClient {
     }
 
     fn require_current_v1(&self, args: &ClusterArgs) -> Result<(), Error> {
-        let (v1, v3) = (ApiGroup::V1, ApiGroup::V3);
+        let v1 = ApiGroup::V1;
+        let v3 = ApiGroup::V3;
         let information = match self.information_of(v1) {
             Ok(Some(row)) if row.value.ready != Some(false) => return Ok(()),
             Ok(row) => row,
@@ -96,7 +97,9 @@ impl ClusterClient {
 
     /// Requires `--api-group` while both groups are locked.
     fn require_choice(&self, args: &ClusterArgs) -> Result<(), Error> {
-        let (group, v1, v3) = (self.store.group(), ApiGroup::V1, ApiGroup::V3);
+        let group = self.store.group();
+        let v1 = ApiGroup::V1;
+        let v3 = ApiGroup::V3;
         if args.names_group() {
             if !self.has_our_lock(group) {
                 self.note_once(format!(
@@ -106,14 +109,13 @@ impl ClusterClient {
             }
             return Ok(());
         }
-        let advice = match self.has_our_lock(v1) {
-            true => {
-                format!(", and ipamctl has locked {v1}: to use that group, add --api-group {v1}")
-            }
-            false => format!(
+        let advice = if self.has_our_lock(v1) {
+            format!(", and ipamctl has locked {v1}: to use that group, add --api-group {v1}")
+        } else {
+            format!(
                 ", so Calico's migration to {v3} may be running: check `kubectl get \
-                 datastoremigrations`, and if it is complete, add --api-group {v3}"
-            ),
+             datastoremigrations`, and if it is complete, add --api-group {v3}"
+            )
         };
         let variable = match args.api_group {
             Some(_) => " (CALICO_API_GROUP is not enough)",

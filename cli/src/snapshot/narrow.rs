@@ -88,12 +88,13 @@ impl Question<'_> {
     /// # Errors
     /// Those of [`loaded_kinds`].
     pub fn load(&self, need: impl Fn(&Loaded) -> Need) -> Result<Loaded, Error> {
-        let mut loaded = match self.source.from.is_empty() {
-            true => self.read_confirmed(need).map_err(|e| match e {
+        let mut loaded = if self.source.from.is_empty() {
+            self.read_confirmed(need).map_err(|e| match e {
                 Error::NoKubeconfig => Error::NoInput,
                 e => e,
-            })?,
-            false => loaded_kinds(self.source, &self.judging.complete, self.kinds)?,
+            })?
+        } else {
+            loaded_kinds(self.source, &self.judging.complete, self.kinds)?
         };
         loaded.cache.set_time(Some(self.judging.now()));
         Ok(loaded)
@@ -140,7 +141,8 @@ impl Question<'_> {
             },
         };
         if let Need::Room(node) = next {
-            let (subject, mut loaded) = (Subject::Room(node), read_kinds(cluster, OF_ASSIGNMENTS)?);
+            let subject = Subject::Room(node);
+            let mut loaded = read_kinds(cluster, OF_ASSIGNMENTS)?;
             cluster = loaded.cluster.take().expect("read from a cluster");
             let is_read =
                 optional(extend(&mut loaded, &cluster, &subject, self.judging))? == Some(true);
@@ -164,7 +166,8 @@ impl Question<'_> {
 
     /// Connects to the cluster, and reads the objects of a subject if that is possible.
     fn of_subject(&self, subject: &Subject) -> Result<(ClusterClient, Option<Loaded>), Error> {
-        let (args, mut found) = (&self.source.cluster, Err(StoreError::Cancelled));
+        let args = &self.source.cluster;
+        let mut found = Err(StoreError::Cancelled);
         let cluster = ClusterClient::connect_with(args, async |connection| {
             let now = self.judging.now();
             let read = narrow::read(connection, args.api_group, subject, now).await?;

@@ -157,7 +157,8 @@ mod tests {
     use super::*;
 
     fn stopped(why: Refusal) -> (MemStore, CancellableStore<MemStore>) {
-        let (store, stop) = (MemStore::new(), Cancellation::default());
+        let store = MemStore::new();
+        let stop = Cancellation::default();
         stop.state().why = Some(why);
         (store.clone(), CancellableStore { store, stop })
     }

@@ -237,7 +237,9 @@ impl ActionEvent {
 
 fn elapsed(at: Time, since: Time) -> String {
     let seconds = (at - since).num_seconds();
-    let (h, m, s) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let h = seconds / 3600;
+    let m = seconds / 60 % 60;
+    let s = seconds % 60;
     match (h, m) {
         (0, 0) => format!("+{s}s"),
         (0, _) => format!("+{m}m{s:02}s"),

@@ -90,7 +90,8 @@ impl IndexRepair {
         store: S,
         source: &impl UpdateSource,
     ) -> BoxFuture<'static, Result<AuditSnapshot, StoreError>> {
-        let (bad, missing) = (source.bad(), source.missing());
+        let bad = source.bad();
+        let missing = source.missing();
         async move { AuditSnapshot::read(&store, bad, missing).await }.boxed()
     }
 
@@ -173,7 +174,8 @@ impl IndexRepair {
         now: Time,
     ) -> Repairs {
         let mut repairs = Repairs::default();
-        let (start, stop) = (guard.seconds(), Cancellation::default());
+        let start = guard.seconds();
+        let stop = Cancellation::default();
         let ipam = stop.over(ipam);
         for finding in due {
             guard.beat();

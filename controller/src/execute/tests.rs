@@ -59,7 +59,8 @@ fn occupied(store: &MemStore) -> Vec<usize> {
 
 /// Returns the releases that a first pass plans.
 fn releases(view: &mut View, config: &Config) -> Vec<Action> {
-    let (dirty, now) = (view.take_dirty(), Now::both(start()));
+    let dirty = view.take_dirty();
+    let now = Now::both(start());
     let policy = Policy {
         rate: Rate {
             per_second: 0,

@@ -166,9 +166,12 @@ fn escape_labels(piece: String) -> String {
     if !piece.contains(is_control) {
         return piece;
     }
-    let spelled = |c: char| match is_control(c) {
-        true => format!("\\{}", c.escape_unicode()),
-        false => c.into(),
+    let spelled = |c: char| {
+        if is_control(c) {
+            format!("\\{}", c.escape_unicode())
+        } else {
+            c.into()
+        }
     };
     piece.chars().map(spelled).collect()
 }

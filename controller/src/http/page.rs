@@ -78,7 +78,8 @@ impl PageKind {
 
 /// Renders the page that explains an address.
 pub fn explained(state: &StateSnapshot<'_>, ip: IpAddr, report: &PassSummary) -> String {
-    let (text, again) = (ip.to_string(), explain(ip));
+    let text = ip.to_string();
+    let again = explain(ip);
     let of = Frame {
         path: "/explain",
         title: &text,
@@ -89,7 +90,9 @@ pub fn explained(state: &StateSnapshot<'_>, ip: IpAddr, report: &PassSummary) ->
 }
 
 fn overview(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) -> Markup {
-    let (pools, leaks, blocks) = (state.pools(), state.leaks(FEW), state.blocks(None, None));
+    let pools = state.pools();
+    let leaks = state.leaks(FEW);
+    let blocks = state.blocks(None, None);
     let sum = |f: fn(&rows::PoolView) -> u128| parts::number(pools.iter().map(f).sum());
     let held = state
         .ledger
@@ -265,7 +268,8 @@ fn block(state: &StateSnapshot<'_>, query: &PageQuery, cidr: IpNet) -> Option<Ma
 }
 
 fn leaks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
-    let (rows, all) = (state.leaks(LEAKS), state.ledger.leaks().count());
+    let rows = state.leaks(LEAKS);
+    let all = state.ledger.leaks().count();
     html! {
         h1 { (quantity(all, "leaked address", "leaked addresses")) }
         p.note {
@@ -428,7 +432,9 @@ fn search(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
             p.note { "Enter an IP address, a CIDR, or the name of a pod, node, pool or handle." }
         };
     }
-    let (net, mut pools, mut blocks) = (prefix(q), state.pools(), state.blocks(None, None));
+    let net = prefix(q);
+    let mut pools = state.pools();
+    let mut blocks = state.blocks(None, None);
     pools.retain(|pool| pool.name.contains(q) || pool.cidr == q);
     let node = blocks.iter().any(|b| b.node.as_deref() == Some(q));
     blocks.retain(|block| match (net, &block.node) {

@@ -87,11 +87,9 @@ impl Ports {
         self,
         context: &RunContext,
     ) -> Result<OwnThread<Result<Infallible, ServeError>>, ServeError> {
-        let (page, status, config) = (
-            context.observer.page.clone(),
-            context.observer.status.clone(),
-            context.config.clone(),
-        );
+        let page = context.observer.page.clone();
+        let status = context.observer.status.clone();
+        let config = context.config.clone();
         let work = async move {
             let error = |e| ServeError::Address(config.listen.clone(), e);
             let (tls, follow) = match self
@@ -156,11 +154,9 @@ pub async fn while_served<T: Send + 'static>(
     work: impl AsyncFnOnce(&mut T, &mut RunContext) + Send + 'static,
 ) -> Result<Option<T>, ServeError> {
     let ports = Ports::bind(&context.config)?.serve(&context)?;
-    let (status, wake, leadership) = (
-        context.observer.status.clone(),
-        context.stop.clone(),
-        context.leadership.clone(),
-    );
+    let status = context.observer.status.clone();
+    let wake = context.stop.clone();
+    let leadership = context.leadership.clone();
     let abandon = Arc::<Notify>::default();
     let abandoned = abandon.clone();
     let mut done = spawn_on_runtime("loop", move || async move {
@@ -216,9 +212,12 @@ mod tests {
         // EAFNOSUPPORT of Linux.
         let unsupported = || io::Error::from_raw_os_error(97);
         let bound = |address, error: fn() -> io::Error| {
-            let bind = |address: &str| match address.starts_with('[') {
-                true => Err(error()),
-                false => Ok(address.to_owned()),
+            let bind = |address: &str| {
+                if address.starts_with('[') {
+                    Err(error())
+                } else {
+                    Ok(address.to_owned())
+                }
             };
             bind_any(address, bind).ok()
         };

@@ -39,7 +39,8 @@ struct Tight<'a> {
 impl Tight<'_> {
     /// Returns the text of its event.
     fn message(&self) -> String {
-        let (room, version) = (&self.room, self.family.number());
+        let room = &self.room;
+        let version = self.family.number();
         if let Some(Contest { nodes, blocks, .. }) = self.contest {
             let own = quantity(room.own, "address", "addresses");
             return format!(
@@ -74,13 +75,15 @@ impl<'a> Rooms<'a> {
     /// Counts the room for pods that name no pool, in a namespace without labels. Returns `None` if
     /// the view does not tell.
     pub fn count(state: &StateSnapshot<'a>) -> Option<Self> {
-        let (view, cache) = (state.view, &state.view.cache);
+        let view = state.view;
+        let cache = &state.view.cache;
         let now = state.policy.server_time(state.now);
         let mut survey = view.survey(now.unwrap_or(state.now.wall))?;
         let is_canal = view.capabilities().is_canal();
         let scope = IpamScope::of(cache, MissingKinds::default(), is_canal);
         let demand = Demand::of(cache, &scope, &Vec::from_iter(view.pools().cloned()));
-        let (threshold, namespace) = (u128::from(state.low_room), NamespaceRequest::default());
+        let threshold = u128::from(state.low_room);
+        let namespace = NamespaceRequest::default();
         let mut tight = Vec::new();
         let mut node_types = BTreeSet::new();
         for id in cache.live_nodes() {

@@ -44,7 +44,8 @@ pub(super) fn record(view: &View, ledger: &Ledger, actions: &[Action], policy: &
     });
     let slots = leaks.filter_map(|leak| view.cache.slot(leak.at));
     let planned = slots.filter(|(_, slot)| counts(view, ledger, slot)).count() as u64;
-    let (brake, mut released) = (&ledger.brake, BTreeMap::<u32, u32>::new());
+    let brake = &ledger.brake;
+    let mut released = BTreeMap::<u32, u32>::new();
     let step = (policy.brake.window.num_seconds() / INTERVALS).max(1);
     let next = (planned > 0).then_some((now.steady, planned));
     for (at, count) in brake.released.iter().copied().chain(next) {

@@ -40,7 +40,8 @@ struct Premises {
 
 impl Premises {
     fn of(view: &View) -> Self {
-        let (config, cluster) = (view.config().cloned(), view.cluster().cloned());
+        let config = view.config().cloned();
+        let cluster = view.cluster().cloned();
         Self {
             config,
             cluster,

@@ -212,7 +212,8 @@ fn absorb(
     let mut blocks: BTreeMap<IpNet, TargetProgress> = BTreeMap::new();
     ledger.forget_acts(now.steady);
     for result in results {
-        let (action, came) = (&result.action, TargetProgress::of(&result.done));
+        let action = &result.action;
+        let came = TargetProgress::of(&result.done);
         // The next pass resumes after the last action that was tried.
         match (action, came) {
             (Action::Release(_), _) => {}
@@ -345,7 +346,8 @@ fn acted_on_block(block: IpNet, came: TargetProgress, view: &View, ledger: &mut 
     let Some((_, cached)) = view.cache.block_of(block) else {
         return;
     };
-    let (target, revision) = (Target::Block(block), &cached.revision);
+    let target = Target::Block(block);
+    let revision = &cached.revision;
     let subject = TimerKey::Block(block);
     match came {
         TargetProgress::NotTried => ledger.timers.lower(subject, now.steady),

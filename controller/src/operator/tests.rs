@@ -137,10 +137,8 @@ impl Loop {
 
     /// Runs a single pass and publishes its results.
     pub(crate) async fn pass(&mut self) {
-        let (ipam, now) = (
-            Ipam::new(self.store.clone(), self.context.clocks),
-            self.context.clocks.both(),
-        );
+        let ipam = Ipam::new(self.store.clone(), self.context.clocks);
+        let now = self.context.clocks.both();
         let done = self
             .operator
             .step(&ipam, &NoRecheck, &mut self.feed, now)
@@ -342,7 +340,8 @@ async fn failed_audit_is_retried_after_five_minutes() {
 
 #[tokio::test(start_paused = true)]
 async fn audit_that_takes_too_long_is_reported_and_retried() {
-    let (mut test, log) = (Loop::new(QUIET, |_| {}), Log::default());
+    let mut test = Loop::new(QUIET, |_| {});
+    let log = Log::default();
     let _installed = log.install();
     let read = timeout(Duration::ZERO, std::future::pending()).await;
     test.operator.audit_read(Ok(read), &mut test.context);
@@ -438,7 +437,8 @@ async fn failed_repairs_are_retried_soon() {
 #[test]
 fn guard_reports_steps_and_halts_on_shutdown() {
     let test = Loop::new(QUIET, |_| {});
-    let (watch, status) = (test.context.guard(), &test.context.observer.status);
+    let watch = test.context.guard();
+    let status = &test.context.observer.status;
     assert_eq!((watch.halt(), status.has_beaten()), (None, false));
     watch.beat();
     assert!(status.has_beaten());
@@ -500,7 +500,8 @@ fn changed_mode_resets_previews() {
 fn new_leader_audits_at_once() {
     let mut operator = Operator::new(View::new(), &OperatorConfig::default());
     let now = Time::UNIX_EPOCH;
-    let (hour, policy) = (TimeDelta::hours(1), operator.policy());
+    let hour = TimeDelta::hours(1);
+    let policy = operator.policy();
     let repair = IndexRepairMode::Repair;
     operator.index_repair.schedule(hour, repair, &policy, now);
     for (active, due) in [(true, false), (false, false), (true, true)] {

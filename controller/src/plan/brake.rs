@@ -89,7 +89,8 @@ impl Planner<'_> {
 
     /// Counts the blocks again whose numbers may have changed, and returns the sum of all blocks.
     fn recount(&mut self) -> Count {
-        let (cache, ledger) = (&self.view.cache, &mut self.ledger);
+        let cache = &self.view.cache;
+        let ledger = &mut self.ledger;
         let aliases = &ledger.departures.aliases;
         let outdated = (ledger.tally).take_outdated(self.policy.limits, aliases, self.now);
         let all = || cache.blocks().map(|(_, block)| block.cidr).collect();
@@ -109,7 +110,8 @@ impl Planner<'_> {
         let is_counted = |slot: &&Slot| counts(self.view, &self.ledger, slot);
         let target = Target::Block(block.cidr);
         let settled = self.ledger.acted_on(&target, &block.revision, self.now);
-        let (mut due, mut expires) = (0, None);
+        let mut due = 0;
+        let mut expires = None;
         for (ordinal, entry) in self.ledger.leaks_of(block.cidr) {
             let slot = block.slot(ordinal).filter(is_counted);
             let at = self.policy.limits.due(entry.wait, entry.since);

@@ -60,7 +60,8 @@ impl Planner<'_> {
         let Some(name) = slot.node().map(|node| self.view.cache.node_text(node)) else {
             return false;
         };
-        let (departures, grace) = (&self.ledger.departures, self.policy.limits.grace);
+        let departures = &self.ledger.departures;
+        let grace = self.policy.limits.grace;
         // Without a grace period, a leak has no wait of its own that could end.
         match departures.wait_ends(name, grace) {
             Some(end) if grace <= TimeDelta::zero() => {

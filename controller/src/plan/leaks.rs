@@ -40,7 +40,8 @@ impl Planner<'_> {
         blocks: &[BlockId],
         nodes: &mut FxHashSet<NodeId>,
     ) -> Vec<ReleaseUnit> {
-        let (mut leaked, mut known) = (Vec::new(), FxHashSet::default());
+        let mut leaked = Vec::new();
+        let mut known = FxHashSet::default();
         let mut still = Vec::new();
         let cache = &self.view.cache;
         for id in blocks {

@@ -28,9 +28,10 @@ impl Planner<'_> {
         if self.ledger.backlog.len() == 0 {
             return BTreeSet::new();
         }
-        let mut room = match self.policy.writes() {
-            true => self.room(),
-            false => usize::MAX,
+        let mut room = if self.policy.writes() {
+            self.room()
+        } else {
+            usize::MAX
         };
         let mut planned = self.turns().into_iter().peekable();
         let mut blocks = BTreeSet::new();
@@ -56,9 +57,10 @@ impl Planner<'_> {
         let planned = self.plan.actions.iter().map(|action| members(action).len());
         let all = planned.sum::<usize>() + self.ledger.backlog.len();
         let tokens = self.ledger.bucket.fill(&rate, self.now);
-        match tokens >= rate.batch(all) {
-            true => rate.per_pass.min((tokens / TOKEN) as usize),
-            false => 0,
+        if tokens >= rate.batch(all) {
+            rate.per_pass.min((tokens / TOKEN) as usize)
+        } else {
+            0
         }
     }
 
@@ -82,8 +84,10 @@ impl Planner<'_> {
     /// Moves the releases that exceed the rate limit or the limit per pass from the plan to the
     /// backlog.
     pub(super) fn limit(&mut self) {
-        let (rate, room) = (self.policy.rate, self.room());
-        let (mut taken, mut out) = (0, Vec::new());
+        let rate = self.policy.rate;
+        let room = self.room();
+        let mut taken = 0;
+        let mut out = Vec::new();
         for (turn, i) in self.turns() {
             let members = members(&self.plan.actions[i]);
             if taken < room {

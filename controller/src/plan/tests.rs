@@ -48,7 +48,8 @@ impl Run {
 
     fn of(script: &str, policy: Policy) -> Self {
         let (store, feed, view) = cluster(script);
-        let (ledger, now) = (Ledger::default(), start());
+        let ledger = Ledger::default();
+        let now = start();
         Self {
             store,
             feed,
@@ -97,14 +98,16 @@ impl Run {
 
     /// Returns the preview of a pass that checks and counts everything anew.
     fn anew(&self) -> (Plan, Ledger) {
-        let (cache, mut ledger) = (&self.view.cache, self.ledger.clone());
+        let cache = &self.view.cache;
+        let mut ledger = self.ledger.clone();
         (ledger.backlog, ledger.tally) = Default::default();
         let all = Dirty {
             blocks: cache.blocks().map(|(id, _)| id).collect(),
             nodes: cache.concerned_nodes().collect(),
             removed: Vec::new(),
         };
-        let (now, config) = (Now::both(self.now), self.view.gate().expect("open"));
+        let now = Now::both(self.now);
+        let config = self.view.gate().expect("open");
         plan(&self.view, &ledger, all, now, &self.policy, &config)
     }
 }
@@ -126,7 +129,8 @@ fn work_of_a_mass_release_grows_with_the_cluster_and_not_with_its_square() {
         let work_per_node = |nodes: usize| {
             let mut run = Run::new(nodes, limited(8, 8));
             if case == "allowance" {
-                let (up_to, until) = (1000, start() + TimeDelta::hours(1));
+                let up_to = 1000;
+                let until = start() + TimeDelta::hours(1);
                 (run.policy.brake.share, run.policy.brake.addresses) = (0.01, 1);
                 run.policy.allow = Some(Allowance { up_to, until });
             }
@@ -136,7 +140,8 @@ fn work_of_a_mass_release_grows_with_the_cluster_and_not_with_its_square() {
             assert_eq!(run.finish(), (4 * nodes + 9 * departed) as u64, "{case}");
             run.ledger.examined / nodes as u64
         };
-        let (small, large) = (work_per_node(20), work_per_node(160));
+        let small = work_per_node(20);
+        let large = work_per_node(160);
         // Each of the 80 departed nodes may cause one look at the name of every node.
         let names = if case == "nodes" { 80 } else { 0 };
         assert!(
@@ -148,7 +153,8 @@ fn work_of_a_mass_release_grows_with_the_cluster_and_not_with_its_square() {
 
 #[test]
 fn a_pass_releases_and_counts_the_same_as_one_that_checks_everything() {
-    let (mut compared, mut engaged) = (0, 0);
+    let mut compared = 0;
+    let mut engaged = 0;
     for seed in 0..12 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut run = Run::new(12, limited(1, random.u64(1..6)));
@@ -161,8 +167,10 @@ fn a_pass_releases_and_counts_the_same_as_one_that_checks_everything() {
         // What the circuit breaker has held back is checked again only after a minute.
         let mut has_engaged = false;
         for step in 0..80 {
-            let (n, i) = (random.usize(0..12), random.usize(0..6));
-            let (cache, pod) = (&mut run.view.cache, format!("p{n}-{i}"));
+            let n = random.usize(0..12);
+            let i = random.usize(0..6);
+            let cache = &mut run.view.cache;
+            let pod = format!("p{n}-{i}");
             match random.u8(0..16) {
                 0 => run.depart(n),
                 1 => cache.put_node(&format!("n{n}"), Lookup::Seen(NodeFacts::default())),

@@ -448,10 +448,8 @@ impl Connection {
     ) -> ApiResponse {
         let whole = async {
             let answer = self.begin(method, path, body).await?;
-            let (code, after) = (
-                answer.status(),
-                answer.headers().get(header::RETRY_AFTER).cloned(),
-            );
+            let code = answer.status();
+            let after = answer.headers().get(header::RETRY_AFTER).cloned();
             let body = answer.into_body().collect().await.map_err(|e| chain(&e))?;
             Ok::<_, String>(ApiResponse::of(
                 code,

@@ -230,7 +230,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_group_with_the_current_blocks_is_chosen() {
-        let (v1, v3) = (Ok(Some(ApiGroup::V1)), Ok(Some(ApiGroup::V3)));
+        let v1 = Ok(Some(ApiGroup::V1));
+        let v3 = Ok(Some(ApiGroup::V3));
         // The states of v1 and v3, the group at the start, and the group for a running operator.
         for (of_v1, of_v3, initial, later) in [
             ("unlisted", "unlisted", Ok(None), Ok(None)),

@@ -149,7 +149,8 @@ impl Server {
         answers: Vec<(u16, String)>,
         work: impl Future<Output = T>,
     ) -> (T, Vec<(String, String)>) {
-        let (mut answers, mut all) = (answers.into_iter(), Vec::new());
+        let mut answers = answers.into_iter();
+        let mut all = Vec::new();
         let answer = |request: &ReceivedRequest| {
             all.push((request.what.clone(), request.body.clone()));
             answers

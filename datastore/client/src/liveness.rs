@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn retries_do_not_shorten_a_silence() {
-        let (liveness, lease) = (Liveness::default(), Dependency::Lease);
+        let liveness = Liveness::default();
+        let lease = Dependency::Lease;
         liveness.expect_at(lease, at(10));
         liveness.expect_at(lease, at(14));
         assert_eq!(liveness.silences_at(at(20)), [(lease, at(10))]);
@@ -207,7 +208,8 @@ mod tests {
 
     #[test]
     fn abandoned_request_stops_counting_as_silence() {
-        let (liveness, event) = (Liveness::default(), Dependency::Event);
+        let liveness = Liveness::default();
+        let event = Dependency::Event;
         liveness.expect_at(event, at(0));
         liveness.expect_at(event, at(500));
         assert_eq!(liveness.silences_at(at(1099)), [(event, at(1099))]);
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn a_watch_is_silent_from_its_last_event_across_restarts() {
-        let (liveness, watch) = (Liveness::default(), Dependency::Watch("Pod"));
+        let liveness = Liveness::default();
+        let watch = Dependency::Watch("Pod");
         liveness.expect_at(watch, at(0));
         liveness.answered_at(watch, at(5));
         liveness.expect_at(watch, at(60));

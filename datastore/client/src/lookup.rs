@@ -82,7 +82,8 @@ pub async fn controllers_settings(
 /// # Errors
 /// The version cannot be read.
 pub async fn server_version(connection: &Connection) -> Result<String, StoreError> {
-    let (kind, path) = ("Version", "/version");
+    let kind = "Version";
+    let path = "/version";
     let answer = connection.read(Purpose::Get, kind, path).await;
     let body = answer.into_result(Purpose::Get, kind)?;
     let version: Value =
@@ -123,7 +124,8 @@ mod tests {
         let mut server = Server::new();
         let connection = server.connection.clone();
         let named = |name: &str| (200, json!({"metadata": {"name": name}}).to_string());
-        let (pod, node) = ("GET /api/v1/namespaces/n%2Ds/pods/x", "GET /api/v1/nodes/x");
+        let pod = "GET /api/v1/namespaces/n%2Ds/pods/x";
+        let node = "GET /api/v1/nodes/x";
         for (watched, namespace, answer, path, want) in [
             (ResourceKind::Pod, "n-s", named("x"), pod, "seen"),
             (ResourceKind::Pod, "n-s", named("other"), pod, "unsure"),

@@ -85,7 +85,8 @@ pub(crate) struct QuarantineTracker {
 impl QuarantineTracker {
     pub fn new() -> (Self, watch::Receiver<Question>) {
         let (question, questions) = watch::channel(Question::default());
-        let (entries, holds) = (BTreeMap::new(), Quarantine::default());
+        let entries = BTreeMap::new();
+        let holds = Quarantine::default();
         (
             Self {
                 entries,
@@ -200,9 +201,12 @@ pub(crate) async fn answers(
     mut questions: watch::Receiver<Question>,
     mut answer: impl AsyncFnMut(Answer) -> bool,
 ) {
-    let (mut answered, mut pace) = (0, interval(REPEAT_INTERVAL));
+    let mut answered = 0;
+    let mut pace = interval(REPEAT_INTERVAL);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut failed, mut aged, mut expired) = (false, interval(AGED), false);
+    let mut failed = false;
+    let mut aged = interval(AGED);
+    let mut expired = false;
     loop {
         if questions
             .wait_for(|question| question.number > answered)
@@ -253,7 +257,8 @@ async fn listed(store: &KubeStore, question: &Question) -> Result<Answer, StoreE
         number: question.number,
         ..Answer::default()
     };
-    let (kind, group) = (HandleKind::kind(store.group()), store.group());
+    let kind = HandleKind::kind(store.group());
+    let group = store.group();
     let mut take = |text: &RawValue| {
         let read = fields(text).map_err(|why| FieldError {
             field: "object".into(),

@@ -81,7 +81,8 @@ impl<'a> ObjectReader<'a> {
         request: ListRequest<'_>,
         f: &mut (dyn FnMut(Option<&RawValue>) + Send),
     ) -> Result<String, StoreError> {
-        let (mut reader, mut attempts) = (ListReader::new(self.connection, request), 1);
+        let mut reader = ListReader::new(self.connection, request);
+        let mut attempts = 1;
         loop {
             match reader.next().await {
                 Ok(part) => {
@@ -110,7 +111,9 @@ impl<'a> ObjectReader<'a> {
         f: &mut (dyn FnMut(&RawValue) + Send),
     ) -> Result<String, StoreError> {
         // The names of a million objects would take 150 MB. The hashes have a random key.
-        let (hasher, mut delivered, mut restarted) = (RandomState::new(), HashSet::new(), false);
+        let hasher = RandomState::new();
+        let mut delivered = HashSet::new();
+        let mut restarted = false;
         let take = &mut |item: Option<&RawValue>| match item {
             Some(item) => {
                 let name = name_of(item).map(|name| hasher.hash_one(name));

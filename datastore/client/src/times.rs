@@ -30,7 +30,8 @@ pub async fn object_times(
         let (kind, path) = place(ResourceKind::Node, ApiGroup::V3);
         (kind, format!("{path}/{}", escaped(name)))
     } else {
-        let (namespace, name) = (escaped(namespace), escaped(name));
+        let namespace = escaped(namespace);
+        let name = escaped(name);
         ("Pod", format!("/api/v1/namespaces/{namespace}/pods/{name}"))
     };
     let answer = connection.read(Purpose::Get, kind, &path).await;

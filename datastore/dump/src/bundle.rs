@@ -146,7 +146,8 @@ fn has_objects(text: &[u8], is_log: bool) -> bool {
 
 /// Returns whether a word is the name of a kind or of its resource.
 fn is_name(word: &str, kind: &str) -> bool {
-    let (word, kind) = (word.to_lowercase(), kind.to_lowercase());
+    let word = word.to_lowercase();
+    let kind = kind.to_lowercase();
     let of_y = kind
         .strip_suffix('y')
         .and_then(|stem| word.strip_prefix(stem));

@@ -21,9 +21,12 @@ pub fn read(path: &Path) -> Result<String, Error> {
 /// # Errors
 /// The text is not one YAML mapping, repeats a key within a mapping, or exceeds a limit.
 pub fn parse(text: &str) -> Result<Map<String, Value>, String> {
-    let mut documents = documents(text).map_err(|flaw| match flaw.why.contains(" at line ") {
-        true => flaw.why,
-        false => format!("line {}: {}", flaw.line, flaw.why),
+    let mut documents = documents(text).map_err(|flaw| {
+        if flaw.why.contains(" at line ") {
+            flaw.why
+        } else {
+            format!("line {}: {}", flaw.line, flaw.why)
+        }
     })?;
     match documents.pop() {
         _ if !documents.is_empty() => Err("must be one YAML document, but has several".into()),

@@ -136,9 +136,10 @@ impl Groups {
     /// # Errors
     /// Both groups have blocks or handles, and nothing shows which of them are current.
     pub(crate) fn choose(inputs: &[Input]) -> Result<(Self, Option<String>), DumpError> {
-        let [v1, v3] = match name_both(inputs) {
-            true => survey(inputs),
-            false => Default::default(),
+        let [v1, v3] = if name_both(inputs) {
+            survey(inputs)
+        } else {
+            Default::default()
         };
         if v1.resources.is_empty() || v3.resources.is_empty() {
             return Ok((Self::default(), None));

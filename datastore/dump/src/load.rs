@@ -315,7 +315,8 @@ impl Loader<'_> {
 
     fn quarantine(&mut self, kind: &str, object: &Value, error: &FieldError) {
         let text = |field: &str| object["metadata"][field].as_str().map(str::to_owned);
-        let (namespace, name) = (text("namespace").unwrap_or_default(), text("name"));
+        let namespace = text("namespace").unwrap_or_default();
+        let name = text("name");
         // The opt-out of an object applies even if the rest of the object cannot be decoded.
         let opt_out = object.as_object().and_then(OptOut::read);
         match (kind, name.clone()) {
@@ -356,7 +357,8 @@ impl Loader<'_> {
 
     /// Returns the dump. `complete` has the kinds of which the user says that no object is missing.
     pub fn finish(mut self, inputs: Vec<Input>, complete: &[CompleteKind]) -> Dump {
-        let (inputs, left) = (Arc::<[Input]>::from(inputs), self.left.take().map(Arc::new));
+        let inputs = Arc::<[Input]>::from(inputs);
+        let left = self.left.take().map(Arc::new);
         let rows = DumpRows::new(
             self.store.clone(),
             left.clone().map(|left| (inputs.clone(), left)),
@@ -368,7 +370,8 @@ impl Loader<'_> {
             self.notes.push(format!("missing owners are unknown: {e}"));
             completeness = Completeness::default();
         }
-        let (missing, mark) = (self.missing(), self.mark());
+        let missing = self.missing();
+        let mark = self.mark();
         self.note_opt_outs();
         let handles = if concerns_handles(&self.bad) {
             self.store.rows::<HandleKind>()

@@ -57,9 +57,10 @@ impl Mark {
 
     /// Returns the mark as a line of YAML; nothing if the mark is empty.
     pub fn comment(&self) -> String {
-        match self.0.is_empty() {
-            true => String::new(),
-            false => format!("# {KEY}: {self}\n"),
+        if self.0.is_empty() {
+            String::new()
+        } else {
+            format!("# {KEY}: {self}\n")
         }
     }
 

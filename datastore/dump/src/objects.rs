@@ -95,9 +95,10 @@ pub(crate) fn flaw_of_other(value: &Value) -> FlawKind {
     let is_text = value
         .as_str()
         .is_some_and(|text| text.contains("apiVersion"));
-    match is_text || value["apiVersion"].is_string() || has_tracked(value) || hides(value) {
-        true => FlawKind::Lost,
-        false => FlawKind::Foreign,
+    if is_text || value["apiVersion"].is_string() || has_tracked(value) || hides(value) {
+        FlawKind::Lost
+    } else {
+        FlawKind::Foreign
     }
 }
 

@@ -82,7 +82,8 @@ impl Places {
                 last.replace(text) != Some(text)
             })
             .peekable();
-        let (mut batch, mut buffer) = (Batch::default(), Vec::new());
+        let mut batch = Batch::default();
+        let mut buffer = Vec::new();
         while let Some(input) = wanted.peek().map(|(source, _)| source.input) {
             let file = &inputs[input].file;
             let failed = |why: &io::Error| DumpError::new(&file.name, why.to_string());
@@ -142,7 +143,8 @@ impl Places {
                 str::from_utf8(buffer).map_err(io::Error::other)?
             }
         };
-        let (start, resolved) = (Start { line: 1, column: 0 }, None);
+        let start = Start { line: 1, column: 0 };
+        let resolved = None;
         batch.add_text(
             text,
             start,

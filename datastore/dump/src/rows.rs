@@ -119,7 +119,8 @@ impl DumpRows {
         let Some(places) = left.places.get(K::NAME) else {
             return Ok(());
         };
-        let (group, mut copies) = (self.group, HashSet::new());
+        let group = self.group;
+        let mut copies = HashSet::new();
         let mut take = |rows: Result<Vec<(u64, Scanned<K>)>, DumpError>| {
             for (key, row) in rows? {
                 let repeated = left.repeated.get(&key);
@@ -150,7 +151,8 @@ fn decode_batch<K: Wire>(
     inputs: &[Input],
     group: ApiGroup,
 ) -> Result<Vec<(u64, Scanned<K>)>, DumpError> {
-    let (kind, version) = (K::kind(group), group.api_version());
+    let kind = K::kind(group);
+    let version = group.api_version();
     let mut rows = Vec::new();
     let mut each = |object: Map<String, Value>| {
         let is = |field: &str, value: &str| object.get(field).is_some_and(|v| v == value);
@@ -163,9 +165,10 @@ fn decode_batch<K: Wire>(
             return;
         };
         let key = row_hash::<K>(&row.key);
-        rows.push(match half_deleted {
-            true => (key, Scanned::HalfDeleted(row)),
-            false => (key, Scanned::Row(row)),
+        rows.push(if half_deleted {
+            (key, Scanned::HalfDeleted(row))
+        } else {
+            (key, Scanned::Row(row))
         });
     };
     for (text, at) in batch.texts() {
@@ -303,7 +306,8 @@ mod tests {
             assert!(left.store.rows::<BlockKind>().is_empty());
             assert_eq!(left.bad, stored.bad);
             let read = |dump: &Dump| {
-                let (rows, bad) = (dump.rows(), dump.bad.clone());
+                let rows = dump.rows();
+                let bad = dump.bad.clone();
                 let snapshot = block_on(AuditSnapshot::read(&rows, bad, dump.missing));
                 snapshot.expect("readable").findings
             };

@@ -55,9 +55,12 @@ fn write(
         input.texts(|member, look| {
             // The mark says which kinds lack objects because of these flaws.
             let is_flawed = dump.flawed.contains(&(index, member.index));
-            let refuse = |flaw: Flaw| match is_flawed {
-                true => Ok(()),
-                false => Err(DumpError::new(flaw.place(member.name), flaw.why)),
+            let refuse = |flaw: Flaw| {
+                if is_flawed {
+                    Ok(())
+                } else {
+                    Err(DumpError::new(flaw.place(member.name), flaw.why))
+                }
             };
             let mut text = match member.text {
                 _ if !look.is_wanted => return Ok(()),
@@ -97,7 +100,8 @@ fn keeps_layout(dump: &Dump) -> bool {
     let [input] = &dump.inputs[..] else {
         return false;
     };
-    let (mut keeps, mut first) = (dump.flawed.is_empty(), None);
+    let mut keeps = dump.flawed.is_empty();
+    let mut first = None;
     input.pieces(|member, piece| {
         keeps &= *first.get_or_insert(member) == member;
         keeps &= match piece {

@@ -45,7 +45,8 @@ where
     #[expect(clippy::disallowed_methods, reason = "the threads that decode a dump")]
     pub fn start(&mut self, input: I) -> Option<(Arc<I>, T)> {
         let input = Arc::new(input);
-        let (work, same) = (self.work, input.clone());
+        let work = self.work;
+        let same = input.clone();
         let thread = Builder::new()
             .stack_size(STACK)
             .spawn_scoped(self.scope, move || work(&same));

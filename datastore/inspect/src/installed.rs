@@ -109,8 +109,10 @@ pub async fn installed_operators(
     let mut instances = Vec::new();
     for (kind, path, selector) in lists {
         let mut take = |object: Value| {
-            let (metadata, spec) = (&object["metadata"], &object["spec"]);
-            let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+            let metadata = &object["metadata"];
+            let spec = &object["spec"];
+            let namespace = text(&metadata["namespace"]);
+            let name = text(&metadata["name"]);
             let pod = spec.pointer("/template/spec").unwrap_or(spec);
             let has_ended = matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed");
             for container in items(&pod["containers"]).filter(|c| !has_ended && is_operator(c)) {

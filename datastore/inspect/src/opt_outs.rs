@@ -71,11 +71,9 @@ impl OptOuts {
         let nets: BTreeSet<IpNet> = cidrs.map(canonical).collect();
         let mut set = AddrSet::new();
         nets.iter().for_each(|net| set.insert(*net));
-        let (pools, namespaces, nodes) = (
-            pools.into_iter().collect(),
-            namespaces.into_iter().collect(),
-            nodes.into_iter().collect(),
-        );
+        let pools = pools.into_iter().collect();
+        let namespaces = namespaces.into_iter().collect();
+        let nodes = nodes.into_iter().collect();
         Self {
             pools,
             namespaces,

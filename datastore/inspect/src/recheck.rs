@@ -210,7 +210,9 @@ impl<'a> LiveEvidence<'a> {
         recheck: &impl Recheck,
         allocations: impl Iterator<Item = AllocRef>,
     ) -> Self {
-        let (mut pods, mut nodes, mut vms) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut pods = BTreeSet::new();
+        let mut nodes = BTreeSet::new();
+        let mut vms = BTreeSet::new();
         for at in allocations.flat_map(|at| cache.rivals(&[at]).into_iter().chain([at])) {
             let Some((_, slot)) = cache.slot(at) else {
                 continue;
@@ -242,7 +244,8 @@ impl<'a> LiveEvidence<'a> {
         });
         // All kinds are read concurrently, so that the answers are from about the same time.
         let (nodes, pods, vms, vmis) = futures::join!(nodes, pods, vms, vmis);
-        let (mut opted_out, mut tunnels) = (BTreeSet::new(), BTreeMap::new());
+        let mut opted_out = BTreeSet::new();
+        let mut tunnels = BTreeMap::new();
         for (node, live) in &nodes {
             if let Lookup::Seen(live) = live {
                 opted_out.extend(live.opted_out.then_some(*node));
@@ -414,10 +417,8 @@ impl Evidence for LiveEvidence<'_> {
     }
 
     fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId> {
-        let (live, known) = (
-            self.tunnels.get(&ip).copied(),
-            self.cache.node_reporter(ip, of),
-        );
+        let live = self.tunnels.get(&ip).copied();
+        let known = self.cache.node_reporter(ip, of);
         known.filter(|node| of == Some(*node)).or(live).or(known)
     }
 

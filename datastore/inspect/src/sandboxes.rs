@@ -58,7 +58,8 @@ pub async fn service_addresses(store: &KubeStore) -> Result<BTreeMap<IpAddr, Str
         let (key, facts) = services::facts(&service);
         found.insert(key, facts);
     };
-    let (kind, path) = (services::KIND, services::PATH);
+    let kind = services::KIND;
+    let path = services::PATH;
     ObjectReader::new(store)
         .each(kind, path, "", Freshness::Latest, &mut take)
         .await?;

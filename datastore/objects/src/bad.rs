@@ -128,7 +128,8 @@ pub fn holds<'a>(
     bad: impl IntoIterator<Item = &'a QuarantinedObject>,
     handle_rows: Option<&[Row<HandleKind>]>,
 ) -> Quarantine {
-    let (mut holds, mut blocks) = (Quarantine::default(), BTreeSet::new());
+    let mut holds = Quarantine::default();
+    let mut blocks = BTreeSet::new();
     for item in bad {
         match item.what.kind.as_str() {
             "IPAMBlock" => {

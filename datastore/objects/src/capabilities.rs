@@ -168,9 +168,10 @@ impl Capabilities {
     /// Returns the controllers of calico-kube-controllers that take part in IPAM, by their names in
     /// `ENABLED_CONTROLLERS`. A name that its release does not know stops that program.
     pub fn controllers(&self) -> &'static [&'static str] {
-        match self.has(Feature::LoadBalancerIpam) {
-            true => &["node", "loadbalancer"],
-            false => &["node"],
+        if self.has(Feature::LoadBalancerIpam) {
+            &["node", "loadbalancer"]
+        } else {
+            &["node"]
         }
     }
 
@@ -264,7 +265,8 @@ mod tests {
             "b": schema("IPAMConfig", json!({"kubeVirtVMAddressPersistence": {}})),
         }}});
         let with = |version| with_schemas(Capabilities::new(version, ""), ApiGroup::V1, &document);
-        let (yes, no) = (Some(true), Some(false));
+        let yes = Some(true);
+        let no = Some(false);
         assert_eq!(known(&with("")), [None, no, yes, no]);
         assert_eq!(known(&with("v3.33.0")), [yes, yes, yes, no]);
         assert_eq!(known(&with("v3.31.0")), [yes, no, no, no]);

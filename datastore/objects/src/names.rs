@@ -129,10 +129,8 @@ mod tests {
 
     #[test]
     fn calico_reverses_the_bits_of_uids_in_v1() {
-        let (stored, seen) = (
-            "3d6b7b1e-9b4c-4e0a-8f3d-0a1b2c3d4e5f",
-            "bcd6de78-d932-4e50-8fbc-50d834bc72fa",
-        );
+        let stored = "3d6b7b1e-9b4c-4e0a-8f3d-0a1b2c3d4e5f";
+        let seen = "bcd6de78-d932-4e50-8fbc-50d834bc72fa";
         assert_eq!(calico_uid(stored, ApiGroup::V1), seen);
         assert_eq!(calico_uid(seen, ApiGroup::V1), stored);
         assert_eq!(calico_uid(stored, ApiGroup::V3), stored);

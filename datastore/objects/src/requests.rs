@@ -195,7 +195,8 @@ impl Requester {
         if !facts.vouches() {
             return None;
         }
-        let (annotations, waits) = (RequestAnnotations::of(pod), pod.needs_sandbox(facts));
+        let annotations = RequestAnnotations::of(pod);
+        let waits = pod.needs_sandbox(facts);
         let chooses = [ADDRESSES, NO_IPAM].map(|key| annotations.0.contains_key(key));
         let primary = || facts.ips.iter().take(facts.primary.into());
         let families = [false, true].map(|v6| primary().any(|ip| ip.is_ipv6() == v6));
@@ -353,7 +354,8 @@ impl<'a> Annotation<'a> {
     }
 
     fn families(&self) -> Result<[bool; 2], InvalidAnnotation> {
-        let (list, known) = (self.list()?, ["IPv4", "IPv6"]);
+        let list = self.list()?;
+        let known = ["IPv4", "IPv6"];
         match list.iter().find(|name| !known.contains(&name.as_str())) {
             Some(other) => Err(self.invalid(format!("names {other:?} instead of IPv4 or IPv6"))),
             None => Ok(known.map(|family| list.iter().any(|name| name == family))),
@@ -374,9 +376,10 @@ impl<'a> Annotation<'a> {
             }
             addresses.push(ip);
         }
-        match addresses.is_empty() {
-            true => Err(self.invalid("names no address".into())),
-            false => Ok(addresses),
+        if addresses.is_empty() {
+            Err(self.invalid("names no address".into()))
+        } else {
+            Ok(addresses)
         }
     }
 }

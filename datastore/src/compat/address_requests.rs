@@ -42,7 +42,8 @@ pub async fn address_requests(
     let mut requests = BTreeMap::new();
     let mut take = |pod: Value| {
         let metadata = &pod["metadata"];
-        let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+        let namespace = text(&metadata["namespace"]);
+        let name = text(&metadata["name"]);
         let mut pools = POOLS.map(|key| list(&pod, key));
         if let Some(common) = of_namespaces.get(&namespace) {
             for (own, common) in pools.iter_mut().zip(common) {

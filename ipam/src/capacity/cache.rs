@@ -54,7 +54,8 @@ impl RoomCache {
         now: Time,
     ) -> Survey {
         // No count depends on the state: an assignment completes the claim of a pending affinity.
-        let (state, indexed) = (AffinityState::Confirmed, true);
+        let state = AffinityState::Confirmed;
+        let indexed = true;
         let affinities = cluster.concerned_nodes().flat_map(|node| {
             cluster.rows(node).filter_map(move |(cidr, _)| {
                 let owner = Owner::Host(cluster.node_text(node).into());
@@ -100,7 +101,8 @@ fn bare<K: Kind>(key: K::Key, value: K::Value) -> Row<K> {
 /// Returns a block that has room and is empty whenever this one is, but cannot assign: of the
 /// allocations, only the cooling ones are left, and one that keeps the block from being empty.
 fn outline(block: &Block) -> Block {
-    let (mut allocations, mut attributes) = (Vec::new(), Vec::<Attribute>::new());
+    let mut allocations = Vec::new();
+    let mut attributes = Vec::<Attribute>::new();
     for (ordinal, entry) in block.allocated() {
         let released_at = entry.released_at;
         let known = attributes.iter().position(|a| a.released_at == released_at);

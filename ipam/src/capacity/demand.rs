@@ -67,11 +67,13 @@ impl Addressed {
 pub(crate) fn usual_families(cluster: &Inventory, [v4, v6]: &[Vec<Enabled>; 2]) -> Vec<Family> {
     let mut pods = Addressed::default();
     cluster.live_pods().for_each(|(_, pod)| pods.add(pod));
-    pods.usual()
-        .unwrap_or_else(|| match v4.is_empty() && !v6.is_empty() {
-            true => vec![Family::V6],
-            false => vec![Family::V4],
-        })
+    pods.usual().unwrap_or_else(|| {
+        if v4.is_empty() && !v6.is_empty() {
+            vec![Family::V6]
+        } else {
+            vec![Family::V4]
+        }
+    })
 }
 
 #[derive(Debug, Default)]
@@ -203,7 +205,8 @@ impl<'a> Demand<'a> {
         if !has_no_pool || !named.is_empty() {
             return Some(room);
         }
-        let (name, labels) = (namespace.name.as_deref(), host.labels());
+        let name = namespace.name.as_deref();
+        let labels = host.labels();
         let used = self.blocks_used(node, family, name);
         // Without a namespace, those that a pool selects count like those that name it.
         let of_some_namespace = |pool: &Enabled| {

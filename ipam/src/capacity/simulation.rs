@@ -168,7 +168,8 @@ impl Simulation {
         labels: &Labels,
         count: usize,
     ) -> Placed {
-        let (mut request, mut placed) = (request.clone(), Placed::default());
+        let mut request = request.clone();
+        let mut placed = Placed::default();
         request.handle = None;
         request.attrs = [("node".to_owned(), request.host.clone())].into();
         let node = Node {
@@ -222,21 +223,24 @@ impl Simulation {
         family: Family,
         labels: &Labels,
     ) -> Result<Vec<IpNet>, Shortage> {
-        let (capacity, now) = (&mut self.capacity, self.ipam.clock.now());
+        let capacity = &mut self.capacity;
+        let now = self.ipam.clock.now();
         // This also puts the labels and affinities of the node into the snapshot.
         let room = capacity.room(request, family, labels.clone(), 1, now);
         room.shortage.map_or(Ok(()), Err)?;
-        let (snapshot, blocks) = (&capacity.snapshot, &mut capacity.blocks);
+        let snapshot = &capacity.snapshot;
+        let blocks = &mut capacity.blocks;
         let assign = self
             .ipam
             .assign_with_known_blocks(request, family, snapshot, blocks);
         let assigned = assign.await.map_err(Shortage::Refused)?;
         self.follow();
-        match assigned.ips.is_empty() {
-            true => Err(assigned
+        if assigned.ips.is_empty() {
+            Err(assigned
                 .stopped
-                .map_or(Shortage::Exhausted, Shortage::Refused)),
-            false => Ok(assigned.ips),
+                .map_or(Shortage::Exhausted, Shortage::Refused))
+        } else {
+            Ok(assigned.ips)
         }
     }
 

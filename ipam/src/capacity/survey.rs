@@ -114,9 +114,10 @@ pub struct PoolRoom {
 impl PoolRoom {
     /// Returns how many more nodes can get a block.
     pub fn nodes(&self) -> u128 {
-        match self.may_claim {
-            true => self.unclaimed.saturating_add(self.empty),
-            false => 0,
+        if self.may_claim {
+            self.unclaimed.saturating_add(self.empty)
+        } else {
+            0
         }
     }
 }
@@ -146,7 +147,8 @@ impl Survey {
     /// Returns the room for one family of a request, on a node with these labels.
     pub fn node(&mut self, request: &AutoAssign, family: Family, labels: Labels) -> NodeRoom {
         let room = self.capacity.turn_to(request, labels).and_then(|()| {
-            let (snapshot, blocks) = (&self.capacity.snapshot, &mut self.capacity.blocks);
+            let snapshot = &self.capacity.snapshot;
+            let blocks = &mut self.capacity.blocks;
             (self.ipam).count_node((request, family), snapshot, blocks, &mut self.shared)
         });
         room.unwrap_or_else(NodeRoom::refused)
@@ -156,7 +158,8 @@ impl Survey {
     pub fn pools(&mut self) -> Vec<PoolRoom> {
         let request = pod_request("", false);
         let is_valid = self.capacity.turn_to(&request, Labels::new()).is_ok();
-        let (snapshot, blocks) = (&self.capacity.snapshot, &mut self.capacity.blocks);
+        let snapshot = &self.capacity.snapshot;
+        let blocks = &mut self.capacity.blocks;
         let mut pools = (self.ipam).count_pools(&request, snapshot, blocks, &mut self.shared);
         pools.iter_mut().for_each(|pool| pool.may_claim &= is_valid);
         pools

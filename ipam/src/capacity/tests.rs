@@ -26,9 +26,12 @@ type Place = (usize, Option<u32>, bool);
 
 /// Returns a pool with four places for blocks of eight addresses.
 fn rows(v6: bool, places: &[Place], reserved: Option<u32>) -> AssignmentRows {
-    let net = |n: u32, bits: u8| match v6 {
-        true => format!("fd00::{n:x}/{}", 128 - bits),
-        false => format!("10.0.0.{n}/{}", 32 - bits),
+    let net = |n: u32, bits: u8| {
+        if v6 {
+            format!("fd00::{n:x}/{}", 128 - bits)
+        } else {
+            format!("10.0.0.{n}/{}", 32 - bits)
+        }
     };
     let pool = Pool {
         cidr: Ok(net(0, 5).parse().expect("a CIDR")),
@@ -59,7 +62,8 @@ fn rows(v6: bool, places: &[Place], reserved: Option<u32>) -> AssignmentRows {
             rows.blocks.push(without_owners(row(cidr, block)));
         }
         if let Some(owner) = owner.filter(|_| *has_row) {
-            let (state, indexed) = (AffinityState::Confirmed, false);
+            let state = AffinityState::Confirmed;
+            let indexed = false;
             let affinity = Affinity { state, indexed };
             rows.affinities.push(row((owner, cidr), affinity));
         }
@@ -123,7 +127,8 @@ fn an_empty_block_is_withheld_without_take_over() {
         ..Config::default()
     };
     let capacity = Capacity::new(rows(false, &places, None), Vec::new()).with_config(config);
-    let (request, family) = (pod_request("a", false), Family::V4);
+    let request = pod_request("a", false);
+    let family = Family::V4;
     let empty = vec!["10.0.0.8/29".parse::<BlockCidr>().expect("a block")];
     for (takes_over, shortage) in [(true, None), (false, Some(Shortage::StrictAffinity))] {
         let mut capacity = capacity.clone().with_take_over(takes_over);

@@ -51,8 +51,9 @@ fn main() -> ExitCode {
         "\n{passed} passed, {} failed",
         cases.len() - passed
     ));
-    match passed == cases.len() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    if passed == cases.len() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }

@@ -36,9 +36,10 @@ impl Versions {
     }
 
     pub(super) fn etcd(self) -> PathBuf {
-        match self.old_etcd {
-            true => installed(&["--old-etcd"], "etcd"),
-            false => tool("etcd"),
+        if self.old_etcd {
+            installed(&["--old-etcd"], "etcd")
+        } else {
+            tool("etcd")
         }
     }
 

@@ -145,7 +145,8 @@ impl Report {
         let mut allocations = BTreeMap::<String, Vec<ReportedAllocation>>::new();
         let doubt = doubt(loaded);
         each_allocation(loaded, limits, now, |row, ordinal, checked| {
-            let (owner, seq) = (row.value.owner(), row.value.seq_of(ordinal));
+            let owner = row.value.owner();
+            let seq = row.value.seq_of(ordinal);
             let ip = checked.ip.to_string();
             allocations.entry(ip).or_default().push(reported(
                 loaded,

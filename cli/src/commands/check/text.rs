@@ -124,9 +124,10 @@ fn addresses(problems: &[Problem], screen: &Screen) -> String {
             a.state.map_or("", LeakState::as_str).into(),
             a.node.clone().unwrap_or_default(),
             a.why.clone(),
-            match screen.is_wide() {
-                true => attributes(a),
-                false => String::new(),
+            if screen.is_wide() {
+                attributes(a)
+            } else {
+                String::new()
             },
         ]);
     }
@@ -145,7 +146,8 @@ fn attributes(a: &CheckedAllocation) -> String {
         pairs.collect::<Vec<_>>().join(",")
     };
     let handle = a.handle.as_deref().unwrap_or("<none>");
-    let (active, alternate) = (list(&a.attributes), list(&a.alternate));
+    let active = list(&a.attributes);
+    let alternate = list(&a.alternate);
     format!("Main:{handle} Extra:{active} Alternate:{alternate}")
 }
 

@@ -319,7 +319,8 @@ impl<'a> Search<'a> {
     }
 
     fn allocation(&mut self, block: &CachedBlock, slot: &Slot) {
-        let (cache, ip) = (&self.loaded.cache, block.ip(slot));
+        let cache = &self.loaded.cache;
+        let ip = block.ip(slot);
         let is_leaked = judge(&cache.allocation(block, slot), cache)
             .leak()
             .is_some();

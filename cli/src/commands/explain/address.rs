@@ -289,7 +289,8 @@ fn release_text(state: LeakState, wait: Wait, limits: &GracePeriods) -> String {
         Wait::Grace => limits.grace,
         Wait::VmGrace => limits.grace.max(limits.vm_floor),
     };
-    let (minutes, seconds) = (grace.num_minutes(), grace.num_seconds() % 60);
+    let minutes = grace.num_minutes();
+    let seconds = grace.num_seconds() % 60;
     let grace = match (minutes, seconds) {
         (0, seconds) => format!("{seconds} s"),
         (minutes, 0) => format!("{minutes} min"),
@@ -304,7 +305,8 @@ fn times(loaded: &Loaded, a: &ExplainedAllocation) -> Vec<String> {
     let Some(cluster) = &loaded.cluster else {
         return Vec::new();
     };
-    let (cache, mut found) = (&loaded.cache, Vec::new());
+    let cache = &loaded.cache;
+    let mut found = Vec::new();
     let times_of = |namespace: &str, name: &str| match &loaded.by_name.excerpt {
         Some(excerpt) => excerpt.times(namespace, name),
         None => cluster.wait(object_times(cluster.store.connection(), namespace, name)),

@@ -57,7 +57,8 @@ pub(super) fn obstacles(loaded: &Loaded, ip: IpAddr) -> Vec<String> {
 
 /// Returns why the block of an address, or the lack of one, prevents an assignment.
 fn block_obstacle(loaded: &Loaded, ip: IpAddr) -> Option<String> {
-    let (cache, config) = (&loaded.cache, loaded.config());
+    let cache = &loaded.cache;
+    let config = loaded.config();
     let Some((_, block)) = cache.blocks_with(ip).next() else {
         let none = "no block contains the address, and nodes must not claim new blocks \
                     (autoAllocateBlocks is false)";

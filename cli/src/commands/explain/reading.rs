@@ -65,7 +65,8 @@ fn is_explained(cache: &Inventory, ip: IpAddr) -> bool {
 
 /// Returns what the explanation of a target needs beyond the objects of a narrow read.
 pub(super) fn need(loaded: &Loaded, target: &ExplainTarget) -> Need {
-    let (cache, addresses) = (&loaded.cache, target.addresses(loaded));
+    let cache = &loaded.cache;
+    let addresses = target.addresses(loaded);
     if !addresses.iter().all(|ip| is_explained(cache, *ip)) {
         return Need::Everything;
     }

@@ -131,7 +131,8 @@ fn decoded_assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
 
 /// Formats the state of an address.
 pub(super) fn text(a: &AddressAssignment) -> String {
-    let (ip, why) = (a.ip, one_line(a.why.as_deref().unwrap_or_default()));
+    let ip = a.ip;
+    let why = one_line(a.why.as_deref().unwrap_or_default());
     let mut out = match a.state {
         AssignmentState::Unknown => return format!("the state of {ip} is unknown: {why}\n"),
         AssignmentState::NotAssigned => return format!("{ip} is not assigned\n"),

@@ -42,7 +42,8 @@ impl Item for BorrowedAddress {
 
 /// Returns all borrowed addresses, and the number of allocations that name no node.
 pub(super) fn borrowed(loaded: &Loaded) -> (Vec<BorrowedAddress>, usize) {
-    let (mut found, mut unclear) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut unclear = 0;
     let each = &mut |scanned: Scanned<BlockKind>| {
         let Scanned::Row(row) = scanned else { return };
         let owner = row.value.affinity.clone().unwrap_or_default();

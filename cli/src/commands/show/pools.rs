@@ -282,8 +282,10 @@ pub(super) fn text(rows: &[PoolRow], with_blocks: bool, now: Time, screen: &Scre
     for pool in rows {
         if pool.name != ORPHANS {
             let [total, in_use, leaked, cooling, reserved, free, fill] = counted(&pool.counts);
-            let (name, cidr) = (pool.name.clone(), pool.cidr.clone());
-            let (state, age) = (pool.state.into(), String::new());
+            let name = pool.name.clone();
+            let cidr = pool.cidr.clone();
+            let state = pool.state.into();
+            let age = String::new();
             table.row([
                 "IP Pool".into(),
                 name,

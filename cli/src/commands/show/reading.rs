@@ -70,8 +70,9 @@ fn for_node(loaded: &Loaded, name: &str) -> Need {
                     == Verdict::Unknown(Unknown::NoOwner)
         })
     });
-    match has_no_leak {
-        true => Need::Nothing,
-        false => Need::Everything,
+    if has_no_leak {
+        Need::Nothing
+    } else {
+        Need::Everything
     }
 }

@@ -58,15 +58,13 @@ impl Cause {
     }
 
     pub fn invalid(pod: &Waiting<'_>, annotation: &InvalidAnnotation) -> Self {
-        let remedy = match annotation.of_namespace {
-            true => format!(
+        let remedy = if annotation.of_namespace {
+            format!(
                 "correct the annotation with `kubectl edit namespace {}`",
                 quoted(pod.namespace)
-            ),
-            false => {
-                "correct the annotation of the pod, and of the template from which it was made"
-                    .into()
-            }
+            )
+        } else {
+            "correct the annotation of the pod, and of the template from which it was made".into()
         };
         Self::shortage(annotation.to_string(), remedy)
     }
@@ -83,7 +81,8 @@ impl Cause {
 
 /// Returns the command that shows the events of a pod.
 pub(super) fn describe(pod: &Waiting<'_>) -> String {
-    let (namespace, name) = (quoted(pod.namespace), quoted(pod.name));
+    let namespace = quoted(pod.namespace);
+    let name = quoted(pod.name);
     format!("kubectl describe pod -n {namespace} {name}")
 }
 

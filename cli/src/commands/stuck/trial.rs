@@ -224,12 +224,11 @@ impl<'a> Trial<'a> {
             let reason = format!("whether IPAM has an address for the pod depends on {doubt}");
             return Cause::other(pod, reason);
         }
-        let reason = match dump.namespaces.contains_key(pod.namespace) {
-            true => "IPAM has free addresses for the pod, so it waits for something else",
-            false => {
-                "IPAM has free addresses for the pod, unless a label or an annotation of its \
-                 namespace, which is unknown, restricts it to other pools"
-            }
+        let reason = if dump.namespaces.contains_key(pod.namespace) {
+            "IPAM has free addresses for the pod, so it waits for something else"
+        } else {
+            "IPAM has free addresses for the pod, unless a label or an annotation of its \
+             namespace, which is unknown, restricts it to other pools"
         };
         Cause::other(pod, reason.into())
     }

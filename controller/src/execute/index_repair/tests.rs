@@ -37,7 +37,8 @@ fn next_audit_is_earlier_only_if_a_repair_waits_for_its_grace_period() {
         subject: None,
         ..repairable.clone()
     };
-    let (repair, report) = (IndexRepairMode::Repair, IndexRepairMode::Report);
+    let repair = IndexRepairMode::Repair;
+    let report = IndexRepairMode::Report;
     for (mode, finding, now, next) in [
         (repair, repairable, 14, 15),
         (repair, repairable, 15, 75),
@@ -48,7 +49,8 @@ fn next_audit_is_earlier_only_if_a_repair_waits_for_its_grace_period() {
             findings: [(finding.clone(), start())].into(),
             ..IndexRepair::default()
         };
-        let (hour, policy) = (TimeDelta::hours(1), Policy::default());
+        let hour = TimeDelta::hours(1);
+        let policy = Policy::default();
         audits.schedule(hour, mode, &policy, minute(now));
         assert_eq!(audits.next, Some(minute(next)), "{mode:?} at {now} min");
     }

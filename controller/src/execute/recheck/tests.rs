@@ -47,7 +47,8 @@ fn leaked(cache: &Inventory, last: u8, wait: Wait) -> Leaked {
     let ip = IpAddr::from([10, 0, 0, last]);
     let (at, block, slot) = cache.allocations_at(ip).next().expect("allocated");
     let block = BlockCidr::new(block.cidr).expect("a block");
-    let (seq, entry) = (slot.seq, slot.entry);
+    let seq = slot.seq;
+    let entry = slot.entry;
     Leaked {
         at,
         block,
@@ -87,14 +88,12 @@ fn recheck_decides_by_live_answers_and_records_them() {
                 .collect(),
         }))
     };
-    let (here, gone) = (
-        node(false, &[]),
-        Answers {
-            pod: Some(Lookup::Absent),
-            node: Some(Lookup::Absent),
-            ..Answers::default()
-        },
-    );
+    let here = node(false, &[]);
+    let gone = Answers {
+        pod: Some(Lookup::Absent),
+        node: Some(Lookup::Absent),
+        ..Answers::default()
+    };
     let no_pod = Answers {
         node: here.clone(),
         ..gone.clone()
@@ -245,10 +244,8 @@ fn recheck_decides_by_live_answers_and_records_them() {
 #[test]
 fn changed_allocation_is_refused_as_stale() {
     let (_, _, view) = cluster(ALLOCATED);
-    let (leak, other) = (
-        leaked(&view.cache, 0, Wait::Grace),
-        leaked(&view.cache, 1, Wait::Grace),
-    );
+    let leak = leaked(&view.cache, 0, Wait::Grace);
+    let other = leaked(&view.cache, 1, Wait::Grace);
     let fresh = LiveEvidence::cached(&view.cache);
     let refuses = |leak: Leaked| refusal(&view.cache, &fresh, &leak, TimeDelta::zero());
     assert_eq!(refuses(leak.clone()), None);

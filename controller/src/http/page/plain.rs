@@ -19,7 +19,8 @@ fn page(path: &str, title: &str, report: &PassSummary, content: &Markup) -> Stri
 
 /// Renders the conditions of the operator, those that need attention first.
 pub fn status(report: &PassSummary) -> String {
-    let (mut good, mut bad) = (Vec::new(), Vec::new());
+    let mut good = Vec::new();
+    let mut bad = Vec::new();
     for (kind, condition) in report.conditions.all() {
         if condition.status == kind.normal() {
             good.push((kind, condition));

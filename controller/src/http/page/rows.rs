@@ -120,7 +120,8 @@ enum Match {
 impl StateSnapshot<'_> {
     /// Returns all pools, sorted by name.
     pub fn pools(&self) -> Vec<PoolView> {
-        let (cache, gauges) = (&self.view.cache, self.gauges());
+        let cache = &self.view.cache;
+        let gauges = self.gauges();
         let in_blocks = gauges.in_blocks();
         let mut leaks: BTreeMap<&str, u64> = BTreeMap::new();
         self.ledger
@@ -257,7 +258,8 @@ impl StateSnapshot<'_> {
     /// Returns the allocated addresses of pods on a node and of the node itself, including those in
     /// blocks of other nodes.
     pub fn addresses_of_node(&self, node: &str) -> Vec<AddressView> {
-        let (cache, gauges) = (&self.view.cache, self.gauges());
+        let cache = &self.view.cache;
+        let gauges = self.gauges();
         let of_node = cache.node_id(node).into_iter();
         let mut rows: Vec<AddressView> = of_node
             .flat_map(|id| cache.allocations_of(id))
@@ -273,7 +275,8 @@ impl StateSnapshot<'_> {
         let net = prefix(q);
         let blocks = self.view.cache.blocks();
         let all = blocks.flat_map(|(_, b)| b.slots.iter().map(move |slot| (b, slot)));
-        let (mut exact, mut partial) = (Vec::new(), Vec::new());
+        let mut exact = Vec::new();
+        let mut partial = Vec::new();
         for (block, slot) in all {
             let found = match net {
                 Some(net) => net.contains(&block.ip(slot)).then_some(Match::Exact),
@@ -288,10 +291,8 @@ impl StateSnapshot<'_> {
                 break;
             }
         }
-        let (found, gauges) = (
-            if exact.is_empty() { partial } else { exact },
-            self.gauges(),
-        );
+        let found = if exact.is_empty() { partial } else { exact };
+        let gauges = self.gauges();
         found
             .into_iter()
             .map(|(block, slot)| self.address(&gauges, block, slot))
@@ -334,7 +335,8 @@ impl StateSnapshot<'_> {
     /// Returns the number of addresses whose release the circuit breaker holds back, by pool and
     /// reason.
     pub fn braked(&self) -> BTreeMap<(&str, &'static str), u64> {
-        let (cache, gauges) = (&self.view.cache, self.gauges());
+        let cache = &self.view.cache;
+        let gauges = self.gauges();
         let mut braked = BTreeMap::new();
         for (block, slot, entry) in self.leaked() {
             if gauges.state(block, slot, entry) == LeakState::Brake {

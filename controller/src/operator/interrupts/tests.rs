@@ -121,7 +121,8 @@ fn block(cidr: &str, seq: i64) -> Update {
         seq,
         ..ipam::Block::new(key, None, 0).expect("a block")
     };
-    let (revision, uid) = (Revision(seq.to_string()), Uid("u".into()));
+    let revision = Revision(seq.to_string());
+    let uid = Uid("u".into());
     Update::Block(RowEvent::Put(Row {
         key,
         value,
@@ -386,7 +387,8 @@ fn conflicting_updates_end_the_pass() {
         (vec![cluster(Some(false)), gone()], true),
     ];
     for (updates, ends) in cases {
-        let (text, watching) = (format!("{updates:?}"), RecordingGuard::default());
+        let text = format!("{updates:?}");
+        let watching = RecordingGuard::default();
         let mut source = OneTimeSource(updates);
         let watch = Interrupts::new(&watching, &View::live(), &mut source);
         watch.releasing(PendingRelease {
@@ -417,7 +419,8 @@ impl UpdateSource for InvalidatedSource {
 
 #[test]
 fn invalidated_feed_ends_the_pass_and_progress_is_forwarded() {
-    let (watching, mut source) = (RecordingGuard::default(), InvalidatedSource);
+    let watching = RecordingGuard::default();
+    let mut source = InvalidatedSource;
     let watch = Interrupts::new(&watching, &View::live(), &mut source);
     watch.step("executing");
     watch.beat();

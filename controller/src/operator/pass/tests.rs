@@ -19,7 +19,8 @@ use crate::testing::cluster;
 #[test]
 fn cleaned_up_node_is_counted_once_per_departure() {
     let now = SystemClock.now();
-    let (mut view, mut ledger) = (View::default(), Ledger::default());
+    let mut view = View::default();
+    let mut ledger = Ledger::default();
     let key = || {
         (
             Owner::Host("gone".into()),
@@ -87,10 +88,8 @@ impl ExecutionGuard for SlowGuard {
 /// Runs a first pass on a cluster. Returns its report and the store.
 fn first_pass_on(script: &str, policy: &Policy) -> (PassReport, MemStore) {
     let (store, _, mut view) = cluster(script);
-    let (ipam, guard) = (
-        Ipam::new(store.clone(), SystemClock),
-        SlowGuard(AtomicU32::new(1000)),
-    );
+    let ipam = Ipam::new(store.clone(), SystemClock);
+    let guard = SlowGuard(AtomicU32::new(1000));
     let pass = Pass {
         view: &mut view,
         ledger: &mut crate::testing::running_ledger(),
@@ -188,10 +187,8 @@ fn deferred_actions_are_resumed_at_once() {
     let (_, _, view) = cluster(
         "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/30 a .0=h:ns/p@a .1~1h\nblock 10.0.0.4/30 left",
     );
-    let (collected, late) = (
-        Action::CollectCold("10.0.0.0/30".parse().expect("a block")),
-        Action::ReleaseHost("left".into()),
-    );
+    let collected = Action::CollectCold("10.0.0.0/30".parse().expect("a block"));
+    let late = Action::ReleaseHost("left".into());
     let block = "10.0.0.4/30".parse().expect("a block");
     let next = Action::ReleaseBlock {
         node: "left".into(),
@@ -200,7 +197,8 @@ fn deferred_actions_are_resumed_at_once() {
         departed: true,
     };
     let (_, _, mut leaks) = cluster(LEAKS);
-    let (dirty, now) = (leaks.take_dirty(), Now::both(start()));
+    let dirty = leaks.take_dirty();
+    let now = Now::both(start());
     let released = plan(
         &leaks,
         &crate::testing::running_ledger(),
@@ -218,7 +216,8 @@ fn deferred_actions_are_resumed_at_once() {
         evidence: String::new(),
     };
     let absorbed = |results| {
-        let (mut ledger, mut report) = (Ledger::default(), PassReport::default());
+        let mut ledger = Ledger::default();
+        let mut report = PassReport::default();
         absorb(results, &view, &mut ledger, now, &mut report);
         (ledger, report)
     };

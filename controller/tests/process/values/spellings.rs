@@ -115,9 +115,10 @@ fn operator(given: &Overrides, file: Option<&str>) -> Result<Values, String> {
     let values = Values::gather(given, file.map(|text| ("f", text))).map_err(|e| e.to_string())?;
     let now = ipam_objects::text::time("2026-01-01T00:00:00Z")?;
     let config = OperatorConfig::of(&values, now).map_err(|e| e.to_string())?;
-    match config.paused && values.get("paused").0 == false {
-        true => Err("optOut: a mistake suspends all writes".into()),
-        false => Ok(values),
+    if config.paused && values.get("paused").0 == false {
+        Err("optOut: a mistake suspends all writes".into())
+    } else {
+        Ok(values)
     }
 }
 

@@ -54,7 +54,9 @@ pub(super) fn build(mut config: Config, tokens: Option<Arc<Tokens>>) -> Result<C
         return Ok(plain);
     }
     let send = move |mut request: Request<Body>| {
-        let (plain, tokens, proxy) = (plain.clone(), tokens.clone(), proxy.clone());
+        let plain = plain.clone();
+        let tokens = tokens.clone();
+        let proxy = proxy.clone();
         async move {
             if let Some(tokens) = tokens {
                 let bearer = tokens.header().await?;

@@ -86,7 +86,8 @@ async fn refresh(settings: &Settings) -> Result<Value, String> {
         let value = settings.get(key).map(String::as_str);
         value.ok_or_else(|| format!("the kubeconfig has no {key}"))
     };
-    let (token, id) = (required(REFRESH_TOKEN)?, required("client-id")?);
+    let token = required(REFRESH_TOKEN)?;
+    let id = required("client-id")?;
     let issuer = required("idp-issuer-url")?.trim_end_matches('/');
     let discovery = format!("{issuer}/.well-known/openid-configuration");
     let (status, found) = ask(settings, &discovery, Request::builder(), String::new()).await?;
@@ -141,10 +142,8 @@ async fn ask(
         config.proxy_url = proxy::select(&uri, None)?;
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let request = request.uri(path).body(body.into_bytes().into());
-        let (client, request) = (
-            client::build(config, None)?,
-            request.map_err(|e| chain(&e))?,
-        );
+        let client = client::build(config, None)?;
+        let request = request.map_err(|e| chain(&e))?;
         let response = client.send(request).await.map_err(|e| chain(&e))?;
         let status = response.status();
         let body = response.into_body().collect().await;

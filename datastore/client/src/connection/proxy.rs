@@ -29,7 +29,8 @@ fn select_with(
         _ => ("HTTPS_PROXY", 443),
     };
     let host = server.host().unwrap_or_default().to_lowercase();
-    let (host, port) = (unbracketed(&host), server.port_u16().unwrap_or(port));
+    let host = unbracketed(&host);
+    let port = server.port_u16().unwrap_or(port);
     let exceptions = variable("NO_PROXY").unwrap_or_default().to_lowercase();
     let direct = host == "localhost"
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
@@ -113,7 +114,9 @@ mod tests {
 
     #[test]
     fn no_proxy_is_matched_against_the_server() {
-        let (name, v4, v6) = ("api.Corp.test:6443", "192.0.2.7", "[2001:db8::7]:6443");
+        let name = "api.Corp.test:6443";
+        let v4 = "192.0.2.7";
+        let v6 = "[2001:db8::7]:6443";
         for (server, exceptions, direct) in [
             (name, "", false),
             (name, "gate.test", false),

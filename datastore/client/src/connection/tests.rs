@@ -40,7 +40,8 @@ fn silence(connection: &Connection, of: Dependency) -> Option<Duration> {
 async fn stalls(purpose: Purpose, tries: u32, limit: Duration) {
     for half in [false, true] {
         let mut server = Server::new();
-        let (connection, of) = (server.connection.clone(), dependency(purpose, "IPAMBlock"));
+        let connection = server.connection.clone();
+        let of = dependency(purpose, "IPAMBlock");
         let ask = async {
             match purpose {
                 Purpose::Get | Purpose::List => connection.read(purpose, "IPAMBlock", "/b").await,
@@ -63,7 +64,8 @@ async fn stalls(purpose: Purpose, tries: u32, limit: Duration) {
             answer = ask => answer,
             () = hang => unreachable!("never ends"),
         };
-        let (took, pauses) = (now().await - start, Duration::from_secs(3));
+        let took = now().await - start;
+        let pauses = Duration::from_secs(3);
         assert!(
             matches!(answer, ApiResponse::Nothing(_)),
             "{purpose:?}: {answer:?}"
@@ -410,7 +412,8 @@ async fn requests_are_counted_by_verb_kind_and_response() {
 
 #[tokio::test]
 async fn request_durations_add_up_to_at_most_the_elapsed_time() {
-    let (clock, mut server) = (MonotonicClock::start(), Server::new());
+    let clock = MonotonicClock::start();
+    let mut server = Server::new();
     let connection = server.connection.clone();
     for _ in 0..20 {
         server

@@ -220,7 +220,8 @@ async fn handle_list_expires_if_it_cannot_be_refreshed() {
         );
         put(&mut lab.quarantine, bad(1));
         assert_eq!(lab.quarantine.settle(), None);
-        let (start, mut held) = (now().await, Vec::new());
+        let start = now().await;
+        let mut held = Vec::new();
         let expired = loop {
             tokio::select! {
                 request = lab.server.request() => if refused { request.status(403,

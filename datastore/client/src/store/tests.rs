@@ -42,7 +42,8 @@ fn names(requests: &[(String, String)]) -> Vec<&str> {
 
 #[tokio::test(start_paused = true)]
 async fn distinguishes_rows_from_half_deleted_missing_and_undecodable_objects() {
-    let (mut server, id) = (Server::new(), HandleId::new("H"));
+    let mut server = Server::new();
+    let id = HandleId::new("H");
     let store = server.store();
     let unreadable = StoreError::Undecodable(Box::new(UndecodableObject {
         kind: "IPAMHandle".into(),
@@ -245,7 +246,8 @@ async fn rows_outside_the_selection_are_filtered_from_the_response() {
 async fn scan_delivers_every_stored_object_in_small_pages() {
     let mut server = Server::new();
     let store = server.store();
-    let (mut half, mut bad) = (empty_block(), empty_block());
+    let mut half = empty_block();
+    let mut bad = empty_block();
     half["deleted"] = json!(true);
     bad["unallocated"] = json!("none");
     let items = [empty_block(), half, bad].map(|spec| row("10-0-0-0-30", &spec));
@@ -289,7 +291,8 @@ async fn scan_delivers_every_stored_object_in_small_pages() {
 #[tokio::test(start_paused = true)]
 async fn writes_have_preconditions_and_are_sent_once() {
     let mut server = Server::new();
-    let (store, id) = (server.store(), HandleId::new("h"));
+    let store = server.store();
+    let id = HandleId::new("h");
     let (rows, value): (&KubeStore, _) = (
         &store,
         Handle {
@@ -366,7 +369,8 @@ async fn writes_have_preconditions_and_are_sent_once() {
 #[tokio::test(start_paused = true)]
 async fn conflict_is_distinguished_from_a_deleted_or_replaced_row() {
     let mut server = Server::new();
-    let (store, id) = (server.store(), HandleId::new("h"));
+    let store = server.store();
+    let id = HandleId::new("h");
     let read = Table::<HandleKind>::get(&store, &id);
     let (row, _) = server
         .answering(vec![good(&handle("h", false))], read)
@@ -404,7 +408,8 @@ fn labelled(name: &str) -> Value {
 #[tokio::test(start_paused = true)]
 async fn nodes_are_read_with_their_labels_and_never_written() {
     let mut server = Server::new();
-    let (store, name) = (server.store(), "n".to_owned());
+    let store = server.store();
+    let name = "n".to_owned();
     for (answer, rack) in [
         (good(&labelled("n")), Ok(Some("n"))),
         (absent(), Ok(None)),

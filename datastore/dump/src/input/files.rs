@@ -42,9 +42,10 @@ pub(crate) struct InputFile {
 
 /// Returns the name of a path for messages.
 pub(crate) fn name_of(path: &Path) -> String {
-    match path == Path::new("-") {
-        true => "standard input".into(),
-        false => path.display().to_string(),
+    if path == Path::new("-") {
+        "standard input".into()
+    } else {
+        path.display().to_string()
     }
 }
 
@@ -117,9 +118,10 @@ impl InputFile {
             copied(&mut io::stdin().lock())?
         } else {
             let mut file = File::open(path)?;
-            match file.metadata()?.is_file() {
-                true => (Origin::Named, file),
-                false => copied(&mut file)?,
+            if file.metadata()?.is_file() {
+                (Origin::Named, file)
+            } else {
+                copied(&mut file)?
             }
         };
         Ok(Self {

@@ -91,9 +91,10 @@ fn too_large() -> io::Error {
 fn damaged(packing: &str, error: impl Into<io::Error>) -> io::Error {
     const DAMAGED: &str = "is damaged or truncated";
     let error = error.into();
-    match error.kind() == ErrorKind::FileTooLarge || error.to_string().contains(DAMAGED) {
-        true => error,
-        false => invalid(format!("the {packing} {DAMAGED}: {error}")),
+    if error.kind() == ErrorKind::FileTooLarge || error.to_string().contains(DAMAGED) {
+        error
+    } else {
+        invalid(format!("the {packing} {DAMAGED}: {error}"))
     }
 }
 
@@ -276,9 +277,10 @@ impl Unpacker<'_> {
         if bytes.peek(1)?.is_empty() {
             return Err(invalid("its end is missing"));
         }
-        match skip_zeros(&mut bytes)? {
-            true => Err(invalid("more data follows its end")),
-            false => Ok(Continue(())),
+        if skip_zeros(&mut bytes)? {
+            Err(invalid("more data follows its end"))
+        } else {
+            Ok(Continue(()))
         }
     }
 

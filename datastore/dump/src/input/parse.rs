@@ -91,7 +91,8 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>, Flaw> {
         return Ok(vec![value]);
     }
     scan(text)?;
-    let (budget, mut documents) = (Budget::of(text), Vec::new());
+    let budget = Budget::of(text);
+    let mut documents = Vec::new();
     for document in yaml_serde::Deserializer::from_str(text) {
         let value = budget.decode(document).map_err(|e| yaml_flaw(&e))?;
         documents.extend((!value.is_null()).then_some(value));

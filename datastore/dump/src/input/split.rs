@@ -74,9 +74,10 @@ impl Held {
     }
 
     fn check_length(&self) -> Result<(), Flaw> {
-        match self.bytes.len() > OBJECT {
-            true => Err(Flaw::syntax(self.start.line, too_long())),
-            false => Ok(()),
+        if self.bytes.len() > OBJECT {
+            Err(Flaw::syntax(self.start.line, too_long()))
+        } else {
+            Ok(())
         }
     }
 }
@@ -179,7 +180,8 @@ impl<E> Cutter<'_, '_, E> {
 
     /// Skips the log of a container, which may contain anything and lack its last line break.
     fn skip_log(&mut self, end: &[u8]) -> Result<(), Stop<E>> {
-        let (line, finder) = (self.next.line, memmem::Finder::new(end));
+        let line = self.next.line;
+        let finder = memmem::Finder::new(end);
         loop {
             let next = self.peek(2 * end.len())?;
             if let Some(found) = finder.find(next) {
@@ -245,7 +247,8 @@ impl<E> Cutter<'_, '_, E> {
     fn take_line(&mut self, held: &mut Held) -> Result<(), Flaw> {
         loop {
             let next = self.peek(1)?;
-            let (end, length) = (memchr(b'\n', next), next.len());
+            let end = memchr(b'\n', next);
+            let length = next.len();
             let length = end.map_or(length, |end| end + 1);
             held.bytes.extend_from_slice(&next[..length]);
             self.text.consume(length);

@@ -16,7 +16,8 @@ fn invalid(why: impl Into<String>) -> io::Error {
 
 /// Reads the only text of a file, of at most `most` bytes.
 fn only_text(path: &Path, most: u64) -> io::Result<String> {
-    let (mut first, mut texts) = (None, 0);
+    let mut first = None;
+    let mut texts = 0;
     InputFile::open(path, most + 1)?.members(&mut |member| {
         // An archive reports its own damage after its members.
         if member.text.is_err() && member.origin.is_chosen() {
@@ -94,7 +95,8 @@ pub struct JsonText {
 /// The file cannot be read, is too long, is not text, or is an archive with several files.
 pub fn read_json(path: &Path) -> io::Result<JsonText> {
     let mut text = only_text(path, REPORT)?;
-    let (mut noise, mut start) = (Vec::new(), 0);
+    let mut noise = Vec::new();
+    let mut start = 0;
     for (before, line) in text.split_inclusive('\n').enumerate() {
         // No line of valid JSON starts as noise does.
         if Noise::of(line.as_bytes()).is_some_and(|noise| noise != Noise::Error) {

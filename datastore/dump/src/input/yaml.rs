@@ -75,7 +75,8 @@ impl Scanner<'_> {
 
     /// Reads one token, or the space between two.
     fn step(&mut self) -> Option<Name> {
-        let (byte, column) = (self.text[self.at], self.at - self.line);
+        let byte = self.text[self.at];
+        let column = self.at - self.line;
         if column == 0 && self.is_marker(self.at) {
             (self.at, self.inner, self.depth) = (self.at + 3, 0, 0);
             return None;

@@ -133,9 +133,10 @@ impl Loader<'_> {
         let kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
         let names: Vec<&str> = kinds.into_iter().filter(|k| self.misses(k)).collect();
         if !names.is_empty() {
-            let source = match self.is_live() {
-                true => "the cluster serves",
-                false => "the dump has",
+            let source = if self.is_live() {
+                "the cluster serves"
+            } else {
+                "the dump has"
             };
             self.notes.push(format!(
                 "{source} no {}: checks that need them are skipped",
@@ -159,7 +160,8 @@ impl Loader<'_> {
         // A namespace that only allocations name may have been deleted, but not that of a pod.
         let unlisted =
             |names: &BTreeSet<String>| names.iter().any(|n| !self.labels.contains_key(n));
-        let (named, present) = (&self.owners.named, &self.owners.present);
+        let named = &self.owners.named;
+        let present = &self.owners.present;
         if !self.is_complete("Namespace")
             && unlisted(&present.pods)
             && (unlisted(&named.pods) || unlisted(&named.vms))

@@ -47,7 +47,8 @@ struct Contents {
 impl Coverage {
     /// Counts an object of the current input.
     pub fn object(&mut self, kind: &str) {
-        let (kind, input) = (tracked(kind), &mut self.current);
+        let kind = tracked(kind);
+        let input = &mut self.current;
         let before = std::mem::replace(&mut input.last, kind);
         let Some(kind) = kind else { return };
         let count = input.counts.entry(kind).or_default();
@@ -116,7 +117,8 @@ impl Coverage {
 
     /// Compares a mark with the number of objects in its input.
     fn mark(&mut self, name: &str, mark: Mark, counts: &BTreeMap<&'static str, u64>) {
-        let (mut fewer, mut partial) = (BTreeSet::new(), BTreeSet::new());
+        let mut fewer = BTreeSet::new();
+        let mut partial = BTreeSet::new();
         for (kind, stated) in mark.0 {
             match stated {
                 None => partial.insert(kind),

@@ -234,7 +234,8 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
 
 /// Extracts the facts of an object, with their hash. There are none of a namespace.
 fn facts(core: &CoreObject, kind: &str, namespace: &str, name: &str) -> Option<(u64, Update)> {
-    let (namespace, name) = (namespace.to_owned(), name.to_owned());
+    let namespace = namespace.to_owned();
+    let name = name.to_owned();
     Some(match kind {
         "Pod" => {
             let facts = core.pod();

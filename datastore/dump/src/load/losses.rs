@@ -90,9 +90,10 @@ impl TextState {
     /// Returns the kinds of which the text may have had further objects.
     fn suspects(&self) -> Kinds {
         let named = kinds_of_path(&self.name);
-        let is_as_named = match self.kinds.is_empty() {
-            true => !named.is_empty(),
-            false => self.kinds.iter().all(|kind| path_names(&self.name, kind)),
+        let is_as_named = if self.kinds.is_empty() {
+            !named.is_empty()
+        } else {
+            self.kinds.iter().all(|kind| path_names(&self.name, kind))
         };
         if self.origin == Origin::Container || !is_as_named {
             return KINDS.into();
@@ -245,12 +246,13 @@ impl Losses {
             ));
         }
         for shortfall in self.shortfalls {
-            match shortfall.kinds.is_empty() {
-                true => loader.notes.push(format!(
+            if shortfall.kinds.is_empty() {
+                loader.notes.push(format!(
                     "{}: objects of this file are missing",
                     shortfall.why
-                )),
-                false => loader.coverage.lacks(shortfall),
+                ))
+            } else {
+                loader.coverage.lacks(shortfall)
             }
         }
         if self.further > 0 {

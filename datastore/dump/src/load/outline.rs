@@ -76,7 +76,8 @@ impl Outline {
             .filter(|(form, _)| !is_whole(&text, *form))
             .and_then(|(form, list)| {
                 let last = Value::Object(objects(&text, form, &|| head(list)).ok()?.pop()?);
-                let (is_pod, metadata) = (last["kind"] == "Pod", &last["metadata"]);
+                let is_pod = last["kind"] == "Pod";
+                let metadata = &last["metadata"];
                 // Every pod has a spec, and every stored one a phase.
                 let in_pod = last["spec"].is_null()
                     || (!metadata["resourceVersion"].is_null()

@@ -97,7 +97,8 @@ impl Reading<'_, '_> {
             self.losses.skip(member.name);
             return Ok(());
         }
-        let (key, mut outline) = ((input, member.index), Outline::default());
+        let key = (input, member.index);
+        let mut outline = Outline::default();
         self.texts.push_back(Text {
             key,
             state: TextState::new(member.name, member.origin, look),

@@ -100,9 +100,10 @@ fn target(request: &ReceivedRequest) -> (String, Option<String>) {
     let mut parts = what.split('?').next().expect("a path").rsplit('/');
     let last = parts.next().expect("a path");
     let before = parts.next().expect("a path");
-    match what.contains('?') {
-        true => (last.into(), None),
-        false => (before.into(), Some(last.into())),
+    if what.contains('?') {
+        (last.into(), None)
+    } else {
+        (before.into(), Some(last.into()))
     }
 }
 

@@ -204,7 +204,8 @@ impl Plan<'_> {
 
     /// Reads a node with its pods, affinities and blocks.
     fn host(&mut self, name: &str) {
-        let (cache, labelled) = (self.cache, Query::Affinities(name.into()));
+        let cache = self.cache;
+        let labelled = Query::Affinities(name.into());
         self.want(Query::node(name));
         self.want(Query::PodsOn(name.into()));
         if !self.has(&labelled) {
@@ -235,9 +236,10 @@ impl Plan<'_> {
             .allocations_of(node)
             .map(|(_, block, slot)| (block, slot));
         for (block, slot) in inside.chain(named) {
-            match place(block, slot) == Some(node) {
-                true => self.owner_but_pod(slot),
-                false => self.owner(slot),
+            if place(block, slot) == Some(node) {
+                self.owner_but_pod(slot)
+            } else {
+                self.owner(slot)
             }
         }
     }

@@ -30,7 +30,8 @@ impl Kind {
         match self {
             Self::Watched(watched) => place(watched, group),
             Self::Handle => {
-                let (version, plural) = (group.api_version(), HandleKind::plural(group));
+                let version = group.api_version();
+                let plural = HandleKind::plural(group);
                 (HandleKind::kind(group), format!("/apis/{version}/{plural}"))
             }
             Self::Service => (services::KIND, services::PATH.into()),

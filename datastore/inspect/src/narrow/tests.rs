@@ -53,7 +53,8 @@ impl Cluster {
         let vm = json!({"handle_id": "k8s-pod-network.vmi.ns.vm", "secondary": {"node": "a",
             "namespace": "ns", "pod": "launcher", "vmi-name": "vm", "vm-name": "vm"}});
         let service = json!({"secondary": {"namespace": "ns", "service": "lb"}});
-        let (web, guest) = (of_pod("web", "a"), of_pod("guest", "b"));
+        let web = of_pod("web", "a");
+        let guest = of_pod("guest", "b");
         cluster.block("10.0.0.0/29", "a", &[web.clone(), tunnel, vm, guest]);
         cluster.block("fd00::/125", "a", &[web]);
         cluster.block("10.0.0.16/28", "b", &[of_pod("odd", "b"), service]);
@@ -73,11 +74,9 @@ impl Cluster {
         cluster.add("nodes", "a", json!({}));
         cluster.add("nodes", "b", json!({}));
         for n in 0..further {
-            let (node, pod, ip) = (
-                format!("n{n}"),
-                format!("p{n}"),
-                format!("10.0.{}.0", n + 1),
-            );
+            let node = format!("n{n}");
+            let pod = format!("p{n}");
+            let ip = format!("10.0.{}.0", n + 1);
             cluster.add("nodes", &node, json!({}));
             cluster.block(&format!("{ip}/29"), &node, &[of_pod(&pod, &node)]);
             cluster.pod(&pod, &node, &[&ip]);
@@ -104,10 +103,8 @@ impl Cluster {
 
     fn block(&mut self, cidr: &str, node: &str, entries: &[Value]) {
         let net: IpNet = cidr.parse().expect("a CIDR");
-        let (size, used) = (
-            1 << (net.max_prefix_len() - net.prefix_len()),
-            entries.len(),
-        );
+        let size = 1 << (net.max_prefix_len() - net.prefix_len());
+        let used = entries.len();
         let spec = json!({"cidr": cidr, "affinity": format!("host:{node}"), "attributes": entries,
             "allocations": Value::from_iter((0..size).map(|n| (n < used).then_some(n))),
             "unallocated": Value::from_iter(used..size)});
@@ -165,7 +162,8 @@ impl Cluster {
 
     /// Returns the requests of each round, the API group, and the cache.
     async fn read(&self, subject: &Subject) -> (Vec<Vec<String>>, ApiGroup, Inventory) {
-        let (mut server, mut rounds) = (Server::new(), Vec::new());
+        let mut server = Server::new();
+        let mut rounds = Vec::new();
         let connection = server.connection.clone();
         let serve = async {
             loop {
@@ -257,12 +255,14 @@ fn is_used(cache: &Inventory, address: &str) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn requests_for_an_address_do_not_depend_on_the_size_of_the_cluster() {
-    let (v4, v6) = ("ipamblocks/10-0-0-0-29", "ipamblocks/fd00---125");
+    let v4 = "ipamblocks/10-0-0-0-29";
+    let v6 = "ipamblocks/fd00---125";
     let vm = "virtualmachineinstances/vm virtualmachines/vm";
     let of_web = "ipamhandles/web nodes/a pods/web pods?spec.nodeName=a";
     let of_vm = format!("ipamhandles/k8s-pod-network.vmi.ns.vm nodes/a pods?spec.nodeName=a {vm}");
     let of_guest = "ipamhandles/guest nodes/b pods/guest pods?spec.nodeName=b";
-    let (outside, of_old) = ("ipamblocks/10-9-0-0-26", of_guest.replace("guest", "old"));
+    let outside = "ipamblocks/10-9-0-0-26";
+    let of_old = of_guest.replace("guest", "old");
     let cases: [(&str, &[&str], &[&str]); 6] = [
         ("10.0.0.0", &[v4, "nodes/a pods/web"], &[v4, of_web, v6]),
         ("fd00::", &[v6, "nodes/a pods/web"], &[v6, of_web, v4]),
@@ -297,7 +297,8 @@ async fn requests_for_an_address_do_not_depend_on_the_size_of_the_cluster() {
 #[tokio::test(start_paused = true)]
 async fn requests_for_other_subjects_do_not_depend_on_the_size_of_the_cluster() {
     let blocks = "ipamblocks/10-0-0-0-29 ipamblocks/fd00---125";
-    let (labels, pods) = ("blockaffinities?labelSelector", "pods?spec.nodeName=a");
+    let labels = "blockaffinities?labelSelector";
+    let pods = "pods?spec.nodeName=a";
     let of_pod = format!("{labels} {blocks} nodes/a {pods}");
     let users = "nodes/b pods/guest virtualmachineinstances/vm virtualmachines/vm";
     for cluster in [Cluster::new(0), Cluster::new(200)] {
@@ -334,7 +335,8 @@ async fn requests_for_other_subjects_do_not_depend_on_the_size_of_the_cluster() 
 
 #[tokio::test(start_paused = true)]
 async fn discovery_costs_no_round_trip() {
-    let (ready, locked) = (Has::Objects(true), Has::Objects(false));
+    let ready = Has::Objects(true);
+    let locked = Has::Objects(false);
     for (groups, want) in [
         ([ready, Has::Nothing], V1),
         ([locked, Has::Nothing], V1),
@@ -424,7 +426,8 @@ async fn a_starting_pod_uses_only_the_address_of_its_current_sandbox() {
         (Some(earlier.as_str()), "a", false),
         (None, "departed", false),
     ] {
-        let (mut cluster, mut entry) = (Cluster::new(0), of_pod("new", node));
+        let mut cluster = Cluster::new(0);
+        let mut entry = of_pod("new", node);
         entry["handle_id"] = format!("k8s-pod-network.{CONTAINER}").into();
         cluster.block("10.0.0.8/29", "a", &[entry]);
         let pod = cluster.pod("new", "a", &[]);

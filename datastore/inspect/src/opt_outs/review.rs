@@ -80,9 +80,10 @@ impl OptOutReview {
             }
             Update::StrayKeys(kind, name, keys) => {
                 let objects = self.stray.entry(*kind).or_default();
-                match keys.is_empty() {
-                    true => objects.remove(name),
-                    false => objects.insert(name.clone(), keys.clone()),
+                if keys.is_empty() {
+                    objects.remove(name)
+                } else {
+                    objects.insert(name.clone(), keys.clone())
                 };
             }
             _ => {}

@@ -60,9 +60,10 @@ impl OptOutSettings {
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut file = config_file::parse(text)?;
         let wrong = config_file::take_header(&mut file);
-        match wrong.is_empty() {
-            true => Ok(Self::of(&file)),
-            false => Err(wrong.join("; ")),
+        if wrong.is_empty() {
+            Ok(Self::of(&file))
+        } else {
+            Err(wrong.join("; "))
         }
     }
 

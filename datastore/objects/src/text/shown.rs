@@ -11,9 +11,10 @@ pub fn is_unprintable(c: char) -> bool {
 
 /// Replaces each unprintable character, including a newline, by U+FFFD.
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    match text.contains(is_unprintable) {
-        true => text.replace(is_unprintable, "\u{fffd}").into(),
-        false => text.into(),
+    if text.contains(is_unprintable) {
+        text.replace(is_unprintable, "\u{fffd}").into()
+    } else {
+        text.into()
     }
 }
 
@@ -38,9 +39,10 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
     }
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
-        match needs_escape(c) {
-            true => escaped += &format!("\\u{:04x}", u32::from(c)),
-            false => escaped.push(c),
+        if needs_escape(c) {
+            escaped += &format!("\\u{:04x}", u32::from(c))
+        } else {
+            escaped.push(c)
         }
     }
     escaped.into()

@@ -275,10 +275,8 @@ fn the_deleted_flag_and_the_states() {
 fn host_and_virtual_affinities_share_an_object_name_but_not_a_key() {
     let mut value = affinity(ApiGroup::V3);
     value["spec"]["type"] = "virtual".into();
-    let (host, virt) = (
-        read::<AffinityKind>(&affinity(ApiGroup::V3), ApiGroup::V3).row,
-        read::<AffinityKind>(&value, ApiGroup::V3).row,
-    );
+    let host = read::<AffinityKind>(&affinity(ApiGroup::V3), ApiGroup::V3).row;
+    let virt = read::<AffinityKind>(&value, ApiGroup::V3).row;
     assert_eq!(
         AffinityKind::object_name(&host.key),
         AffinityKind::object_name(&virt.key)
@@ -293,10 +291,8 @@ fn handles_that_differ_by_case_are_different_keys_of_one_object() {
         json!({"metadata": {"name": "h1"}, "spec": {"handleID": id,
         "block": {"10.0.0.0/26": 1}, "deleted": false, "futureField": 1}})
     };
-    let (lower, upper) = (
-        read::<HandleKind>(&handle("h1"), ApiGroup::V3).row,
-        read::<HandleKind>(&handle("H1"), ApiGroup::V3).row,
-    );
+    let lower = read::<HandleKind>(&handle("h1"), ApiGroup::V3).row;
+    let upper = read::<HandleKind>(&handle("H1"), ApiGroup::V3).row;
     assert_ne!(lower.key, upper.key);
     assert_eq!(
         HandleKind::object_name(&lower.key),

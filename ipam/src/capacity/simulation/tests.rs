@@ -48,14 +48,12 @@ proptest! {
         (limit, reserved) in (0..4u32, prop::option::of(0..16u32)),
     ) {
         let family = if v6 { Family::V6 } else { Family::V4 };
-        let net = |n: u32, bits: u8| match v6 {
-            true => format!("fd00::{n:x}/{}", 128 - bits),
-            false => format!("10.0.0.{n}/{}", 32 - bits),
-        };
+        let net = |n: u32, bits: u8| if v6 { format!("fd00::{n:x}/{}", 128 - bits) } else { format!("10.0.0.{n}/{}", 32 - bits) };
         let mut capacity = empty();
         capacity.put_pool("a", pool(&net(0, 5), family.bits() - 3, "all()"));
         capacity.put_pool("b", pool(&net(32, 5), family.bits() - 2, "all()"));
-        let (mut past, mut freed) = (capacity.simulation(NOW), Vec::new());
+        let mut past = capacity.simulation(NOW);
+        let mut freed = Vec::new();
         for (n, count, ends) in before {
             freed.extend(assign(&mut past, n, family, count).ips.into_iter().filter(|_| ends));
         }

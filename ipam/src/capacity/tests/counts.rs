@@ -32,7 +32,8 @@ fn zone(name: &str) -> Labels {
 }
 
 fn confirmed(owner: Owner, cidr: BlockCidr) -> Row<AffinityKind> {
-    let (state, indexed) = (AffinityState::Confirmed, true);
+    let state = AffinityState::Confirmed;
+    let indexed = true;
     row((owner, cidr), Affinity { state, indexed })
 }
 
@@ -74,7 +75,8 @@ impl World {
 
     /// Returns a CIDR with one of these numbers of host bits.
     fn net(&mut self, bits: std::ops::Range<u8>) -> IpNet {
-        let (at, prefix) = (self.rng.u8(..128), self.family.bits() - self.rng.u8(bits));
+        let at = self.rng.u8(..128);
+        let prefix = self.family.bits() - self.rng.u8(bits);
         let text = match self.family {
             Family::V4 => format!("10.0.0.{at}/{prefix}"),
             Family::V6 => format!("fd00::{at:x}/{prefix}"),
@@ -83,7 +85,8 @@ impl World {
     }
 
     fn add_pool(&mut self, n: u8) {
-        let (cidr, rng) = (self.net(4..7), &mut self.rng);
+        let cidr = self.net(4..7);
+        let rng = &mut self.rng;
         let size = self.family.bits() - [0, 1, 2, 3, 3, 3][rng.usize(..6)];
         let mut selector = || ["", "", "", "", "zone == 'a'", "zone == 'b'"][rng.usize(..6)].into();
         let mut value = Pool {
@@ -127,7 +130,8 @@ impl World {
         let mut block = block.expect("fits");
         block.affinity = owner.as_ref().map(ToString::to_string);
         block.claim_time = Some(LATER - TimeDelta::seconds(rng.i64(..).rem_euclid(300)));
-        let (used, cooling) = ([0, 0, 2, 4, 4][rng.usize(..5)], rng.u8(..3));
+        let used = [0, 0, 2, 4, 4][rng.usize(..5)];
+        let cooling = rng.u8(..3);
         for ordinal in block.unallocated.clone() {
             let released_at = match rng.u8(..4) {
                 n if n < used => None,
@@ -166,17 +170,20 @@ impl World {
 
     /// Returns the survey that a watcher would make.
     fn watched(&self) -> Survey {
-        let (mut cache, mut cluster) = (RoomCache::default(), Inventory::new());
+        let mut cache = RoomCache::default();
+        let mut cluster = Inventory::new();
         for block in &self.rows.blocks {
             cache.apply_block(&RowEvent::Put(block.clone()));
         }
         cache.apply_reservation(&RowEvent::Put(self.rows.reservations[0].clone()));
         for (owner, cidr) in self.rows.affinities.iter().map(|a| &a.key) {
-            let (state, revision) = (RowState::Confirmed, "1".into());
+            let state = RowState::Confirmed;
+            let revision = "1".into();
             let (Owner::Host(node) | Owner::Virtual(node)) = owner;
             cluster.put_row(node, cidr.net(), AffinityRow { state, revision });
         }
-        let (pools, config) = (self.rows.pools.clone(), self.config.clone());
+        let pools = self.rows.pools.clone();
+        let config = self.config.clone();
         cache.survey(&cluster, pools, config, self.takes_over, LATER)
     }
 }
@@ -207,7 +214,8 @@ fn the_room_of_a_node_is_what_it_gets_before_the_first_failure() {
     let mut limits = BTreeSet::new();
     for seed in 0..seeds() {
         let mut world = World::new(seed);
-        let (capacity, mut watched) = (world.capacity(), world.watched());
+        let capacity = world.capacity();
+        let mut watched = world.watched();
         let mut survey = capacity.survey(LATER);
         // The second node gets the results that the first has left behind.
         for name in ["b", "a"] {
@@ -274,7 +282,8 @@ fn limit(
     let places: Vec<Place> = (0..4)
         .map(|n| (n.min(1), used[n], used[n].is_some()))
         .collect();
-    let (mut rows, mut config) = (rows(false, &places, None), Config::default());
+    let mut rows = rows(false, &places, None);
+    let mut config = Config::default();
     change(&mut rows, &mut config);
     let mut survey = Capacity::new(rows, Vec::new())
         .with_config(config)
@@ -285,7 +294,8 @@ fn limit(
 
 #[test]
 fn the_limit_names_what_would_give_more_room() {
-    let (full, half) = (Some(8), Some(4));
+    let full = Some(8);
+    let half = Some(4);
     assert_eq!(
         limit([half, full, full, None], |_, _| {}),
         (Limit::PoolFull, 12)

@@ -39,7 +39,9 @@ impl Anchors {
         if !(text.contains('&') || !self.values.is_empty() && text.contains('*')) {
             return Ok(None);
         }
-        let (mut own, mut resolved, mut copied) = (BTreeSet::new(), String::new(), 0);
+        let mut own = BTreeSet::new();
+        let mut resolved = String::new();
+        let mut copied = 0;
         // The parser reports what exceeds a limit.
         for name in scan(text).unwrap_or_default() {
             let key = &text[name.bytes.clone()];
@@ -65,10 +67,8 @@ impl Anchors {
     /// Gets the values of anchors from the parser, by a list of their aliases after the text.
     fn record(&mut self, text: &str, form: TextFormat, names: &BTreeSet<&str>) -> Result<(), Flaw> {
         let aliases: Vec<String> = names.iter().map(|name| format!("*{name} ")).collect();
-        let (aliases, end) = (
-            aliases.join(","),
-            if text.ends_with('\n') { "" } else { "\n" },
-        );
+        let aliases = aliases.join(",");
+        let end = if text.ends_with('\n') { "" } else { "\n" };
         let indent = &text[..text.len() - text.trim_start_matches(' ').len()];
         let (extended, place) = match form {
             TextFormat::Entry(_) => (format!("{text}{end}{indent}- [{aliases}]"), "/1"),
@@ -95,9 +95,10 @@ impl Anchors {
             };
             self.kept -= old.map_or(0, |old| name.len() + old.len());
         }
-        match self.kept > OBJECT {
-            true => Err(Flaw::syntax(1, too_aliased())),
-            false => Ok(()),
+        if self.kept > OBJECT {
+            Err(Flaw::syntax(1, too_aliased()))
+        } else {
+            Ok(())
         }
     }
 }

@@ -302,7 +302,8 @@ impl<E> Cutter<'_, '_, E> {
 
     /// Passes on the frame before the items of a list.
     fn begin_items(&mut self, document: &mut Document) -> Result<Within, Stop<E>> {
-        let (held, read) = (&document.held, self.text.position());
+        let held = &document.held;
+        let read = self.text.position();
         let anchors = self
             .anchors
             .resolve(held.text()?, TextFormat::Document, read);

@@ -88,9 +88,10 @@ impl Brackets {
         let Some(found) = memchr2(end, if end == b'"' { b'\\' } else { end }, text) else {
             return text.len();
         };
-        match text[found] == end {
-            true => self.until = None,
-            false => self.is_escaped = true,
+        if text[found] == end {
+            self.until = None
+        } else {
+            self.is_escaped = true
         }
         found + 1
     }
@@ -150,7 +151,9 @@ impl<E> Cutter<'_, '_, E> {
     }
 
     fn rest_of_items(&mut self, within: Within) -> Result<u64, Stop<E>> {
-        let (mut count, mut is_due, mut held) = (0, true, self.hold());
+        let mut count = 0;
+        let mut is_due = true;
+        let mut held = self.hold();
         loop {
             let why = match self.next_token()? {
                 None => return Err(self.truncated().into()),
@@ -207,7 +210,8 @@ impl<E> Cutter<'_, '_, E> {
     fn flow_value(&mut self, within: Within, held: &mut Held) -> Result<(), Stop<E>> {
         held.bytes.clear();
         (held.start, held.at) = (self.next, self.text.position());
-        let (mut brackets, mut items) = (Brackets::default(), None);
+        let mut brackets = Brackets::default();
+        let mut items = None;
         loop {
             let (length, event) = brackets.read(self.peek(1)?);
             self.take(length, held);
@@ -228,7 +232,9 @@ impl<E> Cutter<'_, '_, E> {
                 && opens_items(&held.bytes)
                 && !(is_item && (self.is_nested || closes(self.look_far()?)))
             {
-                let (index, at, line) = (self.begin_list(), held.bytes.len(), self.next.line);
+                let index = self.begin_list();
+                let at = held.bytes.len();
+                let line = self.next.line;
                 let was_nested = std::mem::replace(&mut self.is_nested, is_item);
                 let count = self.rest_of_items(Within::List(index))?;
                 self.is_nested = was_nested;
