@@ -356,5 +356,4 @@ impl Verdict {
 }
 
 #[cfg(test)]
-#[path = "explain/tests.rs"]
 mod tests;

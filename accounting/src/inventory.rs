@@ -526,5 +526,4 @@ impl Inventory {
 }
 
 #[cfg(test)]
-#[path = "inventory/tests.rs"]
 mod tests;

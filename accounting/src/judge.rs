@@ -480,5 +480,4 @@ pub fn node_of_pod(allocation: &Allocation, evidence: &impl Evidence) -> Option<
 }
 
 #[cfg(test)]
-#[path = "judge/tests.rs"]
 mod tests;

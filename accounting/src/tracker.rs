@@ -472,5 +472,4 @@ fn to_nets(family: IpNet, first: u128, last: u128) -> Vec<IpNet> {
 }
 
 #[cfg(test)]
-#[path = "tracker/tests.rs"]
 mod tests;

@@ -486,5 +486,4 @@ fn owned_by(handle: Option<&str>, attrs: &Attrs) -> Attribute {
 }
 
 #[cfg(test)]
-#[path = "block/tests.rs"]
 mod tests;

@@ -442,5 +442,4 @@ pub fn pool_for_assign(
 }
 
 #[cfg(test)]
-#[path = "pools/tests.rs"]
 mod tests;
