@@ -5,8 +5,9 @@ use std::fs::{read, read_dir, read_to_string};
 use std::path::PathBuf;
 
 use ipam::ErrorClass;
-use ipam::audit::FindingKind;
+use ipam::audit::AnyFindingKind;
 use ipam_accounting::Verdict;
+use ipam_client::direct_reads::CONTRADICTED;
 use ipam_client::traffic::Relist;
 use ipam_tests::repo;
 use sha2::{Digest as _, Sha256};
@@ -44,8 +45,9 @@ fn recorded_releases_are_unchanged() {
 #[test]
 fn released_names_of_rules_findings_and_faults_still_exist() {
     let mut names: BTreeSet<&str> = Verdict::all().map(Verdict::rule).collect();
-    names.extend(FindingKind::ALL.iter().map(|kind| kind.name()));
+    names.extend(AnyFindingKind::all().map(AnyFindingKind::name));
     names.extend(Relist::ALL.map(Relist::as_str));
+    names.insert(CONTRADICTED);
     names.extend(ErrorClass::ALL.map(ErrorClass::as_str));
     let files = recorded()
         .into_iter()
