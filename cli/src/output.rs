@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
-use std::path::Path;
 
 use clap::{Args, ValueEnum};
 use console::{Alignment, Color, Term, measure_text_width, pad_str, style, truncate_str};
@@ -470,13 +469,6 @@ fn printable(text: &str) -> String {
     }
     out.push_str(rest);
     out
-}
-
-/// Removes a file that could not be written completely, unless the path is a device or pipe.
-pub fn remove_part(path: &Path) {
-    if path.symlink_metadata().is_ok_and(|file| file.is_file()) {
-        drop(std::fs::remove_file(path));
-    }
 }
 
 /// Writes one line to standard error. The text may come from a cluster.

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::output::{CommandResult, Item, OutputArgs, note};
+use crate::output::{CommandResult, Item, OutputArgs};
 pub use crate::snapshot::origin;
 use crate::snapshot::{ClusterClient, LEFT_BEHIND, Loaded, is_our_lock};
 
@@ -75,24 +75,6 @@ impl Item for DatastoreLock {
 pub fn information(cluster: &ClusterClient) -> Result<Row<ClusterKind>, Error> {
     let row = cluster.wait(Table::<ClusterKind>::get(&cluster.store, &()))?;
     row.ok_or(Error::NoClusterInformation)
-}
-
-/// Requires that the datastore is locked, so that no allocation or release is in progress. `force`
-/// turns the error into a warning.
-///
-/// # Errors
-/// There is no cluster information, or the datastore is not locked.
-pub fn require_lock(loaded: &Loaded, force: bool) -> Result<(), Error> {
-    let information = loaded.information().ok_or(Error::NoClusterInformation)?;
-    if information.value.ready == Some(false) {
-        return Ok(());
-    }
-    let why = "the datastore is not locked: run `ipamctl lock` first";
-    if force {
-        note(format_args!("warning: {why}"));
-        return Ok(());
-    }
-    Err(Error::Refused(format!("{why} (--force accepts this)")))
 }
 
 fn is_left_behind(group: ApiGroup, migration: Option<Migration>) -> bool {
