@@ -1,0 +1,389 @@
+//! Finds the users of a pool, and chooses the remedy for each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
+use ipam_accounting::set::overlap;
+use ipam_accounting::{Evidence as _, judge};
+use ipam_objects::networks::Networks;
+use ipam_objects::requests::PodGroup;
+use ipam_objects::workloads::Workload;
+
+use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, is_not_ready, rolls};
+use crate::commands::drain::pool::{Drained, Edits};
+use crate::releasable::UnitStates;
+use crate::snapshot::Loaded;
+
+struct Search<'a> {
+    loaded: &'a Loaded,
+    pool: &'a Drained,
+    templates: &'a Templates,
+    /// Whether the objects name the controllers of pods. Every cluster has some, so a dump without
+    /// any has left them out.
+    has_controllers: bool,
+    found: BTreeMap<(Remedy, [String; 4]), Resident>,
+    /// Every address that is allocated or reported, and those of each pod.
+    used: BTreeSet<IpAddr>,
+    of_pods: BTreeMap<PodId, BTreeSet<IpAddr>>,
+    moves: Moves<'a>,
+    units: UnitStates,
+    stalled: BTreeSet<WorkloadName<'a>>,
+}
+
+impl<'a> Residents<'a> {
+    pub fn find(
+        loaded: &'a Loaded,
+        pool: &'a Drained,
+        templates: &'a Templates,
+        networks: &Networks,
+    ) -> Self {
+        let mut groups = loaded.dump.requests.groups();
+        let mut search = Search {
+            has_controllers: loaded.cluster.is_some() || groups.any(|(g, _)| g.workload.is_some()),
+            loaded,
+            pool,
+            templates,
+            found: BTreeMap::new(),
+            used: BTreeSet::new(),
+            of_pods: BTreeMap::new(),
+            moves: Moves::default(),
+            units: UnitStates::new(),
+            stalled: BTreeSet::new(),
+        };
+        for (_, block) in loaded
+            .cache
+            .blocks()
+            .filter(|(_, b)| overlap(b.cidr, pool.cidr))
+        {
+            let slots = block.slots.iter().filter(|s| pool.contains(block.ip(s)));
+            slots.for_each(|slot| search.allocation(block, slot));
+        }
+        search.reports();
+        search.requests();
+        search.requests_of_services();
+        search.requests_of_networks(networks);
+        for (group, names) in loaded.dump.requests.groups() {
+            search.group(group, names);
+        }
+        // Whatever the steps above have missed still counts.
+        let mut left = std::mem::take(&mut search.used);
+        let addresses = left.len();
+        for ip in search
+            .found
+            .values()
+            .flat_map(|resident| &resident.addresses)
+        {
+            left.remove(ip);
+        }
+        if !left.is_empty() {
+            search.entry(Remedy::Unknown, ["", "", ""]).addresses = left;
+        }
+        Self {
+            all: search.found.into_values().collect(),
+            addresses,
+            moves: search.moves,
+            stalled: search.stalled,
+        }
+    }
+}
+
+impl<'a> Search<'a> {
+    /// Returns the entry for a remedy and an object, and creates it if necessary.
+    fn resident(
+        &mut self,
+        remedy: Remedy,
+        [namespace, kind, name]: [&str; 3],
+        workload: Option<&Workload>,
+    ) -> &mut Resident {
+        let group = workload.map_or("", |workload| &workload.group);
+        let key = (remedy, [namespace, kind, name, group].map(str::to_owned));
+        self.found.entry(key).or_insert_with(|| Resident {
+            kind: kind.into(),
+            namespace: namespace.into(),
+            name: name.into(),
+            remedy,
+            addresses: BTreeSet::new(),
+            members: BTreeSet::new(),
+            workload: workload.cloned(),
+            edits: Edits::new(),
+        })
+    }
+
+    /// Returns the entry with a namespace, kind and name.
+    fn entry(&mut self, remedy: Remedy, object: [&str; 3]) -> &mut Resident {
+        self.resident(remedy, object, None)
+    }
+
+    fn workload(&mut self, remedy: Remedy, namespace: &str, workload: &Workload) -> &mut Resident {
+        self.resident(
+            remedy,
+            [namespace, &workload.kind, &workload.name],
+            Some(workload),
+        )
+    }
+
+    fn of_node(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
+        let name = self.loaded.cache.node_text(node).to_owned();
+        let remedy = if is_not_ready(&self.loaded.cache, node) {
+            Remedy::NodeNotReady
+        } else {
+            remedy
+        };
+        let entry = self.entry(remedy, ["", "Node", ""]);
+        entry.addresses.insert(ip);
+        entry.members.insert(name);
+    }
+
+    fn of_service(&mut self, service: &str, ip: IpAddr) {
+        let (namespace, name) = service.split_once('/').unwrap_or_default();
+        let entry = self.entry(Remedy::LoadBalancer, [namespace, "Service", name]);
+        entry.addresses.insert(ip);
+    }
+
+    fn allocation(&mut self, block: &CachedBlock, slot: &Slot) {
+        let cache = &self.loaded.cache;
+        let ip = block.ip(slot);
+        let is_leaked = judge(&cache.allocation(block, slot), cache)
+            .leak()
+            .is_some();
+        match (slot.class(), block.owner) {
+            (OwnerClass::Windows, BlockOwner::Host(node)) if !cache.node(node).is_absent() => {
+                self.of_node(Remedy::WindowsBlock, node, ip);
+            }
+            // The reservation ends with its node.
+            (OwnerClass::Windows, _) => return,
+            _ if is_leaked && self.loaded.keeps(&mut self.units, ip) => {
+                self.entry(Remedy::Kept, ["", "", ""]).addresses.insert(ip);
+            }
+            _ if is_leaked => drop(
+                self.entry(Remedy::Leaked, ["", "", ""])
+                    .addresses
+                    .insert(ip),
+            ),
+            // An address that another pod reports is that pod's.
+            (OwnerClass::Pod(pod), _) if cache.reporters(ip).next().is_none() => {
+                self.of_pods.entry(pod).or_default().insert(ip);
+            }
+            (OwnerClass::Vm(Some(vm)), _) => {
+                let (namespace, name) = cache.vm_name(vm);
+                let object = [namespace, "VirtualMachine", name];
+                self.entry(Remedy::VirtualMachine, object)
+                    .addresses
+                    .insert(ip);
+            }
+            (OwnerClass::Tunnel, _) => {
+                if let Some((node, tunnel)) = slot.node().zip(slot.tunnel()) {
+                    self.of_node(Remedy::Tunnel, node, ip);
+                    self.moves.tunnels.insert((node, tunnel));
+                }
+            }
+            _ => {
+                if let Some(service) = cache.service_text(slot) {
+                    self.of_service(service, ip);
+                    self.moves.load_balancers += 1;
+                }
+            }
+        }
+        self.used.insert(ip);
+    }
+
+    /// Adds the addresses that pods, nodes and Services report, with or without an allocation.
+    fn reports(&mut self) {
+        let cache = &self.loaded.cache;
+        let pool = self.pool;
+        for (ip, _) in cache.reported().filter(|(ip, _)| pool.contains(*ip)) {
+            self.used.insert(ip);
+            for pod in cache.reporters(ip) {
+                self.of_pods.entry(pod).or_default().insert(ip);
+            }
+        }
+        for (ip, nodes) in cache
+            .reported_by_nodes()
+            .filter(|(ip, _)| pool.contains(*ip))
+        {
+            self.used.insert(ip);
+            for node in nodes {
+                self.of_node(Remedy::Tunnel, *node, ip);
+                let tunnels = cache.node_facts(*node).into_iter().flat_map(|f| &f.tunnels);
+                let tunnels = tunnels.filter(|tunnel| tunnel.ip == ip);
+                self.moves
+                    .tunnels
+                    .extend(tunnels.map(|t| (*node, t.tunnel.into())));
+            }
+        }
+        for (service, facts) in cache.services().iter() {
+            let addresses = facts.ingress.iter().chain(&facts.requested);
+            for ip in addresses.filter(|ip| pool.contains(**ip)) {
+                self.used.insert(*ip);
+                self.of_service(service, *ip);
+            }
+        }
+    }
+
+    /// Adds the load balancers whose annotations request the pool or one of its addresses.
+    fn requests_of_services(&mut self) {
+        let pool = self.pool;
+        for (service, facts) in self.loaded.cache.services().iter() {
+            let names_pool = facts.annotated_pools.iter().any(|p| pool.is_named_by(p));
+            let names_address = facts.annotated_addresses.iter().any(|a| pool.contains(*a));
+            if facts.is_load_balancer && (names_pool || names_address) {
+                let (namespace, name) = service.split_once('/').unwrap_or_default();
+                self.entry(Remedy::ServiceAnnotation, [namespace, "Service", name]);
+            }
+        }
+    }
+
+    /// Adds the CNI configurations that name the pool.
+    fn requests_of_networks(&mut self, networks: &Networks) {
+        for config in &networks.configs {
+            let mut named = config.pools.iter().flatten();
+            if named.any(|entry| self.pool.is_named_by(entry)) {
+                let object = [config.namespace.as_str(), config.kind, &config.name];
+                self.entry(Remedy::CniConfiguration, object);
+            }
+        }
+    }
+
+    /// Adds the namespaces and templates that request the pool for future pods.
+    fn requests(&mut self) {
+        let pool = self.pool;
+        let templates = self.templates;
+        for (name, annotations) in self.loaded.dump.requests.namespaces() {
+            let edits = pool.edits(annotations);
+            if !edits.is_empty() {
+                self.entry(Remedy::NamespaceAnnotation, ["", "Namespace", name])
+                    .edits = edits;
+            }
+        }
+        for template in &templates.known {
+            let edits = pool.edits(&template.annotations);
+            let remedy = match &template.workload {
+                _ if pool.has_fixed(&template.annotations) => Remedy::FixedAddress,
+                _ if edits.is_empty() => continue,
+                // The template of a Job cannot be changed.
+                workload if workload.is("batch", "Job") => Remedy::PodAnnotation,
+                _ => Remedy::TemplateAnnotation,
+            };
+            self.workload(remedy, &template.namespace, &template.workload)
+                .edits = edits;
+        }
+    }
+
+    /// Returns what the annotations of pods need, if they request the pool.
+    fn remedy_of_annotations(&mut self, group: &PodGroup) -> Option<Remedy> {
+        let edits = self.pool.edits(&group.annotations);
+        if self.pool.has_fixed(&group.annotations) {
+            return Some(Remedy::FixedAddress);
+        }
+        if edits.is_empty() {
+            return None;
+        }
+        let Some(workload) = &group.workload else {
+            return Some(Remedy::PodAnnotation);
+        };
+        let key = [
+            &group.namespace,
+            &workload.kind,
+            &workload.name,
+            &workload.group,
+        ];
+        let key = (Remedy::TemplateAnnotation, key.map(String::clone));
+        if self.found.contains_key(&key) {
+            return Some(Remedy::TemplateAnnotation);
+        }
+        if self.templates.are_all || !rolls(workload) {
+            return Some(Remedy::PodAnnotation);
+        }
+        // The template is unknown, and probably has what its pods have.
+        self.workload(Remedy::TemplateAnnotation, &group.namespace, workload)
+            .edits = edits;
+        Some(Remedy::TemplateAnnotation)
+    }
+
+    /// Returns what moves a pod whose annotations do not request the pool.
+    fn remedy_of_pod(&self, group: &PodGroup, pod: &PodFacts) -> Remedy {
+        let mut secondary = pod.ips.iter().skip(pod.primary.into());
+        match &group.workload {
+            _ if secondary.any(|ip| self.pool.contains(*ip)) => Remedy::SecondaryNetwork,
+            _ if pod.mirror => Remedy::StaticPod,
+            None if self.has_controllers => Remedy::NoController,
+            None => Remedy::UnknownController,
+            Some(workload) if workload.name.is_empty() => Remedy::UnknownController,
+            Some(workload) if workload.is("batch", "Job") => Remedy::Job,
+            Some(workload) if rolls(workload) => Remedy::Restart,
+            Some(_) => Remedy::DeletePods,
+        }
+    }
+
+    /// Adds the pods of a group that have an address of the pool, or request one.
+    fn group(&mut self, group: &'a PodGroup, names: impl Iterator<Item = &'a str>) {
+        let cache = &self.loaded.cache;
+        let namespace = group.namespace.as_str();
+        let vm = group
+            .workload
+            .as_ref()
+            .filter(|w| w.kind == "VirtualMachineInstance");
+        let requested = if group.is_deleted {
+            None
+        } else {
+            self.remedy_of_annotations(group)
+        };
+        let inherited = self.loaded.dump.requests.namespaces().get(namespace);
+        let hangs = (self.pool.next_request(&group.annotations, inherited)).is_none();
+        for name in names {
+            let Some(id) = cache.pod_id(namespace, name) else {
+                continue;
+            };
+            let Lookup::Seen(pod) = cache.pod(id) else {
+                continue;
+            };
+            let unready_node = pod.node.filter(|node| is_not_ready(cache, *node));
+            // A Deployment does not wait for its old pods to end.
+            if let Some(workload) = &group.workload
+                && unready_node.is_some()
+                && !workload.is("apps", "Deployment")
+            {
+                self.stalled.insert(WorkloadName {
+                    namespace,
+                    workload,
+                });
+            }
+            let addresses = self.of_pods.remove(&id).unwrap_or_default();
+            if addresses.is_empty() && requested.is_none() {
+                continue;
+            }
+            let remedy = match requested {
+                _ if group.is_deleted => Remedy::Terminating,
+                _ if vm.is_some() => Remedy::VirtualMachine,
+                None | Some(Remedy::TemplateAnnotation) if hangs => Remedy::InvalidAnnotation,
+                Some(remedy) => remedy,
+                None => self.remedy_of_pod(group, pod),
+            };
+            if !addresses.is_empty() && !group.is_deleted && remedy != Remedy::SecondaryNetwork {
+                self.moves.add_pod(group, pod);
+            }
+            if let Some(node) = unready_node
+                && !addresses.is_empty()
+                && !remedy.forbids_restart()
+            {
+                for ip in addresses {
+                    self.of_node(Remedy::NodeNotReady, node, ip);
+                }
+                continue;
+            }
+            let entry = match (vm, &group.workload) {
+                (Some(vm), _) if !vm.name.is_empty() => {
+                    self.entry(remedy, [namespace, "VirtualMachine", &vm.name])
+                }
+                (_, Some(workload)) if !workload.name.is_empty() && !pod.mirror => {
+                    self.workload(remedy, namespace, workload)
+                }
+                _ => self.entry(remedy, [namespace, "Pod", name]),
+            };
+            entry.addresses.extend(addresses);
+            entry.members.insert(name.into());
+        }
+    }
+}
