@@ -154,12 +154,17 @@ fn read_templates(args: &DrainArgs, loaded: &Loaded) -> Templates {
             )),
         },
     };
+    let are_all = unread.is_none();
+    let doubt = match unread {
+        Some(why) if !args.skip_templates => Some(format!(
+            "{why}; --skip-templates states that no template names the pool"
+        )),
+        _ => None,
+    };
     Templates {
         known,
-        are_all: unread.is_none(),
-        doubt: unread
-            .filter(|_| !args.skip_templates)
-            .map(|why| format!("{why}; --skip-templates states that no template names the pool")),
+        are_all,
+        doubt,
     }
 }
 
@@ -264,7 +269,7 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
         let is_live = args.source.from.is_empty();
         if summary.verdict == DrainVerdict::Safe && is_live {
             let waits = first.dump.requests.waiting().next().is_some();
-            if let Some(cluster) = first.cluster.as_ref().filter(|_| waits) {
+            if waits && let Some(cluster) = &first.cluster {
                 cluster.wait(pause(ASSIGNMENT));
             }
             drop(first);

@@ -41,7 +41,7 @@ pub(super) struct Drained {
     /// Whether it assigns no more addresses.
     pub is_closed: bool,
     /// Name and CIDR of the pool to which the pods are to move.
-    pub target: Option<(String, IpNet)>,
+    pub target: Option<Target>,
     /// All pools of the cluster, and the CIDRs of the enabled ones.
     pools: Vec<Row<PoolKind>>,
     enabled: Vec<IpNet>,
@@ -56,7 +56,7 @@ impl Drained {
             return Err(Error::Refused(why));
         }
         let (row, cidr) = find_pool(&pools, &args.pool)?;
-        let target = args.to.as_deref().map(|to| target(&pools, cidr, to));
+        let target = args.to.as_deref().map(|to| find_target(&pools, cidr, to));
         let is_managed = PoolControllers::of(&row).tigera_operator;
         let release = loaded.capabilities().release();
         let is_old = release.is_some() && release < CalicoRelease::parse("v3.29");
@@ -124,8 +124,10 @@ impl Drained {
             let mut list = annotations.list(key);
             let at = list.iter().position(is_this)?;
             list.retain(|entry| !is_this(entry));
-            if let Some((target, _)) = self.target.as_ref().filter(|t| !list.contains(&t.0)) {
-                list.insert(at, target.clone());
+            if let Some(target) = &self.target
+                && !list.contains(&target.name)
+            {
+                list.insert(at, target.name.clone());
             }
             Some((
                 key,
@@ -169,7 +171,8 @@ impl Drained {
             ]
         };
         let pairs = settings(&self.name).into_iter().zip(settings(other));
-        let mut names = Vec::from_iter(pairs.filter(|(a, b)| a != b).map(|(a, _)| a.0));
+        let differing = pairs.filter(|(ours, theirs)| ours != theirs);
+        let mut names = Vec::from_iter(differing.map(|((name, _), _)| name));
         names.dedup();
         names
     }
@@ -184,13 +187,24 @@ impl Drained {
     }
 }
 
-/// Returns the name and CIDR of the pool `to`, if pods of the pool `from` can move there.
-fn target(pools: &[Row<PoolKind>], from: IpNet, to: &str) -> Result<(String, IpNet), Error> {
+/// The pool to which the users move.
+pub(super) struct Target {
+    pub name: String,
+    pub cidr: IpNet,
+}
+
+/// Returns the pool `to`, if pods of the pool `from` can move there.
+fn find_target(pools: &[Row<PoolKind>], from: IpNet, to: &str) -> Result<Target, Error> {
     let (row, cidr) = find_pool(pools, to)?;
     let why = match PoolState::of(pools, &row.key) {
         _ if Family::of(cidr) != Family::of(from) => "is of the other address family".into(),
         _ if overlap(cidr, from) => "has the addresses that are to be drained".into(),
-        PoolState::Enabled => return Ok((row.key, cidr)),
+        PoolState::Enabled => {
+            return Ok(Target {
+                name: row.key,
+                cidr,
+            });
+        }
         state => format!("is {}", state.as_str()),
     };
     Err(Error::Refused(format!(

@@ -6,6 +6,7 @@ use ipam::audit::{AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::{Capacity, Demand, Survey};
 use ipam::model::{Pool, PoolKind};
 use ipam::pools::{Family, Use, enabled};
+use ipam::selector::Labels;
 use ipam::{Row, Time};
 use ipam_accounting::facts::NodeId;
 use ipam_inspect::tunnel_pools;
@@ -49,8 +50,10 @@ fn requests(loaded: &Loaded, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(Nod
         let Some(request) = pool.next_request(&group.annotations, namespace) else {
             continue;
         };
-        let labels = dump.namespaces.get(&group.namespace).filter(|_| selects);
-        let labels = labels.cloned().unwrap_or_default();
+        let labels = match dump.namespaces.get(&group.namespace) {
+            Some(labels) if selects => labels.clone(),
+            _ => Labels::default(),
+        };
         let usual: &[Family] = if moves.dual_stack.contains(node) {
             &FAMILIES
         } else {
@@ -121,7 +124,7 @@ fn harmful_pools(
 ) -> Vec<Problem> {
     let of_family = enabled(after.pool_rows(), pool.family());
     let takes_over = |name: &String| {
-        let is_target = pool.target.as_ref().is_some_and(|(to, _)| to == name);
+        let is_target = pool.target.as_ref().is_some_and(|to| to.name == *name);
         let is_candidate = room.pods.is_empty() && of_family.iter().any(|p| p.name == *name);
         is_target || is_candidate || room.pods.contains_key(name)
     };

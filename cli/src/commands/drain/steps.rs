@@ -62,9 +62,11 @@ impl<'a> Plan<'a> {
     fn ipamctl(&self, command: &str) -> Command {
         let cluster = &self.args.source.cluster;
         let command = Command::new(&format!("ipamctl {command}"), cluster);
-        match cluster.api_group.filter(|_| cluster.names_group()) {
-            Some(group) => command.option("--api-group", group.api_version()),
-            None => command,
+        match cluster.api_group {
+            Some(group) if cluster.names_group() => {
+                command.option("--api-group", group.api_version())
+            }
+            _ => command,
         }
     }
 
@@ -104,7 +106,8 @@ impl<'a> Plan<'a> {
 
     fn check_again(&self) -> Step {
         let mut command = self.ipamctl("drain").name(&self.pool.name);
-        if let Some((target, _)) = &self.pool.target {
+        if let Some(target) = &self.pool.target {
+            let target = &target.name;
             command = command.option("--to", target);
         }
         if self.args.skip_templates {

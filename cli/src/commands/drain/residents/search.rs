@@ -16,6 +16,48 @@ use crate::commands::drain::pool::{Drained, Edits};
 use crate::releasable::UnitStates;
 use crate::snapshot::Loaded;
 
+/// What tells residents with the same remedy apart. They are listed in the order of the fields.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Object {
+    namespace: String,
+    kind: String,
+    name: String,
+    /// API group of a workload; empty for other objects.
+    group: String,
+}
+
+impl Object {
+    fn namespaced(kind: &str, namespace: &str, name: &str) -> Self {
+        Self {
+            namespace: namespace.into(),
+            kind: kind.into(),
+            name: name.into(),
+            group: String::new(),
+        }
+    }
+
+    fn cluster_wide(kind: &str, name: &str) -> Self {
+        Self::namespaced(kind, "", name)
+    }
+
+    fn workload(namespace: &str, workload: &Workload) -> Self {
+        Self {
+            group: workload.group.clone(),
+            ..Self::namespaced(&workload.kind, namespace, &workload.name)
+        }
+    }
+
+    /// Stands for all nodes with the same remedy.
+    fn nodes() -> Self {
+        Self::cluster_wide("Node", "")
+    }
+
+    /// Stands for addresses without an owner.
+    fn nobody() -> Self {
+        Self::default()
+    }
+}
+
 struct Search<'a> {
     loaded: &'a Loaded,
     pool: &'a Drained,
@@ -23,10 +65,10 @@ struct Search<'a> {
     /// Whether the objects name the controllers of pods. Every cluster has some, so a dump without
     /// any has left them out.
     has_controllers: bool,
-    found: BTreeMap<(Remedy, [String; 4]), Resident>,
+    found: BTreeMap<(Remedy, Object), Resident>,
     /// Every address that is allocated or reported, and those of each pod.
     used: BTreeSet<IpAddr>,
-    of_pods: BTreeMap<PodId, BTreeSet<IpAddr>>,
+    addresses_by_pod: BTreeMap<PodId, BTreeSet<IpAddr>>,
     moves: Moves<'a>,
     units: UnitStates,
     stalled: BTreeSet<WorkloadName<'a>>,
@@ -47,25 +89,25 @@ impl<'a> Residents<'a> {
             templates,
             found: BTreeMap::new(),
             used: BTreeSet::new(),
-            of_pods: BTreeMap::new(),
+            addresses_by_pod: BTreeMap::new(),
             moves: Moves::default(),
             units: UnitStates::new(),
             stalled: BTreeSet::new(),
         };
-        for (_, block) in loaded
-            .cache
-            .blocks()
-            .filter(|(_, b)| overlap(b.cidr, pool.cidr))
-        {
-            let slots = block.slots.iter().filter(|s| pool.contains(block.ip(s)));
-            slots.for_each(|slot| search.allocation(block, slot));
+        let blocks = loaded.cache.blocks().map(|(_, block)| block);
+        for block in blocks.filter(|block| overlap(block.cidr, pool.cidr)) {
+            for slot in &block.slots {
+                if pool.contains(block.ip(slot)) {
+                    search.add_allocation(block, slot);
+                }
+            }
         }
-        search.reports();
-        search.requests();
-        search.requests_of_services();
-        search.requests_of_networks(networks);
+        search.add_reported_addresses();
+        search.add_requests_of_future_pods();
+        search.add_requests_of_services();
+        search.add_requests_of_networks(networks);
         for (group, names) in loaded.dump.requests.groups() {
-            search.group(group, names);
+            search.add_pods(group, names);
         }
         // Whatever the steps above have missed still counts.
         let mut left = std::mem::take(&mut search.used);
@@ -78,7 +120,7 @@ impl<'a> Residents<'a> {
             left.remove(ip);
         }
         if !left.is_empty() {
-            search.entry(Remedy::Unknown, ["", "", ""]).addresses = left;
+            search.entry(Remedy::Unknown, Object::nobody()).addresses = left;
         }
         Self {
             all: search.found.into_values().collect(),
@@ -94,15 +136,14 @@ impl<'a> Search<'a> {
     fn resident(
         &mut self,
         remedy: Remedy,
-        [namespace, kind, name]: [&str; 3],
+        object: Object,
         workload: Option<&Workload>,
     ) -> &mut Resident {
-        let group = workload.map_or("", |workload| &workload.group);
-        let key = (remedy, [namespace, kind, name, group].map(str::to_owned));
+        let key = (remedy, object.clone());
         self.found.entry(key).or_insert_with(|| Resident {
-            kind: kind.into(),
-            namespace: namespace.into(),
-            name: name.into(),
+            kind: object.kind,
+            namespace: object.namespace,
+            name: object.name,
             remedy,
             addresses: BTreeSet::new(),
             members: BTreeSet::new(),
@@ -111,38 +152,46 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Returns the entry with a namespace, kind and name.
-    fn entry(&mut self, remedy: Remedy, object: [&str; 3]) -> &mut Resident {
+    /// Returns the entry for an object that is no workload.
+    fn entry(&mut self, remedy: Remedy, object: Object) -> &mut Resident {
         self.resident(remedy, object, None)
     }
 
-    fn workload(&mut self, remedy: Remedy, namespace: &str, workload: &Workload) -> &mut Resident {
+    fn workload_entry(
+        &mut self,
+        remedy: Remedy,
+        namespace: &str,
+        workload: &Workload,
+    ) -> &mut Resident {
         self.resident(
             remedy,
-            [namespace, &workload.kind, &workload.name],
+            Object::workload(namespace, workload),
             Some(workload),
         )
     }
 
-    fn of_node(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
+    fn add_node_address(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
         let name = self.loaded.cache.node_text(node).to_owned();
         let remedy = if is_not_ready(&self.loaded.cache, node) {
             Remedy::NodeNotReady
         } else {
             remedy
         };
-        let entry = self.entry(remedy, ["", "Node", ""]);
+        let entry = self.entry(remedy, Object::nodes());
         entry.addresses.insert(ip);
         entry.members.insert(name);
     }
 
-    fn of_service(&mut self, service: &str, ip: IpAddr) {
+    fn add_service_address(&mut self, service: &str, ip: IpAddr) {
         let (namespace, name) = service.split_once('/').unwrap_or_default();
-        let entry = self.entry(Remedy::LoadBalancer, [namespace, "Service", name]);
+        let entry = self.entry(
+            Remedy::LoadBalancer,
+            Object::namespaced("Service", namespace, name),
+        );
         entry.addresses.insert(ip);
     }
 
-    fn allocation(&mut self, block: &CachedBlock, slot: &Slot) {
+    fn add_allocation(&mut self, block: &CachedBlock, slot: &Slot) {
         let cache = &self.loaded.cache;
         let ip = block.ip(slot);
         let is_leaked = judge(&cache.allocation(block, slot), cache)
@@ -150,38 +199,40 @@ impl<'a> Search<'a> {
             .is_some();
         match (slot.class(), block.owner) {
             (OwnerClass::Windows, BlockOwner::Host(node)) if !cache.node(node).is_absent() => {
-                self.of_node(Remedy::WindowsBlock, node, ip);
+                self.add_node_address(Remedy::WindowsBlock, node, ip);
             }
             // The reservation ends with its node.
             (OwnerClass::Windows, _) => return,
             _ if is_leaked && self.loaded.keeps(&mut self.units, ip) => {
-                self.entry(Remedy::Kept, ["", "", ""]).addresses.insert(ip);
-            }
-            _ if is_leaked => drop(
-                self.entry(Remedy::Leaked, ["", "", ""])
+                self.entry(Remedy::Kept, Object::nobody())
                     .addresses
-                    .insert(ip),
-            ),
+                    .insert(ip);
+            }
+            _ if is_leaked => {
+                self.entry(Remedy::Leaked, Object::nobody())
+                    .addresses
+                    .insert(ip);
+            }
             // An address that another pod reports is that pod's.
             (OwnerClass::Pod(pod), _) if cache.reporters(ip).next().is_none() => {
-                self.of_pods.entry(pod).or_default().insert(ip);
+                self.addresses_by_pod.entry(pod).or_default().insert(ip);
             }
             (OwnerClass::Vm(Some(vm)), _) => {
                 let (namespace, name) = cache.vm_name(vm);
-                let object = [namespace, "VirtualMachine", name];
+                let object = Object::namespaced("VirtualMachine", namespace, name);
                 self.entry(Remedy::VirtualMachine, object)
                     .addresses
                     .insert(ip);
             }
             (OwnerClass::Tunnel, _) => {
                 if let Some((node, tunnel)) = slot.node().zip(slot.tunnel()) {
-                    self.of_node(Remedy::Tunnel, node, ip);
+                    self.add_node_address(Remedy::Tunnel, node, ip);
                     self.moves.tunnels.insert((node, tunnel));
                 }
             }
             _ => {
                 if let Some(service) = cache.service_text(slot) {
-                    self.of_service(service, ip);
+                    self.add_service_address(service, ip);
                     self.moves.load_balancers += 1;
                 }
             }
@@ -190,13 +241,13 @@ impl<'a> Search<'a> {
     }
 
     /// Adds the addresses that pods, nodes and Services report, with or without an allocation.
-    fn reports(&mut self) {
+    fn add_reported_addresses(&mut self) {
         let cache = &self.loaded.cache;
         let pool = self.pool;
         for (ip, _) in cache.reported().filter(|(ip, _)| pool.contains(*ip)) {
             self.used.insert(ip);
             for pod in cache.reporters(ip) {
-                self.of_pods.entry(pod).or_default().insert(ip);
+                self.addresses_by_pod.entry(pod).or_default().insert(ip);
             }
         }
         for (ip, nodes) in cache
@@ -205,7 +256,7 @@ impl<'a> Search<'a> {
         {
             self.used.insert(ip);
             for node in nodes {
-                self.of_node(Remedy::Tunnel, *node, ip);
+                self.add_node_address(Remedy::Tunnel, *node, ip);
                 let tunnels = cache.node_facts(*node).into_iter().flat_map(|f| &f.tunnels);
                 let tunnels = tunnels.filter(|tunnel| tunnel.ip == ip);
                 self.moves
@@ -217,44 +268,50 @@ impl<'a> Search<'a> {
             let addresses = facts.ingress.iter().chain(&facts.requested);
             for ip in addresses.filter(|ip| pool.contains(**ip)) {
                 self.used.insert(*ip);
-                self.of_service(service, *ip);
+                self.add_service_address(service, *ip);
             }
         }
     }
 
     /// Adds the load balancers whose annotations request the pool or one of its addresses.
-    fn requests_of_services(&mut self) {
+    fn add_requests_of_services(&mut self) {
         let pool = self.pool;
         for (service, facts) in self.loaded.cache.services().iter() {
             let names_pool = facts.annotated_pools.iter().any(|p| pool.is_named_by(p));
             let names_address = facts.annotated_addresses.iter().any(|a| pool.contains(*a));
             if facts.is_load_balancer && (names_pool || names_address) {
                 let (namespace, name) = service.split_once('/').unwrap_or_default();
-                self.entry(Remedy::ServiceAnnotation, [namespace, "Service", name]);
+                self.entry(
+                    Remedy::ServiceAnnotation,
+                    Object::namespaced("Service", namespace, name),
+                );
             }
         }
     }
 
     /// Adds the CNI configurations that name the pool.
-    fn requests_of_networks(&mut self, networks: &Networks) {
+    fn add_requests_of_networks(&mut self, networks: &Networks) {
         for config in &networks.configs {
             let mut named = config.pools.iter().flatten();
             if named.any(|entry| self.pool.is_named_by(entry)) {
-                let object = [config.namespace.as_str(), config.kind, &config.name];
+                let object = Object::namespaced(config.kind, &config.namespace, &config.name);
                 self.entry(Remedy::CniConfiguration, object);
             }
         }
     }
 
     /// Adds the namespaces and templates that request the pool for future pods.
-    fn requests(&mut self) {
+    fn add_requests_of_future_pods(&mut self) {
         let pool = self.pool;
         let templates = self.templates;
         for (name, annotations) in self.loaded.dump.requests.namespaces() {
             let edits = pool.edits(annotations);
             if !edits.is_empty() {
-                self.entry(Remedy::NamespaceAnnotation, ["", "Namespace", name])
-                    .edits = edits;
+                self.entry(
+                    Remedy::NamespaceAnnotation,
+                    Object::cluster_wide("Namespace", name),
+                )
+                .edits = edits;
             }
         }
         for template in &templates.known {
@@ -266,7 +323,7 @@ impl<'a> Search<'a> {
                 workload if workload.is("batch", "Job") => Remedy::PodAnnotation,
                 _ => Remedy::TemplateAnnotation,
             };
-            self.workload(remedy, &template.namespace, &template.workload)
+            self.workload_entry(remedy, &template.namespace, &template.workload)
                 .edits = edits;
         }
     }
@@ -283,13 +340,10 @@ impl<'a> Search<'a> {
         let Some(workload) = &group.workload else {
             return Some(Remedy::PodAnnotation);
         };
-        let key = [
-            &group.namespace,
-            &workload.kind,
-            &workload.name,
-            &workload.group,
-        ];
-        let key = (Remedy::TemplateAnnotation, key.map(String::clone));
+        let key = (
+            Remedy::TemplateAnnotation,
+            Object::workload(&group.namespace, workload),
+        );
         if self.found.contains_key(&key) {
             return Some(Remedy::TemplateAnnotation);
         }
@@ -297,7 +351,7 @@ impl<'a> Search<'a> {
             return Some(Remedy::PodAnnotation);
         }
         // The template is unknown, and probably has what its pods have.
-        self.workload(Remedy::TemplateAnnotation, &group.namespace, workload)
+        self.workload_entry(Remedy::TemplateAnnotation, &group.namespace, workload)
             .edits = edits;
         Some(Remedy::TemplateAnnotation)
     }
@@ -318,7 +372,7 @@ impl<'a> Search<'a> {
     }
 
     /// Adds the pods of a group that have an address of the pool, or request one.
-    fn group(&mut self, group: &'a PodGroup, names: impl Iterator<Item = &'a str>) {
+    fn add_pods(&mut self, group: &'a PodGroup, names: impl Iterator<Item = &'a str>) {
         let cache = &self.loaded.cache;
         let namespace = group.namespace.as_str();
         let vm = group
@@ -331,7 +385,8 @@ impl<'a> Search<'a> {
             self.remedy_of_annotations(group)
         };
         let inherited = self.loaded.dump.requests.namespaces().get(namespace);
-        let hangs = (self.pool.next_request(&group.annotations, inherited)).is_none();
+        let next_request = self.pool.next_request(&group.annotations, inherited);
+        let hangs = next_request.is_none();
         for name in names {
             let Some(id) = cache.pod_id(namespace, name) else {
                 continue;
@@ -350,7 +405,7 @@ impl<'a> Search<'a> {
                     workload,
                 });
             }
-            let addresses = self.of_pods.remove(&id).unwrap_or_default();
+            let addresses = self.addresses_by_pod.remove(&id).unwrap_or_default();
             if addresses.is_empty() && requested.is_none() {
                 continue;
             }
@@ -369,18 +424,19 @@ impl<'a> Search<'a> {
                 && !remedy.forbids_restart()
             {
                 for ip in addresses {
-                    self.of_node(Remedy::NodeNotReady, node, ip);
+                    self.add_node_address(Remedy::NodeNotReady, node, ip);
                 }
                 continue;
             }
             let entry = match (vm, &group.workload) {
-                (Some(vm), _) if !vm.name.is_empty() => {
-                    self.entry(remedy, [namespace, "VirtualMachine", &vm.name])
-                }
+                (Some(vm), _) if !vm.name.is_empty() => self.entry(
+                    remedy,
+                    Object::namespaced("VirtualMachine", namespace, &vm.name),
+                ),
                 (_, Some(workload)) if !workload.name.is_empty() && !pod.mirror => {
-                    self.workload(remedy, namespace, workload)
+                    self.workload_entry(remedy, namespace, workload)
                 }
-                _ => self.entry(remedy, [namespace, "Pod", name]),
+                _ => self.entry(remedy, Object::namespaced("Pod", namespace, name)),
             };
             entry.addresses.extend(addresses);
             entry.members.insert(name.into());

@@ -49,15 +49,15 @@ impl Plan<'_> {
     /// the Tigera operator.
     fn change_entry_in_installation(&self) -> Step {
         let cidr = self.pool.cidr;
-        // An unknown release counts as old: its advice cannot stop new pods on any release.
+        // An unknown version counts as old: its advice cannot stop new pods on any version.
         let is_old = self.loaded.capabilities().release() < CalicoRelease::parse("v3.28");
-        let description = match self.successor().filter(|_| is_old) {
-            Some(successor) => format!(
+        let description = match self.successor() {
+            Some(successor) if is_old => format!(
                 "If {cidr} is in {POOL_LIST}, replace it there by {successor}, with the settings \
                  of that pool. Never remove the entry: before Calico v3.28, new pods get an \
                  address of a family only while it has an entry."
             ),
-            None => format!(
+            _ => format!(
                 "If {cidr} is in {POOL_LIST}, remove the entry first: otherwise the pool is \
                  created again. Keep the list, even if it is empty."
             ),
@@ -67,7 +67,8 @@ impl Plan<'_> {
 
     /// Returns the CIDR of a pool that serves the pods of the family from now on.
     fn successor(&self) -> Option<IpNet> {
-        if let Some((_, cidr)) = self.pool.target {
+        if let Some(target) = &self.pool.target {
+            let cidr = target.cidr;
             return Some(cidr);
         }
         let pools = enabled(&self.loaded.pools(), self.pool.family());

@@ -40,7 +40,7 @@ impl Plan<'_> {
 
     /// Returns a step if pods would move to another pool than the one that the user has named.
     fn redirect_to_target(&self, room: &RoomElsewhere) -> Option<Step> {
-        let (target, _) = self.pool.target.as_ref()?;
+        let target = &self.pool.target.as_ref()?.name;
         let others = room.pods.iter().filter(|(name, _)| *name != target);
         let count: usize = others.clone().map(|(_, n)| n).sum();
         let pods = quantity(count, "pod", "pods");
