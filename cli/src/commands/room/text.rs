@@ -11,6 +11,13 @@ use crate::snapshot::NotJudged;
 /// Maximum number of nodes that a sentence names.
 const NAMED: usize = 3;
 
+/// Ranks of columns, which decide what a narrow screen leaves out.
+const ALWAYS: u8 = 0;
+const ESSENTIAL: u8 = 1;
+const USEFUL: u8 = 2;
+const DETAIL: u8 = 3;
+const MINOR_DETAIL: u8 = 4;
+
 /// Formats a number with its maximum, either of which may be unknown.
 fn out_of(number: Option<impl ToString>, most: Option<u32>) -> String {
     match (number.map(|n| n.to_string()), most) {
@@ -19,16 +26,16 @@ fn out_of(number: Option<impl ToString>, most: Option<u32>) -> String {
     }
 }
 
-fn nodes(rows: &[RoomOfNode], screen: &Screen) -> String {
+fn node_table(rows: &[RoomOfNode], screen: &Screen) -> String {
     let mut table = TextTable::new([
-        column("NODE", 0),
-        column("FAMILY", 0),
-        number("ROOM", 0),
-        number("OWN", 2),
-        number("CLAIMABLE", 3),
-        number("BORROWABLE", 4),
-        number("PODS", 1),
-        column("LIMIT", 0),
+        column("NODE", ALWAYS),
+        column("FAMILY", ALWAYS),
+        number("ROOM", ALWAYS),
+        number("OWN", USEFUL),
+        number("CLAIMABLE", DETAIL),
+        number("BORROWABLE", MINOR_DETAIL),
+        number("PODS", ESSENTIAL),
+        column("LIMIT", ALWAYS),
         number("BLOCKS", WIDE),
         column("POOLS", WIDE),
     ]);
@@ -49,15 +56,15 @@ fn nodes(rows: &[RoomOfNode], screen: &Screen) -> String {
     table.render(screen)
 }
 
-fn pools(pools: &[RoomOfPool], screen: &Screen) -> String {
+fn pool_table(pools: &[RoomOfPool], screen: &Screen) -> String {
     let mut table = TextTable::new([
-        column("POOL", 0),
-        column("CIDR", 2),
-        number("BLOCK SIZE", 3),
-        number("IPS FREE", 1),
+        column("POOL", ALWAYS),
+        column("CIDR", USEFUL),
+        number("BLOCK SIZE", DETAIL),
+        number("IPS FREE", ESSENTIAL),
         number("UNCLAIMED BLOCKS", WIDE),
         number("EMPTY BLOCKS", WIDE),
-        number("MORE NODES", 0),
+        number("MORE NODES", ALWAYS),
     ]);
     for pool in pools {
         table.row([
@@ -88,27 +95,29 @@ fn remedies(rows: &[RoomOfNode], screen: &Screen) -> Vec<String> {
     parts.collect()
 }
 
+/// Says on how many nodes the next pod gets an address.
+fn next_pod_sentence(rows: &[RoomOfNode], summary: &RoomSummary) -> Option<String> {
+    let all = summary.nodes;
+    let reaches_pod_limit = |row: &RoomOfNode| !row.runs_out && row.max_pods.is_some();
+    let sentence = match summary.without_room {
+        0 if rows.is_empty() => return None,
+        0 if rows.iter().all(reaches_pod_limit) => {
+            "Each node could reach the pod limit of its kubelet, if it alone grew.".into()
+        }
+        0 => "The next pod gets an address on each node.".into(),
+        _ if all == 1 => "The next pod gets no address on this node.".into(),
+        full => format!("The next pod gets no address on {full} of {all} nodes."),
+    };
+    Some(sentence)
+}
+
 fn totals(rows: &[RoomOfNode], shown: usize, summary: &RoomSummary) -> String {
     let mut sentences = Vec::new();
     if shown < rows.len() {
         let all = rows.len();
         sentences.push(format!("{shown} of {all} rows shown; --limit 0 shows all."));
     }
-    let all = summary.nodes;
-    sentences.extend(match summary.without_room {
-        0 if rows.is_empty() => None,
-        0 if rows
-            .iter()
-            .all(|row| !row.runs_out && row.max_pods.is_some()) =>
-        {
-            Some("Each node could reach the pod limit of its kubelet, if it alone grew.".into())
-        }
-        0 => Some("The next pod gets an address on each node.".into()),
-        _ if all == 1 => Some("The next pod gets no address on this node.".into()),
-        none => Some(format!(
-            "The next pod gets no address on {none} of {all} nodes."
-        )),
-    });
+    sentences.extend(next_pod_sentence(rows, summary));
     let contested = rows.iter().filter(|row| row.contested);
     let contested = BTreeSet::from_iter(contested.map(|row| &row.node)).len();
     if contested > 0 {
@@ -147,10 +156,10 @@ pub(super) fn text(
     };
     let mut parts = Vec::new();
     if !rows.is_empty() {
-        parts.push(nodes(&rows[..shown], screen));
+        parts.push(node_table(&rows[..shown], screen));
     }
     if !summary.pools.is_empty() {
-        parts.push(pools(&summary.pools, screen));
+        parts.push(pool_table(&summary.pools, screen));
     }
     parts.extend(remedies(rows, screen));
     parts.push(screen.fold(&totals(rows, shown, summary), 0));

@@ -39,7 +39,7 @@ impl Cause {
     }
 
     /// Adds the shortage, if any, that the pod meets under a condition.
-    pub fn unless(self, condition: &str, refusal: Option<Self>) -> Self {
+    pub fn with_shortage_if(self, condition: &str, refusal: Option<Self>) -> Self {
         match refusal.filter(|refusal| refusal.is_shortage) {
             Some(refusal) => Self::shortage(
                 format!("{}; {condition}: {}", self.reason, refusal.reason),
@@ -70,7 +70,7 @@ impl Cause {
     }
 
     /// Returns the cause for a requested pool that cannot be used.
-    pub fn of_pool(name: &str, why: &str) -> Self {
+    pub fn unusable_pool(name: &str, why: &str) -> Self {
         let [v4, v6] = POOLS;
         Self::shortage(
             format!("the pod requests pool {name}, which {why}"),

@@ -49,13 +49,31 @@ pub(super) struct Trial<'a> {
     /// The rooms before the first assignment, once they are needed.
     survey: Option<Survey>,
     ipam: Ipam<MemStore, TrialClock>,
-    /// A second copy for pods that hold an address, and whether it is still unchanged.
-    spare: Option<(Ipam<MemStore, TrialClock>, bool)>,
+    spare: Option<Spare>,
     /// Whether a pod needs IPv4, and IPv6, unless an annotation chooses.
     families: [bool; 2],
     now: Time,
-    /// What is unknown about Calico, and a trial that assumes the worst about it.
-    doubt: Option<(&'static str, Box<Self>)>,
+    doubt: Option<Doubt<'a>>,
+}
+
+/// A second copy of the IPAM objects, for pods that hold an address.
+struct Spare {
+    ipam: Ipam<MemStore, TrialClock>,
+    is_unchanged: bool,
+}
+
+/// Something that is unknown about Calico.
+struct Doubt<'a> {
+    unknown: &'static str,
+    /// A trial that assumes the worst about it.
+    worst: Box<Trial<'a>>,
+}
+
+/// The node of a pod.
+struct Node<'a> {
+    name: &'a str,
+    labels: Labels,
+    windows: bool,
 }
 
 impl<'a> Trial<'a> {
@@ -68,7 +86,7 @@ impl<'a> Trial<'a> {
         let config = loaded.known_config();
         let takes_over = loaded.capabilities().known(Feature::EmptyBlockTakeOver);
         let unknown = match (takes_over, &config) {
-            (Some(_), Some(_)) => return Ok(Self::with(loaded, capacity, now)),
+            (Some(_), Some(_)) => return Ok(Self::from_capacity(loaded, capacity, now)),
             (Some(_), None) => "the IPAM configuration, which is unknown",
             (None, Some(_)) => "the version of Calico, which is unknown",
             (None, None) => "the version of Calico and the IPAM configuration, which are unknown",
@@ -80,12 +98,15 @@ impl<'a> Trial<'a> {
         let worst = capacity.clone().with_config(config);
         let worst = worst.with_take_over(takes_over.unwrap_or(false));
         Ok(Self {
-            doubt: Some((unknown, Box::new(Self::with(loaded, worst, now)))),
-            ..Self::with(loaded, capacity, now)
+            doubt: Some(Doubt {
+                unknown,
+                worst: Box::new(Self::from_capacity(loaded, worst, now)),
+            }),
+            ..Self::from_capacity(loaded, capacity, now)
         })
     }
 
-    fn with(loaded: &'a Loaded, capacity: Capacity, now: Time) -> Self {
+    fn from_capacity(loaded: &'a Loaded, capacity: Capacity, now: Time) -> Self {
         let pools = loaded.pools();
         // A cluster may have pools of a family that its pods do not use.
         let families = loaded.dump.requests.default_families().unwrap_or_else(|| {
@@ -110,32 +131,36 @@ impl<'a> Trial<'a> {
     pub fn cause(&mut self, pod: &Waiting<'_>, attempts: usize) -> Cause {
         let other = self.scope.of_node(pod.node);
         let is_calico = matches!(other, None | Some(OtherIpam::HostLocal));
-        if let Some(origin) = locked_by(self.loaded).filter(|_| is_calico) {
+        if let Some(origin) = locked_by(self.loaded)
+            && is_calico
+        {
             return Cause::locked(&origin, lock_remedy(self.loaded));
         }
         if let Some(other) = other {
             let refusal = self.refusal_beside(pod, other);
             let condition = "that is inferred from the running pods, and if the node uses \
                              Calico's IPAM, the pod gets no address";
-            return of_other_ipam(pod, other).unless(condition, refusal);
+            return cause_with_other_ipam(pod, other).with_shortage_if(condition, refusal);
         }
         let request = match &pod.request {
             Ok(request) => request,
             Err(annotation) => return Cause::invalid(pod, annotation),
         };
-        if let Some(ip) = self.held(pod).filter(|_| attempts <= 1) {
+        if let Some(ip) = self.held_address(pod)
+            && attempts <= 1
+        {
             let reason =
                 format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs");
             let refusal = self.refusal_of_next_sandbox(pod, request);
             let condition = "if its sandbox must be created again, the pod gets no address";
-            return Cause::other(pod, reason).unless(condition, refusal);
+            return Cause::other(pod, reason).with_shortage_if(condition, refusal);
         }
-        let doubt = self.doubt.as_mut().and_then(|(unknown, worst)| {
-            let refusal = worst.refusal(pod, request)?;
-            refusal.is_shortage.then_some(*unknown)
+        let doubt = self.doubt.as_mut().and_then(|doubt| {
+            let refusal = doubt.worst.refusal(pod, request)?;
+            refusal.is_shortage.then_some(doubt.unknown)
         });
         let refusal = self.refusal(pod, request);
-        refusal.unwrap_or_else(|| self.enough(pod, doubt))
+        refusal.unwrap_or_else(|| self.cause_despite_free_address(pod, doubt))
     }
 
     /// Returns what a pod would meet on a node that has just changed from another plugin to Calico.
@@ -161,15 +186,19 @@ impl<'a> Trial<'a> {
         }
         // A copy is expensive, so it serves further pods until it refuses one after a change.
         loop {
-            let (mut spare, is_fresh) = self.spare.take().unwrap_or_else(|| {
+            let mut spare = self.spare.take().unwrap_or_else(|| {
                 let nodes = self.loaded.dump.store.rows();
-                (self.capacity.trial(nodes, self.now), true)
+                Spare {
+                    ipam: self.capacity.trial(nodes, self.now),
+                    is_unchanged: true,
+                }
             });
-            std::mem::swap(&mut self.ipam, &mut spare);
+            std::mem::swap(&mut self.ipam, &mut spare.ipam);
             let refusal = self.refusal(pod, request);
-            std::mem::swap(&mut self.ipam, &mut spare);
-            if is_fresh || refusal.is_none() {
-                self.spare = Some((spare, refusal.is_some()));
+            std::mem::swap(&mut self.ipam, &mut spare.ipam);
+            if spare.is_unchanged || refusal.is_none() {
+                spare.is_unchanged = refusal.is_some();
+                self.spare = Some(spare);
                 return refusal;
             }
         }
@@ -185,11 +214,11 @@ impl<'a> Trial<'a> {
                      CNI configuration enables feature_control.ip_addrs_no_ipam"
                 ),
             )),
-            _ if self.loaded.dump.missing.pools => Some(unknown(pod, "IPPool")),
-            _ if self.lacks_node(pod) => Some(unknown(pod, "Node")),
-            PodRequest::Fixed(ips) => ips.iter().find_map(|ip| self.fixed(pod, *ip)),
+            _ if self.loaded.dump.missing.pools => Some(cause_with_missing_kind(pod, "IPPool")),
+            _ if self.lacks_node(pod) => Some(cause_with_missing_kind(pod, "Node")),
+            PodRequest::Fixed(ips) => ips.iter().find_map(|ip| self.assign_fixed(pod, *ip)),
             PodRequest::Any { pools, families } => {
-                self.any(pod, pools, families.unwrap_or(self.families))
+                self.assign_any(pod, pools, families.unwrap_or(self.families))
             }
         }
     }
@@ -206,7 +235,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Returns an address that the plugin has recorded on a pod, and that is still allocated to it.
-    fn held(&self, pod: &Waiting<'_>) -> Option<IpAddr> {
+    fn held_address(&self, pod: &Waiting<'_>) -> Option<IpAddr> {
         pod.facts.ips.iter().copied().find(|ip| {
             let mut slots = self.loaded.cache.allocations_at(*ip);
             slots.any(|(_, _, slot)| slot.class() == OwnerClass::Pod(pod.id))
@@ -215,10 +244,10 @@ impl<'a> Trial<'a> {
 
     /// Returns the cause for a pod that has got its addresses in the trial. `doubt` is the
     /// unknown fact on which that depends.
-    fn enough(&self, pod: &Waiting<'_>, doubt: Option<&str>) -> Cause {
+    fn cause_despite_free_address(&self, pod: &Waiting<'_>, doubt: Option<&str>) -> Cause {
         let dump = &self.loaded.dump;
         if dump.missing.blocks {
-            return unknown(pod, "IPAMBlock");
+            return cause_with_missing_kind(pod, "IPAMBlock");
         }
         if let Some(doubt) = doubt {
             let reason = format!("whether IPAM has an address for the pod depends on {doubt}");
@@ -233,26 +262,26 @@ impl<'a> Trial<'a> {
         Cause::other(pod, reason.into())
     }
 
-    /// Returns the name of the node of a pod, its labels, and whether it runs Windows.
-    fn node(&self, pod: &Waiting<'_>) -> (&'a str, Labels, bool) {
+    fn node(&self, pod: &Waiting<'_>) -> Node<'a> {
         let cache = &self.loaded.cache;
         let host = cache.node_facts(pod.node).map(|facts| &facts.host);
         let labels = host.map(|host| host.labels()).unwrap_or_default();
-        (
-            cache.node_text(pod.node),
+        Node {
+            name: cache.node_text(pod.node),
             labels,
-            host.is_some_and(|host| host.windows),
-        )
+            windows: host.is_some_and(|host| host.windows),
+        }
     }
 
-    fn refused(&self, e: &IpamError, node: &str) -> Cause {
+    fn cause_from_error(&self, e: &IpamError, node: &str) -> Cause {
         let group = self.loaded.dump.group.unwrap_or(ApiGroup::V1);
         Cause::shortage(chain(e), remedy(e, node, group))
     }
 
     /// Assigns the address that a pod requests. Returns why that fails.
-    fn fixed(&self, pod: &Waiting<'_>, ip: IpAddr) -> Option<Cause> {
-        let (cache, (node, ..)) = (&self.loaded.cache, self.node(pod));
+    fn assign_fixed(&self, pod: &Waiting<'_>, ip: IpAddr) -> Option<Cause> {
+        let cache = &self.loaded.cache;
+        let node = self.node(pod).name;
         let request = AssignIp::new(ip, node);
         let error = block_on(self.ipam.assign_ip(&request)).err()?;
         let explain =
@@ -274,11 +303,11 @@ impl<'a> Trial<'a> {
             (_, IpamError::Block(BlockError::NotOwner(block, _))) => (
                 format!(
                     "lies in block {}, and strict affinity keeps it from node {node}",
-                    self.block(*block)
+                    self.describe_block(*block)
                 ),
                 format!("run the pod on the node of the block, or {correct}"),
             ),
-            _ => return Some(self.refused(&error, node)),
+            _ => return Some(self.cause_from_error(&error, node)),
         };
         Some(Cause::shortage(
             format!("the pod requests address {ip}, which {why}"),
@@ -287,7 +316,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Returns the CIDR of a block with its owner.
-    fn block(&self, cidr: BlockCidr) -> String {
+    fn describe_block(&self, cidr: BlockCidr) -> String {
         let cache = &self.loaded.cache;
         match cache.block_of(cidr.net()).map(|(_, block)| block.owner) {
             Some(BlockOwner::Host(node)) => format!("{cidr} of node {}", cache.node_text(node)),
@@ -296,51 +325,61 @@ impl<'a> Trial<'a> {
     }
 
     /// Assigns any address of each family to a pod. Returns why that fails.
-    fn any(
+    fn assign_any(
         &mut self,
         pod: &Waiting<'_>,
         named: &[Vec<String>; 2],
         families: [bool; 2],
     ) -> Option<Cause> {
-        let (node, labels, windows) = self.node(pod);
+        let Node {
+            name: node,
+            labels,
+            windows,
+        } = self.node(pod);
+        let [needs_v4, needs_v6] = families;
         let namespace = self.loaded.dump.namespaces.get(pod.namespace).cloned();
         let mut request = pod_request(node, windows)
-            .v4(families[0].into())
-            .v6(families[1].into())
+            .v4(needs_v4.into())
+            .v6(needs_v6.into())
             .namespace(namespace.unwrap_or_default());
         // The plugin resolves the pools of both families, whichever it assigns.
         for (family, named) in FAMILIES.into_iter().zip(named) {
             match named_pools(&self.pools, named) {
                 Ok(pools) => request = request.pools(family, &pools),
-                Err(name) => return Some(Cause::of_pool(name, "does not exist")),
+                Err(name) => return Some(Cause::unusable_pool(name, "does not exist")),
             }
         }
         let assigned = match block_on(self.ipam.auto_assign(&request)) {
             Ok(assigned) => assigned,
             Err(IpamError::BlockLimit(1)) if windows => {
-                let first = if families[0] { Family::V4 } else { Family::V6 };
-                return Some(self.single_block(&request, first, labels));
+                let first = if needs_v4 { Family::V4 } else { Family::V6 };
+                return Some(self.cause_with_full_block(&request, first, labels));
             }
-            Err(e) => return Some(self.of_pool(&e).unwrap_or_else(|| self.refused(&e, node))),
+            Err(e) => return Some(self.cause_of_failed_request(&e, node)),
         };
         for (family, got) in FAMILIES.into_iter().zip([assigned.v4, assigned.v6]) {
-            let Some((reason, got)) = got.and_then(|got| Some((got.shortfall(family)?, got)))
-            else {
+            let Some(got) = got else { continue };
+            let Some(reason) = got.shortfall(family) else {
                 continue;
             };
             return Some(match got.stopped {
                 Some(IpamError::BlockLimit(1)) if windows => {
-                    self.single_block(&request, family, labels)
+                    self.cause_with_full_block(&request, family, labels)
                 }
-                Some(e) => self.of_pool(&e).unwrap_or_else(|| self.refused(&e, node)),
-                None => self.exhausted(reason, &request, family, labels),
+                Some(e) => self.cause_of_failed_request(&e, node),
+                None => self.cause_with_exhausted_pools(reason, &request, family, labels),
             });
         }
         None
     }
 
     /// Returns the cause for a Windows node whose block is full.
-    fn single_block(&mut self, request: &AutoAssign, family: Family, labels: Labels) -> Cause {
+    fn cause_with_full_block(
+        &mut self,
+        request: &AutoAssign,
+        family: Family,
+        labels: Labels,
+    ) -> Cause {
         let survey = self
             .survey
             .get_or_insert_with(|| self.capacity.survey(self.now));
@@ -349,13 +388,18 @@ impl<'a> Trial<'a> {
         Cause::shortage(reason, room.remedy().into())
     }
 
+    fn cause_of_failed_request(&self, e: &IpamError, node: &str) -> Cause {
+        self.cause_in_requested_pool(e)
+            .unwrap_or_else(|| self.cause_from_error(e, node))
+    }
+
     /// Returns the cause if an error is about a pool that the pod requests.
-    fn of_pool(&self, e: &IpamError) -> Option<Cause> {
+    fn cause_in_requested_pool(&self, e: &IpamError) -> Option<Cause> {
         let IpamError::Pool(PoolError::Unknown(cidr) | PoolError::WrongFamily(cidr, _)) = e else {
             return None;
         };
         let Some(pool) = self.pools.iter().find(|row| row.value.cidr == Ok(*cidr)) else {
-            return Some(Cause::of_pool(
+            return Some(Cause::unusable_pool(
                 &cidr.to_string(),
                 "is not the CIDR of any pool",
             ));
@@ -365,11 +409,11 @@ impl<'a> Trial<'a> {
             (_, PoolState::Enabled) => "has blocks that are too small for a Windows node".into(),
             (_, state) => format!("is {}", state.as_str()),
         };
-        Some(Cause::of_pool(&pool.key, &why))
+        Some(Cause::unusable_pool(&pool.key, &why))
     }
 
     /// Returns the cause for a request that has found no free address.
-    fn exhausted(
+    fn cause_with_exhausted_pools(
         &mut self,
         reason: String,
         request: &AutoAssign,
@@ -384,7 +428,10 @@ impl<'a> Trial<'a> {
         let empty = self
             .capacity
             .withheld(request, family, labels, NAMED, self.now);
-        let empty: Vec<String> = empty.into_iter().map(|cidr| self.block(cidr)).collect();
+        let empty: Vec<String> = empty
+            .into_iter()
+            .map(|cidr| self.describe_block(cidr))
+            .collect();
         match self.loaded.capabilities().requirement(Feature::EmptyBlockTakeOver) {
             Some(needs) if !empty.is_empty() => Cause::shortage(
                 format!("{reason}; taking over an empty block ({}) {needs}", empty.join(", ")),
@@ -401,14 +448,14 @@ impl<'a> Trial<'a> {
 }
 
 /// Returns the cause for a pod about which a dump says too little.
-fn unknown(pod: &Waiting<'_>, kind: &str) -> Cause {
+fn cause_with_missing_kind(pod: &Waiting<'_>, kind: &str) -> Cause {
     let reason =
         format!("it is unknown whether IPAM has an address: the dump lacks objects of kind {kind}");
     Cause::other(pod, reason)
 }
 
 /// Returns the cause for a pod that does not get its address from Calico's IPAM.
-fn of_other_ipam(pod: &Waiting<'_>, other: OtherIpam) -> Cause {
+fn cause_with_other_ipam(pod: &Waiting<'_>, other: OtherIpam) -> Cause {
     let source = format!(
         "the pod gets its address from {}, not from Calico's IPAM",
         other.name()
@@ -418,12 +465,12 @@ fn of_other_ipam(pod: &Waiting<'_>, other: OtherIpam) -> Cause {
         Ok(PodRequest::Unallocated(_)) => Some(NO_IPAM),
         _ => None,
     };
-    match key.filter(|_| other == OtherIpam::HostLocal) {
-        Some(key) => Cause::shortage(
+    match key {
+        Some(key) if other == OtherIpam::HostLocal => Cause::shortage(
             format!("{source}, so Calico's plugin rejects the annotation {key}"),
             "remove the annotation from the pod".into(),
         ),
-        None => Cause::other(pod, source),
+        _ => Cause::other(pod, source),
     }
 }
 
