@@ -123,24 +123,39 @@ pub struct SimulateArgs {
     pub output: OutputArgs,
 }
 
-fn count<const LEAST: usize, const MOST: usize>(text: &str) -> Result<usize, String> {
-    let number = integer::<usize>(text).ok();
-    let number = number.filter(|n| (LEAST..=MOST).contains(n));
-    number.ok_or_else(|| format!("expected a whole number from {LEAST} to {MOST}"))
+/// Why the value of an option is invalid.
+#[derive(Debug, thiserror::Error)]
+enum InvalidValue {
+    #[error("expected a whole number from {least} to {most}")]
+    Count { least: usize, most: usize },
+    #[error("expected a label such as zone=a")]
+    Label,
+    #[error("{0}; expected a selector of Calico such as \"zone == 'a'\"")]
+    Selector(<Selector as std::str::FromStr>::Err),
+    #[error("expected a pool and its selector, such as \"new-pool=zone == 'a'\"")]
+    PoolSelector,
 }
 
-fn label(text: &str) -> Result<(String, String), String> {
+fn count<const LEAST: usize, const MOST: usize>(text: &str) -> Result<usize, InvalidValue> {
+    let number = integer::<usize>(text).ok();
+    let number = number.filter(|n| (LEAST..=MOST).contains(n));
+    number.ok_or(InvalidValue::Count {
+        least: LEAST,
+        most: MOST,
+    })
+}
+
+fn label(text: &str) -> Result<(String, String), InvalidValue> {
     match text.split_once('=').map(|(k, v)| (k.trim(), v.trim())) {
         Some((key, value)) if !key.is_empty() && !value.contains('=') => {
             Ok((key.into(), value.into()))
         }
-        _ => Err("expected a label such as zone=a".into()),
+        _ => Err(InvalidValue::Label),
     }
 }
 
-fn selector(text: &str) -> Result<Selector, String> {
-    let example = |e| format!("{e}; expected a selector of Calico such as \"zone == 'a'\"");
-    text.parse().map_err(example)
+fn selector(text: &str) -> Result<Selector, InvalidValue> {
+    text.parse().map_err(InvalidValue::Selector)
 }
 
 /// Splits `[POOL=]VALUE`.
@@ -156,13 +171,13 @@ fn new_pool(text: &str) -> Result<(Option<String>, IpNet), String> {
     Ok((name, cidr(value)?.trunc()))
 }
 
-fn pool_selector(text: &str) -> Result<(String, String), String> {
+fn pool_selector(text: &str) -> Result<(String, String), InvalidValue> {
     match split_pool(text) {
         // Otherwise the first sign of `==` would have ended the name.
         Ok((Some(pool), value)) if !value.starts_with('=') && !pool.ends_with('!') => {
             selector(value).map(|_| (pool, value.into()))
         }
-        _ => Err("expected a pool and its selector, such as \"new-pool=zone == 'a'\"".into()),
+        _ => Err(InvalidValue::PoolSelector),
     }
 }
 

@@ -81,8 +81,9 @@ impl Plan {
     fn try_block_size(&self, empty: &Capacity, size: u8, now: Time) -> BlockSizePlan {
         let mut capacity = empty.clone();
         capacity.put_pool(POOL, new_pool(self.cidr, size));
-        let of_pool = |capacity: &Capacity| figures(capacity, &[]).remove(POOL).unwrap_or_default();
-        let blocks = of_pool(&capacity).free_blocks;
+        let pool_figures =
+            |capacity: &Capacity| figures(capacity, &[]).remove(POOL).unwrap_or_default();
+        let blocks = pool_figures(&capacity).free_blocks;
         let family = Family::of(self.cidr);
         let mut placement = Placement::new(capacity, TunnelPools::default(), now);
         let name = |index: usize| format!("node-{}", index + 1);
@@ -104,9 +105,9 @@ impl Plan {
         let of_pods = shortfalls.iter().filter(|s| s.is_of_pods());
         BlockSizePlan {
             addresses_per_block: 1 << (family.bits() - size),
-            max_nodes: max_nodes.filter(|_| fits).unwrap_or(0),
+            max_nodes: if fits { max_nodes.unwrap_or(0) } else { 0 },
             pods_without_address: of_pods.map(|s| s.missing).sum(),
-            pool: of_pool(&capacity),
+            pool: pool_figures(&capacity),
             first_failure: shortfalls.into_iter().next(),
         }
     }

@@ -11,7 +11,7 @@ use ipam::{Block, Owner};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
-use ipam_accounting::{Evidence as _, Time};
+use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
 
@@ -21,11 +21,29 @@ use crate::Error;
 use crate::placement::{Host, Placement, find_pool};
 use crate::snapshot::Loaded;
 
-/// Ranges from which pods cannot have addresses.
-const SPECIAL: [(&str, [&str; 2]); 3] = [
-    ("loopback", ["127.0.0.0/8", "::1/128"]),
-    ("link-local", ["169.254.0.0/16", "fe80::/10"]),
-    ("multicast", ["224.0.0.0/4", "ff00::/8"]),
+/// A range from which pods cannot have addresses.
+struct SpecialRange {
+    name: &'static str,
+    v4: &'static str,
+    v6: &'static str,
+}
+
+const SPECIAL_RANGES: [SpecialRange; 3] = [
+    SpecialRange {
+        name: "loopback",
+        v4: "127.0.0.0/8",
+        v6: "::1/128",
+    },
+    SpecialRange {
+        name: "link-local",
+        v4: "169.254.0.0/16",
+        v6: "fe80::/10",
+    },
+    SpecialRange {
+        name: "multicast",
+        v4: "224.0.0.0/4",
+        v6: "ff00::/8",
+    },
 ];
 
 /// Requires that a new pool can have this name and CIDR.
@@ -35,9 +53,9 @@ fn check_new_pool(name: &str, cidr: IpNet) -> Result<(), Error> {
             "{name} is not a name for a pool: use --add-pool NAME={cidr}"
         ));
     }
-    for (what, nets) in SPECIAL {
+    for SpecialRange { name: what, v4, v6 } in SPECIAL_RANGES {
         let overlaps = |net: &&str| net.parse().is_ok_and(|net| overlap(net, cidr));
-        if let Some(net) = nets.into_iter().find(overlaps) {
+        if let Some(net) = [v4, v6].into_iter().find(overlaps) {
             return refused(format!(
                 "{cidr} overlaps the {what} range {net}, which pods cannot use"
             ));
@@ -100,9 +118,9 @@ pub(super) struct Allocations {
     /// Tunnels of disabled pools, by node and type, with their pool.
     tunnels: BTreeMap<(NodeId, usize), IpNet>,
     /// Disabled pools in which pods stay.
-    inhabited: BTreeSet<IpNet>,
+    pools_with_pods: BTreeSet<IpNet>,
     /// Numbers of addresses that recreated pools must assign again; tunnels come first.
-    again: BTreeMap<Reassignment, usize>,
+    to_reassign: BTreeMap<Reassignment, usize>,
 }
 
 /// A request for addresses of a recreated pool. The order of the fields is that of the requests.
@@ -169,10 +187,8 @@ impl Changed {
                 "pool {name} exists: use --add-pool NAME={cidr} with another name"
             ));
         }
-        let mut others = rows.iter();
-        if let Some(row) =
-            others.find(|row| row.value.cidr.as_ref().is_ok_and(|c| overlap(*c, cidr)))
-        {
+        let overlaps = |pool: &Pool| pool.cidr.as_ref().is_ok_and(|net| overlap(*net, cidr));
+        if let Some(row) = rows.iter().find(|row| overlaps(&row.value)) {
             return refused(format!(
                 "{cidr} overlaps pool {}, which Calico does not permit",
                 row.key
@@ -210,12 +226,8 @@ impl Changed {
         if pools.iter().any(|pool| self.added.contains(&pool.cidr)) {
             pools.retain(|pool| self.added.contains(&pool.cidr));
         }
-        pools.retain(|p| {
-            p.pool
-                .allowed_uses
-                .iter()
-                .any(|u| u == Use::Workload.as_str())
-        });
+        let is_for_pods = |purpose: &String| purpose == Use::Workload.as_str();
+        pools.retain(|enabled| enabled.pool.allowed_uses.iter().any(is_for_pods));
         let names: Vec<String> = pools.into_iter().map(|pool| pool.name).collect();
         match &names[..] {
             [only] => Ok(only.clone()),
@@ -256,7 +268,7 @@ impl Changed {
     pub fn free(&mut self, args: &SimulateArgs, loaded: &Loaded, now: Time) -> Allocations {
         let cache = &loaded.cache;
         let limits = args.judging.limits();
-        let mut all = Allocations::default();
+        let mut allocations = Allocations::default();
         let mut freed = Vec::<IpAddr>::new();
         for (id, block) in cache.blocks() {
             let within = |pools: &[IpNet]| pools.iter().copied().find(|p| p.contains(&block.cidr));
@@ -270,37 +282,50 @@ impl Changed {
                     ordinal: slot.ordinal,
                 };
                 let is_open = || loaded.leak_state(at, member.wait, &limits, now).1.is_none();
-                let tunnel = slot.node().zip(slot.tunnel());
-                let tunnel = tunnel.zip(disabled).filter(|_| !is_leaked);
+                let moving_tunnel = if is_leaked {
+                    None
+                } else {
+                    slot.node().zip(slot.tunnel()).zip(disabled)
+                };
                 let is_of_pod = matches!(slot.class(), OwnerClass::Pod(_)) && !is_leaked;
-                all.inhabited.extend(disabled.filter(|_| is_of_pod));
+                if is_of_pod && let Some(pool) = disabled {
+                    allocations.pools_with_pods.insert(pool);
+                }
                 let is_reclaimed = args.reclaim_leaks && is_leaked && is_open();
-                let lent = is_borrowed(block, slot).then_some(block.cidr);
-                all.borrowed_before.extend(lent);
-                all.reclaimed += usize::from(is_reclaimed);
+                let borrowed = is_borrowed(block, slot);
+                if borrowed {
+                    allocations.borrowed_before.push(block.cidr);
+                }
+                if is_reclaimed {
+                    allocations.reclaimed += 1;
+                }
                 match recreated {
-                    Some(pool) if !is_leaked => all.assign_again(pool, block, slot),
-                    Some(_) => {}
-                    None if is_reclaimed || tunnel.is_some() => {
-                        all.tunnels.extend(tunnel);
+                    Some(pool) if !is_leaked => allocations.assign_again(pool, block, slot),
+                    None if is_reclaimed || moving_tunnel.is_some() => {
+                        allocations.tunnels.extend(moving_tunnel);
                         freed.push(block.ip(slot));
                     }
-                    None => all.borrowed_after.extend(lent),
+                    None if borrowed => allocations.borrowed_after.push(block.cidr),
+                    _ => {}
                 }
             }
         }
         self.capacity.free(freed, now);
         if args.reclaim_leaks {
-            let has_departed = |block: &Block| match block.owner() {
-                Some(Owner::Host(name)) => cache
-                    .node_id(&name)
-                    .is_some_and(|n| cache.node(n).is_absent()),
-                _ => false,
-            };
-            self.capacity
-                .remove_blocks(|block| block.is_empty() && has_departed(block));
+            self.remove_empty_blocks_of_departed_nodes(cache);
         }
-        all
+        allocations
+    }
+
+    fn remove_empty_blocks_of_departed_nodes(&mut self, cache: &Inventory) {
+        let has_departed = |block: &Block| match block.owner() {
+            Some(Owner::Host(name)) => cache
+                .node_id(&name)
+                .is_some_and(|node| cache.node(node).is_absent()),
+            _ => false,
+        };
+        self.capacity
+            .remove_blocks(|block| block.is_empty() && has_departed(block));
     }
 }
 
@@ -328,13 +353,13 @@ impl Allocations {
             pool,
             purpose,
         };
-        *self.again.entry(key).or_default() += 1;
+        *self.to_reassign.entry(key).or_default() += 1;
     }
 
     /// Assigns the addresses that have to move.
     pub fn place(&self, loaded: &Loaded, placement: &mut Placement) {
         let cache = &loaded.cache;
-        for (request, count) in &self.again {
+        for (request, count) in &self.to_reassign {
             let Reassignment {
                 node,
                 pool,
@@ -358,7 +383,7 @@ impl Allocations {
         for ((node, tunnel), pool) in &self.tunnels {
             if let Some(host) = Host::from_node(cache, *node)
                 && !placement.tunnel(&host, *tunnel)
-                && self.inhabited.contains(pool)
+                && self.pools_with_pods.contains(pool)
             {
                 placement.lose_tunnel(&host, *tunnel, Family::of(*pool));
             }

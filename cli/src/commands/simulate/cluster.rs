@@ -7,9 +7,9 @@ use ipam::audit::{AnyFinding, audit_pools};
 use ipam::capacity::{Capacity, Demand, NamespaceRequest};
 use ipam::pools::{Family, Use, enabled};
 use ipam::selector::Labels;
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::{Lookup, NodeId, TUNNEL_TYPES};
+use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
 use ipam_accounting::plural::{quantity, readable};
+use ipam_accounting::{Evidence as _, Inventory, judge};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::requests::RequestAnnotations;
 use schemars::JsonSchema;
@@ -120,34 +120,41 @@ fn request(args: &SimulateArgs, loaded: &Loaded, usual: &[Family]) -> Result<Pod
     }
 }
 
+/// Returns whether a pod has an allocation that is not leaked.
+fn holds_address(cache: &Inventory, pod: PodId) -> bool {
+    let mut slots = cache
+        .pod_allocations(pod)
+        .iter()
+        .filter_map(|at| cache.slot(*at));
+    slots.any(|(block, slot)| {
+        judge(&cache.allocation(block, slot), cache)
+            .leak()
+            .is_none()
+    })
+}
+
 /// Counts the pods that wait for any address. Those that request a fixed one are left to `stuck`.
-fn waiting(loaded: &Loaded, usual: &[Family]) -> BTreeMap<(NodeId, Pods), usize> {
+fn count_waiting_pods(loaded: &Loaded, usual: &[Family]) -> BTreeMap<(NodeId, Pods), usize> {
     let cache = &loaded.cache;
     let requests = &loaded.dump.requests;
-    let pods = requests.waiting().filter_map(|(namespace, name)| {
-        let id = cache.pod_id(namespace, name)?;
-        let Lookup::Seen(facts) = cache.pod(id) else {
-            return None;
-        };
-        let mut slots = cache
-            .pod_allocations(id)
-            .iter()
-            .filter_map(|at| cache.slot(*at));
-        if slots.any(|(block, slot)| {
-            ipam_accounting::judge(&cache.allocation(block, slot), cache)
-                .leak()
-                .is_none()
-        }) {
-            return None;
-        }
-        let request = requests.of(namespace, name).ok()?;
-        Some((
-            facts.node?,
-            Pods::from_request(request, labels_of(loaded, namespace), usual)?,
-        ))
-    });
     let mut counts = BTreeMap::new();
-    pods.for_each(|key| *counts.entry(key).or_default() += 1);
+    for (namespace, name) in requests.waiting() {
+        let Some(id) = cache.pod_id(namespace, name) else {
+            continue;
+        };
+        let Lookup::Seen(facts) = cache.pod(id) else {
+            continue;
+        };
+        if holds_address(cache, id) {
+            continue;
+        }
+        if let Ok(request) = requests.of(namespace, name)
+            && let Some(node) = facts.node
+            && let Some(pods) = Pods::from_request(request, labels_of(loaded, namespace), usual)
+        {
+            *counts.entry((node, pods)).or_default() += 1;
+        }
+    }
     counts
 }
 
@@ -188,10 +195,10 @@ impl<'a> Population<'a> {
             .filter_map(|(_, pod)| pod.node)
             .filter(is_there)
             .count();
-        let mut waiting = waiting(loaded, demand.families());
+        let mut waiting = count_waiting_pods(loaded, demand.families());
         waiting.retain(|(node, _), _| is_there(node));
         let mut old = Vec::from_iter(nodes);
-        old.sort_by(|a, b| a.1.name.cmp(&b.1.name));
+        old.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let pods_per_node = match args.pods_per_node {
             None if args.add_nodes.is_some() && pods == 0 => {
                 return refused("no node with pods gives an average: add --pods-per-node");
@@ -232,8 +239,10 @@ impl<'a> Population<'a> {
         }
         for host in &self.new {
             // A Windows node takes its tunnel address from those that it keeps in its block.
-            for tunnel in (0..TUNNEL_TYPES.len()).filter(|_| !host.windows) {
-                placement.tunnel(host, tunnel);
+            if !host.windows {
+                for tunnel in 0..TUNNEL_TYPES.len() {
+                    placement.tunnel(host, tunnel);
+                }
             }
             placement.pods(host, &self.request, self.pods_per_node);
         }
@@ -311,6 +320,38 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
     Ok(loaded)
 }
 
+/// Tells the user about added pools of a family that new pods do not request.
+fn note_unused_pools(args: &SimulateArgs, request: &Pods) {
+    for (_, cidr) in &args.add_pool {
+        if !request.families.contains(&Family::of(*cidr)) {
+            note(format_args!(
+                "note: the new pods take no address of {cidr}: they get the families that existing \
+                 pods have, or that their namespace chooses"
+            ));
+        }
+    }
+}
+
+/// Returns the number of host bits in the smallest block of an enabled pool.
+fn smallest_block_bits(capacity: &Capacity) -> u8 {
+    let pools = FAMILIES
+        .map(|family| enabled(capacity.pool_rows(), family))
+        .concat();
+    let host_bits = pools
+        .iter()
+        .map(|p| p.cidr.max_prefix_len().saturating_sub(p.pool.block_size));
+    host_bits.min().unwrap_or(0)
+}
+
+fn has_new_finding(after: &[AnyFinding], before: &[AnyFinding]) -> bool {
+    let is_known = |new: &AnyFinding| {
+        before
+            .iter()
+            .any(|old| old.kind == new.kind && old.object == new.object)
+    };
+    !after.iter().all(is_known)
+}
+
 /// Runs the command on a cluster or dump.
 pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let mut loaded = load(args)?;
@@ -323,26 +364,11 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let all = Population::new(args, &loaded, demand)?;
     let nodes = all.old.len() + all.new.len();
     let added = all.new.len() * all.pods_per_node + args.add_pods.unwrap_or(0);
-    for (_, cidr) in &args.add_pool {
-        if added > 0 && !all.request.families.contains(&Family::of(*cidr)) {
-            note(format_args!(
-                "note: the new pods take no address of {cidr}: they get the families that existing \
-                 pods have, or that their namespace chooses"
-            ));
-        }
+    if added > 0 {
+        note_unused_pools(args, &all.request);
     }
-    let pools = FAMILIES
-        .map(|family| enabled(changed.capacity.pool_rows(), family))
-        .concat();
-    let host_bits = pools
-        .iter()
-        .map(|p| p.cidr.max_prefix_len().saturating_sub(p.pool.block_size));
-    check_size(
-        nodes,
-        added,
-        host_bits.min().unwrap_or(0),
-        &args.config(loaded.config())?,
-    )?;
+    let host_bits = smallest_block_bits(&changed.capacity);
+    check_size(nodes, added, host_bits, &args.config(loaded.config())?)?;
 
     let allocations = changed.free(args, &loaded, now);
     let mut placement = Placement::new(changed.capacity, changed.tunnels, now);
@@ -352,12 +378,7 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
 
     let findings = audit_pools(&after, &loaded.cache, &scope);
     let known = audit_pools(&before, &loaded.cache, &scope);
-    let is_known = |f: &AnyFinding| {
-        known
-            .iter()
-            .any(|k| k.kind == f.kind && k.object == f.object)
-    };
-    let adds_findings = !findings.iter().all(is_known);
+    let adds_findings = has_new_finding(&findings, &known);
 
     let old = figures(&before, &allocations.borrowed_before);
     let new = figures(&after, &allocations.borrowed_after);
@@ -437,9 +458,11 @@ fn pools_text(pools: &[SimulatedPool], screen: &Screen) -> String {
         table.row([
             pool.name.clone(),
             pool.cidr.clone(),
-            pool.before
-                .as_ref()
-                .map_or_else(|| "new".into(), |_| both(&|f| f.state.into())),
+            if pool.before.is_some() {
+                both(&|f| f.state.into())
+            } else {
+                "new".into()
+            },
             both(&|f| f.block_size.to_string()),
             both(&PoolFigures::fill_text),
             both(&|f| readable(f.free)),
