@@ -153,7 +153,11 @@ impl ReleaseResult {
         }
     }
 
-    fn of(candidate: &Candidate, result: ReleaseStatus, reason: impl Into<String>) -> Self {
+    fn for_candidate(
+        candidate: &Candidate,
+        result: ReleaseStatus,
+        reason: impl Into<String>,
+    ) -> Self {
         Self {
             owner: candidate.owner.clone(),
             ..Self::new(candidate.ip, result, reason)
@@ -198,9 +202,9 @@ fn text(rows: &[ReleaseResult], screen: &Screen) -> String {
 /// the first: a pod that has started since may report an address of the batch.
 const BATCH: usize = 500;
 
-/// Age from which the first reading is not used for a release, for example because the confirmation
+/// Age from which the first read is not used for a release, for example because the confirmation
 /// took long.
-const OLD: Duration = Duration::from_secs(10);
+const STALE_AFTER: Duration = Duration::from_secs(10);
 
 /// Asks the user for confirmation on standard error.
 ///
@@ -221,7 +225,7 @@ pub fn confirmed(question: &str) -> Result<bool, Error> {
 }
 
 /// Sorts the decisions into what can be released and the results for everything else.
-fn split(decisions: Vec<Decision>) -> (Vec<Candidate>, Vec<ReleaseResult>) {
+fn partition_decisions(decisions: Vec<Decision>) -> (Vec<Candidate>, Vec<ReleaseResult>) {
     let mut release = Vec::new();
     let mut kept = Vec::new();
     for decision in decisions {
@@ -258,46 +262,32 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
         &wanted,
         services.as_ref(),
     );
-    let (candidates, kept) = split(decisions);
+    let (candidates, kept) = partition_decisions(decisions);
     results.extend(kept);
     let handles = reports::not_opted_out(&loaded, handles, &mut results);
     if args.write.dry_run {
         results.extend(
             candidates
                 .iter()
-                .map(|c| ReleaseResult::of(c, ReleaseStatus::WouldRelease, &c.why)),
+                .map(|c| ReleaseResult::for_candidate(c, ReleaseStatus::WouldRelease, &c.why)),
         );
         results.extend(
             handles
                 .iter()
                 .map(|handle| handle.result(ReleaseStatus::WouldRelease, "")),
         );
-        return finish(args, results);
+        return render_results(args, results);
     }
-    let planned = candidates.len() + handles.len();
-    if !args.write.yes && planned > 0 {
-        let shown: Vec<ReleaseResult> = candidates
-            .iter()
-            .map(|c| ReleaseResult::of(c, ReleaseStatus::Leaked, &c.evidence))
-            .chain(
-                handles
-                    .iter()
-                    .map(|handle| handle.result(ReleaseStatus::Leaked, "has no address")),
-            )
-            .collect();
-        note_lines(&table(&shown, &Screen::of(&args.output)));
-        if !confirmed(&format!(
-            "Release {}?",
-            quantity(planned, "object", "objects")
-        ))? {
-            return Ok(CommandResult::done("Nothing was released.\n"));
-        }
+    let has_work = !candidates.is_empty() || !handles.is_empty();
+    if !args.write.yes && has_work && !ask_to_release(args, &candidates, &handles)? {
+        return Ok(CommandResult::done("Nothing was released.\n"));
     }
     let kept = results.len();
     if let Err(e) = release_all(
         args,
         loaded,
-        (read_at.elapsed() < OLD, services),
+        read_at.elapsed() < STALE_AFTER,
+        services,
         &candidates,
         &handles,
         &mut results,
@@ -306,14 +296,32 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
         let done = results.len() - kept;
         let why = format!("not released: {}", chain(&e));
         let rest = candidates.iter().skip(done);
-        results.extend(rest.map(|c| ReleaseResult::of(c, ReleaseStatus::Failed, &why)));
+        results.extend(rest.map(|c| ReleaseResult::for_candidate(c, ReleaseStatus::Failed, &why)));
         results.extend(
             handles
                 .iter()
                 .map(|handle| handle.result(ReleaseStatus::Failed, &why)),
         );
     }
-    finish(args, results)
+    render_results(args, results)
+}
+
+/// Shows what is to be released, and returns whether the user agrees.
+fn ask_to_release(
+    args: &ReleaseArgs,
+    candidates: &[Candidate],
+    handles: &[LeakedHandle],
+) -> Result<bool, Error> {
+    let address_rows = candidates
+        .iter()
+        .map(|c| ReleaseResult::for_candidate(c, ReleaseStatus::Leaked, &c.evidence));
+    let handle_rows = handles
+        .iter()
+        .map(|handle| handle.result(ReleaseStatus::Leaked, "has no address"));
+    let rows: Vec<ReleaseResult> = address_rows.chain(handle_rows).collect();
+    note_lines(&table(&rows, &Screen::of(&args.output)));
+    let objects = quantity(rows.len(), "object", "objects");
+    confirmed(&format!("Release {objects}?"))
 }
 
 /// Releases the candidates in batches, then the handles, and adds the result of each. `is_recent`
@@ -321,7 +329,8 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
 fn release_all(
     args: &ReleaseArgs,
     mut loaded: Loaded,
-    (mut is_recent, mut services): (bool, Option<evidence::Services>),
+    mut is_recent: bool,
+    mut services: Option<evidence::Services>,
     candidates: &[Candidate],
     handles: &[LeakedHandle],
     results: &mut Vec<ReleaseResult>,
@@ -366,7 +375,10 @@ fn read_again(mut loaded: Loaded, from_reports: bool) -> Result<Loaded, Error> {
     Ok(loaded)
 }
 
-fn finish(args: &ReleaseArgs, mut results: Vec<ReleaseResult>) -> Result<CommandResult, Error> {
+fn render_results(
+    args: &ReleaseArgs,
+    mut results: Vec<ReleaseResult>,
+) -> Result<CommandResult, Error> {
     results.sort_by(|a, b| a.object.cmp(&b.object));
     let good = [ReleaseStatus::Released, ReleaseStatus::WouldRelease];
     Ok(CommandResult {
@@ -389,7 +401,7 @@ fn release(
     };
     let fresh = evidence::recheck(loaded, cluster, batch.iter().map(|candidate| candidate.ip));
     let wanted: Vec<Expected> = batch.iter().map(Candidate::expected).collect();
-    let (candidates, mut results) = split(decide(loaded, &fresh, &wanted, services));
+    let (candidates, mut results) = partition_decisions(decide(loaded, &fresh, &wanted, services));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
     let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
     let report = cluster.wait(ipam.without_cleanup().release_ips(&exact))?;
@@ -415,7 +427,7 @@ fn release(
                 format!("the address may have been released: {}", chain(e)),
             ),
         };
-        ReleaseResult::of(c, result, reason)
+        ReleaseResult::for_candidate(c, result, reason)
     }));
     Ok(results)
 }

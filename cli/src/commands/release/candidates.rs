@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipam::block::CidrError;
 use ipam::{BlockCidr, EntryFingerprint, Release};
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
@@ -14,6 +15,54 @@ use ipam_inspect::release_rules::{self, Obstacle};
 use super::evidence::Services;
 use super::{ReleaseResult, ReleaseStatus};
 use crate::snapshot::Loaded;
+
+/// Why an allocation is kept.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("the address was allocated again in the meantime")]
+    AllocatedAgain,
+    #[error(
+        "the report has neither a handle nor a sequence number for the address, so the allocation \
+         may be another one: write a new report, or run `ipamctl release {ip}`"
+    )]
+    Unidentified { ip: IpAddr },
+    #[error(
+        "the report has the sequence number {exact} rounded to {rounded}, as jq before 1.7 writes \
+         it, so the allocation may be another one: write a new report, or run `ipamctl release {ip}`"
+    )]
+    RoundedSequenceNumber {
+        ip: IpAddr,
+        exact: i64,
+        rounded: i64,
+    },
+    #[error("{0}")]
+    InvalidBlock(CidrError),
+    #[error("Service {0} uses the address")]
+    UsedByService(String),
+    #[error("{}", .0.reason())]
+    Obstacle(Obstacle),
+    #[error("{}: {}", .0.kind(), .0.reason())]
+    NotLeaked(Verdict),
+    #[error("the IPAM configuration is invalid")]
+    InvalidConfig,
+    #[error("{}", .0.reason())]
+    Held(HeldBy),
+    #[error(
+        "allocated less than {} min ago, and its pod may not have reported it yet",
+        REPORTED_AFTER / 60
+    )]
+    Young,
+    #[error("its node was missing a moment ago, and is no longer certain to have departed")]
+    NodePresent,
+}
+
+/// An allocation with its place in the inventory.
+#[derive(Clone, Copy)]
+struct Allocation<'a> {
+    at: AllocRef,
+    block: &'a CachedBlock,
+    slot: &'a Slot,
+}
 
 /// An address that the user wants to release, with what is known about its allocation.
 #[derive(Clone, Debug)]
@@ -37,35 +86,34 @@ impl Expected {
         }
     }
 
-    /// Requires that an allocation is an expected one. Returns the reason otherwise.
-    fn require(&self, handle: &Option<String>, slot: &Slot) -> Result<(), String> {
-        let again = || Err("the address was allocated again in the meantime".into());
+    /// Requires that an allocation is an expected one.
+    fn require(&self, handle: &Option<String>, slot: &Slot) -> Result<(), Refusal> {
         let Some(allocations) = &self.allocations else {
             return Ok(());
         };
         let seqs = allocations.iter().filter(|a| a.handle == *handle);
         let seqs: Vec<Option<i64>> = seqs.map(|a| a.seq).collect();
         if self.entry.is_some_and(|entry| entry != slot.entry) {
-            return again();
+            return Err(Refusal::AllocatedAgain);
         }
         if seqs.contains(&Some(slot.seq)) || (seqs.contains(&None) && handle.is_some()) {
             return Ok(());
         }
-        let why = if seqs.contains(&None) {
-            "the report has neither a handle nor a sequence number for the address".into()
-        } else if let Some(seq) = seqs.iter().flatten().find(|n| is_rounded(**n, slot.seq)) {
-            format!(
-                "the report has the sequence number {} rounded to {seq}, as jq before 1.7 writes it",
-                slot.seq
-            )
-        } else {
-            return again();
-        };
-        Err(format!(
-            "{why}, so the allocation may be another one: write a new report, or run `ipamctl \
-             release {}`",
-            self.ip
-        ))
+        if seqs.contains(&None) {
+            return Err(Refusal::Unidentified { ip: self.ip });
+        }
+        match seqs
+            .into_iter()
+            .flatten()
+            .find(|seq| is_rounded(*seq, slot.seq))
+        {
+            Some(rounded) => Err(Refusal::RoundedSequenceNumber {
+                ip: self.ip,
+                exact: slot.seq,
+                rounded,
+            }),
+            None => Err(Refusal::AllocatedAgain),
+        }
     }
 }
 
@@ -143,24 +191,26 @@ pub(super) fn decide(
         let ip = expected.ip;
         let allocations: Vec<_> = loaded.cache.allocations_at(ip).collect();
         if allocations.is_empty() {
-            let reason = match Explanation::of(&loaded.cache, ip).undecodable_block {
-                Some(block) => (ReleaseStatus::Refused, block.reason()),
-                None => (
+            let result = match Explanation::of(&loaded.cache, ip).undecodable_block {
+                Some(block) => ReleaseResult::new(ip, ReleaseStatus::Refused, block.reason()),
+                None => ReleaseResult::new(
+                    ip,
                     ReleaseStatus::NotAssigned,
                     format!("IP address {ip} is not assigned"),
                 ),
             };
-            decisions.push(Decision::Keep(ReleaseResult::new(ip, reason.0, reason.1)));
+            decisions.push(Decision::Keep(result));
         }
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
-            let candidate = Candidate::new(loaded, at, block, slot);
-            match candidate
-                .and_then(|c| c.judged(loaded, fresh, expected, (at, block, slot), services))
-            {
+            let allocation = Allocation { at, block, slot };
+            let judged = Candidate::new(loaded, allocation).and_then(|candidate| {
+                candidate.judged(loaded, fresh, expected, allocation, services)
+            });
+            match judged {
                 Ok(candidate) => Decision::Release(candidate),
-                Err(reason) => Decision::Keep(ReleaseResult {
+                Err(refusal) => Decision::Keep(ReleaseResult {
                     owner: loaded.cache.owner_text(slot),
-                    ..ReleaseResult::new(ip, ReleaseStatus::Refused, reason)
+                    ..ReleaseResult::new(ip, ReleaseStatus::Refused, refusal.to_string())
                 }),
             }
         }));
@@ -169,12 +219,8 @@ pub(super) fn decide(
 }
 
 impl Candidate {
-    fn new(
-        loaded: &Loaded,
-        at: AllocRef,
-        block: &CachedBlock,
-        slot: &Slot,
-    ) -> Result<Self, String> {
+    fn new(loaded: &Loaded, allocation: Allocation<'_>) -> Result<Self, Refusal> {
+        let Allocation { at, block, slot } = allocation;
         let cache = &loaded.cache;
         let ip = block.ip(slot);
         let explained = Explanation::of(cache, ip).allocation;
@@ -186,7 +232,7 @@ impl Candidate {
             owner: cache.owner_text(slot),
             why: String::new(),
             evidence: evidence.unwrap_or_default(),
-            block: BlockCidr::new(block.cidr).map_err(|e| e.to_string())?,
+            block: BlockCidr::new(block.cidr).map_err(Refusal::InvalidBlock)?,
             handle: slot.handle().map(|handle| cache.handle_text(handle).into()),
             seq: slot.seq,
             entry: slot.entry,
@@ -199,24 +245,25 @@ impl Candidate {
         loaded: &Loaded,
         fresh: &LiveEvidence<'_>,
         expected: &Expected,
-        (at, block, slot): (AllocRef, &CachedBlock, &Slot),
+        allocation: Allocation<'_>,
         services: Option<&Services>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Refusal> {
+        let Allocation { at, block, slot } = allocation;
         expected.require(&self.handle, slot)?;
         let cache = &loaded.cache;
         if let Some(service) = services.and_then(|services| services.get(&self.ip)) {
-            return Err(format!("Service {service} uses the address"));
+            return Err(Refusal::UsedByService(service.clone()));
         }
         let verdict = cache.member(block, slot, Time::UNIX_EPOCH).verdict;
-        match by_the_rules(loaded, at, services.is_some()) {
+        match decide_by_release_rules(loaded, at, services.is_some()) {
             release_rules::Decision::Open { .. } => {}
-            release_rules::Decision::Kept(obstacle) => return Err(obstacle.reason()),
+            release_rules::Decision::Kept(obstacle) => return Err(Refusal::Obstacle(obstacle)),
             release_rules::Decision::NotLeaked => {
-                return Err(format!("{}: {}", verdict.kind(), verdict.reason()));
+                return Err(Refusal::NotLeaked(verdict));
             }
         }
         if loaded.has_invalid_config() {
-            return Err("the IPAM configuration is invalid".into());
+            return Err(Refusal::InvalidConfig);
         }
         let terms = Terms {
             scheduled: false,
@@ -228,8 +275,10 @@ impl Candidate {
             let wait = cache.member(block, slot, Time::UNIX_EPOCH).wait;
             Some((member != at, fresh.objection(member, wait, terms)?))
         });
-        if let Some((of_other, objection)) = objections.min_by_key(|(of_other, _)| *of_other) {
-            return Err(reason(objection, of_other, block));
+        if let Some((is_about_sibling, objection)) =
+            objections.min_by_key(|(is_about_sibling, _)| *is_about_sibling)
+        {
+            return Err(refusal_for(objection, is_about_sibling, block));
         }
         self.why = match verdict {
             Verdict::Unknown(_) => "no pod, node or Service reports the address".into(),
@@ -241,27 +290,28 @@ impl Candidate {
 
 /// Describes an objection to the release of an address in `block`, or to that of another address
 /// of its sandbox.
-fn reason(objection: Objection, of_other: bool, block: &CachedBlock) -> String {
+fn refusal_for(objection: Objection, is_about_sibling: bool, block: &CachedBlock) -> Refusal {
     match objection {
-        Objection::NotLeaked(Verdict::Unknown(_)) if of_other => HeldBy::Unknown.reason().into(),
-        Objection::NotLeaked(_) if of_other => HeldBy::InUse.reason().into(),
-        Objection::NotLeaked(verdict) => format!("{}: {}", verdict.kind(), verdict.reason()),
-        Objection::Young => format!(
-            "allocated less than {} min ago, and its pod may not have reported it yet",
-            REPORTED_AFTER / 60
-        ),
-        Objection::OptedOut => HeldBy::OptedOut.reason().into(),
-        Objection::NodePresent => {
-            "its node was missing a moment ago, and is no longer certain to have departed".into()
+        Objection::NotLeaked(Verdict::Unknown(_)) if is_about_sibling => {
+            Refusal::Held(HeldBy::Unknown)
         }
-        Objection::FreesUsed => Obstacle::FreesUsed(block.cidr).reason(),
+        Objection::NotLeaked(_) if is_about_sibling => Refusal::Held(HeldBy::InUse),
+        Objection::NotLeaked(verdict) => Refusal::NotLeaked(verdict),
+        Objection::Young => Refusal::Young,
+        Objection::OptedOut => Refusal::Held(HeldBy::OptedOut),
+        Objection::NodePresent => Refusal::NodePresent,
+        Objection::FreesUsed => Refusal::Obstacle(Obstacle::FreesUsed(block.cidr)),
     }
 }
 
 /// Returns the operator's decision about an allocation. Grace periods do not apply, because a user
 /// has decided. With `unowned`, an allocation without a known owner counts as leaked if no pod or
 /// node reports its address.
-fn by_the_rules(loaded: &Loaded, at: AllocRef, unowned: bool) -> release_rules::Decision {
+fn decide_by_release_rules(
+    loaded: &Loaded,
+    at: AllocRef,
+    unowned: bool,
+) -> release_rules::Decision {
     let cache = &loaded.cache;
     let member = |block: &CachedBlock, slot: &Slot| {
         let member = cache.member(block, slot, Time::UNIX_EPOCH);

@@ -218,7 +218,10 @@ pub(super) fn release_handles(
     loaded: &Loaded,
     handles: &[LeakedHandle],
 ) -> Result<Vec<ReleaseResult>, Error> {
-    let Some(cluster) = loaded.cluster.as_ref().filter(|_| !handles.is_empty()) else {
+    if handles.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Some(cluster) = &loaded.cluster else {
         return Ok(Vec::new());
     };
     let findings = loaded.findings(loaded.clock().now())?;
@@ -227,7 +230,7 @@ pub(super) fn release_handles(
         if is_opted_out(loaded, handle) {
             return handle.result(ReleaseStatus::Refused, OPTED_OUT);
         }
-        let Some(finding) = unchanged(loaded, &findings, handle) else {
+        let Some(finding) = finding_if_unchanged(loaded, &findings, handle) else {
             let reason = "the handle has an address, or has changed since the report";
             return handle.result(ReleaseStatus::Refused, reason);
         };
@@ -257,6 +260,9 @@ fn unchanged<'a>(
     // calicoctl before v3.27.5 reports the UID as it is stored.
     let is_its = |reported: &String| *reported == uid || *reported == row.uid.0;
     let same = row.revision.0 == handle.revision && handle.uid.as_ref().is_none_or(is_its);
+    if !same {
+        return None;
+    }
     let about = |finding: &&Finding| {
         let seen = finding
             .subject
@@ -266,5 +272,5 @@ fn unchanged<'a>(
             && finding.object == ObjectName::of_handle(&id)
             && seen == Some(&row.revision)
     };
-    findings.iter().filter(|_| same).find(about)
+    findings.iter().find(about)
 }
