@@ -343,9 +343,11 @@ impl<const N: usize> TextTable<N> {
                 Alignment::Left
             };
             let padded = pad_str(cell, width, side, Some("…"));
-            match colour(cell).filter(|_| coloured) {
-                Some(colour) => line += &style(padded).fg(colour).force_styling(true).to_string(),
-                None => line += &padded,
+            match colour(cell) {
+                Some(colour) if coloured => {
+                    line += &style(padded).fg(colour).force_styling(true).to_string()
+                }
+                _ => line += &padded,
             }
             line += &" ".repeat(GAP);
         }
@@ -356,8 +358,8 @@ impl<const N: usize> TextTable<N> {
     /// Breaks a row into several lines, if a cell that may be broken is too long.
     fn folded(&self, cells: &[String; N], widths: &[Option<usize>; N]) -> Option<Vec<[String; N]>> {
         let too_long = |i: &usize| {
-            let width = widths[*i].filter(|_| self.columns[*i].folds);
-            width.is_some_and(|width| measure_text_width(&cells[*i]) > width)
+            self.columns[*i].folds
+                && widths[*i].is_some_and(|width| measure_text_width(&cells[*i]) > width)
         };
         (0..N).find(too_long)?;
         let mut lines = vec![cells.clone()];

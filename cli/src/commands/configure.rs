@@ -59,18 +59,30 @@ pub enum Persistence {
     Disabled,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is not from 0 to 1200 seconds, such as 30 or 5m")]
+struct InvalidCooldown(String);
+
+/// A configuration with the settings of the command line.
+struct Applied {
+    config: Config,
+    /// Names of these settings.
+    set: Vec<&'static str>,
+}
+
 /// Parses a cooldown: a number of seconds, or a duration.
-fn cooldown(text: &str) -> Result<u32, String> {
+fn cooldown(text: &str) -> Result<u32, InvalidCooldown> {
     let whole = duration(text).ok().filter(|d| d.subsec_nanos() == 0);
     let seconds = whole.and_then(|d| u32::try_from(d.num_seconds()).ok());
-    (integer(text).ok().or(seconds).filter(|n| *n <= 1200))
-        .ok_or_else(|| format!("{text:?} is not from 0 to 1200 seconds, such as 30 or 5m"))
+    match integer(text).ok().or(seconds) {
+        Some(seconds) if seconds <= 1200 => Ok(seconds),
+        _ => Err(InvalidCooldown(text.into())),
+    }
 }
 
 impl ConfigureArgs {
-    /// Returns the configuration with the given settings, and the names of these settings. All
-    /// others keep their values.
-    fn applied(&self, mut config: Config) -> (Config, Vec<&'static str>) {
+    /// Returns the configuration with the given settings. All others keep their values.
+    fn applied(&self, mut config: Config) -> Applied {
         let mut set = Vec::new();
         if let Some(strict) = self.strict_affinity {
             config.strict_affinity = strict;
@@ -88,7 +100,7 @@ impl ConfigureArgs {
             config.cooldown_seconds = seconds;
             set.push("IPCooldownSeconds");
         }
-        (config, set)
+        Applied { config, set }
     }
 
     /// Requires that Calico has the features of the given settings. A newer CRD would store a
@@ -116,23 +128,23 @@ impl ConfigureArgs {
         }
     }
 
-    /// Writes the settings, unless this is a dry run. Returns the configuration that was sent, and
-    /// the names of the settings.
-    async fn write(&self, store: &KubeStore) -> Result<(Config, Vec<&'static str>), Error> {
+    /// Writes the settings, unless this is a dry run. Returns the configuration that was sent.
+    async fn write(&self, store: &KubeStore) -> Result<Applied, Error> {
         for _ in 0..ATTEMPTS {
             let row = Table::<ConfigKind>::get(store, &()).await?;
             let before = row.as_ref().map(|row| row.value.clone());
-            let (config, set) = self.applied(before.unwrap_or_default());
+            let Applied { config, set } = self.applied(before.unwrap_or_default());
             config.validate().map_err(ipam::Error::InvalidConfig)?;
             let value = config.clone();
             let answer = match row {
-                _ if self.dry_run => return Ok((config, set)),
+                _ if self.dry_run => return Ok(Applied { config, set }),
                 Some(row) => store.update(Row { value, ..row }).await,
                 None => Table::<ConfigKind>::create(store, &(), value).await,
             };
             match answer {
                 Ok(stored) => {
-                    return require_stored(&config, &stored.value).map(|()| (config, set));
+                    require_stored(&config, &stored.value)?;
+                    return Ok(Applied { config, set });
                 }
                 // Another client has changed the object in the meantime.
                 Err(StoreError::Conflict | StoreError::Absent | StoreError::Exists) => {}
@@ -168,7 +180,7 @@ fn require_stored(sent: &Config, stored: &Config) -> Result<(), Error> {
     }
 }
 
-/// Returns the feature of a setting that only some releases of Calico have.
+/// Returns the feature of a setting that only some versions of Calico have.
 pub(crate) fn feature_of(setting: &Setting) -> Option<Feature> {
     match setting.property {
         "KubeVirtVMAddressPersistence" => Some(Feature::VmPersistence),
@@ -185,7 +197,7 @@ pub(crate) fn feature_of(setting: &Setting) -> Option<Feature> {
 pub fn run(args: &ConfigureArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
     args.require_features(&cluster)?;
-    let (config, set) = cluster.wait(args.write(&cluster.store))?;
+    let Applied { config, set } = cluster.wait(args.write(&cluster.store))?;
     let changed: Vec<Setting> = settings(&config)
         .into_iter()
         .filter(|setting| set.contains(&setting.property))

@@ -109,19 +109,31 @@ fn find_remedy(loaded: &Loaded) -> &'static str {
     }
 }
 
-/// Locks or unlocks the datastore. Returns whether that changed its state, and who had locked it,
-/// with the reason.
-fn set(cluster: &ClusterClient, reason: Option<&str>) -> Result<(bool, Option<String>), Error> {
+/// The outcome of locking or unlocking.
+struct LockChange {
+    changed: bool,
+    /// Who had locked the datastore, and why.
+    before: Option<String>,
+}
+
+/// Locks the datastore if there is a reason, and unlocks it otherwise.
+fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange, Error> {
     loop {
         let row = information(cluster)?;
         let before = ClusterDetails::of(&row).lock_reason;
         let is_locked = row.value.ready == Some(false);
         if is_locked == reason.is_some() {
-            return Ok((false, before));
+            return Ok(LockChange {
+                changed: false,
+                before,
+            });
         }
         match cluster.wait(cluster.store.update(locked(row, reason))) {
             Ok(stored) if stored.value.ready == Some(reason.is_none()) => {
-                return Ok((true, before));
+                return Ok(LockChange {
+                    changed: true,
+                    before,
+                });
             }
             Ok(_) => {
                 let why = "the API server has accepted the write, but has not changed \
@@ -145,7 +157,7 @@ fn set(cluster: &ClusterClient, reason: Option<&str>) -> Result<(bool, Option<St
 }
 
 /// Returns the name of the user who runs the program.
-fn user() -> String {
+fn user_name() -> String {
     let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());
     let name = names.find(|name| !name.is_empty());
@@ -159,8 +171,8 @@ fn user() -> String {
 pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
     cluster.require_group_to_lock(&args.cluster)?;
-    let origin_of_lock = format!("{}: {}", user(), args.reason);
-    let (changed, before) = set(&cluster, Some(&origin_of_lock))?;
+    let origin_of_lock = format!("{}: {}", user_name(), args.reason);
+    let LockChange { changed, before } = set_lock(&cluster, Some(&origin_of_lock))?;
     let text = if changed {
         "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \
          changes of network policies and routes are not applied; pods that need an address do not \
@@ -188,7 +200,7 @@ pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
 /// The cluster information cannot be read or written.
 pub fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
-    let (changed, before) = set(&cluster, None)?;
+    let LockChange { changed, before } = set_lock(&cluster, None)?;
     let text = if changed {
         let origin = origin(&before);
         format!("The datastore is unlocked. It had been locked {origin}.")
@@ -198,7 +210,7 @@ pub fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
     let state = DatastoreLock {
         locked: false,
         changed,
-        reason: before.filter(|_| changed),
+        reason: if changed { before } else { None },
     };
     let text = args.output.render(&[state], |s| s.fold(&text, 0))?;
     Ok(CommandResult::done(text))

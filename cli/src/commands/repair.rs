@@ -210,7 +210,7 @@ pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, E
         let not_judged = loaded.not_judged(crate::snapshot::NotJudged::AUDITED);
         return Ok(not_judged.append_to(result, &args.output));
     }
-    let basis = Basis::of(&loaded, args)?;
+    let basis = Basis::new(&loaded, args)?;
     let wait = basis.wait(args)?;
     if !args.write.yes {
         note_lines(&list(

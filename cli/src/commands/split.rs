@@ -93,8 +93,9 @@ impl Item for PoolPart {
 /// Maximum number of steps to disable and delete a pool that others change.
 const ATTEMPTS: usize = 10;
 
-/// Interval and maximum number of the checks whether Calico has removed its finalizer.
-const FINALIZER_CHECKS: (Duration, u32) = (Duration::from_millis(250), 240);
+/// Time between the checks whether Calico has removed its finalizer.
+const FINALIZER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_FINALIZER_CHECKS: u32 = 240;
 
 /// Maximum length of the name of an object.
 const NAME: usize = 253;
@@ -393,9 +394,9 @@ async fn removed_surely(store: &impl Table<PoolKind>, pool: &Row<PoolKind>) -> R
             store.update(with_disabled(row, true)).await.map(drop)
         } else if !PoolControllers::of(&row).finalizer {
             store.delete(&row).await
-        } else if checks < FINALIZER_CHECKS.1 {
+        } else if checks < MAX_FINALIZER_CHECKS {
             checks += 1;
-            pause(FINALIZER_CHECKS.0).await;
+            pause(FINALIZER_CHECK_INTERVAL).await;
             continue;
         } else {
             return refused(

@@ -51,13 +51,17 @@ pub struct StatusArgs {
     pub output: OutputArgs,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is not a host and port such as localhost:9095")]
+struct InvalidAddress(String);
+
 /// Parses the address of an admin port, which users also copy from their browser.
-fn host_and_port(text: &str) -> Result<String, String> {
+fn host_and_port(text: &str) -> Result<String, InvalidAddress> {
     let url = url(text)
         .ok()
         .filter(|url| url.scheme_str() == Some("http"));
     let found = url.and_then(|url| Some(format!("{}:{}", url.host()?, url.port_u16()?)));
-    found.ok_or_else(|| format!("{text:?} is not a host and port such as localhost:9095"))
+    found.ok_or_else(|| InvalidAddress(text.into()))
 }
 
 /// State of one replica of the operator.
@@ -122,13 +126,18 @@ impl Replica {
         if self.is_leader() && self.bad_conditions().next().is_none() {
             lines.push("All conditions are normal.".into());
         }
-        let note = status["note"].as_str().filter(|_| self.is_leader());
-        lines.extend(note.map(|note| format!("Note: {note}.")));
+        if self.is_leader()
+            && let Some(note) = status["note"].as_str()
+        {
+            lines.push(format!("Note: {note}."));
+        }
         let unready = status["unready"].as_str();
         lines.extend(unready.map(|why| format!("{name}: not ready: {why}")));
         lines.extend(self.bad_conditions().map(|condition| {
-            let [kind, status, since, message] =
-                ["type", "status", "since", "message"].map(|field| text(&condition[field]));
+            let kind = text(&condition["type"]);
+            let status = text(&condition["status"]);
+            let since = text(&condition["since"]);
+            let message = text(&condition["message"]);
             format!("{name}: {kind} is {status} since {since}: {message}")
         }));
         // A normal status does not mean that Calico leaves deleted nodes alone.

@@ -30,7 +30,7 @@ impl Basis {
     ///
     /// # Errors
     /// The datastore is in a state in which the operator would not repair it either.
-    pub(super) fn of(loaded: &Loaded, args: &RepairArgs) -> Result<Self, Error> {
+    pub(super) fn new(loaded: &Loaded, args: &RepairArgs) -> Result<Self, Error> {
         let Row::<ClusterKind> {
             value, revision, ..
         } = loaded.information().ok_or(Error::NoClusterInformation)?;
