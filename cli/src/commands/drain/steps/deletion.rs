@@ -92,7 +92,7 @@ impl Plan<'_> {
         if has_sibling {
             return None;
         }
-        // calico-node does not start with both settings, and old releases refuse the CIDR `none`.
+        // calico-node does not start with both settings, and old versions refuse the CIDR `none`.
         let description = "When calico-node starts and finds no pool of a family, it can create an \
              enabled default pool, and this pool is the last of its family. Either leave it \
              disabled, or set NO_DEFAULT_POOLS and remove the CIDRs of the default pools, also \
