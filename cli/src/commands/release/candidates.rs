@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ipam::block::CidrError;
+use ipam::ids::CidrError;
 use ipam::{BlockCidr, EntryFingerprint, Release};
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
