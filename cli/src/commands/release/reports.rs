@@ -249,7 +249,7 @@ pub(super) fn release_handles(
 }
 
 /// Returns the finding that a handle has no address, if the handle is still the reported one.
-fn unchanged<'a>(
+fn finding_if_unchanged<'a>(
     loaded: &Loaded,
     findings: &'a [Finding],
     handle: &LeakedHandle,

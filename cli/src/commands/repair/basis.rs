@@ -87,7 +87,7 @@ impl Basis {
         let mut loaded = read_to_write(cluster)?;
         let problems = args.opt_outs.apply(&mut loaded)?;
         problems.require_complete(args.force)?;
-        let now = Self::of(&loaded, args)?;
+        let now = Self::new(&loaded, args)?;
         if now.guid != self.guid {
             return changed("the datastore was replaced");
         }
