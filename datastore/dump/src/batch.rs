@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::input::flaw::{Flaw, Start};
+use crate::input::error::{InputError, Start};
 use crate::input::piece::{Head, ObjectText};
 use crate::places::{Place, Source};
 use crate::source::Input;
@@ -29,7 +29,7 @@ pub(crate) struct BatchedText {
 
 impl BatchedText {
     /// Returns what the object inherits from its list.
-    pub fn head(&self, inputs: &[Input]) -> Result<Head, Flaw> {
+    pub fn head(&self, inputs: &[Input]) -> Result<Head, InputError> {
         let source = self.place.source;
         inputs[source.input].head(source.member, source.list)
     }

@@ -21,11 +21,11 @@ pub fn read(path: &Path) -> Result<String, Error> {
 /// # Errors
 /// The text is not one YAML mapping, repeats a key within a mapping, or exceeds a limit.
 pub fn parse(text: &str) -> Result<Map<String, Value>, String> {
-    let mut documents = documents(text).map_err(|flaw| {
-        if flaw.why.contains(" at line ") {
-            flaw.why
+    let mut documents = documents(text).map_err(|error| {
+        if error.message.contains(" at line ") {
+            error.message
         } else {
-            format!("line {}: {}", flaw.line, flaw.why)
+            format!("line {}: {}", error.line, error.message)
         }
     })?;
     match documents.pop() {

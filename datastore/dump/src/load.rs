@@ -117,8 +117,8 @@ pub struct Loader<'a> {
     pub needs_services: bool,
     /// Kinds with an object that could not be decoded and has no readable name.
     nameless: BTreeSet<String>,
-    /// See [`Dump::flawed`].
-    flawed: BTreeSet<(usize, usize)>,
+    /// See [`Dump::partly_read`].
+    partly_read: BTreeSet<(usize, usize)>,
     /// Blocks and handles that stay in the files.
     left: Option<LeftRows>,
     /// Hashes of the content read under each key.
@@ -150,7 +150,7 @@ impl<'a> Loader<'a> {
             services: Services::default(),
             needs_services: false,
             nameless: BTreeSet::new(),
-            flawed: BTreeSet::new(),
+            partly_read: BTreeSet::new(),
             left: None,
             seen: HashMap::new(),
             copies: 0,
@@ -415,7 +415,7 @@ impl Loader<'_> {
             notes: self.notes,
             counts: self.counts,
             inputs,
-            flawed: self.flawed,
+            partly_read: self.partly_read,
             left,
             packed: None,
             latest: None,

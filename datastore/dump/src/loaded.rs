@@ -52,7 +52,7 @@ pub struct Dump {
     pub counts: BTreeMap<String, u64>,
     pub(crate) inputs: Arc<[Input]>,
     /// Members of the inputs that could be read only in part, each after the index of its input.
-    pub(crate) flawed: BTreeSet<(usize, usize)>,
+    pub(crate) partly_read: BTreeSet<(usize, usize)>,
     /// Rows that stay in the files; `None` if the store contains all rows.
     pub(crate) left: Option<Arc<LeftRows>>,
     /// Blocks and handles of a cluster, in addition to those of the store.

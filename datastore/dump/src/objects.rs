@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use serde_json::{Map, Value};
 
-use crate::input::flaw::{Flaw, FlawKind};
+use crate::input::error::{InputError, InputErrorKind};
 use crate::input::parse;
 use crate::input::piece::{Head, List, TextFormat};
 use crate::mark::tracked;
@@ -15,8 +15,8 @@ use crate::mark::tracked;
 pub(crate) fn objects(
     text: &str,
     form: TextFormat,
-    head: &dyn Fn() -> Result<Head, Flaw>,
-) -> Result<Vec<Map<String, Value>>, Flaw> {
+    head: &dyn Fn() -> Result<Head, InputError>,
+) -> Result<Vec<Map<String, Value>>, InputError> {
     contents(text, form, head).map(|contents| contents.objects)
 }
 
@@ -31,8 +31,8 @@ pub(crate) struct Contents {
 pub(crate) fn contents(
     text: &str,
     form: TextFormat,
-    head: &dyn Fn() -> Result<Head, Flaw>,
-) -> Result<Contents, Flaw> {
+    head: &dyn Fn() -> Result<Head, InputError>,
+) -> Result<Contents, InputError> {
     let value = parse::value(text, form)?;
     let mut contents = Contents::default();
     expand(value, head, &mut contents)?;
@@ -41,13 +41,13 @@ pub(crate) fn contents(
 
 fn expand(
     value: Value,
-    head: &dyn Fn() -> Result<Head, Flaw>,
+    head: &dyn Fn() -> Result<Head, InputError>,
     contents: &mut Contents,
-) -> Result<(), Flaw> {
+) -> Result<(), InputError> {
     let Value::Object(mut map) = value else {
         let start: String = value.to_string().chars().take(40).collect();
         let why = format!("this text is not a Kubernetes object: {start}");
-        return Err(Flaw::new(flaw_of_other(&value), 1, why));
+        return Err(InputError::new(error_kind_of_non_object(&value), 1, why));
     };
     let list = Head::of(&map);
     if map.contains_key("items") && list.kind.as_ref().is_none_or(|kind| kind.ends_with("List")) {
@@ -61,7 +61,7 @@ fn expand(
                 .into_iter()
                 .try_for_each(|item| expand(item, &|| Ok(list.clone()), contents)),
             Some(Value::Null) => Ok(()),
-            _ => Err(Flaw::syntax(1, "items is not a list")),
+            _ => Err(InputError::syntax(1, "items is not a list")),
         };
     }
     if (list.kind.is_none() || list.api_version.is_none())
@@ -77,7 +77,7 @@ fn expand(
 
 /// Returns what it means that a value is not an object with a kind: objects are lost if it is a
 /// part of one, or has them in a form that is not read.
-pub(crate) fn flaw_of_other(value: &Value) -> FlawKind {
+pub(crate) fn error_kind_of_non_object(value: &Value) -> InputErrorKind {
     fn has_tracked(value: &Value) -> bool {
         value["kind"].as_str().and_then(tracked).is_some()
     }
@@ -96,9 +96,9 @@ pub(crate) fn flaw_of_other(value: &Value) -> FlawKind {
         .as_str()
         .is_some_and(|text| text.contains("apiVersion"));
     if is_text || value["apiVersion"].is_string() || has_tracked(value) || hides(value) {
-        FlawKind::Lost
+        InputErrorKind::ObjectsLost
     } else {
-        FlawKind::Foreign
+        InputErrorKind::NotKubernetes
     }
 }
 

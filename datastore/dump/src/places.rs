@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::batch::Batch;
 use crate::error::DumpError;
-use crate::input::flaw::Start;
+use crate::input::error::Start;
 use crate::input::piece::TextFormat;
 use crate::input::stream::Stream;
 use crate::source::Input;

@@ -174,7 +174,8 @@ fn decode_batch<K: Wire>(
     for (text, at) in batch.texts() {
         let source = at.place.source;
         let found = objects(text, source.form, &|| at.head(inputs));
-        let found = found.map_err(|e| DumpError::new(&inputs[source.input].file.name, e.why))?;
+        let found =
+            found.map_err(|e| DumpError::new(&inputs[source.input].file.name, e.message))?;
         found.into_iter().for_each(&mut each);
     }
     Ok(rows)

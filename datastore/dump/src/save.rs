@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use crate::error::DumpError;
 use crate::files::write_file;
-use crate::input::flaw::Flaw;
+use crate::input::error::InputError;
 use crate::input::piece::{Head, ObjectText, Piece, TextFormat};
 use crate::input::split::{Stop, cut};
 use crate::loaded::Dump;
@@ -53,13 +53,13 @@ fn write(
     }
     for (index, input) in dump.inputs.iter().enumerate() {
         input.texts(|member, look| {
-            // The mark says which kinds lack objects because of these flaws.
-            let is_flawed = dump.flawed.contains(&(index, member.index));
-            let refuse = |flaw: Flaw| {
-                if is_flawed {
+            // The mark says which kinds lack objects because of these errors.
+            let is_partly_read = dump.partly_read.contains(&(index, member.index));
+            let refuse = |error: InputError| {
+                if is_partly_read {
                     Ok(())
                 } else {
-                    Err(DumpError::new(flaw.place(member.name), flaw.why))
+                    Err(DumpError::new(error.location(member.name), error.message))
                 }
             };
             let mut text = match member.text {
@@ -74,7 +74,7 @@ fn write(
                     Piece::Object(object) => {
                         match saved(dump, (input, member.index), &object, keeps_layout) {
                             Ok(text) => text,
-                            Err(flaw) => return refuse(flaw.within(object.start)),
+                            Err(error) => return refuse(error.offset_by(object.start)),
                         }
                     }
                 };
@@ -84,7 +84,7 @@ fn write(
             });
             match done {
                 Ok(()) => Ok(()),
-                Err(Stop::Flaw(flaw)) => refuse(flaw),
+                Err(Stop::Invalid(error)) => refuse(error),
                 Err(Stop::Refused(error)) => Err(error),
             }
         })?;
@@ -100,7 +100,7 @@ fn keeps_layout(dump: &Dump) -> bool {
     let [input] = &dump.inputs[..] else {
         return false;
     };
-    let mut keeps = dump.flawed.is_empty();
+    let mut keeps = dump.partly_read.is_empty();
     let mut first = None;
     input.pieces(|member, piece| {
         keeps &= *first.get_or_insert(member) == member;
@@ -126,7 +126,7 @@ fn saved(
         text, form, list, ..
     }: &ObjectText<'_>,
     keeps_layout: bool,
-) -> Result<String, Flaw> {
+) -> Result<String, InputError> {
     let head = &|| input.head(member, list);
     // Loading has read the heads if there are items without a kind or `apiVersion`.
     let inherited = input.known_head(member, list).and_then(Head::of_items);
@@ -164,7 +164,7 @@ fn saved(
         out.push_str(&match (form, keeps_layout) {
             (TextFormat::Entry(column), true) => yaml_entry(&object, column)?,
             (TextFormat::Document, true) => {
-                yaml_serde::to_string(&object).map_err(|e| Flaw::syntax(1, e.to_string()))?
+                yaml_serde::to_string(&object).map_err(|e| InputError::syntax(1, e.to_string()))?
             }
             _ => yaml_entry(&object, 0)?,
         });
@@ -173,8 +173,9 @@ fn saved(
 }
 
 /// Formats an object as an entry of a YAML list whose dash is at `column`.
-fn yaml_entry(object: &Map<String, Value>, column: usize) -> Result<String, Flaw> {
-    let text = yaml_serde::to_string(&[object]).map_err(|e| Flaw::syntax(1, e.to_string()))?;
+fn yaml_entry(object: &Map<String, Value>, column: usize) -> Result<String, InputError> {
+    let text =
+        yaml_serde::to_string(&[object]).map_err(|e| InputError::syntax(1, e.to_string()))?;
     if column == 0 {
         return Ok(text);
     }

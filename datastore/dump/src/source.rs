@@ -8,8 +8,8 @@ use std::sync::OnceLock;
 
 use crate::bundle::Look;
 use crate::error::DumpError;
+use crate::input::error::{InputError, InputErrorKind};
 use crate::input::files::{InputFile, add, name_of};
-use crate::input::flaw::{Flaw, FlawKind};
 use crate::input::packing::Member;
 use crate::input::piece::{Head, Piece};
 use crate::input::split::cut;
@@ -67,7 +67,7 @@ impl Input {
         done
     }
 
-    /// Passes the pieces of all texts to `each`, with the index of their member. Flaws are left to
+    /// Passes the pieces of all texts to `each`, with the index of their member. Errors are left to
     /// the loading, which knows what they mean.
     pub(crate) fn pieces(&self, mut each: impl FnMut(usize, Piece<'_>)) {
         let Ok(()) = self.texts(|member, look| {
@@ -83,7 +83,7 @@ impl Input {
 
     /// Returns the kind and `apiVersion` that an object inherits from its list. A list may state
     /// them after its items, so the first call reads the whole input.
-    pub(crate) fn head(&self, member: usize, list: Option<usize>) -> Result<Head, Flaw> {
+    pub(crate) fn head(&self, member: usize, list: Option<usize>) -> Result<Head, InputError> {
         let Some(list) = list else {
             return Ok(Head::default());
         };
@@ -97,7 +97,13 @@ impl Input {
             });
             heads
         });
-        let unended = || Flaw::new(FlawKind::Unended, 1, "the list of this item has no end");
+        let unended = || {
+            InputError::new(
+                InputErrorKind::UnendedList,
+                1,
+                "the list of this item has no end",
+            )
+        };
         heads.get(&(member, list)).cloned().ok_or_else(unended)
     }
 

@@ -31,7 +31,7 @@ impl Read for Parts<'_> {
     }
 }
 
-/// What a text without flaws contains.
+/// What a text without errors contains.
 #[derive(Debug, Default, PartialEq)]
 struct Found {
     objects: Vec<Value>,
@@ -53,13 +53,13 @@ fn split(text: &[u8], size: usize) -> Option<Found> {
                 let parsed = value(object.text, object.form);
                 found
                     .objects
-                    .push(parsed.map_err(|flaw| flaw.within(object.start))?);
+                    .push(parsed.map_err(|error| error.offset_by(object.start))?);
             }
             Piece::End(..) => found.lists += 1,
             Piece::Noise(..) => found.has_more = true,
             Piece::Frame(_) => {}
         }
-        Ok::<(), input::flaw::Flaw>(())
+        Ok::<(), input::error::InputError>(())
     });
     done.ok().map(|()| found)
 }

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read as _};
 
 use encoding_rs_io::DecodeReaderBytes;
 
-use super::flaw::{Flaw, FlawKind};
+use super::error::{InputError, InputErrorKind};
 use super::stream::Stream;
 
 /// The byte order mark in UTF-8. It stays in the text, so that positions are those of the file.
@@ -30,10 +30,10 @@ pub(super) fn decoded(mut bytes: Stream<'_>) -> io::Result<Stream<'_>> {
 }
 
 /// Checks that a part of a text is UTF-8.
-pub(super) fn checked(bytes: &[u8]) -> Result<&str, Flaw> {
+pub(super) fn checked(bytes: &[u8]) -> Result<&str, InputError> {
     str::from_utf8(bytes).map_err(|e| {
         let line = 1 + memchr::memchr_iter(b'\n', &bytes[..e.valid_up_to()]).count();
         let why = "the text is not valid UTF-8: save the file as UTF-8";
-        Flaw::new(FlawKind::Binary, line, why)
+        InputError::new(InputErrorKind::NotText, line, why)
     })
 }

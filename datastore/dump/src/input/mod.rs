@@ -13,8 +13,8 @@
 //! it alone.
 
 mod encoding;
+pub(crate) mod error;
 pub(crate) mod files;
-pub(crate) mod flaw;
 mod lenient;
 pub(crate) mod limits;
 pub(crate) mod noise;

@@ -5,7 +5,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::encoding::BOM;
-use super::flaw::Flaw;
+use super::error::InputError;
 use super::lenient::{Budget, may_merge};
 use super::piece::TextFormat;
 use super::yaml::scan;
@@ -16,12 +16,12 @@ fn json(text: &str) -> Result<Value, serde_json::Error> {
     reader.end().map(|()| value)
 }
 
-fn json_flaw(error: &serde_json::Error) -> Flaw {
-    Flaw::syntax(error.line(), error.to_string())
+fn from_json_error(error: &serde_json::Error) -> InputError {
+    InputError::syntax(error.line(), error.to_string())
 }
 
-fn yaml_flaw(error: &yaml_serde::Error) -> Flaw {
-    Flaw::syntax(
+fn from_yaml_error(error: &yaml_serde::Error) -> InputError {
+    InputError::syntax(
         error.location().map_or(1, |at| at.line()),
         error.to_string(),
     )
@@ -36,28 +36,30 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Returns the first mistake in the start of a JSON value, other than that its end is missing.
-pub(super) fn mistake_in_json(start: &str) -> Option<Flaw> {
+pub(super) fn mistake_in_json(start: &str) -> Option<InputError> {
     let error = serde_json::from_str::<IgnoredAny>(start).err()?;
-    (is_json(start) && !error.is_eof()).then(|| json_flaw(&error))
+    (is_json(start) && !error.is_eof()).then(|| from_json_error(&error))
 }
 
 /// Parses a text into a value, with merge keys applied.
-pub(crate) fn value(text: &str, form: TextFormat) -> Result<Value, Flaw> {
+pub(crate) fn value(text: &str, form: TextFormat) -> Result<Value, InputError> {
     // The JSON parser is ten times as fast, and accepts escapes that the other does not.
     let as_json = match (form == TextFormat::Flow).then(|| json(text)) {
         Some(Ok(value)) => return Ok(value),
-        Some(Err(e)) if e.is_data() => return Err(json_flaw(&e)),
-        Some(Err(e)) if is_json(text) => Some(json_flaw(&e)),
+        Some(Err(e)) if e.is_data() => return Err(from_json_error(&e)),
+        Some(Err(e)) if is_json(text) => Some(from_json_error(&e)),
         _ => None,
     };
     let as_yaml = scan(text).and_then(|_| {
         let reader = yaml_serde::Deserializer::from_str(text);
-        Budget::of(text).decode(reader).map_err(|e| yaml_flaw(&e))
+        Budget::of(text)
+            .decode(reader)
+            .map_err(|e| from_yaml_error(&e))
     });
-    match (as_yaml.map_err(|flaw| as_json.unwrap_or(flaw))?, form) {
+    match (as_yaml.map_err(|error| as_json.unwrap_or(error))?, form) {
         (Value::Array(mut entries), TextFormat::Entry(_)) => match entries.pop() {
             Some(value) if entries.is_empty() => Ok(value),
-            _ => Err(Flaw::syntax(
+            _ => Err(InputError::syntax(
                 1,
                 "the items of this list are not on lines of their own",
             )),
@@ -85,7 +87,7 @@ pub(crate) fn typed<T: DeserializeOwned>(text: &str, form: TextFormat) -> Option
 }
 
 /// Parses the documents of a short text that are not empty.
-pub(crate) fn documents(text: &str) -> Result<Vec<Value>, Flaw> {
+pub(crate) fn documents(text: &str) -> Result<Vec<Value>, InputError> {
     let text = text.trim_start_matches(BOM);
     if let Ok(value @ Value::Object(_)) = json(text) {
         return Ok(vec![value]);
@@ -94,7 +96,7 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>, Flaw> {
     let budget = Budget::of(text);
     let mut documents = Vec::new();
     for document in yaml_serde::Deserializer::from_str(text) {
-        let value = budget.decode(document).map_err(|e| yaml_flaw(&e))?;
+        let value = budget.decode(document).map_err(|e| from_yaml_error(&e))?;
         documents.extend((!value.is_null()).then_some(value));
     }
     Ok(documents)

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use super::flaw::Start;
+use super::error::Start;
 use super::noise::Noise;
 
 /// Text format of an object.

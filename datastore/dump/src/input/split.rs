@@ -16,7 +16,7 @@ use memchr::{memchr, memchr_iter, memmem, memrchr};
 
 use self::anchors::Anchors;
 use super::encoding::{BOM, checked};
-use super::flaw::{Flaw, FlawKind, Start};
+use super::error::{InputError, InputErrorKind, Start};
 use super::limits::{OBJECT, too_long};
 use super::noise::{Noise, end_of_log, hides_objects};
 use super::piece::{ObjectText, Piece, TextFormat};
@@ -32,15 +32,15 @@ const SHORT: usize = AHEAD / 2;
 /// Why splitting has ended early.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Stop<E> {
-    /// The text has a flaw.
-    Flaw(Flaw),
+    /// The text has an error.
+    Invalid(InputError),
     /// The receiver of the pieces has returned this error.
     Refused(E),
 }
 
-impl<E> From<Flaw> for Stop<E> {
-    fn from(flaw: Flaw) -> Self {
-        Self::Flaw(flaw)
+impl<E> From<InputError> for Stop<E> {
+    fn from(error: InputError) -> Self {
+        Self::Invalid(error)
     }
 }
 
@@ -69,13 +69,13 @@ struct Held {
 }
 
 impl Held {
-    fn text(&self) -> Result<&str, Flaw> {
-        checked(&self.bytes).map_err(|flaw| flaw.within(self.start))
+    fn text(&self) -> Result<&str, InputError> {
+        checked(&self.bytes).map_err(|error| error.offset_by(self.start))
     }
 
-    fn check_length(&self) -> Result<(), Flaw> {
+    fn check_length(&self) -> Result<(), InputError> {
         if self.bytes.len() > OBJECT {
-            Err(Flaw::syntax(self.start.line, too_long()))
+            Err(InputError::syntax(self.start.line, too_long()))
         } else {
             Ok(())
         }
@@ -141,7 +141,7 @@ impl<E> Cutter<'_, '_, E> {
         let mut is_empty = true;
         loop {
             let between = match self.look()? {
-                [] if is_empty => return Err(Flaw::syntax(0, "the input is empty").into()),
+                [] if is_empty => return Err(InputError::syntax(0, "the input is empty").into()),
                 [] => return Ok(()),
                 line => Between::of(line),
             };
@@ -160,7 +160,12 @@ impl<E> Cutter<'_, '_, E> {
                     let line = String::from_utf8_lossy(&held.bytes);
                     if noise == Noise::Remark && hides_objects(line.trim_end()) {
                         let why = "objects follow other text in this line: remove that text";
-                        return Err(Flaw::new(FlawKind::Lost, held.start.line, why).into());
+                        return Err(InputError::new(
+                            InputErrorKind::ObjectsLost,
+                            held.start.line,
+                            why,
+                        )
+                        .into());
                     }
                     self.give(Piece::Noise(noise, held.start.line, line.trim_end()))?;
                     continue;
@@ -190,26 +195,26 @@ impl<E> Cutter<'_, '_, E> {
             }
             if next.len() < 2 * end.len() {
                 let why = "the log that starts here has no end, so the file is probably truncated";
-                return Err(Flaw::new(FlawKind::Lost, line, why).into());
+                return Err(InputError::new(InputErrorKind::ObjectsLost, line, why).into());
             }
             let length = next.len() - end.len();
             self.skip(length);
         }
     }
 
-    fn peek(&mut self, length: usize) -> Result<&[u8], Flaw> {
+    fn peek(&mut self, length: usize) -> Result<&[u8], InputError> {
         Ok(self.text.peek(length)?)
     }
 
     /// Returns the start of the next line, or all of it with its line break.
-    fn look(&mut self) -> Result<&[u8], Flaw> {
+    fn look(&mut self) -> Result<&[u8], InputError> {
         let next = self.peek(LOOK)?;
         let next = &next[..next.len().min(LOOK)];
         Ok(memchr(b'\n', next).map_or(next, |end| &next[..=end]))
     }
 
     /// Returns the next [`SHORT`] bytes.
-    fn look_far(&mut self) -> Result<&[u8], Flaw> {
+    fn look_far(&mut self) -> Result<&[u8], InputError> {
         let next = self.peek(SHORT)?;
         Ok(&next[..next.len().min(SHORT)])
     }
@@ -244,7 +249,7 @@ impl<E> Cutter<'_, '_, E> {
     }
 
     /// Moves the rest of the line to `held`.
-    fn take_line(&mut self, held: &mut Held) -> Result<(), Flaw> {
+    fn take_line(&mut self, held: &mut Held) -> Result<(), InputError> {
         loop {
             let next = self.peek(1)?;
             let end = memchr(b'\n', next);
@@ -280,7 +285,7 @@ impl<E> Cutter<'_, '_, E> {
             _ => self
                 .anchors
                 .resolve(text, form, self.text.position())
-                .map_err(|flaw| flaw.within(held.start))?,
+                .map_err(|error| error.offset_by(held.start))?,
         };
         self.give(Piece::Object(ObjectText {
             text: resolved.as_deref().unwrap_or(text),

@@ -52,7 +52,7 @@ fn whole(text: Stream<'_>, most: u64) -> io::Result<String> {
     if bytes.starts_with(BOM.as_bytes()) {
         bytes.drain(..BOM.len());
     }
-    checked(&bytes).map_err(|flaw| invalid(format!("line {}: {}", flaw.line, flaw.why)))?;
+    checked(&bytes).map_err(|error| invalid(format!("line {}: {}", error.line, error.message)))?;
     String::from_utf8(bytes).map_err(|e| invalid(e.to_string()))
 }
 

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::flaw::Flaw;
+use super::error::InputError;
 use super::limits::{NESTING, VALUES, too_deep, too_many};
 
 /// An anchor or an alias.
@@ -18,7 +18,7 @@ pub(super) struct Name {
 ///
 /// # Errors
 /// The text has too many values, or brackets that are nested too deeply.
-pub(super) fn scan(text: &str) -> Result<Vec<Name>, Flaw> {
+pub(super) fn scan(text: &str) -> Result<Vec<Name>, InputError> {
     let mut scanner = Scanner {
         text: text.as_bytes(),
         ..Scanner::default()
@@ -32,7 +32,7 @@ pub(super) fn scan(text: &str) -> Result<Vec<Name>, Flaw> {
             _ => continue,
         };
         let line = 1 + memchr::memchr_iter(b'\n', &scanner.text[..scanner.at]).count();
-        return Err(Flaw::syntax(line, why));
+        return Err(InputError::syntax(line, why));
     }
     Ok(names)
 }
@@ -209,6 +209,6 @@ mod tests {
     #[test]
     fn brackets_in_strings_do_not_hide_the_depth() {
         let text = format!("a: 1\nb: {}", "[\"]\", ".repeat(NESTING + 1));
-        assert_eq!(scan(&text), Err(Flaw::syntax(2, too_deep())));
+        assert_eq!(scan(&text), Err(InputError::syntax(2, too_deep())));
     }
 }

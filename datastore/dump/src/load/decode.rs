@@ -22,10 +22,10 @@ use serde_json::{Map, Value};
 use super::{Before, CORE, Loader, TWICE};
 use crate::batch::{Batch, BatchedText};
 use crate::groups::is_used;
-use crate::input::flaw::{Flaw, FlawKind};
+use crate::input::error::{InputError, InputErrorKind};
 use crate::input::parse::typed;
 use crate::input::piece::{Head, TextFormat};
-use crate::objects::{Contents, contents, flaw_of_other, hash};
+use crate::objects::{Contents, contents, error_kind_of_non_object, hash};
 use crate::places::Place;
 use crate::rows::{is_left, row_hash};
 use crate::source::Input;
@@ -56,7 +56,7 @@ impl DecodedObject {
 }
 
 /// The objects and lists in a text, each with its kind, which is `List` for every list.
-pub(super) type DecodedText = Vec<Result<(String, DecodedObject), Flaw>>;
+pub(super) type DecodedText = Vec<Result<(String, DecodedObject), InputError>>;
 
 /// Decodes the texts of a batch. `leave` says whether blocks and handles stay in the files.
 pub(super) fn decode_batch(batch: &Batch, inputs: &[Input], leave: bool) -> Vec<DecodedText> {
@@ -75,7 +75,7 @@ pub(super) fn decode_batch(batch: &Batch, inputs: &[Input], leave: bool) -> Vec<
 fn decode_text(
     text: &str,
     form: TextFormat,
-    head: &dyn Fn() -> Result<Head, Flaw>,
+    head: &dyn Fn() -> Result<Head, InputError>,
     leave: Option<&Place>,
 ) -> DecodedText {
     if let Some(core) = core_object(text, form, head) {
@@ -84,17 +84,21 @@ fn decode_text(
     }
     let Contents { objects, lists } = match contents(text, form, head) {
         Ok(contents) => contents,
-        Err(flaw) => return vec![Err(flaw)],
+        Err(error) => return vec![Err(error)],
     };
     let objects = objects.into_iter().map(|object| {
         let Head { kind, api_version } = Head::of(&object);
         let Some((kind, _)) = kind.zip(api_version) else {
-            return Err(Flaw::new(flaw_of_other(&object.into()), 1, NO_KIND));
+            return Err(InputError::new(
+                error_kind_of_non_object(&object.into()),
+                1,
+                NO_KIND,
+            ));
         };
         let decoded = decode_object(object, leave);
         Ok((
             kind,
-            decoded.map_err(|why| Flaw::new(FlawKind::Lost, 1, why))?,
+            decoded.map_err(|why| InputError::new(InputErrorKind::ObjectsLost, 1, why))?,
         ))
     });
     let lists = lists.into_iter().map(|list| {
@@ -112,7 +116,7 @@ fn decode_text(
 fn core_object(
     text: &str,
     form: TextFormat,
-    head: &dyn Fn() -> Result<Head, Flaw>,
+    head: &dyn Fn() -> Result<Head, InputError>,
 ) -> Option<CoreObject> {
     // The text of a row contains the name of its API group.
     if text.contains("projectcalico.org/v1") || text.contains("projectcalico.org/v3") {

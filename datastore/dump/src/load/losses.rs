@@ -13,7 +13,7 @@ use super::coverage::Shortfall;
 use super::outline::Outline;
 use crate::bundle::{Failure, Look, kind_of_file, kinds_of_path, path_names};
 use crate::error::DumpError;
-use crate::input::flaw::{Flaw, FlawKind};
+use crate::input::error::{InputError, InputErrorKind};
 use crate::input::packing::Origin;
 use crate::mark::{KINDS, tracked};
 
@@ -22,16 +22,16 @@ const LISTED: usize = 3;
 
 type Kinds = BTreeSet<&'static str>;
 
-/// What the objects and flaws of a text have shown so far.
+/// What the objects and errors of a text have shown so far.
 pub(super) struct TextState {
     pub name: String,
     origin: Origin,
     look: Look,
     /// Kinds of its objects.
     kinds: BTreeSet<String>,
-    /// The flaw to report: the first one, unless that is only the effect of a later one.
-    flaw: Option<Flaw>,
-    /// Whether a flaw shows that objects are lost.
+    /// The error to report: the first one, unless that is only the effect of a later one.
+    error: Option<InputError>,
+    /// Whether an error shows that objects are lost.
     is_damaged: bool,
 }
 
@@ -42,7 +42,7 @@ impl TextState {
             origin,
             look,
             kinds: BTreeSet::new(),
-            flaw: None,
+            error: None,
             is_damaged: false,
         }
     }
@@ -54,37 +54,37 @@ impl TextState {
         }
     }
 
-    /// Records a flaw.
+    /// Records an error.
     ///
     /// # Errors
-    /// The user has named the file, and the flaw shows that it is damaged.
-    pub fn flaw(&mut self, flaw: Flaw) -> Result<(), DumpError> {
+    /// The user has named the file, and the error shows that it is damaged.
+    pub fn record_error(&mut self, error: InputError) -> Result<(), DumpError> {
         let Look {
             is_data, resembles, ..
         } = self.look;
-        let is_early = flaw.kind == FlawKind::Unended;
-        self.is_damaged |= match flaw.kind {
-            FlawKind::Foreign => false,
-            FlawKind::Syntax => resembles || self.origin.is_chosen() && is_data,
-            FlawKind::Binary => resembles || is_data,
-            FlawKind::Lost | FlawKind::Unended => true,
+        let is_early = error.kind == InputErrorKind::UnendedList;
+        self.is_damaged |= match error.kind {
+            InputErrorKind::NotKubernetes => false,
+            InputErrorKind::Syntax => resembles || self.origin.is_chosen() && is_data,
+            InputErrorKind::NotText => resembles || is_data,
+            InputErrorKind::ObjectsLost | InputErrorKind::UnendedList => true,
         };
         if self
-            .flaw
+            .error
             .as_ref()
-            .is_none_or(|first| first.kind == FlawKind::Unended)
+            .is_none_or(|first| first.kind == InputErrorKind::UnendedList)
         {
-            self.flaw = Some(flaw);
+            self.error = Some(error);
         }
-        match self.error() {
+        match self.dump_error() {
             Some(error) if self.is_damaged && self.origin.is_chosen() && !is_early => Err(error),
             _ => Ok(()),
         }
     }
 
-    fn error(&self) -> Option<DumpError> {
-        let flaw = self.flaw.as_ref()?;
-        Some(DumpError::new(flaw.place(&self.name), &flaw.why))
+    fn dump_error(&self) -> Option<DumpError> {
+        let error = self.error.as_ref()?;
+        Some(DumpError::new(error.location(&self.name), &error.message))
     }
 
     /// Returns the kinds of which the text may have had further objects.
@@ -132,7 +132,7 @@ impl Losses {
         }
     }
 
-    /// Ends a text, and returns whether it has a flaw.
+    /// Ends a text, and returns whether it has an error.
     ///
     /// # Errors
     /// The user has named the file, and it is damaged.
@@ -161,12 +161,12 @@ impl Losses {
             let why = format!("{} has an error of the API server", text.name);
             self.lose_unnamed(text, has_objects, why);
         }
-        if has_lists && !has_status && outline.errors.is_empty() && text.flaw.is_none() {
+        if has_lists && !has_status && outline.errors.is_empty() && text.error.is_none() {
             let kind = kind_of_file(&text.name);
             self.listed
                 .extend(kind.filter(|kind| text.kinds.iter().all(|other| other == kind)));
         }
-        match text.error().filter(|_| text.is_damaged || has_objects) {
+        match text.dump_error().filter(|_| text.is_damaged || has_objects) {
             Some(error) if text.origin.is_chosen() => return Err(error),
             Some(error) => self.lose(text.suspects(), error.to_string()),
             None if has_objects => {
@@ -181,11 +181,11 @@ impl Losses {
                     self.lose(expected, format!("{} has no Kubernetes objects", text.name));
                 }
                 if text.origin.is_chosen() && self.refusal.is_none() {
-                    self.refusal = errors.next().or(text.error());
+                    self.refusal = errors.next().or(text.dump_error());
                 }
             }
         }
-        Ok(text.flaw.is_some())
+        Ok(text.error.is_some())
     }
 
     /// Records an error that names no resource.

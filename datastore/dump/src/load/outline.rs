@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::input::flaw::Flaw;
+use crate::input::error::InputError;
 use crate::input::noise::Noise;
 use crate::input::piece::{Head, List, Piece, TextFormat};
 use crate::mark::Mark;
@@ -69,7 +69,7 @@ impl Outline {
 
     /// Ends the file, and finds out whether it ends in the middle of a line or of a pod. YAML in
     /// block style has no end, so a cut at any other place cannot be detected.
-    pub fn end(&mut self, head: &dyn Fn(Option<usize>) -> Result<Head, Flaw>) {
+    pub fn end(&mut self, head: &dyn Fn(Option<usize>) -> Result<Head, InputError>) {
         let text = std::mem::take(&mut self.text);
         self.cut = self
             .open

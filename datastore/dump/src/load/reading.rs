@@ -13,7 +13,7 @@ use super::outline::Outline;
 use crate::batch::{Batch, BatchedText};
 use crate::bundle::Look;
 use crate::error::DumpError;
-use crate::input::flaw::Flaw;
+use crate::input::error::InputError;
 use crate::input::packing::Member;
 use crate::input::piece::Piece;
 use crate::input::split::{Stop, cut};
@@ -69,8 +69,8 @@ struct Text {
     key: (usize, usize),
     state: TextState,
     outline: Outline,
-    /// The flaw at which splitting has ended. It is reported after those of the objects before it.
-    end: Option<Flaw>,
+    /// The error at which splitting has ended. It is reported after those of the objects before it.
+    end: Option<InputError>,
 }
 
 struct Reading<'a, 'l> {
@@ -106,7 +106,7 @@ impl Reading<'_, '_> {
             end: None,
         });
         let end = match member.text {
-            Err(error) => Err(Stop::Flaw(error.into())),
+            Err(error) => Err(Stop::Invalid(error.into())),
             Ok(_) if !look.is_wanted => Ok(()),
             Ok(mut text) => {
                 outline.mark = Mark::of_comments(text.buffered());
@@ -123,7 +123,7 @@ impl Reading<'_, '_> {
         };
         let end = match end {
             Ok(()) => None,
-            Err(Stop::Flaw(flaw)) => Some(flaw),
+            Err(Stop::Invalid(error)) => Some(error),
             Err(Stop::Refused(error)) => return Err(error),
         };
         outline.end(&|list| self.inputs[input].head(key.1, list));
@@ -159,8 +159,8 @@ impl Reading<'_, '_> {
         for (index, object) in decoded.into_iter().enumerate() {
             let (kind, object) = match object {
                 Ok(object) => object,
-                Err(flaw) => {
-                    state.flaw(flaw.within(at.start))?;
+                Err(error) => {
+                    state.record_error(error.offset_by(at.start))?;
                     continue;
                 }
             };
@@ -184,11 +184,11 @@ impl Reading<'_, '_> {
         let Some(mut text) = self.texts.pop_front() else {
             return Ok(());
         };
-        if let Some(flaw) = text.end {
-            text.state.flaw(flaw)?;
+        if let Some(error) = text.end {
+            text.state.record_error(error)?;
         }
         if self.losses.end(&mut text.state, &text.outline)? {
-            self.loader.flawed.insert(text.key);
+            self.loader.partly_read.insert(text.key);
         }
         self.loader.coverage.end(&text.state.name, text.outline);
         Ok(())

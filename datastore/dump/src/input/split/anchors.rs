@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use serde_json::Value;
 
-use crate::input::flaw::Flaw;
+use crate::input::error::InputError;
 use crate::input::limits::{ALIASES, OBJECT, too_aliased};
 use crate::input::parse::value;
 use crate::input::piece::TextFormat;
@@ -35,7 +35,7 @@ impl Anchors {
         text: &str,
         form: TextFormat,
         read: u64,
-    ) -> Result<Option<String>, Flaw> {
+    ) -> Result<Option<String>, InputError> {
         if !(text.contains('&') || !self.values.is_empty() && text.contains('*')) {
             return Ok(None);
         }
@@ -53,7 +53,7 @@ impl Anchors {
                 copied = name.bytes.end;
                 self.inserted += value.len() as u64;
                 if resolved.len() > OBJECT || self.inserted > ALIASES as u64 * read {
-                    return Err(Flaw::syntax(1, too_aliased()));
+                    return Err(InputError::syntax(1, too_aliased()));
                 }
             }
         }
@@ -65,7 +65,12 @@ impl Anchors {
     }
 
     /// Gets the values of anchors from the parser, by a list of their aliases after the text.
-    fn record(&mut self, text: &str, form: TextFormat, names: &BTreeSet<&str>) -> Result<(), Flaw> {
+    fn record(
+        &mut self,
+        text: &str,
+        form: TextFormat,
+        names: &BTreeSet<&str>,
+    ) -> Result<(), InputError> {
         let aliases: Vec<String> = names.iter().map(|name| format!("*{name} ")).collect();
         let aliases = aliases.join(",");
         let end = if text.ends_with('\n') { "" } else { "\n" };
@@ -85,7 +90,7 @@ impl Anchors {
             .into_iter()
             .flatten();
         for name in names {
-            // If the text has a flaw, an earlier anchor of the same name must not take its place.
+            // If the text has an error, an earlier anchor of the same name must not take its place.
             let old = match values.next().map(Value::to_string) {
                 Some(value) => {
                     self.kept += name.len() + value.len();
@@ -96,7 +101,7 @@ impl Anchors {
             self.kept -= old.map_or(0, |old| name.len() + old.len());
         }
         if self.kept > OBJECT {
-            Err(Flaw::syntax(1, too_aliased()))
+            Err(InputError::syntax(1, too_aliased()))
         } else {
             Ok(())
         }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Between, Cutter, Held, SHORT, Stop, Within};
-use crate::input::flaw::Flaw;
+use crate::input::error::InputError;
 use crate::input::parse::value;
 use crate::input::piece::{List, Piece, TextFormat};
 
@@ -145,12 +145,12 @@ impl Document {
         })
     }
 
-    fn refused(&self, why: impl Into<String>) -> Flaw {
-        Flaw::syntax(self.line, why)
+    fn refused(&self, why: impl Into<String>) -> InputError {
+        InputError::syntax(self.line, why)
     }
 
     /// Processes a line with a field of the document.
-    fn field(&mut self, text: &str) -> Result<(), Flaw> {
+    fn field(&mut self, text: &str) -> Result<(), InputError> {
         let head = &mut self.list.head;
         for (name, value) in [
             ("kind", &mut head.kind),
@@ -163,7 +163,7 @@ impl Document {
             {
                 let why =
                     format!("this is a second {name}: separate the documents with a line ---");
-                return Err(Flaw::syntax(self.line, why));
+                return Err(InputError::syntax(self.line, why));
             }
         }
         match (self.mode, field(text, "items")) {
@@ -307,7 +307,7 @@ impl<E> Cutter<'_, '_, E> {
         let anchors = self
             .anchors
             .resolve(held.text()?, TextFormat::Document, read);
-        anchors.map_err(|flaw| flaw.within(held.start))?;
+        anchors.map_err(|error| error.offset_by(held.start))?;
         document.within = Within::List(self.begin_list());
         self.frame(document)?;
         Ok(document.within)
@@ -322,7 +322,7 @@ impl<E> Cutter<'_, '_, E> {
         if let Some(before) = hidden_object(text, document.base) {
             let why =
                 "this object is not an item of the list: separate the documents with a line ---";
-            return Err(Flaw::syntax(held.start.line + before, why).into());
+            return Err(InputError::syntax(held.start.line + before, why).into());
         }
         match document.dash.take() {
             _ if text.is_empty() => Ok(()),

@@ -4,7 +4,7 @@ use memchr::{memchr, memchr2};
 use serde_json::Value;
 
 use super::{Cutter, Held, Stop, Within};
-use crate::input::flaw::Flaw;
+use crate::input::error::InputError;
 use crate::input::limits::{NESTING, too_deep};
 use crate::input::parse::{mistake_in_json, value};
 use crate::input::piece::{Head, List, Piece, TextFormat};
@@ -174,12 +174,12 @@ impl<E> Cutter<'_, '_, E> {
                     continue;
                 }
             };
-            return Err(Flaw::syntax(self.next.line, why).into());
+            return Err(InputError::syntax(self.next.line, why).into());
         }
     }
 
     /// Skips blanks and comments, and returns the next byte.
-    fn next_token(&mut self) -> Result<Option<u8>, Flaw> {
+    fn next_token(&mut self) -> Result<Option<u8>, InputError> {
         let mut in_comment = false;
         loop {
             let next = self.peek(1)?;
@@ -198,9 +198,9 @@ impl<E> Cutter<'_, '_, E> {
         }
     }
 
-    fn truncated(&self) -> Flaw {
+    fn truncated(&self) -> InputError {
         let line = self.next.line - usize::from(self.next.column == 0 && self.next.line > 1);
-        Flaw::syntax(
+        InputError::syntax(
             line,
             "EOF before the closing bracket, so the file is probably truncated",
         )
@@ -215,16 +215,18 @@ impl<E> Cutter<'_, '_, E> {
         loop {
             let (length, event) = brackets.read(self.peek(1)?);
             self.take(length, held);
-            let flaw = match event {
+            let error = match event {
                 Event::End => break,
-                Event::TooDeep => Some(Flaw::syntax(self.next.line, too_deep())),
+                Event::TooDeep => Some(InputError::syntax(self.next.line, too_deep())),
                 Event::More if length == 0 => Some(self.truncated()),
                 _ => held.check_length().err(),
             };
-            if let Some(flaw) = flaw {
+            if let Some(error) = error {
                 // A missing quote or bracket has its effect far from its place.
                 let mistake = mistake_in_json(&with_lines(held, items.as_ref()));
-                return Err(mistake.map_or(flaw, |flaw| flaw.within(held.start)).into());
+                return Err(mistake
+                    .map_or(error, |error| error.offset_by(held.start))
+                    .into());
             }
             let is_item = matches!(within, Within::List(_));
             if event == Event::List
@@ -258,9 +260,9 @@ impl<E> Cutter<'_, '_, E> {
 
     /// Parses what a list has apart from its items.
     fn end_list(&mut self, held: &Held, items: &Items) -> Result<(), Stop<E>> {
-        let frame = value(held.text()?, TextFormat::Flow).map_err(|flaw| {
+        let frame = value(held.text()?, TextFormat::Flow).map_err(|error| {
             let again = value(&with_lines(held, Some(items)), TextFormat::Flow);
-            again.err().unwrap_or(flaw).within(held.start)
+            again.err().unwrap_or(error).offset_by(held.start)
         })?;
         match frame {
             Value::Object(mut fields)
@@ -276,7 +278,7 @@ impl<E> Cutter<'_, '_, E> {
                 };
                 self.give(Piece::End(items.index, list))
             }
-            _ => Err(Flaw::syntax(held.start.line, "this is not a list of objects").into()),
+            _ => Err(InputError::syntax(held.start.line, "this is not a list of objects").into()),
         }
     }
 }

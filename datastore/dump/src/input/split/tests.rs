@@ -27,7 +27,7 @@ struct Found {
     kinds: Vec<String>,
 }
 
-fn split_in_parts(text: &str, size: usize) -> Result<Found, Flaw> {
+fn split_in_parts(text: &str, size: usize) -> Result<Found, InputError> {
     let mut found = Found::default();
     let done = cut(
         &mut Stream::new(Parts(text.as_bytes(), size)),
@@ -41,7 +41,7 @@ fn split_in_parts(text: &str, size: usize) -> Result<Found, Flaw> {
                     let parsed = value(object.text, object.form);
                     found
                         .objects
-                        .push(parsed.map_err(|flaw| flaw.within(object.start))?);
+                        .push(parsed.map_err(|error| error.offset_by(object.start))?);
                 }
                 Piece::End(_, list) => found.kinds.extend(list.head.kind),
                 Piece::Noise(_, line, _) => found.noise.push(line),
@@ -51,11 +51,11 @@ fn split_in_parts(text: &str, size: usize) -> Result<Found, Flaw> {
     );
     match done {
         Ok(()) => Ok(found),
-        Err(Stop::Flaw(flaw) | Stop::Refused(flaw)) => Err(flaw),
+        Err(Stop::Invalid(error) | Stop::Refused(error)) => Err(error),
     }
 }
 
-fn split(text: &str) -> Result<Found, Flaw> {
+fn split(text: &str) -> Result<Found, InputError> {
     split_in_parts(text, 7)
 }
 
@@ -203,10 +203,10 @@ fn flaws_have_the_line_of_the_file() {
         ),
         (" \n".into(), 0, "empty"),
     ] {
-        let flaw = split(&text).expect_err(&text);
+        let error = split(&text).expect_err(&text);
         assert!(
-            flaw.line == line && flaw.why.contains(why),
-            "{flaw:?}: {text}"
+            error.line == line && error.message.contains(why),
+            "{error:?}: {text}"
         );
     }
 }
