@@ -61,7 +61,7 @@ impl Target {
             found => Some(found?),
         };
         let regular = old.as_ref().is_none_or(Metadata::is_file);
-        let Some(path) = followed(path).filter(|_| regular) else {
+        let Some(path) = follow_links(path).filter(|_| regular) else {
             return File::options().append(true).open(path).map(Self::Stream);
         };
         if old.is_some() {
@@ -71,14 +71,14 @@ impl Target {
         let mut options = File::options();
         options.read(true).write(true).create_new(true);
         if old.is_some() {
-            os::private(&mut options);
+            os::make_private(&mut options);
         }
         let mut names = Builder::new();
         names.prefix(".ipam-").suffix(".tmp");
         match (names.make_in(folder(&path), |name| options.open(name)), old) {
             (Ok(file), None) => Ok(Self::Renamed(file, path)),
             (Ok(file), Some(old)) => {
-                os::inherit(file.as_file(), &old);
+                os::inherit_permissions(file.as_file(), &old);
                 Ok(Self::Renamed(file, path))
             }
             (Err(e), Some(_)) if cannot_replace(&e) => {
@@ -132,7 +132,7 @@ fn folder(path: &Path) -> &Path {
 
 /// Follows symbolic links, also to a file that does not exist yet. Returns `None` if they lead to
 /// an open descriptor: its owner would not see a file that replaces the open one.
-fn followed(path: &Path) -> Option<PathBuf> {
+fn follow_links(path: &Path) -> Option<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..MAX_LINKS {
         let real = folder(&path).canonicalize().unwrap_or_default();
@@ -175,13 +175,13 @@ mod os {
         files.find(|file| identity(file.metadata()) == Some(target))
     }
 
-    pub fn private(options: &mut OpenOptions) {
+    pub fn make_private(options: &mut OpenOptions) {
         options.mode(0o600);
     }
 
     /// Gives a private file the owner and permissions of the file that it replaces, as far as the
     /// user may do that and the file system has them.
-    pub fn inherit(file: &File, old: &Metadata) {
+    pub fn inherit_permissions(file: &File, old: &Metadata) {
         // The permissions of the old group must not go to another one.
         let kept = fchown(file, None, Some(old.gid())).map_or(0o707, |()| 0o777);
         drop(file.set_permissions(Permissions::from_mode(old.mode() & kept)));
@@ -203,7 +203,7 @@ mod os {
         None
     }
 
-    pub fn private(_: &mut OpenOptions) {}
+    pub fn make_private(_: &mut OpenOptions) {}
 
-    pub fn inherit(_: &File, _: &Metadata) {}
+    pub fn inherit_permissions(_: &File, _: &Metadata) {}
 }

@@ -20,7 +20,7 @@ const COMPRESSED: [&str; 5] = ["gz", "zst", "xz", "bz2", "lz4"];
 
 /// What is known of a text before it is split.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Look {
+pub(crate) struct Preview {
     /// Whether the text is to be read. If not, it has no objects.
     pub is_wanted: bool,
     /// Whether the name says that the text is YAML or JSON, or nothing at all.
@@ -45,7 +45,7 @@ fn is_node_diagnostics(path: &str) -> bool {
     })
 }
 
-impl Look {
+impl Preview {
     const NO_OBJECTS: Self = Self {
         is_wanted: false,
         is_data: false,
@@ -53,7 +53,7 @@ impl Look {
     };
 
     /// Looks at a member. An error of reading takes the place of its text.
-    pub fn at(member: &mut Member<'_>) -> Self {
+    pub fn read(member: &mut Member<'_>) -> Self {
         let name = file_name(member.name).to_lowercase();
         let mut extensions = name.rsplit('.').filter(|e| !COMPRESSED.contains(e));
         // macOS adds such a file with attributes to each file of an archive.
@@ -63,7 +63,7 @@ impl Look {
             || !is_attributes && DATA.contains(&extension);
         // A log may consist of objects, such as the events of an audit.
         let is_log = name == "logs.txt" || name.split('.').skip(1).any(|part| part == "log");
-        let mut look = Self {
+        let mut preview = Self {
             is_wanted: is_data || member.origin.is_chosen(),
             is_data,
             resembles: false,
@@ -78,31 +78,31 @@ impl Look {
             if is_node_diagnostics(path) {
                 return Self::NO_OBJECTS;
             }
-            look.is_wanted |= is_promising();
-            return look;
+            preview.is_wanted |= is_promising();
+            return preview;
         };
-        if !look.is_wanted && is_attributes {
-            return look;
+        if !preview.is_wanted && is_attributes {
+            return preview;
         }
         let failure = text.peek(AHEAD).err();
         let start = text.buffered();
         let has = |word: &str| memmem::find(start, word.as_bytes()).is_some();
-        look.resembles = has("apiVersion") || has("items") && has("metadata");
-        if !look.resembles && is_node_diagnostics(path) {
+        preview.resembles = has("apiVersion") || has("items") && has("metadata");
+        if !preview.resembles && is_node_diagnostics(path) {
             return Self::NO_OBJECTS;
         }
-        look.is_wanted = match (member.origin.is_chosen(), is_data) {
+        preview.is_wanted = match (member.origin.is_chosen(), is_data) {
             (true, _) => true,
-            (false, true) => look.resembles || has("metadata") || start.len() < AHEAD,
+            (false, true) => preview.resembles || has("metadata") || start.len() < AHEAD,
             (false, false) => {
-                let has_failed = failure.is_some() || Noise::of(start) == Some(Noise::Error);
-                look.resembles && has_objects(start, is_log) || has_failed && is_promising()
+                let has_failed = failure.is_some() || Noise::recognise(start) == Some(Noise::Error);
+                preview.resembles && has_objects(start, is_log) || has_failed && is_promising()
             }
         };
         if let Some(error) = failure {
             member.text = Err(error);
         }
-        look
+        preview
     }
 }
 
@@ -114,7 +114,7 @@ fn has_objects(text: &[u8], is_log: bool) -> bool {
         .lines()
         .map(str::trim_end);
     let mut lines = lines.filter(|line| {
-        Noise::of(line.as_bytes()).is_none()
+        Noise::recognise(line.as_bytes()).is_none()
             && !matches!(*line, "" | "---")
             && !line.starts_with('#')
     });
@@ -148,10 +148,10 @@ fn has_objects(text: &[u8], is_log: bool) -> bool {
 fn is_name(word: &str, kind: &str) -> bool {
     let word = word.to_lowercase();
     let kind = kind.to_lowercase();
-    let of_y = kind
+    let after_stem_of_y = kind
         .strip_suffix('y')
         .and_then(|stem| word.strip_prefix(stem));
-    matches!(word.strip_prefix(&kind), Some("" | "s" | "es")) || of_y == Some("ies")
+    matches!(word.strip_prefix(&kind), Some("" | "s" | "es")) || after_stem_of_y == Some("ies")
 }
 
 /// Returns the words of a path that may name the kind of the objects in its file.
@@ -223,17 +223,17 @@ pub(crate) fn kind_of_file(path: &str) -> Option<&'static str> {
 
 /// What an error of kubectl says.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum KubectlError {
     /// The cluster has no such resource, so none of its objects is missing.
     NotServed(BTreeSet<&'static str>),
     /// Objects of the resource that the error names are missing.
-    Of(BTreeSet<&'static str>),
+    Missing(BTreeSet<&'static str>),
     /// Any objects may be missing.
     Unknown,
 }
 
-impl Failure {
-    pub fn of(error: &str) -> Self {
+impl KubectlError {
+    pub fn parse(error: &str) -> Self {
         let kinds = |rest: &str| {
             let resource = rest.split(['"', '.', ' ']).next().unwrap_or_default();
             KINDS
@@ -246,14 +246,14 @@ impl Failure {
         }
         // A resource that cannot be listed at all is none of ours.
         if error.starts_with("Error from server (MethodNotAllowed)") {
-            return Self::Of(BTreeSet::new());
+            return Self::Missing(BTreeSet::new());
         }
         let missing = error.strip_prefix("Error from server (NotFound): ");
         let missing = missing.filter(|rest| rest.ends_with("\" not found"));
         let named = [" resource \"", ", Resource="].map(|before| error.split_once(before));
         let named = named.into_iter().flatten().map(|(_, rest)| rest);
         match named.chain(missing).next() {
-            Some(rest) => Self::Of(kinds(rest)),
+            Some(rest) => Self::Missing(kinds(rest)),
             None => Self::Unknown,
         }
     }

@@ -40,7 +40,7 @@ struct Contents {
 }
 
 impl Contents {
-    fn stores(&self) -> bool {
+    fn has_blocks_or_handles(&self) -> bool {
         STORED.iter().any(|name| self.resources.contains(name))
     }
 
@@ -67,7 +67,7 @@ impl Contents {
 }
 
 /// Returns whether the inputs contain the names of both groups, much faster than parsing could.
-fn name_both(inputs: &[Input]) -> bool {
+fn mention_both_groups(inputs: &[Input]) -> bool {
     let finders = GROUPS.map(|group| Finder::new(group.api_version()));
     let mut found = [false; 2];
     let mut search = |text: &mut Stream<'_>| {
@@ -88,8 +88,8 @@ fn name_both(inputs: &[Input]) -> bool {
         Ok(())
     };
     inputs.iter().any(|input| {
-        let ended = input.texts(|member, look| match member.text {
-            Ok(mut text) if look.is_wanted => search(&mut text),
+        let ended = input.texts(|member, preview| match member.text {
+            Ok(mut text) if preview.is_wanted => search(&mut text),
             _ => Ok(()),
         });
         ended.is_err()
@@ -136,7 +136,7 @@ impl Groups {
     /// # Errors
     /// Both groups have blocks or handles, and nothing shows which of them are current.
     pub(crate) fn choose(inputs: &[Input]) -> Result<(Self, Option<String>), DumpError> {
-        let [v1, v3] = if name_both(inputs) {
+        let [v1, v3] = if mention_both_groups(inputs) {
             survey(inputs)
         } else {
             Default::default()
@@ -145,7 +145,7 @@ impl Groups {
             return Ok((Self::default(), None));
         }
         let migration = migration_state(v1.readiness, v3.readiness);
-        let group = match (v1.stores(), v3.stores()) {
+        let group = match (v1.has_blocks_or_handles(), v3.has_blocks_or_handles()) {
             (true, true) if [v1.readiness, v3.readiness] == [Readiness::Missing; 2] => {
                 let why = "both API groups have IPAM objects, and only ClusterInformation shows \
                            which of them Calico uses: add the output of `kubectl get \
@@ -162,7 +162,7 @@ impl Groups {
             _ => migration.group(),
         };
         // Calico's API server shows the current objects of v1, but a migrated copy is outdated.
-        let is_view = group == ApiGroup::V1 && !v3.stores();
+        let is_view = group == ApiGroup::V1 && !v3.has_blocks_or_handles();
         let (own, other, name) = match group {
             ApiGroup::V1 => (v1, v3, ApiGroup::V3),
             ApiGroup::V3 => (v3, v1, ApiGroup::V1),

@@ -37,7 +37,7 @@ use crate::complete::CompleteKind;
 use crate::error::DumpError;
 use crate::groups::{Groups, is_used};
 use crate::loaded::Dump;
-use crate::places::LeftRows;
+use crate::places::RowsInFiles;
 use crate::rows::DumpRows;
 use crate::source::Input;
 
@@ -70,19 +70,19 @@ pub fn load_facts(
     load_with(Loader::new(sink), files, complete, true, progress)
 }
 
-/// Loads dumps. `leave` says whether blocks and handles stay in the files.
+/// Loads dumps. `leave_in_files` says whether blocks and handles stay in the files.
 fn load_with(
     mut loader: Loader<'_>,
     files: &[PathBuf],
     complete: &[CompleteKind],
-    leave: bool,
+    leave_in_files: bool,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Dump, DumpError> {
     let inputs = Input::all(files)?;
     let (groups, note) = Groups::choose(&inputs)?;
     loader.groups = groups;
     loader.notes.extend(note);
-    reading::read(&mut loader, &inputs, leave, progress)?;
+    reading::read(&mut loader, &inputs, leave_in_files, progress)?;
     Ok(loader.finish(inputs, complete))
 }
 
@@ -120,7 +120,7 @@ pub struct Loader<'a> {
     /// See [`Dump::partly_read`].
     partly_read: BTreeSet<(usize, usize)>,
     /// Blocks and handles that stay in the files.
-    left: Option<LeftRows>,
+    left: Option<RowsInFiles>,
     /// Hashes of the content read under each key.
     seen: HashMap<u64, u64>,
     copies: u64,
@@ -183,7 +183,7 @@ impl Loader<'_> {
                 DumpError::new(place(), format!("{kind}/{name} {why}"))
             })?;
             if !is_admitted {
-                self.not_used(kind, group.api_version());
+                self.count_unused(kind, group.api_version());
                 return Ok(());
             }
             self.count(kind);
@@ -197,7 +197,7 @@ impl Loader<'_> {
 
     /// Counts an object of a kind that is not used. If a used kind has the same name in another API
     /// group, the object is counted with its `apiVersion`.
-    fn not_used(&mut self, kind: &str, version: &str) {
+    fn count_unused(&mut self, kind: &str, version: &str) {
         let same = CORE.iter().any(|(_, used)| *used == kind)
             || [ApiGroup::V1, ApiGroup::V3]
                 .iter()
@@ -243,17 +243,17 @@ impl Loader<'_> {
     /// Passes a change to the sink, if there is one.
     fn pass(&mut self, update: Option<Update>) {
         if let Some(update) = update {
-            self.owners.take(&update);
+            self.owners.record(&update);
             (self.sink)(update);
         }
     }
 
     /// Keeps what only nodes and namespaces are read for.
-    fn labelled(&mut self, kind: &str, name: &str, labels: Labels, opt_out: Option<OptOut>) {
+    fn record_labels(&mut self, kind: &str, name: &str, labels: Labels, opt_out: Option<OptOut>) {
         if kind == "Namespace" {
             self.labels.insert(name.into(), labels);
             (self.sink)(Update::Namespace(name.into(), true));
-            return self.opt_out(ResourceKind::Namespace, name.into(), opt_out);
+            return self.pass_opt_out(ResourceKind::Namespace, name.into(), opt_out);
         }
         // The release of affinities that a pool no longer selects reads the labels of the node.
         let node = Row {
@@ -264,10 +264,10 @@ impl Loader<'_> {
             extra: Extra::NONE,
         };
         self.store.put::<NodeKind>(node, false);
-        self.opt_out(ResourceKind::Node, name.into(), opt_out);
+        self.pass_opt_out(ResourceKind::Node, name.into(), opt_out);
     }
 
-    fn opt_out(&mut self, watched: ResourceKind, name: String, opt_out: Option<OptOut>) {
+    fn pass_opt_out(&mut self, watched: ResourceKind, name: String, opt_out: Option<OptOut>) {
         if opt_out.is_some() {
             self.pass(Some(Update::OptOut(watched, name, opt_out)));
         }
@@ -275,7 +275,7 @@ impl Loader<'_> {
 
     /// Passes an object to the sink. A second object with the same key and different content marks
     /// the object as one that cannot be decoded.
-    fn once(
+    fn pass_once(
         &mut self,
         (kind, namespace, name): (&str, &str, &str),
         (key, content): (u64, u64),
@@ -320,8 +320,8 @@ impl Loader<'_> {
         // The opt-out of an object applies even if the rest of the object cannot be decoded.
         let opt_out = object.as_object().and_then(OptOut::read);
         match (kind, name.clone()) {
-            ("Node", Some(name)) => self.opt_out(ResourceKind::Node, name, opt_out),
-            ("Namespace", Some(name)) => self.opt_out(ResourceKind::Namespace, name, opt_out),
+            ("Node", Some(name)) => self.pass_opt_out(ResourceKind::Node, name, opt_out),
+            ("Namespace", Some(name)) => self.pass_opt_out(ResourceKind::Namespace, name, opt_out),
             _ => {}
         }
         let update = match (kind, name) {

@@ -17,7 +17,7 @@ use ipam_objects::update::ControllerSettings;
 
 use crate::mark::Mark;
 use crate::packed::Packed;
-use crate::places::LeftRows;
+use crate::places::RowsInFiles;
 use crate::rows::DumpRows;
 use crate::source::Input;
 
@@ -54,7 +54,7 @@ pub struct Dump {
     /// Members of the inputs that could be read only in part, each after the index of its input.
     pub(crate) partly_read: BTreeSet<(usize, usize)>,
     /// Rows that stay in the files; `None` if the store contains all rows.
-    pub(crate) left: Option<Arc<LeftRows>>,
+    pub(crate) left: Option<Arc<RowsInFiles>>,
     /// Blocks and handles of a cluster, in addition to those of the store.
     pub(crate) packed: Option<Arc<Packed>>,
     /// Started when the latest list of a cluster began to arrive.

@@ -65,12 +65,12 @@ impl Mark {
     }
 
     /// Reads the mark in the metadata of a list.
-    pub fn of_metadata(metadata: &Value) -> Option<Self> {
+    pub fn from_metadata(metadata: &Value) -> Option<Self> {
         metadata["annotations"][KEY].as_str().map(Self::parse)
     }
 
     /// Reads the first mark in the comments at the start of a file.
-    pub fn of_comments(start: &[u8]) -> Option<Self> {
+    pub fn from_comments(start: &[u8]) -> Option<Self> {
         let start = String::from_utf8_lossy(start);
         let lines = start.trim_start_matches('\u{feff}').lines().map(str::trim);
         lines

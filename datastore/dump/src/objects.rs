@@ -49,7 +49,7 @@ fn expand(
         let why = format!("this text is not a Kubernetes object: {start}");
         return Err(InputError::new(error_kind_of_non_object(&value), 1, why));
     };
-    let list = Head::of(&map);
+    let list = Head::from_fields(&map);
     if map.contains_key("items") && list.kind.as_ref().is_none_or(|kind| kind.ends_with("List")) {
         contents.lists.push(List {
             head: list.clone(),
@@ -65,7 +65,7 @@ fn expand(
         };
     }
     if (list.kind.is_none() || list.api_version.is_none())
-        && let Some((kind, api_version)) = head()?.of_items()
+        && let Some((kind, api_version)) = head()?.item_type()
         && list.kind.is_none_or(|stated| stated == kind)
     {
         map.insert("kind".into(), kind.into());

@@ -85,7 +85,7 @@ impl Packed {
             handle: entry.handle,
             active: entry.active,
             alternate: entry.alternate,
-            released_at: entry.released_at.map(PackedTime::of),
+            released_at: entry.released_at.map(PackedTime::new),
             extra: entry.extra.text().map(Into::into),
         };
         let indexes = block.allocations.iter();
@@ -93,7 +93,7 @@ impl Packed {
             revision: row.revision.0,
             uid: row.uid.0,
             affinity: block.affinity,
-            claim_time: block.claim_time.map(PackedTime::of),
+            claim_time: block.claim_time.map(PackedTime::new),
             allocations: indexes.map(|index| index.map_or(-1, i64::from)).collect(),
             unallocated: block.unallocated,
             attributes: block.attributes.into_iter().map(entry).collect(),
@@ -224,7 +224,7 @@ struct PackedTime {
 }
 
 impl PackedTime {
-    fn of(time: Time) -> Self {
+    fn new(time: Time) -> Self {
         Self {
             seconds: time.timestamp(),
             nanoseconds: time.timestamp_subsec_nanos(),

@@ -160,7 +160,7 @@ impl Places {
 
 /// Rows that stay in the input files.
 #[derive(Debug, Default)]
-pub(crate) struct LeftRows {
+pub(crate) struct RowsInFiles {
     /// Places of the rows by the name of their kind.
     pub places: BTreeMap<&'static str, Places>,
     /// Hashes of the keys of rows that the inputs contain more than once, each with whether all

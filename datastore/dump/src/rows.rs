@@ -17,13 +17,13 @@ use crate::batch::Batch;
 use crate::error::DumpError;
 use crate::objects::{hash, objects};
 use crate::packed::{Packed, PackedTable};
-use crate::places::LeftRows;
+use crate::places::RowsInFiles;
 use crate::source::Input;
 use crate::workers::Workers;
 
 /// Returns whether the rows of a kind can stay in the files. A large cluster has a million handles,
 /// and blocks with as many attributes.
-pub(crate) fn is_left<K: Kind>() -> bool {
+pub(crate) fn stays_in_files<K: Kind>() -> bool {
     [BlockKind::NAME, HandleKind::NAME].contains(&K::NAME)
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn row_hash<K: Wire>(key: &K::Key) -> u64 {
 pub struct DumpRows {
     memory: MemStore,
     /// The files, with the rows that the memory does not contain.
-    files: Option<(Arc<[Input]>, Arc<LeftRows>)>,
+    files: Option<(Arc<[Input]>, Arc<RowsInFiles>)>,
     /// Rows of a cluster that the memory does not contain.
     packed: Option<Arc<Packed>>,
     group: ApiGroup,
@@ -47,7 +47,7 @@ impl DumpRows {
     /// Creates the access. `files` holds the files, if they contain rows that the memory does not.
     pub(crate) fn new(
         memory: MemStore,
-        files: Option<(Arc<[Input]>, Arc<LeftRows>)>,
+        files: Option<(Arc<[Input]>, Arc<RowsInFiles>)>,
         group: ApiGroup,
     ) -> Self {
         Self {
@@ -67,8 +67,8 @@ impl DumpRows {
     }
 
     /// Returns the files if they contain the rows of a kind.
-    fn files_of<K: Kind>(&self) -> Option<&(Arc<[Input]>, Arc<LeftRows>)> {
-        self.files.as_ref().filter(|_| is_left::<K>())
+    fn files_of<K: Kind>(&self) -> Option<&(Arc<[Input]>, Arc<RowsInFiles>)> {
+        self.files.as_ref().filter(|_| stays_in_files::<K>())
     }
 
     /// Returns the row with this key. A row in the files is returned without its
@@ -112,7 +112,7 @@ impl DumpRows {
     fn read<K: Wire>(
         &self,
         inputs: &[Input],
-        left: &LeftRows,
+        left: &RowsInFiles,
         select: &dyn Fn(u64) -> bool,
         each: &mut dyn FnMut(Scanned<K>),
     ) -> Result<(), DumpError> {

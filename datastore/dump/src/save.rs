@@ -52,7 +52,7 @@ fn write(
         out.write_all(b"apiVersion: v1\nitems:\n").map_err(failed)?;
     }
     for (index, input) in dump.inputs.iter().enumerate() {
-        input.texts(|member, look| {
+        input.texts(|member, preview| {
             // The mark says which kinds lack objects because of these errors.
             let is_partly_read = dump.partly_read.contains(&(index, member.index));
             let refuse = |error: InputError| {
@@ -63,7 +63,7 @@ fn write(
                 }
             };
             let mut text = match member.text {
-                _ if !look.is_wanted => return Ok(()),
+                _ if !preview.is_wanted => return Ok(()),
                 Ok(text) => text,
                 Err(error) => return refuse(error.into()),
             };
@@ -72,13 +72,13 @@ fn write(
                     Piece::Frame(text) if keeps_layout => text.to_owned(),
                     Piece::Frame(_) | Piece::End(..) | Piece::Noise(..) => return Ok(()),
                     Piece::Object(object) => {
-                        match saved(dump, (input, member.index), &object, keeps_layout) {
+                        match text_to_save(dump, (input, member.index), &object, keeps_layout) {
                             Ok(text) => text,
                             Err(error) => return refuse(error.offset_by(object.start)),
                         }
                     }
                 };
-                // A last line without an end would look truncated, although the mark denies that.
+                // A last line without an end would preview truncated, although the mark denies that.
                 let ends = text.is_empty() || text.ends_with('\n') || dump.mark.lacks_pods();
                 write!(out, "{text}{}", if ends { "" } else { "\n" }).map_err(failed)
             });
@@ -119,7 +119,7 @@ fn names_group(text: &str) -> bool {
 }
 
 /// Returns the text to write for a piece.
-fn saved(
+fn text_to_save(
     dump: &Dump,
     (input, member): (&Input, usize),
     &ObjectText {
@@ -129,7 +129,7 @@ fn saved(
 ) -> Result<String, InputError> {
     let head = &|| input.head(member, list);
     // Loading has read the heads if there are items without a kind or `apiVersion`.
-    let inherited = input.known_head(member, list).and_then(Head::of_items);
+    let inherited = input.known_head(member, list).and_then(Head::item_type);
     let is_row =
         inherited.is_some_and(|(_, version)| ApiGroup::of(version).is_some()) || names_group(text);
     let mut fates = Vec::new();
@@ -193,16 +193,17 @@ fn yaml_entry(object: &Map<String, Value>, column: usize) -> Result<String, Inpu
 }
 
 fn fate(dump: &Dump, object: &Map<String, Value>) -> Fate {
-    let of = |field: &str| {
+    let text_field = |field: &str| {
         object
             .get(field)
             .and_then(Value::as_str)
             .unwrap_or_default()
     };
-    let Some(group) = ApiGroup::of(of("apiVersion")).filter(|g| Some(*g) == dump.group) else {
+    let Some(group) = ApiGroup::of(text_field("apiVersion")).filter(|g| Some(*g) == dump.group)
+    else {
         return Fate::Keep;
     };
-    match of("kind") {
+    match text_field("kind") {
         "IPAMBlock" => fate_of::<BlockKind>(dump, object, group),
         "BlockAffinity" => fate_of::<AffinityKind>(dump, object, group),
         "IPAMHandle" => fate_of::<HandleKind>(dump, object, group),

@@ -6,7 +6,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::bundle::Look;
+use crate::bundle::Preview;
 use crate::error::DumpError;
 use crate::input::error::{InputError, InputErrorKind};
 use crate::input::files::{InputFile, add, name_of};
@@ -30,7 +30,7 @@ impl Input {
     /// The input cannot be read.
     pub fn open(path: &Path) -> Result<Self, DumpError> {
         let file = InputFile::open(path, u64::MAX);
-        Ok(Self::of(file.map_err(|e| {
+        Ok(Self::new(file.map_err(|e| {
             DumpError::new(name_of(path), e.to_string())
         })?))
     }
@@ -41,10 +41,10 @@ impl Input {
         for path in paths {
             add(&mut files, path).map_err(|e| DumpError::new(name_of(path), e.to_string()))?;
         }
-        Ok(files.into_iter().map(Self::of).collect())
+        Ok(files.into_iter().map(Self::new).collect())
     }
 
-    fn of(file: InputFile) -> Self {
+    fn new(file: InputFile) -> Self {
         let heads = OnceLock::new();
         Self { file, heads }
     }
@@ -52,12 +52,12 @@ impl Input {
     /// Passes each text of the file to `each`, with what its name and start show, up to an error.
     pub(crate) fn texts<E>(
         &self,
-        mut each: impl FnMut(Member<'_>, Look) -> Result<(), E>,
+        mut each: impl FnMut(Member<'_>, Preview) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut done = Ok(());
         self.file.members(&mut |mut member| {
-            let look = Look::at(&mut member);
-            done = each(member, look);
+            let preview = Preview::read(&mut member);
+            done = each(member, preview);
             if done.is_ok() {
                 Continue(())
             } else {
@@ -70,8 +70,8 @@ impl Input {
     /// Passes the pieces of all texts to `each`, with the index of their member. Errors are left to
     /// the loading, which knows what they mean.
     pub(crate) fn pieces(&self, mut each: impl FnMut(usize, Piece<'_>)) {
-        let Ok(()) = self.texts(|member, look| {
-            if let (Ok(mut text), true) = (member.text, look.is_wanted) {
+        let Ok(()) = self.texts(|member, preview| {
+            if let (Ok(mut text), true) = (member.text, preview.is_wanted) {
                 drop(cut(&mut text, &mut |piece| {
                     each(member.index, piece);
                     Ok::<(), Infallible>(())

@@ -76,11 +76,11 @@ impl QuarantinedObject {
 /// Returns one value of every attribute entry, or `None` if any entry cannot be read.
 fn entries(
     spec: &Value,
-    of: impl Fn(&Value) -> Option<Option<String>>,
+    read_entry: impl Fn(&Value) -> Option<Option<String>>,
 ) -> Option<BTreeSet<String>> {
     let list = spec["attributes"].as_array()?;
     list.iter()
-        .map(of)
+        .map(read_entry)
         .collect::<Option<Vec<_>>>()
         .map(|found| found.into_iter().flatten().collect())
 }

@@ -2,7 +2,7 @@
 //! that the API server serves.
 //!
 //! ```
-//! use ipam_datastore::capabilities::{Capabilities, Feature};
+//! use ipam_objects::capabilities::{Capabilities, Feature};
 //!
 //! let calico = Capabilities::new("v3.30.2", "k8s,bgp,kdd");
 //! assert!(calico.has(Feature::LoadBalancerIpam));
@@ -19,7 +19,7 @@ use serde_json::Value;
 use crate::group::ApiGroup;
 use crate::wire::ClusterDetails;
 
-/// A minor release of Calico, such as v3.30.
+/// A minor version of Calico, such as v3.30.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CalicoRelease(u32, u32);
 
@@ -41,7 +41,7 @@ impl fmt::Display for CalicoRelease {
     }
 }
 
-/// A feature that only some releases of Calico have.
+/// A feature that only some versions of Calico have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Feature {
@@ -64,7 +64,7 @@ impl Feature {
         Self::Cooldown,
     ];
 
-    /// Returns the first release of Calico that has the feature.
+    /// Returns the first version of Calico that has the feature.
     pub fn since(self) -> CalicoRelease {
         match self {
             Self::LoadBalancerIpam => CalicoRelease(3, 30),
@@ -129,7 +129,7 @@ impl Capabilities {
         }
     }
 
-    /// Returns the release of Calico, or `None` if the cluster does not name one.
+    /// Returns the version of Calico, or `None` if the cluster does not name one.
     pub fn release(&self) -> Option<CalicoRelease> {
         self.release
     }
@@ -166,7 +166,7 @@ impl Capabilities {
     }
 
     /// Returns the controllers of calico-kube-controllers that take part in IPAM, by their names in
-    /// `ENABLED_CONTROLLERS`. A name that its release does not know stops that program.
+    /// `ENABLED_CONTROLLERS`. A name that its version does not know stops that program.
     pub fn controllers(&self) -> &'static [&'static str] {
         if self.has(Feature::LoadBalancerIpam) {
             &["node", "loadbalancer"]

@@ -228,8 +228,8 @@ pub(crate) fn asks_for_networks(value: &str) -> bool {
     !["", "[]", "null"].contains(&value.trim())
 }
 
-fn text(of: &Option<String>) -> Option<&str> {
-    of.as_deref().filter(|s| !s.is_empty())
+fn non_empty(field: &Option<String>) -> Option<&str> {
+    field.as_deref().filter(|s| !s.is_empty())
 }
 
 impl CoreObject {
@@ -248,14 +248,14 @@ impl CoreObject {
         let spec = self.spec.as_ref();
         let status = self.status.as_ref();
         let mut facts = PodFacts {
-            node: spec.and_then(|s| text(&s.node_name)).map(Into::into),
+            node: spec.and_then(|s| non_empty(&s.node_name)).map(Into::into),
             host_network: spec.and_then(|s| s.host_network).unwrap_or(false),
             finished: self.finished(),
             created: self
                 .metadata
                 .as_ref()
-                .and_then(|m| UnixSeconds::parse(text(&m.creation_timestamp)?)),
-            // Dumps of earlier releases have the owner, but not the annotation.
+                .and_then(|m| UnixSeconds::parse(non_empty(&m.creation_timestamp)?)),
+            // Dumps of earlier versions have the owner, but not the annotation.
             mirror: self.annotation(MIRROR).is_some() || self.is_owned_by("Node"),
             ..PodFacts::default()
         };
@@ -268,8 +268,10 @@ impl CoreObject {
             .and_then(|s| s.pod_ips.as_ref())
             .into_iter()
             .flatten()
-            .filter_map(|i| text(&i.ip));
-        let reported: Vec<&str> = listed.chain(status.and_then(|s| text(&s.pod_ip))).collect();
+            .filter_map(|i| non_empty(&i.ip));
+        let reported: Vec<&str> = listed
+            .chain(status.and_then(|s| non_empty(&s.pod_ip)))
+            .collect();
         facts.reported = !reported.is_empty();
         // A pod without a node has no network. A restored pod has the annotations of its original.
         if facts.node.is_none() && !facts.reported {
@@ -287,15 +289,15 @@ impl CoreObject {
             .filter(|e| !e.is_empty())
         {
             match address(entry) {
-                Some(ip) => add(&mut facts, ip),
+                Some(ip) => add_address(&mut facts, ip),
                 None => facts.unclear = true,
             }
         }
         facts.primary = u16::try_from(facts.ips.len()).unwrap_or(u16::MAX);
         [NETWORK_STATUS, NETWORKS_STATUS]
             .into_iter()
-            .for_each(|key| self.secondary(key, &mut facts));
-        facts.unclear |= self.unreadable_annotations(!facts.ips.is_empty());
+            .for_each(|key| self.add_secondary_addresses(key, &mut facts));
+        facts.unclear |= self.has_unreadable_annotations(!facts.ips.is_empty());
         facts
     }
 
@@ -377,7 +379,7 @@ impl CoreObject {
     }
 
     /// Adds the addresses of secondary interfaces, which Multus reports in an annotation.
-    fn secondary(&self, key: &str, facts: &mut PodFacts<String>) {
+    fn add_secondary_addresses(&self, key: &str, facts: &mut PodFacts<String>) {
         let Some(text) = self.annotation(key).filter(|t| !t.trim().is_empty()) else {
             return;
         };
@@ -387,13 +389,13 @@ impl CoreObject {
         };
         for ip in networks.iter().flat_map(|n| &n.ips) {
             match address(ip) {
-                Some(ip) => add(facts, ip),
+                Some(ip) => add_address(facts, ip),
                 None => facts.unclear = true,
             }
         }
     }
 
-    fn unreadable_annotations(&self, has_address: bool) -> bool {
+    fn has_unreadable_annotations(&self, has_address: bool) -> bool {
         let floating = self.annotation(FLOATING).filter(|_| has_address);
         let floating = floating.is_some_and(|t| serde_json::from_str::<Vec<String>>(t).is_err());
         let sources = self.annotation(SOURCES).filter(|t| !t.is_empty());
@@ -471,10 +473,10 @@ impl CoreObject {
     pub(crate) fn workload(&self) -> Option<Workload> {
         let metadata = self.metadata.as_ref()?;
         let mut owners = metadata.owner_references.iter().flatten();
-        // Dumps of earlier releases have only the kind of each owner.
-        let owner = owners.find(|o| o.controller == Some(true) || text(&o.name).is_none())?;
-        let [version, kind, name] =
-            [&owner.api_version, &owner.kind, &owner.name].map(|f| text(f).unwrap_or_default());
+        // Dumps of earlier versions have only the kind of each owner.
+        let owner = owners.find(|o| o.controller == Some(true) || non_empty(&o.name).is_none())?;
+        let [version, kind, name] = [&owner.api_version, &owner.kind, &owner.name]
+            .map(|f| non_empty(f).unwrap_or_default());
         let hash = metadata.labels.as_ref().and_then(|l| l.get(TEMPLATE_HASH));
         Some(Workload::new(version, kind, name).of_pod(hash.map(String::as_str)))
     }
@@ -489,7 +491,8 @@ impl CoreObject {
 /// been removed.
 pub fn deleted_until(pod: &CoreObject) -> Option<DateTime<Utc>> {
     let deleted =
-        DateTime::parse_from_rfc3339(text(&pod.metadata.as_ref()?.deletion_timestamp)?).ok()?;
+        DateTime::parse_from_rfc3339(non_empty(&pod.metadata.as_ref()?.deletion_timestamp)?)
+            .ok()?;
     lacks_network(pod).then(|| deleted.to_utc().checked_add_signed(AFTER_DELETION))?
 }
 
@@ -540,7 +543,7 @@ pub(crate) fn without_names(status: &str) -> String {
     }
 }
 
-fn add(facts: &mut PodFacts<String>, ip: IpAddr) {
+fn add_address(facts: &mut PodFacts<String>, ip: IpAddr) {
     if facts.ips.len() == MAX_ADDRESSES {
         facts.unclear = true;
     } else if !facts.ips.contains(&ip) {

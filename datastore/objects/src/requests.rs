@@ -1,6 +1,6 @@
 //! What pods, namespaces and templates request in annotations, and which pods wait for an address.
-//! The annotations are
-//! read as Calico's CNI plugin reads them, so that a mistake has the same consequence.
+//! The annotations are read as Calico's CNI plugin reads them, so that a mistake has the same
+//! consequence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -76,7 +76,7 @@ impl RequestAnnotations {
         )
     }
 
-    fn of(object: &CoreObject) -> Self {
+    fn from_object(object: &CoreObject) -> Self {
         Self::among(|key| object.annotation(key))
     }
 
@@ -187,7 +187,7 @@ pub enum Requester {
 impl Requester {
     /// Reads a namespace.
     pub fn of_namespace(namespace: &CoreObject) -> Self {
-        Self::Namespace(RequestAnnotations::of(namespace))
+        Self::Namespace(RequestAnnotations::from_object(namespace))
     }
 
     /// Reads a pod; `None` if it neither has nor needs a sandbox.
@@ -195,7 +195,7 @@ impl Requester {
         if !facts.vouches() {
             return None;
         }
-        let annotations = RequestAnnotations::of(pod);
+        let annotations = RequestAnnotations::from_object(pod);
         let waits = pod.needs_sandbox(facts);
         let chooses = [ADDRESSES, NO_IPAM].map(|key| annotations.0.contains_key(key));
         let primary = || facts.ips.iter().take(facts.primary.into());
@@ -238,7 +238,7 @@ impl PodRequests {
     }
 
     /// Returns the templates of workloads that files contain. Those of a cluster are read with
-    /// [`templates`](ipam_client::templates::templates).
+    /// `ipam_datastore::live::templates::templates`.
     pub fn templates(&self) -> impl Iterator<Item = &Template> {
         self.templates.iter()
     }

@@ -37,7 +37,7 @@ impl ControllerSettings {
         let mut settings = Self {
             leak_grace: None,
             unclear: false,
-            other_collector: other_collector(object),
+            other_collector: has_other_collector(object),
         };
         let Some(text) = grace.and_then(Value::as_str) else {
             return (settings, None);
@@ -62,7 +62,7 @@ impl ControllerSettings {
 
 /// Returns whether Calico's node controller is enabled with a positive leak grace period. The
 /// status of the object takes precedence over its spec.
-fn other_collector(object: &Map<String, Value>) -> bool {
+fn has_other_collector(object: &Map<String, Value>) -> bool {
     let at = |path: &str| {
         object
             .get(path.split('/').next()?)
@@ -267,7 +267,7 @@ impl Update {
             Update::Reservation(RowEvent::Gone(name)) => cache.tracker.remove_reservation(name),
             Update::Pod(namespace, name, facts) => {
                 let facts = match facts {
-                    Lookup::Seen(f) => Lookup::Seen(borrow(f)),
+                    Lookup::Seen(f) => Lookup::Seen(borrow_facts(f)),
                     Lookup::Absent => Lookup::Absent,
                     Lookup::Unsure => Lookup::Unsure,
                 };
@@ -307,7 +307,7 @@ pub fn stray_keys_update(
     }
 }
 
-fn borrow(f: &PodFacts<String>) -> PodFacts<&str> {
+fn borrow_facts(f: &PodFacts<String>) -> PodFacts<&str> {
     PodFacts {
         node: f.node.as_deref(),
         ips: f.ips.clone(),

@@ -107,11 +107,11 @@ pub(crate) fn in_folder(folder: &Path) -> impl Iterator<Item = InputFile> {
 }
 
 impl InputFile {
-    /// Opens a file; `-` is standard input. Of that and of pipes, `most` bytes go to a temporary file.
-    pub fn open(path: &Path, most: u64) -> io::Result<Self> {
+    /// Opens a file; `-` is standard input. Of that and of pipes, `max_bytes` bytes go to a temporary file.
+    pub fn open(path: &Path, max_bytes: u64) -> io::Result<Self> {
         let copied = |stream: &mut dyn Read| {
             let mut file = tempfile::tempfile()?;
-            io::copy(&mut stream.take(most), &mut file)?;
+            io::copy(&mut stream.take(max_bytes), &mut file)?;
             io::Result::Ok((Origin::Piped, file))
         };
         let (origin, file) = if path == Path::new("-") {
@@ -139,7 +139,7 @@ impl InputFile {
             unpack(
                 &self.name,
                 self.origin,
-                (Stream::of_file(file), length),
+                (Stream::from_file(file), length),
                 each,
             );
             Ok(())

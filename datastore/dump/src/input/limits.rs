@@ -17,7 +17,7 @@ pub(crate) const EXPANSION: u64 = 500;
 
 /// Length to which any file may expand, and that of a zip archive inside another packing, which
 /// has to be in memory.
-pub(crate) const SMALL: u64 = 64 << 20;
+pub(crate) const ALWAYS_ALLOWED: u64 = 64 << 20;
 
 /// Number of packings inside each other; `.tar.gz` is two.
 pub(crate) const PACKINGS: usize = 6;

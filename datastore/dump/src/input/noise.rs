@@ -38,7 +38,7 @@ pub(crate) enum Noise {
 
 impl Noise {
     /// Recognises the start of a line.
-    pub fn of(line: &[u8]) -> Option<Self> {
+    pub fn recognise(line: &[u8]) -> Option<Self> {
         if matches!(
             line.first(),
             None | Some(b' ' | b'\t' | b'{' | b'"' | b'-' | b'#')
@@ -105,9 +105,13 @@ mod tests {
             "alice@mac case %",
             "PS C:\\Users\\alice> kubectl get pods\r\n",
         ] {
-            assert_eq!(Noise::of(line.as_bytes()), Some(Noise::Remark), "{line}");
+            assert_eq!(
+                Noise::recognise(line.as_bytes()),
+                Some(Noise::Remark),
+                "{line}"
+            );
         }
-        assert_eq!(Noise::of(b"error: EOF"), Some(Noise::Error));
+        assert_eq!(Noise::recognise(b"error: EOF"), Some(Noise::Error));
         for line in [
             "owner: alice@example.org # the team\n",
             "[{\"a\": \"alice@host$ ls\"}]",
@@ -117,7 +121,7 @@ mod tests {
             "%YAML 1.2\n",
             "warnings:\n",
         ] {
-            assert_eq!(Noise::of(line.as_bytes()), None, "{line}");
+            assert_eq!(Noise::recognise(line.as_bytes()), None, "{line}");
         }
     }
 }

@@ -10,7 +10,7 @@ use tar::EntryType;
 use zip::ZipArchive;
 
 use super::encoding::decoded;
-use super::limits::{EXPANSION, PACKINGS, SMALL};
+use super::limits::{ALWAYS_ALLOWED, EXPANSION, PACKINGS};
 use super::stream::Stream;
 
 /// Length of the headers of one entry of a tar archive, which the library keeps in memory.
@@ -65,13 +65,13 @@ pub(crate) fn unpack(
     (bytes, length): (Stream<'_>, u64),
     each: &mut dyn FnMut(Member<'_>) -> ControlFlow<()>,
 ) {
-    let allowance = Cell::new(length.saturating_mul(EXPANSION).max(SMALL));
+    let allowance = Cell::new(length.saturating_mul(EXPANSION).max(ALWAYS_ALLOWED));
     let mut unpacker = Unpacker {
         each,
         members: 0,
         allowance: &allowance,
     };
-    let _ = unpacker.any(name, origin, bytes, 0);
+    let _ = unpacker.unpack(name, origin, bytes, 0);
 }
 
 fn invalid(why: impl Into<String>) -> io::Error {
@@ -153,7 +153,7 @@ enum Packing {
 }
 
 impl Packing {
-    fn of(bytes: &mut Stream<'_>, depth: usize) -> io::Result<Self> {
+    fn detect(bytes: &mut Stream<'_>, depth: usize) -> io::Result<Self> {
         let start = bytes.peek(512)?;
         let packing = match start {
             [0x1f, 0x8b, ..] => Self::Gzip,
@@ -192,7 +192,7 @@ struct Unpacker<'a> {
 }
 
 impl Unpacker<'_> {
-    fn give(
+    fn emit(
         &mut self,
         name: &str,
         origin: Origin,
@@ -208,26 +208,26 @@ impl Unpacker<'_> {
     }
 
     /// Unpacks bytes that are inside `depth` packings.
-    fn any(
+    fn unpack(
         &mut self,
         name: &str,
         origin: Origin,
         mut bytes: Stream<'_>,
         depth: usize,
     ) -> ControlFlow<()> {
-        let done = match Packing::of(&mut bytes, depth) {
-            Err(e) => return self.give(name, origin, Err(e)),
-            Ok(Packing::None) => return self.give(name, origin, decoded(bytes)),
+        let done = match Packing::detect(&mut bytes, depth) {
+            Err(e) => return self.emit(name, origin, Err(e)),
+            Ok(Packing::None) => return self.emit(name, origin, decoded(bytes)),
             Ok(Packing::Gzip) => {
                 let inner = Limited(Gunzip(Some(GzDecoder::new(bytes))), self.allowance);
-                return self.any(name, origin, Stream::new(inner), depth + 1);
+                return self.unpack(name, origin, Stream::new(inner), depth + 1);
             }
             Ok(Packing::Tar) => self
-                .tar(name, bytes, depth + 1)
+                .unpack_tar(name, bytes, depth + 1)
                 .map_err(|e| damaged("tar archive", e)),
             Ok(Packing::Zip) => match bytes.file() {
-                Some(file) => self.zip(name, BufReader::new(file), depth + 1),
-                None => in_memory(bytes).and_then(|zip| self.zip(name, zip, depth + 1)),
+                Some(file) => self.unpack_zip(name, BufReader::new(file), depth + 1),
+                None => in_memory(bytes).and_then(|zip| self.unpack_zip(name, zip, depth + 1)),
             }
             .map_err(|e| damaged("zip archive", e)),
         };
@@ -236,10 +236,10 @@ impl Unpacker<'_> {
         } else {
             Origin::Container
         };
-        done.unwrap_or_else(|e| self.give(name, origin, Err(e)))
+        done.unwrap_or_else(|e| self.emit(name, origin, Err(e)))
     }
 
-    fn tar(
+    fn unpack_tar(
         &mut self,
         name: &str,
         mut bytes: Stream<'_>,
@@ -258,9 +258,9 @@ impl Unpacker<'_> {
                 // The content of a hard link is that of an earlier entry.
                 EntryType::Directory | EntryType::Link | EntryType::XGlobalHeader => Continue(()),
                 EntryType::Regular | EntryType::Continuous => {
-                    self.any(&name, Origin::Found, Stream::new(&mut entry), depth)
+                    self.unpack(&name, Origin::Found, Stream::new(&mut entry), depth)
                 }
-                _ => self.give(&name, Origin::Found, Err(invalid("is not a regular file"))),
+                _ => self.emit(&name, Origin::Found, Err(invalid("is not a regular file"))),
             };
             if flow.is_break() {
                 return Ok(Break(()));
@@ -284,7 +284,7 @@ impl Unpacker<'_> {
         }
     }
 
-    fn zip(
+    fn unpack_zip(
         &mut self,
         name: &str,
         bytes: impl Read + Seek,
@@ -310,9 +310,9 @@ impl Unpacker<'_> {
             let flow = match archive.by_index(index) {
                 Ok(file) => {
                     let inner = Stream::new(Limited(file, self.allowance));
-                    self.any(&name, Origin::Found, inner, depth)
+                    self.unpack(&name, Origin::Found, inner, depth)
                 }
-                Err(e) => self.give(&name, Origin::Found, Err(e.into())),
+                Err(e) => self.emit(&name, Origin::Found, Err(e.into())),
             };
             if flow.is_break() {
                 return Ok(Break(()));
@@ -333,10 +333,10 @@ impl Unpacker<'_> {
 /// Reads a zip archive that is not a file of its own. Its index is at its end.
 fn in_memory(bytes: Stream<'_>) -> io::Result<Cursor<Vec<u8>>> {
     let mut all = Vec::new();
-    if bytes.take(SMALL + 1).read_to_end(&mut all)? as u64 > SMALL {
+    if bytes.take(ALWAYS_ALLOWED + 1).read_to_end(&mut all)? as u64 > ALWAYS_ALLOWED {
         let why = format!(
             "a zip archive inside another packing has a limit of {} MiB: unpack the outer one first",
-            SMALL >> 20
+            ALWAYS_ALLOWED >> 20
         );
         return Err(io::Error::new(ErrorKind::FileTooLarge, why));
     }

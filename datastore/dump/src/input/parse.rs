@@ -12,7 +12,7 @@ use super::yaml::scan;
 
 fn json(text: &str) -> Result<Value, serde_json::Error> {
     let mut reader = serde_json::Deserializer::from_str(text);
-    let value = Budget::of(text).decode(&mut reader)?;
+    let value = Budget::for_text(text).decode(&mut reader)?;
     reader.end().map(|()| value)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn value(text: &str, form: TextFormat) -> Result<Value, InputError> {
     };
     let as_yaml = scan(text).and_then(|_| {
         let reader = yaml_serde::Deserializer::from_str(text);
-        Budget::of(text)
+        Budget::for_text(text)
             .decode(reader)
             .map_err(|e| from_yaml_error(&e))
     });
@@ -93,7 +93,7 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>, InputError> {
         return Ok(vec![value]);
     }
     scan(text)?;
-    let budget = Budget::of(text);
+    let budget = Budget::for_text(text);
     let mut documents = Vec::new();
     for document in yaml_serde::Deserializer::from_str(text) {
         let value = budget.decode(document).map_err(|e| from_yaml_error(&e))?;

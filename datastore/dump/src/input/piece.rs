@@ -64,7 +64,7 @@ pub(crate) struct Head {
 
 impl Head {
     /// Reads the fields of a document.
-    pub fn of(fields: &serde_json::Map<String, Value>) -> Self {
+    pub fn from_fields(fields: &serde_json::Map<String, Value>) -> Self {
         let text = |field: &str| fields.get(field).and_then(Value::as_str).map(str::to_owned);
         Self {
             kind: text("kind"),
@@ -73,7 +73,7 @@ impl Head {
     }
 
     /// Returns the kind and `apiVersion` of the items if the document is a list of one kind.
-    pub fn of_items(&self) -> Option<(&str, &str)> {
+    pub fn item_type(&self) -> Option<(&str, &str)> {
         let kind = self
             .kind
             .as_deref()?

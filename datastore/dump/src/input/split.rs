@@ -23,7 +23,7 @@ use super::piece::{ObjectText, Piece, TextFormat};
 use super::stream::{AHEAD, Stream};
 
 /// Number of bytes at the start of a line that decide what it is. JSON may be a single line.
-const LOOK: usize = 1024;
+const LINE_START: usize = 1024;
 
 /// Length up to which an item of a list stays one piece although it has a field `items`. Only its
 /// kind, which comes last, tells a list from another object with such a field.
@@ -49,7 +49,7 @@ pub(crate) fn cut<E>(
     text: &mut Stream<'_>,
     each: &mut dyn FnMut(Piece<'_>) -> Result<(), E>,
 ) -> Result<(), Stop<E>> {
-    let mut cutter = Cutter {
+    let mut splitter = Splitter {
         text,
         each,
         next: Start { line: 1, column: 0 },
@@ -57,7 +57,7 @@ pub(crate) fn cut<E>(
         is_nested: false,
         anchors: Anchors::default(),
     };
-    cutter.documents()
+    splitter.documents()
 }
 
 /// Text that was read, but not passed on yet.
@@ -82,7 +82,7 @@ impl Held {
     }
 }
 
-struct Cutter<'a, 's, E> {
+struct Splitter<'a, 's, E> {
     text: &'a mut Stream<'s>,
     each: &'a mut dyn FnMut(Piece<'_>) -> Result<(), E>,
     /// Where the next byte is.
@@ -112,7 +112,7 @@ enum Between {
 }
 
 impl Between {
-    fn of(line: &[u8]) -> Self {
+    fn classify(line: &[u8]) -> Self {
         let text = line.trim_ascii_start();
         let after_marker = text.strip_prefix(b"---").or(text.strip_prefix(b"..."));
         if let Some(rest) =
@@ -123,7 +123,7 @@ impl Between {
                 rest => Some(line.len() - rest.len()),
             });
         }
-        if let Some(noise) = Noise::of(line) {
+        if let Some(noise) = Noise::recognise(line) {
             return Self::Noise(noise);
         }
         match text {
@@ -136,14 +136,14 @@ impl Between {
     }
 }
 
-impl<E> Cutter<'_, '_, E> {
+impl<E> Splitter<'_, '_, E> {
     fn documents(&mut self) -> Result<(), Stop<E>> {
         let mut is_empty = true;
         loop {
-            let between = match self.look()? {
+            let between = match self.peek_line()? {
                 [] if is_empty => return Err(InputError::syntax(0, "the input is empty").into()),
                 [] => return Ok(()),
-                line => Between::of(line),
+                line => Between::classify(line),
             };
             is_empty &= matches!(between, Between::Bom | Between::Blank(_));
             let mut held = self.hold();
@@ -167,7 +167,7 @@ impl<E> Cutter<'_, '_, E> {
                         )
                         .into());
                     }
-                    self.give(Piece::Noise(noise, held.start.line, line.trim_end()))?;
+                    self.emit(Piece::Noise(noise, held.start.line, line.trim_end()))?;
                     continue;
                 }
                 Between::Log(end) => self.skip_log(&end)?,
@@ -178,7 +178,7 @@ impl<E> Cutter<'_, '_, E> {
                 Between::Block => self.block_document()?,
             }
             if !held.bytes.is_empty() {
-                self.give(Piece::Frame(&String::from_utf8_lossy(&held.bytes)))?;
+                self.emit(Piece::Frame(&String::from_utf8_lossy(&held.bytes)))?;
             }
         }
     }
@@ -191,7 +191,7 @@ impl<E> Cutter<'_, '_, E> {
             let next = self.peek(2 * end.len())?;
             if let Some(found) = finder.find(next) {
                 self.skip(found + end.len());
-                return self.give(Piece::Noise(Noise::Remark, line, "the log of a container"));
+                return self.emit(Piece::Noise(Noise::Remark, line, "the log of a container"));
             }
             if next.len() < 2 * end.len() {
                 let why = "the log that starts here has no end, so the file is probably truncated";
@@ -207,14 +207,14 @@ impl<E> Cutter<'_, '_, E> {
     }
 
     /// Returns the start of the next line, or all of it with its line break.
-    fn look(&mut self) -> Result<&[u8], InputError> {
-        let next = self.peek(LOOK)?;
-        let next = &next[..next.len().min(LOOK)];
+    fn peek_line(&mut self) -> Result<&[u8], InputError> {
+        let next = self.peek(LINE_START)?;
+        let next = &next[..next.len().min(LINE_START)];
         Ok(memchr(b'\n', next).map_or(next, |end| &next[..=end]))
     }
 
     /// Returns the next [`SHORT`] bytes.
-    fn look_far(&mut self) -> Result<&[u8], InputError> {
+    fn peek_far(&mut self) -> Result<&[u8], InputError> {
         let next = self.peek(SHORT)?;
         Ok(&next[..next.len().min(SHORT)])
     }
@@ -268,12 +268,12 @@ impl<E> Cutter<'_, '_, E> {
         }
     }
 
-    fn give(&mut self, piece: Piece<'_>) -> Result<(), Stop<E>> {
+    fn emit(&mut self, piece: Piece<'_>) -> Result<(), Stop<E>> {
         (self.each)(piece).map_err(Stop::Refused)
     }
 
     /// Passes on an object. Only an item of a list or array can share anchors with others.
-    fn give_object(
+    fn emit_object(
         &mut self,
         held: &Held,
         form: TextFormat,
@@ -287,7 +287,7 @@ impl<E> Cutter<'_, '_, E> {
                 .resolve(text, form, self.text.position())
                 .map_err(|error| error.offset_by(held.start))?,
         };
-        self.give(Piece::Object(ObjectText {
+        self.emit(Piece::Object(ObjectText {
             text: resolved.as_deref().unwrap_or(text),
             form,
             start: held.start,

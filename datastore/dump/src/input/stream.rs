@@ -55,14 +55,14 @@ pub(crate) struct Stream<'a> {
 
 impl<'a> Stream<'a> {
     pub fn new(reader: impl Read + 'a) -> Self {
-        Self::of(Source::Reader(Box::new(reader)))
+        Self::from_source(Source::Reader(Box::new(reader)))
     }
 
-    pub(super) fn of_file(file: &'a File) -> Self {
-        Self::of(Source::File(FileReader { file, at: 0 }))
+    pub(super) fn from_file(file: &'a File) -> Self {
+        Self::from_source(Source::File(FileReader { file, at: 0 }))
     }
 
-    fn of(source: Source<'a>) -> Self {
+    fn from_source(source: Source<'a>) -> Self {
         Self {
             source,
             buffer: vec![0; AHEAD],

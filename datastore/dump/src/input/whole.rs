@@ -14,18 +14,18 @@ fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
-/// Reads the only text of a file, of at most `most` bytes.
-fn only_text(path: &Path, most: u64) -> io::Result<String> {
+/// Reads the only text of a file, of at most `max_bytes` bytes.
+fn read_only_member(path: &Path, max_bytes: u64) -> io::Result<String> {
     let mut first = None;
     let mut texts = 0;
-    InputFile::open(path, most + 1)?.members(&mut |member| {
+    InputFile::open(path, max_bytes + 1)?.members(&mut |member| {
         // An archive reports its own damage after its members.
         if member.text.is_err() && member.origin.is_chosen() {
             (first, texts) = (None, 0);
         }
         texts += 1;
         if first.is_none() {
-            first = Some(member.text.and_then(|text| whole(text, most)));
+            first = Some(member.text.and_then(|text| read_to_string(text, max_bytes)));
         }
         Continue(())
     });
@@ -37,15 +37,15 @@ fn only_text(path: &Path, most: u64) -> io::Result<String> {
     }
 }
 
-fn whole(text: Stream<'_>, most: u64) -> io::Result<String> {
+fn read_to_string(text: Stream<'_>, max_bytes: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     let length = text.file().map(|mut file| file.seek(SeekFrom::End(0)));
-    if length.transpose()? > Some(most)
-        || text.take(most + 1).read_to_end(&mut bytes)? as u64 > most
+    if length.transpose()? > Some(max_bytes)
+        || text.take(max_bytes + 1).read_to_end(&mut bytes)? as u64 > max_bytes
     {
         let why = format!(
             "the text is longer than {} MiB, which is the limit",
-            most >> 20
+            max_bytes >> 20
         );
         return Err(invalid(why));
     }
@@ -64,7 +64,7 @@ pub(crate) fn read_config(path: &Path) -> io::Result<String> {
     } else {
         path
     };
-    let text = only_text(path, OBJECT as u64)?;
+    let text = read_only_member(path, OBJECT as u64)?;
     // A name with a replaced character would match nothing, and so protect nothing.
     match text
         .lines()
@@ -94,12 +94,12 @@ pub struct JsonText {
 /// # Errors
 /// The file cannot be read, is too long, is not text, or is an archive with several files.
 pub fn read_json(path: &Path) -> io::Result<JsonText> {
-    let mut text = only_text(path, REPORT)?;
+    let mut text = read_only_member(path, REPORT)?;
     let mut noise = Vec::new();
     let mut start = 0;
     for (before, line) in text.split_inclusive('\n').enumerate() {
         // No line of valid JSON starts as noise does.
-        if Noise::of(line.as_bytes()).is_some_and(|noise| noise != Noise::Error) {
+        if Noise::recognise(line.as_bytes()).is_some_and(|noise| noise != Noise::Error) {
             noise.push((before + 1, start..start + line.trim_end().len()));
         }
         start += line.len();

@@ -94,7 +94,7 @@ impl Coverage {
             None => {
                 let lists = contents.lists.iter();
                 lists
-                    .filter_map(|l| Mark::of_metadata(&l.metadata))
+                    .filter_map(|l| Mark::from_metadata(&l.metadata))
                     .collect()
             }
         };

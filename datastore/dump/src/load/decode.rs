@@ -27,7 +27,7 @@ use crate::input::parse::typed;
 use crate::input::piece::{Head, TextFormat};
 use crate::objects::{Contents, contents, error_kind_of_non_object, hash};
 use crate::places::Place;
-use crate::rows::{is_left, row_hash};
+use crate::rows::{row_hash, stays_in_files};
 use crate::source::Input;
 
 const NO_KIND: &str = "this is not a Kubernetes object: kind or apiVersion is missing";
@@ -58,15 +58,19 @@ impl DecodedObject {
 /// The objects and lists in a text, each with its kind, which is `List` for every list.
 pub(super) type DecodedText = Vec<Result<(String, DecodedObject), InputError>>;
 
-/// Decodes the texts of a batch. `leave` says whether blocks and handles stay in the files.
-pub(super) fn decode_batch(batch: &Batch, inputs: &[Input], leave: bool) -> Vec<DecodedText> {
+/// Decodes the texts of a batch. `leave_in_files` says whether blocks and handles stay in the files.
+pub(super) fn decode_batch(
+    batch: &Batch,
+    inputs: &[Input],
+    leave_in_files: bool,
+) -> Vec<DecodedText> {
     let decode = |(text, at): (&str, &BatchedText)| {
         let place = &at.place;
         decode_text(
             text,
             place.source.form,
             &|| at.head(inputs),
-            leave.then_some(place),
+            leave_in_files.then_some(place),
         )
     };
     batch.texts().map(decode).collect()
@@ -76,7 +80,7 @@ fn decode_text(
     text: &str,
     form: TextFormat,
     head: &dyn Fn() -> Result<Head, InputError>,
-    leave: Option<&Place>,
+    leave_in_files: Option<&Place>,
 ) -> DecodedText {
     if let Some(core) = core_object(text, form, head) {
         let decoded = decode_core(&core);
@@ -87,7 +91,7 @@ fn decode_text(
         Err(error) => return vec![Err(error)],
     };
     let objects = objects.into_iter().map(|object| {
-        let Head { kind, api_version } = Head::of(&object);
+        let Head { kind, api_version } = Head::from_fields(&object);
         let Some((kind, _)) = kind.zip(api_version) else {
             return Err(InputError::new(
                 error_kind_of_non_object(&object.into()),
@@ -95,7 +99,7 @@ fn decode_text(
                 NO_KIND,
             ));
         };
-        let decoded = decode_object(object, leave);
+        let decoded = decode_object(object, leave_in_files);
         Ok((
             kind,
             decoded.map_err(|why| InputError::new(InputErrorKind::ObjectsLost, 1, why))?,
@@ -125,7 +129,7 @@ fn core_object(
     let mut core = typed::<CoreObject>(text, form)?;
     if core.kind.is_none()
         && let Ok(head) = head()
-        && let Some((kind, version)) = head.of_items()
+        && let Some((kind, version)) = head.item_type()
     {
         core.kind = Some(kind.into());
         core.api_version.get_or_insert_with(|| version.into());
@@ -142,7 +146,7 @@ fn core_object(
 
 fn decode_object(
     object: Map<String, Value>,
-    leave: Option<&Place>,
+    leave_in_files: Option<&Place>,
 ) -> Result<DecodedObject, String> {
     if let Some(networks) = Networks::from_object(&object) {
         return Ok(DecodedObject::other(move |loader| {
@@ -150,13 +154,13 @@ fn decode_object(
         }));
     }
     let Some(template) = read_template(&object) else {
-        return decode_by_kind(object, leave);
+        return decode_by_kind(object, leave_in_files);
     };
     let kind = object.get("kind").and_then(Value::as_str);
     let is_collected = kind == Some(POD_TEMPLATE);
     // A virtual machine is also an owner of addresses.
     let is_owner = kind == Some("VirtualMachine");
-    let owner = is_owner.then(|| decode_by_kind(object, leave));
+    let owner = is_owner.then(|| decode_by_kind(object, leave_in_files));
     let owner = owner.transpose()?;
     Ok(DecodedObject::other(move |loader| {
         add_requester(&mut loader.requests, "", "", Requester::Template(template));
@@ -169,19 +173,19 @@ fn decode_object(
 
 fn decode_by_kind(
     object: Map<String, Value>,
-    leave: Option<&Place>,
+    leave_in_files: Option<&Place>,
 ) -> Result<DecodedObject, String> {
-    let of = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
-    let (Some(kind), Some(version)) = (of("kind"), of("apiVersion")) else {
+    let text_field = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
+    let (Some(kind), Some(version)) = (text_field("kind"), text_field("apiVersion")) else {
         return Err(NO_KIND.into());
     };
     Ok(match ApiGroup::of(&version) {
-        Some(group) => decode_row(&kind, group, object, leave),
+        Some(group) => decode_row(&kind, group, object, leave_in_files),
         None if version == "v1" && kind == services::KIND => {
             DecodedObject::other(move |loader| loader.service(&object.into()))
         }
         None if !CORE.contains(&(version.as_str(), kind.as_str())) => {
-            DecodedObject::other(move |loader| loader.not_used(&kind, &version))
+            DecodedObject::other(move |loader| loader.count_unused(&kind, &version))
         }
         None => match serde_json::from_value::<CoreObject>(Value::Object(object.clone())) {
             Ok(core) => decode_core(&core),
@@ -198,7 +202,7 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
     let kind = core.kind.clone().unwrap_or_default();
     let version = core.api_version.clone().unwrap_or_default();
     if !CORE.contains(&(version.as_str(), kind.as_str())) {
-        return DecodedObject::other(move |loader| loader.not_used(&kind, &version));
+        return DecodedObject::other(move |loader| loader.count_unused(&kind, &version));
     }
     let metadata = core.metadata.as_ref();
     let Some(name) = metadata.and_then(|m| m.name.clone()) else {
@@ -228,10 +232,10 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
             add_requester(&mut loader.requests, &namespace, &name, requester);
         }
         if let Some((labels, opt_out)) = about_node {
-            loader.labelled(&kind, &name, labels, opt_out);
+            loader.record_labels(&kind, &name, labels, opt_out);
         }
         if let Some((content, update)) = facts {
-            loader.once((&kind, &namespace, &name), (key, content), update);
+            loader.pass_once((&kind, &namespace, &name), (key, content), update);
         }
     })
 }
@@ -260,18 +264,18 @@ fn facts(core: &CoreObject, kind: &str, namespace: &str, name: &str) -> Option<(
     })
 }
 
-/// Decodes a row. `leave` is its place, if blocks and handles stay in the files.
+/// Decodes a row. `leave_in_files` is its place, if blocks and handles stay in the files.
 pub(super) fn decode_row(
     kind: &str,
     group: ApiGroup,
     object: Map<String, Value>,
-    leave: Option<&Place>,
+    leave_in_files: Option<&Place>,
 ) -> DecodedObject {
     let kind = kind.to_owned();
     if !is_used(&kind, group) {
-        return DecodedObject::other(move |loader| loader.not_used(&kind, group.api_version()));
+        return DecodedObject::other(move |loader| loader.count_unused(&kind, group.api_version()));
     }
-    let row = (group, object, leave);
+    let row = (group, object, leave_in_files);
     let apply: Apply = match kind.as_str() {
         "IPAMBlock" => put::<BlockKind>(row, |e| Some(Update::Block(e))),
         "BlockAffinity" => put::<AffinityKind>(row, |e| Some(Update::Affinity(e))),
@@ -286,7 +290,7 @@ pub(super) fn decode_row(
                     if !stray.is_empty() {
                         (loader.sink)(Update::StrayKeys(ResourceKind::Pool, name.clone(), stray));
                     }
-                    loader.opt_out(ResourceKind::Pool, name, opt_out);
+                    loader.pass_opt_out(ResourceKind::Pool, name, opt_out);
                 }
                 put(loader)
             })
@@ -315,11 +319,11 @@ pub(super) fn decode_row(
 
 /// Decodes a row that is stored, or whose place is, and passed to the sink.
 fn put<K: Wire + StoredKind>(
-    (group, object, leave): (ApiGroup, Map<String, Value>, Option<&Place>),
+    (group, object, leave_in_files): (ApiGroup, Map<String, Value>, Option<&Place>),
     update: fn(RowEvent<K>) -> Option<Update>,
 ) -> Apply {
     let content = hash(&object);
-    let place = leave.filter(|_| is_left::<K>()).cloned();
+    let place = leave_in_files.filter(|_| stays_in_files::<K>()).cloned();
     let decoded = match &place {
         Some(_) => decode_from::<K>(&mut WireObject(object), group),
         None => decode::<K>(object, group),

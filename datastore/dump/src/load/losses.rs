@@ -11,7 +11,7 @@ use ipam_objects::text::one_line;
 use super::Loader;
 use super::coverage::Shortfall;
 use super::outline::Outline;
-use crate::bundle::{Failure, Look, kind_of_file, kinds_of_path, path_names};
+use crate::bundle::{KubectlError, Preview, kind_of_file, kinds_of_path, path_names};
 use crate::error::DumpError;
 use crate::input::error::{InputError, InputErrorKind};
 use crate::input::packing::Origin;
@@ -26,7 +26,7 @@ type Kinds = BTreeSet<&'static str>;
 pub(super) struct TextState {
     pub name: String,
     origin: Origin,
-    look: Look,
+    preview: Preview,
     /// Kinds of its objects.
     kinds: BTreeSet<String>,
     /// The error to report: the first one, unless that is only the effect of a later one.
@@ -36,11 +36,11 @@ pub(super) struct TextState {
 }
 
 impl TextState {
-    pub fn new(name: &str, origin: Origin, look: Look) -> Self {
+    pub fn new(name: &str, origin: Origin, preview: Preview) -> Self {
         Self {
             name: one_line(name).into(),
             origin,
-            look,
+            preview,
             kinds: BTreeSet::new(),
             error: None,
             is_damaged: false,
@@ -59,9 +59,9 @@ impl TextState {
     /// # Errors
     /// The user has named the file, and the error shows that it is damaged.
     pub fn record_error(&mut self, error: InputError) -> Result<(), DumpError> {
-        let Look {
+        let Preview {
             is_data, resembles, ..
-        } = self.look;
+        } = self.preview;
         let is_early = error.kind == InputErrorKind::UnendedList;
         self.is_damaged |= match error.kind {
             InputErrorKind::NotKubernetes => false,
@@ -147,14 +147,14 @@ impl Losses {
         let mut errors =
             errors.map(|(line, why)| DumpError::new(format!("{}:{line}", text.name), why));
         let mut expected = Kinds::new();
-        if text.look.is_data && !has_objects {
+        if text.preview.is_data && !has_objects {
             expected = kinds_of_path(&text.name);
         }
         for error in errors.clone() {
-            match Failure::of(&error.why) {
-                Failure::NotServed(kinds) => expected.retain(|kind| !kinds.contains(kind)),
-                Failure::Of(kinds) => self.lose(kinds, error.to_string()),
-                Failure::Unknown => self.lose_unnamed(text, has_objects, error.to_string()),
+            match KubectlError::parse(&error.why) {
+                KubectlError::NotServed(kinds) => expected.retain(|kind| !kinds.contains(kind)),
+                KubectlError::Missing(kinds) => self.lose(kinds, error.to_string()),
+                KubectlError::Unknown => self.lose_unnamed(text, has_objects, error.to_string()),
             }
         }
         if has_status {

@@ -56,12 +56,12 @@ fn add(names: &mut Names, name: &str) {
     }
 }
 
-fn without(names: &Names, others: &Names) -> Names {
+fn difference(names: &Names, others: &Names) -> Names {
     names.difference(others).cloned().collect()
 }
 
 /// Formats names for a note, such as `nodes a, b`.
-fn listed(noun: &str, names: &Names) -> String {
+fn format_names(noun: &str, names: &Names) -> String {
     let first: Vec<&str> = names.iter().take(LISTED).map(String::as_str).collect();
     match names.len() {
         1 => format!("{noun} {}", first[0]),
@@ -82,7 +82,7 @@ fn owners_of(block: &Row<BlockKind>) -> impl Iterator<Item = (Owner<'_>, Option<
 
 impl Owners {
     /// Records an object of the dump.
-    pub fn take(&mut self, update: &Update) {
+    pub fn record(&mut self, update: &Update) {
         match update {
             Update::Block(RowEvent::Put(row)) => {
                 self.blocks.insert(row.key);
@@ -131,7 +131,7 @@ impl Owners {
     /// has the form that the selection of a single node gives it.
     fn unselected_nodes(&self) -> Names {
         let shown = &self.nodes | &self.present.nodes;
-        let absent = without(&self.hosts, &shown);
+        let absent = difference(&self.hosts, &shown);
         let is_of_one_node = shown.len() == 1 && self.host_network;
         if is_of_one_node || absent.len() > shown.len() {
             absent
@@ -166,13 +166,13 @@ impl Loader<'_> {
         let vm_kinds = ["VirtualMachine", "VirtualMachineInstance"];
         let [vms, vmis] = vm_kinds.map(|kind| !self.is_complete(kind));
         if trusted.vms && trusted.vmis && (vms || vmis) {
-            unknown.vms = without(&self.owners.named.vms, &self.owners.present.vms);
+            unknown.vms = difference(&self.owners.named.vms, &self.owners.present.vms);
         }
         if !unknown.vms.is_empty() {
             self.notes.push(format!(
                 "the dump has no virtual machine of {}: their addresses are unknown (if there are \
                  none, add --complete VirtualMachine --complete VirtualMachineInstance)",
-                listed("namespace", &unknown.vms)
+                format_names("namespace", &unknown.vms)
             ));
         }
         if unknown.pods.is_empty() && unknown.nodes.is_empty() && unknown.vms.is_empty() {
@@ -200,7 +200,7 @@ impl Loader<'_> {
 
     /// Reports the nodes as uncertain that the dump lacks although pods run on them.
     fn doubt_nodes(&mut self) {
-        let nodes = without(&self.owners.busy, &self.owners.nodes);
+        let nodes = difference(&self.owners.busy, &self.owners.nodes);
         if nodes.is_empty() {
             return;
         }
@@ -208,7 +208,7 @@ impl Loader<'_> {
         self.notes.push(format!(
             "the dump has pods of {}, but no such Node: these nodes are unknown (if they were \
              deleted, add --complete Node)",
-            listed("node", &nodes)
+            format_names("node", &nodes)
         ));
         for node in nodes {
             (self.sink)(Update::Node(node, Lookup::Unsure));
@@ -226,7 +226,7 @@ impl Loader<'_> {
         self.notes.push(format!(
             "the dump has no Node and no pod of {}, as if it had been limited to some nodes: their \
              addresses are unknown (if these nodes were deleted, add --complete Node)",
-            listed("node", &nodes)
+            format_names("node", &nodes)
         ));
         for node in &nodes {
             (self.sink)(Update::Node(node.clone(), Lookup::Unsure));
@@ -238,10 +238,10 @@ impl Loader<'_> {
     fn homes_without_pods(&mut self) -> (Names, Names) {
         let Owners { named, present, .. } = &self.owners;
         // Nothing is released in a namespace with an opt-out, so its leaks can be shown as held.
-        let (held, namespaces): (Names, Names) = without(&named.pods, &present.pods)
+        let (held, namespaces): (Names, Names) = difference(&named.pods, &present.pods)
             .into_iter()
             .partition(|namespace| self.owners.opted_out.contains(namespace));
-        let mut nodes = without(&named.nodes, &present.nodes);
+        let mut nodes = difference(&named.nodes, &present.nodes);
         nodes.retain(|node| self.owners.host_network && self.owners.nodes.contains(node));
         let unknown = "the addresses of these pods are unknown";
         let maybe = "the addresses of these pods are held, and are shown as leaked without proof";
@@ -255,7 +255,7 @@ impl Loader<'_> {
                 self.notes.push(format!(
                     "the dump has no pod of {}: {consequence} (if the dump has all pods of the \
                      cluster, add --complete Pod)",
-                    listed(noun, names)
+                    format_names(noun, names)
                 ));
             }
         }

@@ -11,7 +11,7 @@ use super::decode::{DecodedText, decode_batch};
 use super::losses::{Losses, TextState};
 use super::outline::Outline;
 use crate::batch::{Batch, BatchedText};
-use crate::bundle::Look;
+use crate::bundle::Preview;
 use crate::error::DumpError;
 use crate::input::error::InputError;
 use crate::input::packing::Member;
@@ -22,11 +22,11 @@ use crate::objects::objects;
 use crate::source::Input;
 use crate::workers::Workers;
 
-/// Loads the objects of all inputs. `leave` says whether blocks and handles stay in the files.
+/// Loads the objects of all inputs. `leave_in_files` says whether blocks and handles stay in the files.
 pub(super) fn read(
     loader: &mut Loader<'_>,
     inputs: &[Input],
-    leave: bool,
+    leave_in_files: bool,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), DumpError> {
     let mut reading = Reading {
@@ -40,11 +40,11 @@ pub(super) fn read(
     };
     thread::scope(|scope| {
         let mut workers = Workers::new(scope, move |batch: &Batch| {
-            decode_batch(batch, inputs, leave)
+            decode_batch(batch, inputs, leave_in_files)
         });
         for (index, input) in inputs.iter().enumerate() {
-            input.texts(|member, look| {
-                reading.split(index, member, look, &mut |batch| workers.start(batch))
+            input.texts(|member, preview| {
+                reading.split(index, member, preview, &mut |batch| workers.start(batch))
             })?;
         }
         if let Some(done) = workers.start(take(&mut reading.batch)) {
@@ -90,10 +90,10 @@ impl Reading<'_, '_> {
         &mut self,
         input: usize,
         member: Member<'_>,
-        look: Look,
+        preview: Preview,
         decode: &mut dyn FnMut(Batch) -> Option<Decoded>,
     ) -> Result<(), DumpError> {
-        if !look.is_wanted && !look.is_data {
+        if !preview.is_wanted && !preview.is_data {
             self.losses.skip(member.name);
             return Ok(());
         }
@@ -101,15 +101,15 @@ impl Reading<'_, '_> {
         let mut outline = Outline::default();
         self.texts.push_back(Text {
             key,
-            state: TextState::new(member.name, member.origin, look),
+            state: TextState::new(member.name, member.origin, preview),
             outline: Outline::default(),
             end: None,
         });
         let end = match member.text {
             Err(error) => Err(Stop::Invalid(error.into())),
-            Ok(_) if !look.is_wanted => Ok(()),
+            Ok(_) if !preview.is_wanted => Ok(()),
             Ok(mut text) => {
-                outline.mark = Mark::of_comments(text.buffered());
+                outline.mark = Mark::from_comments(text.buffered());
                 cut(&mut text, &mut |piece| {
                     if let Piece::Object(object) = &piece {
                         self.batch.add(key, object);

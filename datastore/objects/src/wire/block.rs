@@ -21,14 +21,14 @@ impl Wire for BlockKind {
         let cidr: BlockCidr = text
             .parse()
             .map_err(|e| spec.error("cidr", format!("{e}")))?;
-        let allocations = indexes(&mut spec)?;
-        let unallocated = ordinals(&mut spec)?;
+        let allocations = take_allocations(&mut spec)?;
+        let unallocated = take_unallocated(&mut spec)?;
         let attributes = spec
             .list("attributes")?
             .ok_or_else(|| spec.error("attributes", "is missing"))?;
         let attributes = (0..)
             .zip(attributes)
-            .map(|(i, v)| attribute(v, i))
+            .map(|(i, v)| decode_attribute(v, i))
             .collect::<Result<_, _>>()?;
         let mut seqs = BTreeMap::new();
         for (ordinal, n) in spec
@@ -110,7 +110,7 @@ impl Wire for BlockKind {
     }
 }
 
-fn indexes(spec: &mut Fields<'_>) -> Result<Vec<Option<u32>>, FieldError> {
+fn take_allocations(spec: &mut Fields<'_>) -> Result<Vec<Option<u32>>, FieldError> {
     let list = spec
         .list("allocations")?
         .ok_or_else(|| spec.error("allocations", "is missing"))?;
@@ -118,28 +118,28 @@ fn indexes(spec: &mut Fields<'_>) -> Result<Vec<Option<u32>>, FieldError> {
         if v.is_null() {
             Ok(None)
         } else {
-            small(&v, || format!("spec.allocations[{i}]")).map(Some)
+            decode_u32(&v, || format!("spec.allocations[{i}]")).map(Some)
         }
     };
     list.into_iter().enumerate().map(entry).collect()
 }
 
-fn ordinals(spec: &mut Fields<'_>) -> Result<Vec<u32>, FieldError> {
+fn take_unallocated(spec: &mut Fields<'_>) -> Result<Vec<u32>, FieldError> {
     let list = spec
         .list("unallocated")?
         .ok_or_else(|| spec.error("unallocated", "is missing"))?;
     list.iter()
         .enumerate()
-        .map(|(i, v)| small(v, || format!("spec.unallocated[{i}]")))
+        .map(|(i, v)| decode_u32(v, || format!("spec.unallocated[{i}]")))
         .collect()
 }
 
-fn small(value: &Value, path: impl Fn() -> String) -> Result<u32, FieldError> {
+fn decode_u32(value: &Value, path: impl Fn() -> String) -> Result<u32, FieldError> {
     let n = integer(value, &path)?;
     u32::try_from(n).map_err(|_| field_error(path(), format!("{n} is out of range")))
 }
 
-fn attribute(value: Value, i: usize) -> Result<Attribute, FieldError> {
+fn decode_attribute(value: Value, i: usize) -> Result<Attribute, FieldError> {
     let path = format!("spec.attributes[{i}]");
     let Value::Object(mut map) = value else {
         return Err(field_error(path, "is not an object"));
@@ -150,8 +150,8 @@ fn attribute(value: Value, i: usize) -> Result<Attribute, FieldError> {
     };
     let entry = Attribute {
         handle: fields.text("handle_id")?,
-        active: attrs(&mut fields, "secondary")?,
-        alternate: attrs(&mut fields, "alternateOwnerAttrs")?,
+        active: take_attrs(&mut fields, "secondary")?,
+        alternate: take_attrs(&mut fields, "alternateOwnerAttrs")?,
         released_at: fields.time("releasedAt")?,
         extra: Extra::NONE,
     };
@@ -163,7 +163,7 @@ fn attribute(value: Value, i: usize) -> Result<Attribute, FieldError> {
     Ok(Attribute { extra, ..entry })
 }
 
-fn attrs(fields: &mut Fields<'_>, name: &str) -> Result<Attrs, FieldError> {
+fn take_attrs(fields: &mut Fields<'_>, name: &str) -> Result<Attrs, FieldError> {
     let object = fields.object(name)?;
     let entry = |(key, value): (String, Value)| match value {
         Value::String(text) => Ok((key, text)),

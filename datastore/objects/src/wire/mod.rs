@@ -126,17 +126,17 @@ impl TableKind for NodeKind {
 
 /// Returns `kind` and plural name of every kind that a group stores.
 pub fn stored_kinds(group: ApiGroup) -> [(&'static str, &'static str); 8] {
-    fn of<K: Wire>(group: ApiGroup) -> (&'static str, &'static str) {
+    fn kind_and_plural<K: Wire>(group: ApiGroup) -> (&'static str, &'static str) {
         (K::kind(group), K::plural(group))
     }
     [
-        of::<BlockKind>(group),
-        of::<AffinityKind>(group),
-        of::<HandleKind>(group),
-        of::<PoolKind>(group),
-        of::<ReservationKind>(group),
-        of::<ConfigKind>(group),
-        of::<ClusterKind>(group),
+        kind_and_plural::<BlockKind>(group),
+        kind_and_plural::<AffinityKind>(group),
+        kind_and_plural::<HandleKind>(group),
+        kind_and_plural::<PoolKind>(group),
+        kind_and_plural::<ReservationKind>(group),
+        kind_and_plural::<ConfigKind>(group),
+        kind_and_plural::<ClusterKind>(group),
         (
             "KubeControllersConfiguration",
             "kubecontrollersconfigurations",
@@ -161,7 +161,7 @@ impl WireObject {
 
     /// Returns the metadata, which is created if missing.
     pub fn metadata_mut(&mut self) -> &mut Map<String, Value> {
-        member(&mut self.0, "metadata")
+        object_entry(&mut self.0, "metadata")
     }
 
     fn spec(&mut self) -> Result<Fields<'_>, FieldError> {
@@ -176,11 +176,11 @@ impl WireObject {
     }
 
     fn spec_mut(&mut self) -> &mut Map<String, Value> {
-        member(&mut self.0, "spec")
+        object_entry(&mut self.0, "spec")
     }
 }
 
-fn member<'a>(map: &'a mut Map<String, Value>, name: &str) -> &'a mut Map<String, Value> {
+fn object_entry<'a>(map: &'a mut Map<String, Value>, name: &str) -> &'a mut Map<String, Value> {
     let value = map.entry(name).or_insert_with(|| json!({}));
     if !value.is_object() {
         *value = json!({});

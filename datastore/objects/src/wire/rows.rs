@@ -12,7 +12,7 @@ use crate::group::ApiGroup;
 use crate::names;
 use crate::wire::field_error;
 
-fn state(text: &str) -> Option<AffinityState> {
+fn parse_state(text: &str) -> Option<AffinityState> {
     Some(match text {
         "" => AffinityState::Old,
         "pending" => AffinityState::Pending,
@@ -32,7 +32,7 @@ fn state_text(state: AffinityState) -> &'static str {
 }
 
 /// Decodes the `deleted` flag: a string in v1, parsed like Go's `ParseBool`, and a boolean in v3.
-fn deleted(value: Option<Value>) -> Result<bool, FieldError> {
+fn decode_deleted(value: Option<Value>) -> Result<bool, FieldError> {
     let error = |what: String| field_error("spec.deleted", format!("{what} is not true or false"));
     match value {
         None => Ok(false),
@@ -53,8 +53,8 @@ impl Wire for AffinityKind {
     ) -> Result<((Owner, BlockCidr), Affinity, bool), FieldError> {
         let mut spec = object.spec()?;
         let text = spec.required_text("state")?;
-        let state =
-            state(&text).ok_or_else(|| spec.error("state", format!("{text:?} is not a state")))?;
+        let state = parse_state(&text)
+            .ok_or_else(|| spec.error("state", format!("{text:?} is not a state")))?;
         let node = spec.required_text("node")?;
         let owner = match spec.text("type")?.as_deref() {
             None | Some("" | "host") => Owner::Host(node),
@@ -65,7 +65,7 @@ impl Wire for AffinityKind {
             .required_text("cidr")?
             .parse()
             .map_err(|e| spec.error("cidr", format!("{e}")))?;
-        let half_deleted = deleted(spec.take("deleted"))?;
+        let half_deleted = decode_deleted(spec.take("deleted"))?;
         let labels = object.0.get("metadata").and_then(|m| m.get("labels"));
         let has = |(key, value): (&String, &String)| {
             labels.and_then(|l| l.get(key)).and_then(Value::as_str) == Some(value)

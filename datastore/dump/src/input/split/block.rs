@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Between, Cutter, Held, SHORT, Stop, Within};
+use super::{Between, Held, SHORT, Splitter, Stop, Within};
 use crate::input::error::InputError;
 use crate::input::parse::value;
 use crate::input::piece::{List, Piece, TextFormat};
@@ -116,7 +116,7 @@ impl Document {
     }
 
     /// Reads the start of a line. Returns `None` if the document ends before it.
-    fn look(&self, line: &[u8]) -> Option<Line> {
+    fn classify_line(&self, line: &[u8]) -> Option<Line> {
         let indent = indent(line);
         let text = &line[indent..];
         let is_entry = matches!(text, [b'-'] | [b'-', b' ' | b'\t' | b'\r' | b'\n', ..]);
@@ -124,7 +124,7 @@ impl Document {
         if line.is_empty()
             || is_outer
                 && matches!(
-                    Between::of(line),
+                    Between::classify(line),
                     Between::Bom | Between::Marker(_) | Between::Noise(_) | Between::Log(_)
                 )
         {
@@ -145,12 +145,12 @@ impl Document {
         })
     }
 
-    fn refused(&self, why: impl Into<String>) -> InputError {
+    fn syntax_error(&self, why: impl Into<String>) -> InputError {
         InputError::syntax(self.line, why)
     }
 
     /// Processes a line with a field of the document.
-    fn field(&mut self, text: &str) -> Result<(), InputError> {
+    fn read_field(&mut self, text: &str) -> Result<(), InputError> {
         let head = &mut self.list.head;
         for (name, value) in [
             ("kind", &mut head.kind),
@@ -168,12 +168,13 @@ impl Document {
         }
         match (self.mode, field(text, "items")) {
             (Mode::Tail, _) if !is_field(text) || self.within == Within::Array => {
-                Err(self.refused(STRAY))
+                Err(self.syntax_error(STRAY))
             }
             (Mode::Tail, Some(_)) => {
-                Err(self.refused("this is a second list: separate the documents with a line ---"))
+                Err(self
+                    .syntax_error("this is a second list: separate the documents with a line ---"))
             }
-            (Mode::Head, _) if text.starts_with('{') => Err(self.refused(
+            (Mode::Head, _) if text.starts_with('{') => Err(self.syntax_error(
                 "a new document starts here: remove the text above it, or add a line ---",
             )),
             (Mode::Head, Some("" | "[]")) => {
@@ -185,17 +186,17 @@ impl Document {
     }
 }
 
-impl<E> Cutter<'_, '_, E> {
+impl<E> Splitter<'_, '_, E> {
     /// Reads a document up to the line that ends it.
     pub(super) fn block_document(&mut self) -> Result<(), Stop<E>> {
         self.anchors.clear();
-        let document = Document::new(indent(self.look()?), self.hold());
+        let document = Document::new(indent(self.peek_line()?), self.hold());
         self.rest_of_document(document)
     }
 
     fn rest_of_document(&mut self, mut document: Document) -> Result<(), Stop<E>> {
         let first = document.line;
-        while let Some(line) = document.look(self.look()?) {
+        while let Some(line) = document.classify_line(self.peek_line()?) {
             if self.is_nested && !line.is_idle && line.indent < document.base {
                 break;
             }
@@ -218,7 +219,7 @@ impl<E> Cutter<'_, '_, E> {
             if is_outside && !line.is_idle && line.indent <= document.base {
                 let text = &document.held.bytes[start + line.indent..];
                 let text = String::from_utf8_lossy(text).into_owned();
-                document.field(&text)?;
+                document.read_field(&text)?;
             } else if let Mode::Entries(column) = document.mode
                 && (line.indent == column && line.is_entry || line.indent == column + 2)
                 && let Some(text) = document.held.bytes.get(start + column + 2..)
@@ -233,7 +234,7 @@ impl<E> Cutter<'_, '_, E> {
     /// Reads the rest of an entry whose last line has the field `items`, if it is a long list.
     fn inner_list(&mut self, outer: &mut Document, dash: usize) -> Result<(), Stop<E>> {
         let base = dash + 2;
-        let column = endless_entries(self.look_far()?, base);
+        let column = endless_entries(self.peek_far()?, base);
         let Some(column) = column.filter(|_| !self.is_nested) else {
             return Ok(());
         };
@@ -243,7 +244,7 @@ impl<E> Cutter<'_, '_, E> {
         }
         let head = inner.held.text()?.to_owned();
         for line in head.lines().filter(|line| indent(line.as_bytes()) == base) {
-            inner.field(&line[base..])?;
+            inner.read_field(&line[base..])?;
         }
         self.begin_items(&mut inner)?;
         inner.mode = Mode::Entries(column);
@@ -265,7 +266,7 @@ impl<E> Cutter<'_, '_, E> {
         match document.mode {
             Mode::Entries(column) if line.has_tab && line.indent <= column => {
                 let why = "this line is indented with a tab, but YAML allows only spaces";
-                return Err(document.refused(why).into());
+                return Err(document.syntax_error(why).into());
             }
             // Only the first line was indented, as after careless pasting.
             Mode::Head if line.indent < document.base && document.line == first + 1 => {
@@ -288,9 +289,9 @@ impl<E> Cutter<'_, '_, E> {
             Mode::Entries(column) if line.indent <= column => {
                 let is_next = line.indent == column && line.is_entry;
                 if !is_next && line.indent > document.base {
-                    return Err(document.refused(STRAY).into());
+                    return Err(document.syntax_error(STRAY).into());
                 }
-                self.entry(document, column)?;
+                self.emit_entry(document, column)?;
                 if !is_next {
                     document.mode = Mode::Tail;
                 }
@@ -309,11 +310,11 @@ impl<E> Cutter<'_, '_, E> {
             .resolve(held.text()?, TextFormat::Document, read);
         anchors.map_err(|error| error.offset_by(held.start))?;
         document.within = Within::List(self.begin_list());
-        self.frame(document)?;
+        self.emit_frame(document)?;
         Ok(document.within)
     }
 
-    fn frame(&mut self, document: &mut Document) -> Result<(), Stop<E>> {
+    fn emit_frame(&mut self, document: &mut Document) -> Result<(), Stop<E>> {
         let held = std::mem::replace(&mut document.held, self.hold());
         let text = held.text()?;
         if let Some(metadata) = metadata(text, document.base) {
@@ -326,17 +327,17 @@ impl<E> Cutter<'_, '_, E> {
         }
         match document.dash.take() {
             _ if text.is_empty() => Ok(()),
-            Some(at) => self.give(Piece::Frame(&[&text[..at], &text[at + 1..]].join("-"))),
-            None => self.give(Piece::Frame(text)),
+            Some(at) => self.emit(Piece::Frame(&[&text[..at], &text[at + 1..]].join("-"))),
+            None => self.emit(Piece::Frame(text)),
         }
     }
 
-    fn entry(&mut self, document: &mut Document, column: usize) -> Result<(), Stop<E>> {
+    fn emit_entry(&mut self, document: &mut Document, column: usize) -> Result<(), Stop<E>> {
         // An inner list has passed on its own pieces.
         if document.held.bytes.is_empty() {
             return Ok(());
         }
-        self.give_object(&document.held, TextFormat::Entry(column), document.within)?;
+        self.emit_object(&document.held, TextFormat::Entry(column), document.within)?;
         document.list.items += 1;
         document.held.bytes.clear();
         (document.held.start, document.held.at) = (self.next, self.text.position());
@@ -345,20 +346,20 @@ impl<E> Cutter<'_, '_, E> {
 
     fn end_document(&mut self, mut document: Document) -> Result<(), Stop<E>> {
         if document.mode == Mode::Head {
-            return self.give_object(&document.held, TextFormat::Document, Within::Nothing);
+            return self.emit_object(&document.held, TextFormat::Document, Within::Nothing);
         }
         // The last entry may lack its end, so it is not passed on.
         if document.within != Within::Array && document.list.head.kind.is_none() {
             let why = "the list has no kind, so the file is probably truncated: kubectl writes the kind last";
-            return Err(document.refused(why).into());
+            return Err(document.syntax_error(why).into());
         }
         match document.mode {
-            Mode::Entries(column) => self.entry(&mut document, column)?,
+            Mode::Entries(column) => self.emit_entry(&mut document, column)?,
             Mode::Opening => _ = self.begin_items(&mut document)?,
-            Mode::Head | Mode::Tail => self.frame(&mut document)?,
+            Mode::Head | Mode::Tail => self.emit_frame(&mut document)?,
         }
         match document.within {
-            Within::List(index) => self.give(Piece::End(index, document.list)),
+            Within::List(index) => self.emit(Piece::End(index, document.list)),
             Within::Nothing | Within::Array => Ok(()),
         }
     }

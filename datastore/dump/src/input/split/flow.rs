@@ -3,7 +3,7 @@
 use memchr::{memchr, memchr2};
 use serde_json::Value;
 
-use super::{Cutter, Held, Stop, Within};
+use super::{Held, Splitter, Stop, Within};
 use crate::input::error::InputError;
 use crate::input::limits::{NESTING, too_deep};
 use crate::input::parse::{mistake_in_json, value};
@@ -134,7 +134,7 @@ struct Items {
     lines: usize,
 }
 
-impl<E> Cutter<'_, '_, E> {
+impl<E> Splitter<'_, '_, E> {
     /// Reads a document that starts at the next byte, which is a bracket.
     pub(super) fn flow_document(&mut self) -> Result<(), Stop<E>> {
         self.anchors.clear();
@@ -232,7 +232,7 @@ impl<E> Cutter<'_, '_, E> {
             if event == Event::List
                 && items.is_none()
                 && opens_items(&held.bytes)
-                && !(is_item && (self.is_nested || closes(self.look_far()?)))
+                && !(is_item && (self.is_nested || closes(self.peek_far()?)))
             {
                 let index = self.begin_list();
                 let at = held.bytes.len();
@@ -253,7 +253,7 @@ impl<E> Cutter<'_, '_, E> {
         }
         held.check_length()?;
         match items {
-            None => self.give_object(held, TextFormat::Flow, within),
+            None => self.emit_object(held, TextFormat::Flow, within),
             Some(items) => self.end_list(held, &items),
         }
     }
@@ -272,11 +272,11 @@ impl<E> Cutter<'_, '_, E> {
                     .is_some_and(Vec::is_empty) =>
             {
                 let list = List {
-                    head: Head::of(&fields),
+                    head: Head::from_fields(&fields),
                     metadata: fields.remove("metadata").unwrap_or_default(),
                     items: items.count,
                 };
-                self.give(Piece::End(items.index, list))
+                self.emit(Piece::End(items.index, list))
             }
             _ => Err(InputError::syntax(held.start.line, "this is not a list of objects").into()),
         }
