@@ -61,7 +61,8 @@ impl Target {
             found => Some(found?),
         };
         let regular = old.as_ref().is_none_or(Metadata::is_file);
-        let Some(path) = follow_links(path).filter(|_| regular) else {
+        let replaceable = if regular { follow_links(path) } else { None };
+        let Some(path) = replaceable else {
             return File::options().append(true).open(path).map(Self::Stream);
         };
         if old.is_some() {

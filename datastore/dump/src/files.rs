@@ -34,12 +34,15 @@ pub fn write_file<T, E>(
 /// # Errors
 /// The path is one of the inputs.
 pub fn refuse_input(path: &Path, inputs: &[PathBuf]) -> io::Result<()> {
+    if !path.is_file() {
+        return Ok(());
+    }
     let is_target = |input: &&PathBuf| match input.to_str() {
         Some("-") => is_same_file(path, Path::new("/dev/stdin")),
         _ if input.is_dir() => in_folder(input).any(|file| is_same_file(path, &file.path)),
         _ => is_same_file(path, input),
     };
-    match inputs.iter().filter(|_| path.is_file()).find(is_target) {
+    match inputs.iter().find(is_target) {
         Some(input) => Err(io::Error::new(
             ErrorKind::InvalidInput,
             format!(

@@ -121,6 +121,17 @@ fn survey(inputs: &[Input]) -> [Contents; 2] {
     all
 }
 
+/// An object of another API group than the objects before it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "belongs to {found}, but the objects before it to {chosen}: write the dump with \
+     `ipamctl collect`"
+)]
+pub(crate) struct MixedGroups {
+    found: ApiGroup,
+    chosen: ApiGroup,
+}
+
 /// The API group of the rows.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
@@ -195,15 +206,15 @@ impl Groups {
     /// # Errors
     /// The object belongs to a second group that [`Self::choose`] has not seen, because escapes
     /// hide its name.
-    pub(crate) fn admits(&mut self, kind: &str, group: ApiGroup) -> Result<bool, String> {
+    pub(crate) fn admits(&mut self, kind: &str, group: ApiGroup) -> Result<bool, MixedGroups> {
         let chosen = *self.group.get_or_insert(group);
         match &self.borrowed {
             _ if chosen == group => Ok(true),
             Some(borrowed) => Ok(resource(kind, group).is_some_and(|r| borrowed.contains(r))),
-            None => Err(format!(
-                "belongs to {group}, but the objects before it to {chosen}: write the dump with \
-                 `ipamctl collect`"
-            )),
+            None => Err(MixedGroups {
+                found: group,
+                chosen,
+            }),
         }
     }
 }

@@ -25,7 +25,7 @@ use ipam_objects::bad::{QuarantinedObject, concerns_handles, holds};
 use ipam_objects::facts::CoreObject;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::opt_out::OptOut;
-use ipam_objects::requests::{PodRequests, Requester, add_requester, restrict_requests};
+use ipam_objects::requests::{PodRequests, add_undecodable_namespace, restrict_requests};
 use ipam_objects::update::{ControllerSettings, ResourceKind, Update};
 use ipam_objects::wire::{FieldError, field_error};
 use serde_json::{Map, Value};
@@ -308,7 +308,7 @@ impl Loader<'_> {
     pub fn bad_core(&mut self, kind: &str, object: &Value, error: &FieldError) {
         self.count(kind);
         if kind == "Namespace" {
-            add_requester(&mut self.requests, "", "", Requester::UndecodableNamespace);
+            add_undecodable_namespace(&mut self.requests);
         }
         self.quarantine(kind, object, error);
     }
@@ -355,6 +355,21 @@ impl Loader<'_> {
         }
     }
 
+    /// Adds notes on repeated objects and on kinds that are not used.
+    fn note_ignored_objects(&mut self) {
+        if self.copies > 0 {
+            let copies = quantity(self.copies, "object appears", "objects appear");
+            self.notes.push(format!(
+                "{copies} more than once in the dump, with the same content"
+            ));
+        }
+        if !self.unused.is_empty() {
+            let kinds = self.unused.iter().map(|(kind, n)| format!("{kind} ({n})"));
+            let kinds = Vec::from_iter(kinds).join(", ");
+            self.notes.push(format!("ignored objects: {kinds}"));
+        }
+    }
+
     /// Returns the dump. `complete` has the kinds of which the user says that no object is missing.
     pub fn finish(mut self, inputs: Vec<Input>, complete: &[CompleteKind]) -> Dump {
         let inputs = Arc::<[Input]>::from(inputs);
@@ -384,21 +399,7 @@ impl Loader<'_> {
         holds.unknown_pools |= self.partial.contains("IPPool");
         (self.sink)(Update::Completeness(completeness.clone()));
         (self.sink)(Update::Quarantine(holds.clone()));
-        if self.copies > 0 {
-            self.notes.push(format!(
-                "{} more than once in the dump, with the same content",
-                quantity(self.copies, "object appears", "objects appear")
-            ));
-        }
-        let unused: Vec<String> = self
-            .unused
-            .iter()
-            .map(|(kind, n)| format!("{kind} ({n})"))
-            .collect();
-        if !unused.is_empty() {
-            self.notes
-                .push(format!("ignored objects: {}", unused.join(", ")));
-        }
+        self.note_ignored_objects();
         let services = self.take_services();
         self.counts.extend(self.unused);
         let mut dump = Dump {

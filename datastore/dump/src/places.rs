@@ -37,13 +37,17 @@ pub(crate) struct Place {
     pub resolved: Option<Arc<str>>,
 }
 
-/// Hash of the key of a row, and the position of its text.
-type Row = (u64, Range<u64>);
+/// Where the text of a row is in its source.
+#[derive(Debug)]
+struct RowText {
+    key_hash: u64,
+    bytes: Range<u64>,
+}
 
 /// Where the rows of a kind are in the inputs, in their order.
 #[derive(Debug, Default)]
 pub(crate) struct Places {
-    rows: Vec<Row>,
+    rows: Vec<RowText>,
     /// The source of consecutive rows, and their indexes.
     runs: Vec<(Source, Range<usize>)>,
     /// Texts without aliases, by the index of their row.
@@ -54,7 +58,10 @@ impl Places {
     /// Adds the place of the row whose key has the hash `key`.
     pub fn add(&mut self, key: u64, place: Place) {
         let index = self.rows.len();
-        self.rows.push((key, place.bytes));
+        self.rows.push(RowText {
+            key_hash: key,
+            bytes: place.bytes,
+        });
         self.resolved
             .extend(place.resolved.map(|text| (index, text)));
         match self.runs.last_mut() {
@@ -76,9 +83,9 @@ impl Places {
         // Several rows may be in the same text.
         let mut last = None;
         let mut wanted = rows
-            .filter(|(_, index)| select(self.rows[*index].0))
+            .filter(|(_, index)| select(self.rows[*index].key_hash))
             .filter(|(source, index)| {
-                let text = (*source, &self.rows[*index].1);
+                let text = (*source, &self.rows[*index].bytes);
                 last.replace(text) != Some(text)
             })
             .peekable();
@@ -98,7 +105,7 @@ impl Places {
                 while let Some((source, index)) = wanted.next_if(is_here) {
                     let text = member.text.as_mut().map_err(|e| failed(e));
                     let added = text.and_then(|text| {
-                        self.add_to(&mut batch, (*source, index), text, &mut buffer)
+                        self.add_to(&mut batch, *source, index, text, &mut buffer)
                             .map_err(|e| failed(&e))?;
                         if batch.is_full() {
                             each(take(&mut batch))
@@ -129,11 +136,12 @@ impl Places {
     fn add_to(
         &self,
         batch: &mut Batch,
-        (source, index): (Source, usize),
+        source: Source,
+        index: usize,
         from: &mut Stream<'_>,
         buffer: &mut Vec<u8>,
     ) -> io::Result<()> {
-        let bytes = self.rows[index].1.clone();
+        let bytes = self.rows[index].bytes.clone();
         let text = match self.resolved.get(&index) {
             Some(text) => text,
             None => {

@@ -68,7 +68,11 @@ impl DumpRows {
 
     /// Returns the files if they contain the rows of a kind.
     fn files_of<K: Kind>(&self) -> Option<&(Arc<[Input]>, Arc<RowsInFiles>)> {
-        self.files.as_ref().filter(|_| stays_in_files::<K>())
+        if stays_in_files::<K>() {
+            self.files.as_ref()
+        } else {
+            None
+        }
     }
 
     /// Returns the row with this key. A row in the files is returned without its

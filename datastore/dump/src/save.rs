@@ -78,7 +78,7 @@ fn write(
                         }
                     }
                 };
-                // A last line without an end would preview truncated, although the mark denies that.
+                // A last line without an end would look truncated, although the mark denies that.
                 let ends = text.is_empty() || text.ends_with('\n') || dump.mark.lacks_pods();
                 write!(out, "{text}{}", if ends { "" } else { "\n" }).map_err(failed)
             });

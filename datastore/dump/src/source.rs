@@ -71,7 +71,9 @@ impl Input {
     /// the loading, which knows what they mean.
     pub(crate) fn pieces(&self, mut each: impl FnMut(usize, Piece<'_>)) {
         let Ok(()) = self.texts(|member, preview| {
-            if let (Ok(mut text), true) = (member.text, preview.is_wanted) {
+            if preview.is_wanted
+                && let Ok(mut text) = member.text
+            {
                 drop(cut(&mut text, &mut |piece| {
                     each(member.index, piece);
                     Ok::<(), Infallible>(())

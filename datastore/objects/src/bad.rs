@@ -36,7 +36,13 @@ impl QuarantinedObject {
             .map(|n| format!("{n}/"))
             .unwrap_or_default();
         // The name of a block encodes its CIDR.
-        let of_name = || cidr_of_name(name).filter(|_| kind == "IPAMBlock");
+        let of_name = || {
+            if kind == "IPAMBlock" {
+                cidr_of_name(name)
+            } else {
+                None
+            }
+        };
         let cidr = spec["cidr"].as_str().and_then(|c| c.parse().ok());
         let block = cidr.or_else(of_name).and_then(|c| BlockCidr::new(c).ok());
         let handle = match kind {

@@ -277,7 +277,9 @@ impl CoreObject {
         if facts.node.is_none() && !facts.reported {
             return facts;
         }
-        facts.sandbox = self.sandbox(&reported).filter(|_| facts.vouches());
+        if facts.vouches() {
+            facts.sandbox = self.sandbox(&reported);
+        }
         let annotated = [POD_IPS, POD_IP, AWS_IPS]
             .into_iter()
             .filter_map(|key| self.annotation(key))
@@ -294,9 +296,9 @@ impl CoreObject {
             }
         }
         facts.primary = u16::try_from(facts.ips.len()).unwrap_or(u16::MAX);
-        [NETWORK_STATUS, NETWORKS_STATUS]
-            .into_iter()
-            .for_each(|key| self.add_secondary_addresses(key, &mut facts));
+        for key in [NETWORK_STATUS, NETWORKS_STATUS] {
+            self.add_secondary_addresses(key, &mut facts);
+        }
         facts.unclear |= self.has_unreadable_annotations(!facts.ips.is_empty());
         facts
     }
@@ -347,7 +349,8 @@ impl CoreObject {
     /// annotation that reports the network as removed may be a late write for an older sandbox, so
     /// the pod counts as finished only if no container is running either.
     fn finished_from(&self) -> Option<DateTime<Utc>> {
-        deleted_until(self).filter(|_| !self.runs())
+        let until = deleted_until(self)?;
+        (!self.runs()).then_some(until)
     }
 
     /// Returns whether the kubelet tries to set up a sandbox for a pod with these facts: the status
@@ -396,8 +399,10 @@ impl CoreObject {
     }
 
     fn has_unreadable_annotations(&self, has_address: bool) -> bool {
-        let floating = self.annotation(FLOATING).filter(|_| has_address);
-        let floating = floating.is_some_and(|t| serde_json::from_str::<Vec<String>>(t).is_err());
+        let floating = has_address
+            && self
+                .annotation(FLOATING)
+                .is_some_and(|t| serde_json::from_str::<Vec<String>>(t).is_err());
         let sources = self.annotation(SOURCES).filter(|t| !t.is_empty());
         floating || sources.is_some_and(|t| serde_json::from_str::<Vec<IpNet>>(t).is_err())
     }
@@ -493,7 +498,10 @@ pub fn deleted_until(pod: &CoreObject) -> Option<DateTime<Utc>> {
     let deleted =
         DateTime::parse_from_rfc3339(non_empty(&pod.metadata.as_ref()?.deletion_timestamp)?)
             .ok()?;
-    lacks_network(pod).then(|| deleted.to_utc().checked_add_signed(AFTER_DELETION))?
+    if !lacks_network(pod) {
+        return None;
+    }
+    deleted.to_utc().checked_add_signed(AFTER_DELETION)
 }
 
 /// Returns whether the annotations of a pod say that its network has been removed.

@@ -120,9 +120,11 @@ impl RequestAnnotations {
             (Some(both), Some(_)) => Err(both.invalid(format!("excludes {NO_IPAM}"))),
             (Some(fixed), None) => fixed.addresses().map(PodRequest::Fixed),
             (None, Some(fixed)) => fixed.addresses().map(PodRequest::Unallocated),
-            (None, None) => match chosen.filter(|_| families == Some([false; 2])) {
-                Some(none) => Err(none.invalid("names no IP family".into())),
-                None => Ok(PodRequest::Any { pools, families }),
+            (None, None) => match chosen {
+                Some(annotation) if families == Some([false; 2]) => {
+                    Err(annotation.invalid("names no IP family".into()))
+                }
+                _ => Ok(PodRequest::Any { pools, families }),
             },
         }
     }
@@ -162,17 +164,11 @@ pub struct PodRequests {
 /// A character that no valid name contains.
 const END: char = '\0';
 
-/// What is kept of an object that may request pools or addresses.
+/// What is kept of a namespace or pod, which may request pools or addresses.
 #[derive(Debug)]
 pub enum Requester {
     /// A namespace, with its annotations.
     Namespace(RequestAnnotations),
-    /// A namespace whose annotations are unknown.
-    UndecodableNamespace,
-    /// CNI configurations.
-    Networks(Networks),
-    /// The template of a workload.
-    Template(Template),
     /// A pod that has or needs a sandbox.
     Pod {
         /// What it shares with similar pods.
@@ -292,13 +288,25 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
     }
 }
 
-/// Records what an object requests. The names matter only for pods and namespaces.
+/// Records that the annotations of a namespace are unknown.
+pub fn add_undecodable_namespace(requests: &mut PodRequests) {
+    requests.has_undecodable_namespace = true;
+}
+
+/// Records CNI configurations.
+pub fn add_networks(requests: &mut PodRequests, networks: Networks) {
+    requests.networks.merge(networks);
+}
+
+/// Records the template of a workload.
+pub fn add_template(requests: &mut PodRequests, template: Template) {
+    requests.templates.insert(template);
+}
+
+/// Records what a namespace or pod requests.
 pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, object: Requester) {
     match object {
         Requester::Namespace(own) => drop(requests.namespaces.insert(name.into(), own)),
-        Requester::UndecodableNamespace => requests.has_undecodable_namespace = true,
-        Requester::Networks(networks) => requests.networks.merge(networks),
-        Requester::Template(template) => drop(requests.templates.insert(template)),
         Requester::Pod {
             group,
             waits,

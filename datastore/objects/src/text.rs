@@ -21,13 +21,13 @@ pub use self::typed::{
 /// text is not a duration.
 pub fn go_duration(text: &str) -> Option<TimeDelta> {
     sum_of_units(text, |name| {
-        let mut units = DURATION_UNITS.iter();
-        let is_of_go = matches!(name, "ns" | "us" | "µs" | "ms" | "s" | "m" | "h");
-        Some(
-            units
-                .find(|(names, _)| is_of_go && names.contains(&name))?
-                .1,
-        )
+        if !matches!(name, "ns" | "us" | "µs" | "ms" | "s" | "m" | "h") {
+            return None;
+        }
+        let (_, nanoseconds) = DURATION_UNITS
+            .iter()
+            .find(|(names, _)| names.contains(&name))?;
+        Some(*nanoseconds)
     })
 }
 

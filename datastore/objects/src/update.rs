@@ -43,7 +43,8 @@ impl ControllerSettings {
             return (settings, None);
         };
         let leak_grace = go_duration(text);
-        (settings.leak_grace, settings.unclear) = (leak_grace, leak_grace.is_none());
+        settings.leak_grace = leak_grace;
+        settings.unclear = leak_grace.is_none();
         let note = || {
             format!(
                 "KubeControllersConfiguration: leakGracePeriod {text:?} is not a valid duration, \

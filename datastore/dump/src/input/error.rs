@@ -74,7 +74,8 @@ impl InputError {
 fn offset_position(text: &str, start: Start) -> Option<String> {
     let (line, rest) = text.split_once(" column ")?;
     let (column, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
-    let (line, column): (u32, u32) = (line.parse().ok()?, column.parse().ok()?);
+    let line: u32 = line.parse().ok()?;
+    let column: u32 = column.parse().ok()?;
     let column = column as usize + if line == 1 { start.column } else { 0 };
     let line = start.line + line.saturating_sub(1) as usize;
     Some(format!("{line} column {column}{rest}"))

@@ -15,10 +15,17 @@ use super::stream::Stream;
 const OPEN: usize = 32;
 
 /// Length and time of modification, which show that a file has changed between two readings.
-type Stamp = (u64, Option<SystemTime>);
+#[derive(Debug, PartialEq, Eq)]
+struct Stamp {
+    length: u64,
+    modified: Option<SystemTime>,
+}
 
 fn stamp(file: &Metadata) -> Stamp {
-    (file.len(), file.modified().ok())
+    Stamp {
+        length: file.len(),
+        modified: file.modified().ok(),
+    }
 }
 
 #[derive(Debug)]
@@ -61,7 +68,9 @@ pub(crate) fn add(files: &mut Vec<InputFile>, path: &Path) -> io::Result<()> {
         return Ok(());
     }
     let mut file = InputFile::open(path, u64::MAX)?;
-    if let (Content::Open(open), Origin::Named, OPEN..) = (&file.content, file.origin, files.len())
+    if files.len() >= OPEN
+        && file.origin == Origin::Named
+        && let Content::Open(open) = &file.content
     {
         file.content = Content::Closed(stamp(&open.metadata()?));
     }
@@ -139,7 +148,8 @@ impl InputFile {
             unpack(
                 &self.name,
                 self.origin,
-                (Stream::from_file(file), length),
+                Stream::from_file(file),
+                length,
                 each,
             );
             Ok(())

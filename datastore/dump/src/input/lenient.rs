@@ -17,7 +17,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub fn of(text: &str) -> Self {
+    pub fn for_text(text: &str) -> Self {
         Self {
             values: Cell::new(VALUES),
             bytes: Cell::new(OBJECT.min(ALIASES * (text.len() + 1))),
@@ -26,37 +26,47 @@ impl Budget {
 
     /// Decodes a value.
     pub fn decode<'de, D: Deserializer<'de>>(&self, from: D) -> Result<Value, D::Error> {
-        Any(self, 0).deserialize(from)
+        AnyValue {
+            budget: self,
+            depth: 0,
+        }
+        .deserialize(from)
     }
 
     fn spend<E: Error>(&self, values: usize, bytes: usize) -> Result<(), E> {
-        let left = |of: &Cell<usize>, spent, why: fn() -> String| {
-            let left = of.get().checked_sub(spent);
-            left.map(|left| of.set(left))
-                .ok_or_else(|| E::custom(why()))
-        };
-        left(&self.bytes, values + bytes, too_aliased)?;
-        left(&self.values, values, too_many)
+        let bytes_left = self.bytes.get().checked_sub(values + bytes);
+        self.bytes
+            .set(bytes_left.ok_or_else(|| E::custom(too_aliased()))?);
+        let values_left = self.values.get().checked_sub(values);
+        self.values
+            .set(values_left.ok_or_else(|| E::custom(too_many()))?);
+        Ok(())
     }
 }
 
 /// Decodes a value at this depth.
 #[derive(Clone, Copy)]
-struct Any<'a>(&'a Budget, usize);
+struct AnyValue<'a> {
+    budget: &'a Budget,
+    depth: usize,
+}
 
-impl<'de> DeserializeSeed<'de> for Any<'_> {
+impl<'de> DeserializeSeed<'de> for AnyValue<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<Value, D::Error> {
-        if self.1 > NESTING {
+        if self.depth > NESTING {
             return Err(Error::custom(too_deep()));
         }
-        self.0.spend(1, 0)?;
-        d.deserialize_any(Any(self.0, self.1 + 1))
+        self.budget.spend(1, 0)?;
+        d.deserialize_any(AnyValue {
+            depth: self.depth + 1,
+            ..self
+        })
     }
 }
 
-impl<'de> Visitor<'de> for Any<'_> {
+impl<'de> Visitor<'de> for AnyValue<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -88,7 +98,7 @@ impl<'de> Visitor<'de> for Any<'_> {
     }
 
     fn visit_str<E: Error>(self, v: &str) -> Result<Value, E> {
-        self.0.spend(0, v.len())?;
+        self.budget.spend(0, v.len())?;
         Ok(v.into())
     }
 
@@ -115,7 +125,7 @@ impl<'de> Visitor<'de> for Any<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
         while let Some(key) = map.next_key::<String>()? {
-            self.0.spend(1, key.len())?;
+            self.budget.spend(1, key.len())?;
             let value = map.next_value_seed(self)?;
             match object.entry(key) {
                 Entry::Vacant(free) => {

@@ -62,7 +62,8 @@ pub(crate) struct Member<'a> {
 pub(crate) fn unpack(
     name: &str,
     origin: Origin,
-    (bytes, length): (Stream<'_>, u64),
+    bytes: Stream<'_>,
+    length: u64,
     each: &mut dyn FnMut(Member<'_>) -> ControlFlow<()>,
 ) {
     let allowance = Cell::new(length.saturating_mul(EXPANSION).max(ALWAYS_ALLOWED));
@@ -99,15 +100,25 @@ fn damaged(packing: &str, error: impl Into<io::Error>) -> io::Error {
 }
 
 /// A reader that fails once an allowance of bytes is used up.
-struct Limited<'a, R>(R, &'a Cell<u64>);
+struct Limited<'a, R> {
+    reader: R,
+    allowance: &'a Cell<u64>,
+}
+
+impl<'a, R> Limited<'a, R> {
+    fn new(reader: R, allowance: &'a Cell<u64>) -> Self {
+        Self { reader, allowance }
+    }
+}
 
 impl<R: Read> Read for Limited<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.1.get() == 0 {
+        if self.allowance.get() == 0 {
             return Err(too_large());
         }
-        let read = self.0.read(buffer)?;
-        self.1.set(self.1.get().saturating_sub(read as u64));
+        let read = self.reader.read(buffer)?;
+        self.allowance
+            .set(self.allowance.get().saturating_sub(read as u64));
         Ok(read)
     }
 }
@@ -219,7 +230,7 @@ impl Unpacker<'_> {
             Err(e) => return self.emit(name, origin, Err(e)),
             Ok(Packing::None) => return self.emit(name, origin, decoded(bytes)),
             Ok(Packing::Gzip) => {
-                let inner = Limited(Gunzip(Some(GzDecoder::new(bytes))), self.allowance);
+                let inner = Limited::new(Gunzip(Some(GzDecoder::new(bytes))), self.allowance);
                 return self.unpack(name, origin, Stream::new(inner), depth + 1);
             }
             Ok(Packing::Tar) => self
@@ -246,7 +257,7 @@ impl Unpacker<'_> {
         depth: usize,
     ) -> io::Result<ControlFlow<()>> {
         let headers = Cell::new(TAR_HEADERS);
-        let mut archive = tar::Archive::new(Limited(&mut bytes, &headers));
+        let mut archive = tar::Archive::new(Limited::new(&mut bytes, &headers));
         for entry in archive.entries()? {
             let mut entry = entry.map_err(|e| match headers.get() {
                 0 => invalid("the headers of an entry are too long"),
@@ -269,7 +280,7 @@ impl Unpacker<'_> {
             let holes = Cell::new(u64::MAX);
             let is_sparse = entry.header().entry_type().is_gnu_sparse();
             let allowance = if is_sparse { self.allowance } else { &holes };
-            io::copy(&mut Limited(&mut entry, allowance), &mut io::sink())?;
+            io::copy(&mut Limited::new(&mut entry, allowance), &mut io::sink())?;
             self.check_allowance()?;
             headers.set(TAR_HEADERS);
         }
@@ -309,7 +320,7 @@ impl Unpacker<'_> {
             let name = inner_name(name, path.as_bytes());
             let flow = match archive.by_index(index) {
                 Ok(file) => {
-                    let inner = Stream::new(Limited(file, self.allowance));
+                    let inner = Stream::new(Limited::new(file, self.allowance));
                     self.unpack(&name, Origin::Found, inner, depth)
                 }
                 Err(e) => self.emit(&name, Origin::Found, Err(e.into())),

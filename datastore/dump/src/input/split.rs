@@ -260,7 +260,8 @@ impl<E> Splitter<'_, '_, E> {
             self.next.column += length;
             held.check_length()?;
             if end.is_some() {
-                (self.next.line, self.next.column) = (self.next.line + 1, 0);
+                self.next.line += 1;
+                self.next.column = 0;
             }
             if end.is_some() || length == 0 {
                 return Ok(());

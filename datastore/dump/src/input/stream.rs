@@ -90,7 +90,8 @@ impl<'a> Stream<'a> {
     pub fn peek(&mut self, length: usize) -> io::Result<&[u8]> {
         while self.end - self.start < length.min(AHEAD) && !self.has_ended {
             self.buffer.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
+            self.end -= self.start;
+            self.start = 0;
             let free = &mut self.buffer[self.end..];
             let read = match &mut self.source {
                 Source::File(reader) => reader.read(free),
@@ -118,7 +119,9 @@ impl<'a> Stream<'a> {
             if let Source::File(reader) = &mut self.source
                 && left > self.end - self.start
             {
-                (reader.at, self.position, self.start) = (position, position, self.end);
+                reader.at = position;
+                self.position = position;
+                self.start = self.end;
                 break;
             }
             match self.peek(1)?.len() {

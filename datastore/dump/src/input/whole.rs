@@ -21,7 +21,8 @@ fn read_only_member(path: &Path, max_bytes: u64) -> io::Result<String> {
     InputFile::open(path, max_bytes + 1)?.members(&mut |member| {
         // An archive reports its own damage after its members.
         if member.text.is_err() && member.origin.is_chosen() {
-            (first, texts) = (None, 0);
+            first = None;
+            texts = 0;
         }
         texts += 1;
         if first.is_none() {

@@ -26,10 +26,12 @@ pub(super) fn scan(text: &str) -> Result<Vec<Name>, InputError> {
     let mut names = Vec::new();
     while scanner.at < text.len() {
         names.extend(scanner.step());
-        let why = match scanner {
-            Scanner { depth, .. } if depth > NESTING => too_deep(),
-            Scanner { values, .. } if values > VALUES => too_many(),
-            _ => continue,
+        let why = if scanner.depth > NESTING {
+            too_deep()
+        } else if scanner.values > VALUES {
+            too_many()
+        } else {
+            continue;
         };
         let line = 1 + memchr::memchr_iter(b'\n', &scanner.text[..scanner.at]).count();
         return Err(InputError::syntax(line, why));
@@ -78,13 +80,18 @@ impl Scanner<'_> {
         let byte = self.text[self.at];
         let column = self.at - self.line;
         if column == 0 && self.is_marker(self.at) {
-            (self.at, self.inner, self.depth) = (self.at + 3, 0, 0);
+            self.at += 3;
+            self.inner = 0;
+            self.depth = 0;
             return None;
         }
         self.at += 1;
         match byte {
             b' ' | b'\t' => self.skip_while(|byte| byte == b' '),
-            b'\n' | b'\r' => (self.line, self.key) = (self.at, None),
+            b'\n' | b'\r' => {
+                self.line = self.at;
+                self.key = None;
+            }
             b'#' => self.skip_while(|byte| !is_break(byte)),
             b']' | b'}' => self.depth = self.depth.saturating_sub(1),
             b',' => {}
@@ -171,7 +178,8 @@ impl Scanner<'_> {
         let is_inside = self.depth > 0 || next - line >= self.inner;
         let continues = next < self.text.len() && is_inside && !self.is_marker(line);
         if continues {
-            (self.at, self.line) = (next, line);
+            self.at = next;
+            self.line = line;
         }
         continues
     }

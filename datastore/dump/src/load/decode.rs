@@ -11,7 +11,7 @@ use ipam_objects::facts::{CoreObject, NETWORKS, stray_keys_of_object};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::{Networks, may_configure};
 use ipam_objects::opt_out::{OptOut, stray_keys_of_pool};
-use ipam_objects::requests::{Requester, add_requester};
+use ipam_objects::requests::{Requester, add_networks, add_requester, add_template};
 use ipam_objects::resources::of_kind;
 use ipam_objects::services;
 use ipam_objects::update::{ControllerSettings, ResourceKind, Update, stray_keys_update};
@@ -99,11 +99,7 @@ fn decode_text(
                 NO_KIND,
             ));
         };
-        let decoded = decode_object(object, leave_in_files);
-        Ok((
-            kind,
-            decoded.map_err(|why| InputError::new(InputErrorKind::ObjectsLost, 1, why))?,
-        ))
+        Ok((kind, decode_object(object, leave_in_files)?))
     });
     let lists = lists.into_iter().map(|list| {
         let kind = if list.head.kind.is_some() { "List" } else { "" };
@@ -147,10 +143,10 @@ fn core_object(
 fn decode_object(
     object: Map<String, Value>,
     leave_in_files: Option<&Place>,
-) -> Result<DecodedObject, String> {
+) -> Result<DecodedObject, InputError> {
     if let Some(networks) = Networks::from_object(&object) {
         return Ok(DecodedObject::other(move |loader| {
-            add_requester(&mut loader.requests, "", "", Requester::Networks(networks))
+            add_networks(&mut loader.requests, networks)
         }));
     }
     let Some(template) = read_template(&object) else {
@@ -163,21 +159,23 @@ fn decode_object(
     let owner = is_owner.then(|| decode_by_kind(object, leave_in_files));
     let owner = owner.transpose()?;
     Ok(DecodedObject::other(move |loader| {
-        add_requester(&mut loader.requests, "", "", Requester::Template(template));
+        add_template(&mut loader.requests, template);
         if is_collected {
             loader.count(POD_TEMPLATE);
         }
-        drop(owner.map(|owner| (owner.apply)(loader)));
+        if let Some(owner) = owner {
+            (owner.apply)(loader);
+        }
     }))
 }
 
 fn decode_by_kind(
     object: Map<String, Value>,
     leave_in_files: Option<&Place>,
-) -> Result<DecodedObject, String> {
+) -> Result<DecodedObject, InputError> {
     let text_field = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
     let (Some(kind), Some(version)) = (text_field("kind"), text_field("apiVersion")) else {
-        return Err(NO_KIND.into());
+        return Err(InputError::new(InputErrorKind::ObjectsLost, 1, NO_KIND));
     };
     Ok(match ApiGroup::of(&version) {
         Some(group) => decode_row(&kind, group, object, leave_in_files),
@@ -211,10 +209,10 @@ pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
     };
     let about_node =
         matches!(kind.as_str(), "Node" | "Namespace").then(|| (core.node_labels(), core.opt_out()));
-    let namespace = metadata
-        .and_then(|m| m.namespace.clone())
-        .filter(|_| kind != "Node")
-        .unwrap_or_default();
+    let namespace = match metadata {
+        Some(metadata) if kind != "Node" => metadata.namespace.clone().unwrap_or_default(),
+        _ => String::new(),
+    };
     let facts = facts(core, &kind, &namespace, &name);
     let requester = match &facts {
         Some((_, Update::Pod(_, _, Lookup::Seen(pod)))) => Requester::of_pod(core, pod),
@@ -275,15 +273,19 @@ pub(super) fn decode_row(
     if !is_used(&kind, group) {
         return DecodedObject::other(move |loader| loader.count_unused(&kind, group.api_version()));
     }
-    let row = (group, object, leave_in_files);
+    let row = RawRow {
+        group,
+        object,
+        leave_in_files,
+    };
     let apply: Apply = match kind.as_str() {
         "IPAMBlock" => put::<BlockKind>(row, |e| Some(Update::Block(e))),
         "BlockAffinity" => put::<AffinityKind>(row, |e| Some(Update::Affinity(e))),
         "IPAMHandle" => put::<HandleKind>(row, |_| None),
         "IPPool" => {
-            let name = row.1.get("metadata").and_then(|m| m["name"].as_str());
-            let opt_out = name.map(|name| (name.to_owned(), OptOut::read(&row.1)));
-            let stray = stray_keys_of_pool(&row.1);
+            let name = row.object.get("metadata").and_then(|m| m["name"].as_str());
+            let opt_out = name.map(|name| (name.to_owned(), OptOut::read(&row.object)));
+            let stray = stray_keys_of_pool(&row.object);
             let put = put::<PoolKind>(row, |e| Some(Update::Pool(e)));
             Box::new(|loader| {
                 if let Some((name, opt_out)) = opt_out {
@@ -301,7 +303,7 @@ pub(super) fn decode_row(
         }
         "ClusterInformation" => put::<ClusterKind>(row, |e| Some(Update::Cluster(Ok(e)))),
         "KubeControllersConfiguration" => {
-            let (settings, note) = ControllerSettings::read(&row.1);
+            let (settings, note) = ControllerSettings::read(&row.object);
             Box::new(move |loader| {
                 loader.notes.extend(note);
                 loader.settings = Some(settings);
@@ -317,13 +319,29 @@ pub(super) fn decode_row(
     }
 }
 
+/// A row that is not decoded yet.
+struct RawRow<'a> {
+    group: ApiGroup,
+    object: Map<String, Value>,
+    /// Its place, if blocks and handles stay in the files.
+    leave_in_files: Option<&'a Place>,
+}
+
 /// Decodes a row that is stored, or whose place is, and passed to the sink.
 fn put<K: Wire + StoredKind>(
-    (group, object, leave_in_files): (ApiGroup, Map<String, Value>, Option<&Place>),
+    RawRow {
+        group,
+        object,
+        leave_in_files,
+    }: RawRow<'_>,
     update: fn(RowEvent<K>) -> Option<Update>,
 ) -> Apply {
     let content = hash(&object);
-    let place = leave_in_files.filter(|_| stays_in_files::<K>()).cloned();
+    let place = if stays_in_files::<K>() {
+        leave_in_files.cloned()
+    } else {
+        None
+    };
     let decoded = match &place {
         Some(_) => decode_from::<K>(&mut WireObject(object), group),
         None => decode::<K>(object, group),

@@ -44,7 +44,9 @@ impl Loader<'_> {
     /// Returns the dump of a cluster. `latest` was started when its latest list began to arrive.
     pub fn finish_live(self, mut packed: Option<Packed>, latest: Option<MonotonicClock>) -> Dump {
         // The quarantine of a block depends on the handles that name it.
-        if let Some(packed) = packed.as_mut().filter(|_| concerns_handles(&self.bad)) {
+        if let Some(packed) = &mut packed
+            && concerns_handles(&self.bad)
+        {
             for row in packed.take_handles() {
                 self.store.put(row, false);
             }

@@ -106,10 +106,14 @@ impl TextState {
 /// What was skipped or lost in all texts so far.
 #[derive(Default)]
 pub(super) struct Losses {
-    /// Number of texts without objects, and the first names.
-    skipped: (u64, Vec<String>),
-    /// Number of warnings, prompts and logs around objects, and the place of the first.
-    remarks: (u64, Option<String>),
+    /// Number of texts without objects.
+    skipped: u64,
+    /// The first names of these texts.
+    skipped_names: Vec<String>,
+    /// Number of warnings, prompts and logs around objects.
+    remarks: u64,
+    /// The place of the first of them.
+    first_remark: Option<String>,
     shortfalls: Vec<Shortfall>,
     lost: Kinds,
     /// Errors that are all that a file has, where neither they nor its path name a kind.
@@ -126,9 +130,9 @@ pub(super) struct Losses {
 impl Losses {
     /// Counts a text without objects.
     pub fn skip(&mut self, name: &str) {
-        self.skipped.0 += 1;
-        if self.skipped.1.len() < LISTED {
-            self.skipped.1.push(one_line(name).into());
+        self.skipped += 1;
+        if self.skipped_names.len() < LISTED {
+            self.skipped_names.push(one_line(name).into());
         }
     }
 
@@ -166,13 +170,18 @@ impl Losses {
             self.listed
                 .extend(kind.filter(|kind| text.kinds.iter().all(|other| other == kind)));
         }
-        match text.dump_error().filter(|_| text.is_damaged || has_objects) {
+        let loss = if text.is_damaged || has_objects {
+            text.dump_error()
+        } else {
+            None
+        };
+        match loss {
             Some(error) if text.origin.is_chosen() => return Err(error),
             Some(error) => self.lose(text.suspects(), error.to_string()),
             None if has_objects => {
-                self.remarks.0 += outline.remarks.0;
-                if outline.remarks.0 > 0 && self.remarks.1.is_none() {
-                    self.remarks.1 = Some(format!("{}:{}", text.name, outline.remarks.1));
+                self.remarks += outline.remarks;
+                if outline.remarks > 0 && self.first_remark.is_none() {
+                    self.first_remark = Some(format!("{}:{}", text.name, outline.first_remark));
                 }
             }
             None => {
@@ -223,24 +232,28 @@ impl Losses {
         for why in std::mem::take(&mut self.unattributed) {
             self.lose(unlisted.clone(), why);
         }
-        if let Some(refusal) = self.refusal.filter(|_| !self.has_objects) {
+        if !self.has_objects
+            && let Some(refusal) = self.refusal
+        {
             return Err(refusal);
         }
-        if let (count @ 1.., names) = self.skipped {
-            let more = count - names.len() as u64;
+        if self.skipped > 0 {
+            let files = quantity(self.skipped, "file", "files");
+            let mut names = self.skipped_names.join(", ");
+            let more = self.skipped - self.skipped_names.len() as u64;
+            if more > 0 {
+                names += &format!(" and {more} more");
+            }
             loader.notes.push(format!(
-                "skipped {} without Kubernetes objects: {}{}",
-                quantity(count, "file", "files"),
-                names.join(", "),
-                if more > 0 {
-                    format!(" and {more} more")
-                } else {
-                    String::new()
-                }
+                "skipped {files} without Kubernetes objects: {names}"
             ));
         }
-        if let (count, Some(first)) = self.remarks {
-            let what = quantity(count, "warning, prompt or log", "warnings, prompts or logs");
+        if let Some(first) = self.first_remark {
+            let what = quantity(
+                self.remarks,
+                "warning, prompt or log",
+                "warnings, prompts or logs",
+            );
             loader.notes.push(format!(
                 "skipped {what} around the objects, starting at {first}"
             ));

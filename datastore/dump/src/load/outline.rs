@@ -8,8 +8,11 @@ use crate::input::piece::{Head, List, Piece, TextFormat};
 use crate::mark::Mark;
 use crate::objects::objects;
 
-/// Number of the errors of kubectl that are kept of a file, and the length of each.
-const ERRORS: (usize, usize) = (100, 300);
+/// Number of the errors of kubectl that are kept of a file.
+const MAX_ERRORS: usize = 100;
+
+/// Number of characters that are kept of each.
+const MAX_ERROR_LENGTH: usize = 300;
 
 /// What the pieces of a file show, apart from its objects.
 #[derive(Default)]
@@ -20,8 +23,10 @@ pub(super) struct Outline {
     pub lists: Vec<List>,
     /// Errors of kubectl, each with its line.
     pub errors: Vec<(usize, String)>,
-    /// Number of warnings, prompts and logs, and the line of the first.
-    pub remarks: (u64, usize),
+    /// Number of warnings, prompts and logs.
+    pub remarks: u64,
+    /// The line of the first of them.
+    pub first_remark: usize,
     /// The end of the file, if it was probably cut off.
     pub cut: Option<Cut>,
     /// Format and list of the last object, unless text follows that shows its end.
@@ -52,16 +57,16 @@ impl Outline {
             }
             Piece::End(_, list) => self.lists.push(list),
             Piece::Noise(noise, line, text) => {
-                if self.remarks.0 == 0 {
-                    self.remarks.1 = line;
+                if self.remarks == 0 {
+                    self.first_remark = line;
                 }
-                self.remarks.0 += 1;
-                if noise == Noise::Error && self.errors.len() < ERRORS.0 {
+                self.remarks += 1;
+                if noise == Noise::Error && self.errors.len() < MAX_ERRORS {
                     self.errors
-                        .push((line, text.chars().take(ERRORS.1).collect()));
+                        .push((line, text.chars().take(MAX_ERROR_LENGTH).collect()));
                 } else if noise == Noise::Error {
                     // An error that names no resource stands for all others.
-                    self.errors[ERRORS.0 - 1] = (line, "kubectl has reported many errors".into());
+                    self.errors[MAX_ERRORS - 1] = (line, "kubectl has reported many errors".into());
                 }
             }
         }
@@ -71,23 +76,32 @@ impl Outline {
     /// block style has no end, so a cut at any other place cannot be detected.
     pub fn end(&mut self, head: &dyn Fn(Option<usize>) -> Result<Head, InputError>) {
         let text = std::mem::take(&mut self.text);
-        self.cut = self
-            .open
-            .filter(|(form, _)| !is_whole(&text, *form))
-            .and_then(|(form, list)| {
-                let last = Value::Object(objects(&text, form, &|| head(list)).ok()?.pop()?);
-                let is_pod = last["kind"] == "Pod";
-                let metadata = &last["metadata"];
-                // Every pod has a spec, and every stored one a phase.
-                let in_pod = last["spec"].is_null()
-                    || (!metadata["resourceVersion"].is_null()
-                        && last["status"]["phase"].is_null());
-                let field = |name: &str| metadata[name].as_str().unwrap_or_default().to_owned();
-                (!text.ends_with('\n') || (is_pod && in_pod)).then(|| Cut {
-                    pod: is_pod.then(|| (field("namespace"), field("name"))),
-                })
-            });
+        self.cut = match self.open {
+            Some((form, list)) if !is_whole(&text, form) => find_cut(&text, form, &|| head(list)),
+            _ => None,
+        };
     }
+}
+
+/// Parses the last text of a file, and returns the cut if it ends within a line or a pod.
+fn find_cut(
+    text: &str,
+    form: TextFormat,
+    head: &dyn Fn() -> Result<Head, InputError>,
+) -> Option<Cut> {
+    let last = Value::Object(objects(text, form, head).ok()?.pop()?);
+    let is_pod = last["kind"] == "Pod";
+    let metadata = &last["metadata"];
+    // Every pod has a spec, and every stored one a phase.
+    let is_stored = !metadata["resourceVersion"].is_null();
+    let lacks_fields = last["spec"].is_null() || (is_stored && last["status"]["phase"].is_null());
+    if text.ends_with('\n') && !(is_pod && lacks_fields) {
+        return None;
+    }
+    let field = |name: &str| metadata[name].as_str().unwrap_or_default().to_owned();
+    Some(Cut {
+        pod: is_pod.then(|| (field("namespace"), field("name"))),
+    })
 }
 
 /// Returns whether the lines of an object show that it is not cut off. This saves parsing each

@@ -115,9 +115,12 @@ impl Reading<'_, '_> {
                         self.batch.add(key, object);
                     }
                     outline.take(piece);
-                    let full = self.batch.is_full().then(|| take(&mut self.batch));
-                    full.and_then(&mut *decode)
-                        .map_or(Ok(()), |done| self.apply(done))
+                    if self.batch.is_full()
+                        && let Some(done) = decode(take(&mut self.batch))
+                    {
+                        self.apply(done)?;
+                    }
+                    Ok(())
                 })
             }
         };
@@ -128,7 +131,8 @@ impl Reading<'_, '_> {
         };
         outline.end(&|list| self.inputs[input].head(key.1, list));
         if let Some(text) = self.texts.back_mut() {
-            (text.outline, text.end) = (outline, end);
+            text.outline = outline;
+            text.end = end;
         }
         Ok(())
     }

@@ -58,6 +58,18 @@ fn selected_fields(object: &Value, fields: &[&str]) -> Map<String, Value> {
 /// Returns an object with only the fields that this crate reads. In particular, the result contains
 /// no environment variables, commands or volumes.
 pub fn pruned(object: &Value) -> Value {
+    let mut out = selected_fields(object, &["apiVersion", "kind"]);
+    out.insert("metadata".into(), pruned_metadata(object).into());
+    if object["kind"] == "Pod" {
+        add_pod_fields(object, &mut out);
+    }
+    if object["kind"] == "Node" {
+        add_node_fields(object, &mut out);
+    }
+    out.into()
+}
+
+fn pruned_metadata(object: &Value) -> Map<String, Value> {
     let mut metadata = selected_fields(&object["metadata"], &METADATA);
     let read: Vec<&str> = ANNOTATIONS.iter().chain(&TUNNELS).copied().collect();
     let mut annotations = resembling(&object["metadata"]["annotations"]);
@@ -97,40 +109,40 @@ pub fn pruned(object: &Value) -> Value {
             .collect();
         metadata.insert("ownerReferences".into(), owners);
     }
-    let mut out = selected_fields(object, &["apiVersion", "kind"]);
-    out.insert("metadata".into(), metadata.into());
-    if object["kind"] == "Pod" {
-        let spec = selected_fields(&object["spec"], &["nodeName", "hostNetwork"]);
-        let mut status = selected_fields(&object["status"], &["phase", "podIP", "podIPs"]);
-        for field in [
-            "containerStatuses",
-            "initContainerStatuses",
-            "ephemeralContainerStatuses",
-        ] {
-            if let Some(containers) = object["status"][field].as_array() {
-                status.insert(field.into(), containers.iter().map(running).collect());
-            }
+    metadata
+}
+
+fn add_pod_fields(object: &Value, out: &mut Map<String, Value>) {
+    let spec = selected_fields(&object["spec"], &["nodeName", "hostNetwork"]);
+    let mut status = selected_fields(&object["status"], &["phase", "podIP", "podIPs"]);
+    for field in [
+        "containerStatuses",
+        "initContainerStatuses",
+        "ephemeralContainerStatuses",
+    ] {
+        if let Some(containers) = object["status"][field].as_array() {
+            status.insert(field.into(), containers.iter().map(running).collect());
         }
-        out.insert("spec".into(), spec.into());
-        out.insert("status".into(), status.into());
     }
-    if object["kind"] == "Node" {
-        let spec = selected_fields(&object["spec"], &["podCIDR", "podCIDRs"]);
-        let addresses = object["status"]["addresses"].as_array().into_iter();
-        let internal = addresses.flatten().filter(|a| a["type"] == INTERNAL);
-        let internal: Value = internal.cloned().collect();
-        out.insert("spec".into(), spec.into());
-        let mut status = json!({ "addresses": internal });
-        if let Some(pods) = object["status"]["allocatable"].get("pods") {
-            status["allocatable"] = json!({ "pods": pods });
-        }
-        let conditions = object["status"]["conditions"].as_array().into_iter();
-        if let Some(ready) = conditions.flatten().find(|c| c["type"] == READY) {
-            status["conditions"] = json!([selected_fields(ready, &["type", "status"])]);
-        }
-        out.insert("status".into(), status);
+    out.insert("spec".into(), spec.into());
+    out.insert("status".into(), status.into());
+}
+
+fn add_node_fields(object: &Value, out: &mut Map<String, Value>) {
+    let spec = selected_fields(&object["spec"], &["podCIDR", "podCIDRs"]);
+    let addresses = object["status"]["addresses"].as_array().into_iter();
+    let internal = addresses.flatten().filter(|a| a["type"] == INTERNAL);
+    let internal: Value = internal.cloned().collect();
+    out.insert("spec".into(), spec.into());
+    let mut status = json!({ "addresses": internal });
+    if let Some(pods) = object["status"]["allocatable"].get("pods") {
+        status["allocatable"] = json!({ "pods": pods });
     }
-    out.into()
+    let conditions = object["status"]["conditions"].as_array().into_iter();
+    if let Some(ready) = conditions.flatten().find(|c| c["type"] == READY) {
+        status["conditions"] = json!([selected_fields(ready, &["type", "status"])]);
+    }
+    out.insert("status".into(), status);
 }
 
 /// Returns whether a container runs, in the form of its status.

@@ -4,7 +4,7 @@ use ipam::model::{ClusterInfo, ClusterKind, Config, ConfigKind};
 use ipam::store::{Extra, Row};
 use serde_json::{Value, json};
 
-use super::{FieldError, Wire, WireObject, member};
+use super::{FieldError, Wire, WireObject, object_entry};
 use crate::group::ApiGroup;
 use crate::wire::field_error;
 
@@ -129,7 +129,7 @@ pub fn locked(row: Row<ClusterKind>, reason: Option<&str>) -> Row<ClusterKind> {
         .0
         .get("metadata")
         .and_then(|m| m["generation"].as_u64());
-    let annotations = member(object.metadata_mut(), "annotations");
+    let annotations = object_entry(object.metadata_mut(), "annotations");
     annotations.retain(|name, _| ![LOCK_REASON, LOCK_GENERATION].contains(&name.as_str()));
     if let Some(reason) = reason {
         annotations.insert(LOCK_REASON.into(), reason.into());

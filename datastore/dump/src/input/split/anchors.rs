@@ -25,7 +25,8 @@ pub(super) struct Anchors {
 impl Anchors {
     /// Begins a document.
     pub fn clear(&mut self) {
-        (self.values, self.kept) = (HashMap::new(), 0);
+        self.values = HashMap::new();
+        self.kept = 0;
     }
 
     /// Returns the text with values in place of the aliases of earlier anchors, if it has any, and
@@ -47,7 +48,9 @@ impl Anchors {
             let key = &text[name.bytes.clone()];
             if !name.is_alias {
                 own.insert(key);
-            } else if let Some(value) = self.values.get(key).filter(|_| !own.contains(key)) {
+            } else if let Some(value) = self.values.get(key)
+                && !own.contains(key)
+            {
                 resolved += &text[copied..name.bytes.start - 1];
                 resolved += value;
                 copied = name.bytes.end;

@@ -202,7 +202,8 @@ impl<E> Splitter<'_, '_, E> {
             }
             document.line = self.next.line;
             if line.is_entry && document.line == first {
-                (document.mode, document.within) = (Mode::Entries(line.indent), Within::Array);
+                document.mode = Mode::Entries(line.indent);
+                document.within = Within::Array;
             } else if !line.is_idle {
                 self.before_line(&mut document, line, first)?;
             }
@@ -210,7 +211,8 @@ impl<E> Splitter<'_, '_, E> {
                 self.take(bracket, &mut document.held);
                 let within = self.begin_items(&mut document)?;
                 document.list.items = self.flow_items(within)?;
-                (document.mode, document.held) = (Mode::Tail, self.hold());
+                document.mode = Mode::Tail;
+                document.held = self.hold();
                 continue;
             }
             let start = document.held.bytes.len();
@@ -234,13 +236,16 @@ impl<E> Splitter<'_, '_, E> {
     /// Reads the rest of an entry whose last line has the field `items`, if it is a long list.
     fn inner_list(&mut self, outer: &mut Document, dash: usize) -> Result<(), Stop<E>> {
         let base = dash + 2;
-        let column = endless_entries(self.peek_far()?, base);
-        let Some(column) = column.filter(|_| !self.is_nested) else {
+        let Some(column) = endless_entries(self.peek_far()?, base) else {
             return Ok(());
         };
+        if self.is_nested {
+            return Ok(());
+        }
         let mut inner = Document::new(base, std::mem::replace(&mut outer.held, self.hold()));
         if let Some(byte @ b'-') = inner.held.bytes.get_mut(dash) {
-            (*byte, inner.dash) = (b' ', Some(dash));
+            *byte = b' ';
+            inner.dash = Some(dash);
         }
         let head = inner.held.text()?.to_owned();
         for line in head.lines().filter(|line| indent(line.as_bytes()) == base) {
@@ -340,7 +345,8 @@ impl<E> Splitter<'_, '_, E> {
         self.emit_object(&document.held, TextFormat::Entry(column), document.within)?;
         document.list.items += 1;
         document.held.bytes.clear();
-        (document.held.start, document.held.at) = (self.next, self.text.position());
+        document.held.start = self.next;
+        document.held.at = self.text.position();
         Ok(())
     }
 

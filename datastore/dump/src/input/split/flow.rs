@@ -55,7 +55,8 @@ impl Brackets {
                 b',' | b']' | b'}' if self.depth == 0 => return (at - 1, Event::End),
                 b',' => self.in_plain = false,
                 b'{' | b'[' => {
-                    (self.depth, self.in_plain) = (self.depth + 1, false);
+                    self.depth += 1;
+                    self.in_plain = false;
                     if self.depth > NESTING {
                         return (at, Event::TooDeep);
                     } else if self.depth == 2 && byte == b'[' {
@@ -63,7 +64,8 @@ impl Brackets {
                     }
                 }
                 b'}' | b']' => {
-                    (self.depth, self.in_plain) = (self.depth - 1, false);
+                    self.depth -= 1;
+                    self.in_plain = false;
                     if self.depth == 0 {
                         return (at, Event::End);
                     }
@@ -74,7 +76,10 @@ impl Brackets {
                 _ if self.in_plain => {}
                 b'"' | b'\'' => self.until = Some(byte),
                 b':' | b'?' => {}
-                _ => (self.in_plain, self.in_property) = (true, matches!(byte, b'&' | b'!')),
+                _ => {
+                    self.in_plain = true;
+                    self.in_property = matches!(byte, b'&' | b'!');
+                }
             }
         }
         (at, Event::More)
@@ -170,7 +175,8 @@ impl<E> Splitter<'_, '_, E> {
                 Some(b',' | b'}') => "expected an item of the list",
                 Some(_) => {
                     self.flow_value(within, &mut held)?;
-                    (count, is_due) = (count + 1, false);
+                    count += 1;
+                    is_due = false;
                     continue;
                 }
             };
@@ -209,7 +215,8 @@ impl<E> Splitter<'_, '_, E> {
     /// Reads an object or a list of objects. `held` only lends its memory.
     fn flow_value(&mut self, within: Within, held: &mut Held) -> Result<(), Stop<E>> {
         held.bytes.clear();
-        (held.start, held.at) = (self.next, self.text.position());
+        held.start = self.next;
+        held.at = self.text.position();
         let mut brackets = Brackets::default();
         let mut items = None;
         loop {
