@@ -6,7 +6,8 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{
-    ContainerStatus, Entry, Metadata, Node, NodeAddress, OwnerReference, Pod, PodIp, Resource,
+    ContainerStatus, Entry, Metadata, Node, NodeAddress, NodeCondition, OwnerReference, Pod, PodIp,
+    Resource,
 };
 use crate::facts::{self, CoreObject};
 
@@ -45,6 +46,7 @@ impl From<Node> for CoreObject {
         let status = facts::Status {
             addresses: list(node.status.addresses),
             allocatable: resources(node.status.allocatable),
+            conditions: list(node.status.conditions),
             ..facts::Status::default()
         };
         Self {
@@ -103,6 +105,15 @@ impl From<NodeAddress> for facts::NodeAddress {
         Self {
             kind: Some(lossy(entry.kind)),
             address: Some(lossy(entry.address)),
+        }
+    }
+}
+
+impl From<NodeCondition> for facts::Condition {
+    fn from(condition: NodeCondition) -> Self {
+        Self {
+            kind: lossy(condition.kind).into(),
+            status: lossy(condition.status).into(),
         }
     }
 }
