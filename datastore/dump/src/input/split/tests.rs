@@ -138,7 +138,7 @@ fn aliases_reach_the_latest_anchor_of_earlier_items() {
         objects("x: &x {a: 1}\nitems:\n- *x\nkind: List\n"),
         json!([{"a": 1}])
     );
-    assert!(split("- &x {a: 1}\n---\n- *x\n").is_err_and(|e| e.why.contains("unknown anchor")));
+    assert!(split("- &x {a: 1}\n---\n- *x\n").is_err_and(|e| e.message.contains("unknown anchor")));
 }
 
 #[test]
