@@ -382,7 +382,7 @@
   noticed_by: {scenario: Forced, rule: running pod, random: true}
   changes:
     - file: controller/src/plan/leaks.rs
-      old: 'if «due <= self.now» => self.release(together)'
+      old: 'if «due <= self.now» { self.release(together)'
       new: 'true'
 
 # The grace period of an earlier allocation counts for a later one of the same address.
@@ -424,8 +424,8 @@
 - name: IgnoreOptOuts
   noticed_by: {scenario: ExcludedNamespace, rule: excluded}
   changes:
-    - file: controller/src/plan/leaks.rs
-      old: '|block, slot| «opt_outs.allocation(block, slot).is_some()», &policy.limits'
+    - file: datastore/inspect/src/release_rules.rs
+      old: '«self.opt_outs.allocation(block, slot).is_some()»; match self.cache.unit_state('
       new: 'false'
 
 # A pass ignores that a pod has reported an address that is about to be released.
