@@ -1,4 +1,4 @@
-//! Keeps configurations, permissions and scripts for release 251a9ad working.
+//! Keeps configurations, permissions and scripts for version 251a9ad working.
 //!
 //! Most of this always applies. Where a name has another meaning today, the old meaning applies
 //! only if the configuration key `compatibility` selects it.
@@ -16,7 +16,7 @@ pub(crate) use self::lease::{LeaseWriter, lease_grace, lease_grace_warning};
 use crate::config::Values;
 use crate::execute::event::ActionKind;
 
-/// Names that release 0d8f45f exported with a feature for its tests. They have no effect.
+/// Names that version 0d8f45f exported with a feature for its tests. They have no effect.
 pub mod fault_injection {
     ipam::injected_faults! {
         SkipRecheck, UnreadIsAbsent, IgnoreReturnedNode, IgnoreLiveOptOut, ReleaseAnySequence,
@@ -35,7 +35,7 @@ pub(crate) enum Compatibility {
     Release251a9ad,
 }
 
-/// Labels whose values had other names in release 251a9ad.
+/// Labels whose values had other names in version 251a9ad.
 const RENAMED_LABELS: [(&SeriesDefinition, &str); 8] = [
     (&series::LEAKS, "state"),
     (&series::RECLAIMED, "reason"),
@@ -47,7 +47,7 @@ const RENAMED_LABELS: [(&SeriesDefinition, &str); 8] = [
     (&series::RELISTS, "reason"),
 ];
 
-/// Returns the name that release 251a9ad had for a value of a label. Newer values keep their name.
+/// Returns the name that version 251a9ad had for a value of a label. Newer values keep their name.
 fn old_value<'a>(label: &str, value: &'a str) -> &'a str {
     match value {
         "invalid" | "not-found" | "conflict" if label == "class" => "refused",
@@ -105,12 +105,12 @@ impl Compatibility {
     }
 }
 
-/// Returns the line of `/readyz` with which release 251a9ad named the role of a replica.
+/// Returns the line of `/readyz` with which version 251a9ad named the role of a replica.
 pub(crate) fn role_line(leader: bool) -> &'static str {
     if leader { "active\n" } else { "passive\n" }
 }
 
-/// Returns the message with which release 251a9ad logged an action. `audit`: the mode is audit.
+/// Returns the message with which version 251a9ad logged an action. `audit`: the mode is audit.
 pub(crate) fn legacy_message(action: ActionKind, audit: bool) -> &'static str {
     match (action, audit) {
         (ActionKind::ReleaseAddress, false) => "address released",

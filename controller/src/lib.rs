@@ -22,7 +22,7 @@
 //! | [`config`], [`args`] | the configuration and the command line |
 //! | [`plan`](mod@plan) | decides which actions are due; has no side effects |
 //! | [`execute`] | performs the actions, with a live recheck before each release |
-//! | `compat` | what release 251a9ad offered; `config` uses it for the timing of the Lease |
+//! | `compat` | what version 251a9ad offered; `config` uses it for the timing of the Lease |
 //! | [`leadership`] | leader election |
 //! | [`observe`] | reports through logs, events, metrics and conditions |
 //! | [`operator`] | the main loop, on a cluster or on a dump |

@@ -1,4 +1,4 @@
-//! Names of release 251a9ad that have been renamed since.
+//! Names of version 251a9ad that have been renamed since.
 //!
 //! The module `further` is re-exported by the module of the same name, and `root` by the crate.
 

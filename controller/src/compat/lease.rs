@@ -1,4 +1,4 @@
-//! Leader election with the permissions and timings of release 251a9ad.
+//! Leader election with the permissions and timings of version 251a9ad.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::config::keys::go_text;
 /// Shortest time that a leader must have to confirm a renewal of its Lease.
 const SHORTEST_RENEWAL: Duration = Duration::from_secs(1);
 
-/// Returns the value of `leaderElection.grace` that takes effect. Release 251a9ad accepted every
+/// Returns the value of `leaderElection.grace` that takes effect. Version 251a9ad accepted every
 /// value below the duration of the Lease, even one that leaves no time for a renewal. Other values
 /// are invalid, and are returned unchanged.
 pub(crate) fn lease_grace(duration: Duration, grace: Duration) -> Duration {
@@ -37,7 +37,7 @@ pub(crate) fn lease_grace_warning(duration: &Value, grace: &Value) -> Option<Str
 }
 
 /// Writes an existing Lease with the verb that the Role permits: `update`, or `patch` as in the
-/// Role of release 251a9ad.
+/// Role of version 251a9ad.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaseWriter {
     /// The verb that is tried first.

@@ -213,8 +213,8 @@ keys! {
          stops acting. Must be shorter than `leaderElection.leaseDuration`; a value that leaves \
          less than 1s for a renewal is reduced, with a warning.";
     "compatibility" ValueKind::OneOf(&["", "251a9ad"]), "\"\"", live, Some("compatibility"),
-        "Earlier release whose label values of metrics and whose JSON of `/explain` the operator \
-         uses. Empty: those of the current release.";
+        "Earlier version whose label values of metrics and whose JSON of `/explain` the operator \
+         uses. Empty: those of the current version.";
 }
 
 /// Returns the key with a given path.
