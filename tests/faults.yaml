@@ -382,7 +382,7 @@
   noticed_by: {scenario: Forced, rule: running pod, random: true}
   changes:
     - file: controller/src/plan/leaks.rs
-      old: 'if «due <= self.now» { self.release(together)'
+      old: 'if «due <= self.now» { self.release(unit)'
       new: 'true'
 
 # The grace period of an earlier allocation counts for a later one of the same address.
@@ -489,7 +489,7 @@
   noticed_by: {scenario: VanishedPods, rule: running pod}
   changes:
     - file: controller/src/plan.rs
-      old: '«self.brake()»;'
+      old: '«self.apply_brake()»;'
       new: '()'
 
 # The addresses of nodes that departed together are released at once.

@@ -116,14 +116,14 @@ impl<'a> Planner<'a> {
             .for_each(|cidr| self.ledger.forget(*cidr));
         self.ledger.skip_unobserved(self.now);
         let (blocks, nodes) = self.wake(dirty.blocks, dirty.nodes);
-        self.departures(&nodes);
+        self.record_departures(&nodes);
         (self.ledger.observed, self.ledger.interrupted) = (Some(self.now), false);
         self.check(&blocks, nodes);
         loop {
             // Sorted, so that the same state always gives the same plan.
             self.plan.actions.sort_by_cached_key(Action::order);
             self.plan.actions.dedup();
-            self.brake();
+            self.apply_brake();
             // Addresses of the backlog may turn out to be kept, which leaves room for further ones.
             let next = self.next_in_backlog();
             if next.is_empty() {
@@ -136,11 +136,11 @@ impl<'a> Planner<'a> {
             }
             // The departure of an owner may have become suspect without a change of its blocks.
             let owners = self.owners(&blocks).collect();
-            self.departures(&owners);
+            self.record_departures(&owners);
             self.check(&blocks, owners);
         }
         if self.policy.writes() {
-            self.limit();
+            self.apply_rate_limit();
         }
         self.resume();
     }
@@ -148,7 +148,7 @@ impl<'a> Planner<'a> {
     /// Adds the actions for these blocks and nodes to the plan.
     fn check(&mut self, blocks: &[BlockId], mut nodes: FxHashSet<NodeId>) {
         let leaked = self.scan(blocks, &mut nodes);
-        self.groups(leaked);
+        self.release_due_units(leaked);
         self.cold(blocks);
         // Sorted by name, so that the order does not depend on internal ids.
         let nodes: BTreeSet<(&str, NodeId)> = nodes

@@ -18,7 +18,7 @@ use ipnet::IpNet;
 
 use crate::clocks::Now;
 use crate::observe::departed::DepartedState;
-use crate::plan::brake::counts;
+use crate::plan::brake::is_counted_by_brake;
 use crate::state::brake::BrakeState;
 use crate::state::ledger::{LeakEntry, Ledger};
 use crate::state::opt_outs::{ActiveOptOuts, OptOutKind};
@@ -135,7 +135,7 @@ impl<'a> Gauges<'a> {
             LeakState::Due if self.policy.paused => LeakState::Paused,
             LeakState::Due
                 if self.ledger.brake.state() == BrakeState::Engaged
-                    && counts(self.view, self.ledger, slot) =>
+                    && is_counted_by_brake(self.view, self.ledger, slot) =>
             {
                 LeakState::Brake
             }
@@ -174,7 +174,7 @@ impl<'a> Gauges<'a> {
         }
         let slots = self.view.cache.blocks().flat_map(|(_, b)| &b.slots);
         counted.total = slots
-            .filter(|slot| counts(self.view, self.ledger, slot))
+            .filter(|slot| is_counted_by_brake(self.view, self.ledger, slot))
             .count() as u64;
         counted.share()
     }

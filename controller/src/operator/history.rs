@@ -8,8 +8,8 @@ use ipnet::IpNet;
 
 use crate::clocks::Now;
 use crate::plan::Action;
-use crate::plan::brake::counts;
-use crate::state::brake::{Allowance, BrakeState};
+use crate::plan::brake::is_counted_by_brake;
+use crate::state::brake::{Allowance, AllowanceUse, Brake, BrakeState, Releases};
 use crate::state::departures::digest;
 use crate::state::history::{History, UsedAllowance};
 use crate::state::ledger::Ledger;
@@ -23,48 +23,94 @@ const INTERVALS: i64 = 60;
 const MAX_DEPARTURES: usize = 5000;
 
 /// Returns the monotonic clock together with the API server's, on which all replicas agree.
-fn by_server(policy: &Policy, now: Now) -> Now {
+fn with_server_time(policy: &Policy, now: Now) -> Now {
     let wall = policy.server_time(now).unwrap_or(now.wall);
     Now { wall, ..now }
 }
 
+/// Returns the seconds since 1970, rounded up to a multiple of `step` so that nothing leaves a
+/// window early.
+fn unix_seconds_rounded_up(at: Time, step: i64) -> u32 {
+    let seconds = at.timestamp() + i64::from(at.timestamp_subsec_nanos() > 0);
+    u32::try_from((seconds + step - 1) / step * step).unwrap_or(u32::MAX)
+}
+
+fn saturating_u32(count: u64) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
 /// Records the history of the leader as it will be once `actions` are done.
 pub(super) fn record(view: &View, ledger: &Ledger, actions: &[Action], policy: &Policy, now: Now) {
-    let now = by_server(policy, now);
-    // Times are rounded up, so that nothing leaves a window early.
-    let stamp = |at: Time, step: i64| {
-        let at = now.wall(at);
-        let seconds = at.timestamp() + i64::from(at.timestamp_subsec_nanos() > 0);
-        u32::try_from((seconds + step - 1) / step * step).unwrap_or(u32::MAX)
-    };
-    let small = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+    let now = with_server_time(policy, now);
+    let brake = &ledger.brake;
+    let planned = count_planned_releases(view, ledger, actions);
+    ledger.journal.record(History {
+        released: releases_by_interval(brake, planned, policy, now),
+        engaged: brake.state() == BrakeState::Engaged,
+        allowance: used_allowance(brake, planned),
+        departed: recent_departures(ledger, now),
+        pools: excluded_pools(view, policy),
+    });
+}
+
+/// Returns how many of the addresses that `actions` release are counted by the circuit breaker.
+fn count_planned_releases(view: &View, ledger: &Ledger, actions: &[Action]) -> u64 {
     let leaks = actions.iter().flat_map(|action| match action {
         Action::Release(members) => members.as_slice(),
         _ => &[],
     });
-    let slots = leaks.filter_map(|leak| view.cache.slot(leak.at));
-    let planned = slots.filter(|(_, slot)| counts(view, ledger, slot)).count() as u64;
-    let brake = &ledger.brake;
-    let mut released = BTreeMap::<u32, u32>::new();
+    leaks
+        .filter_map(|leak| view.cache.slot(leak.at))
+        .filter(|(_, slot)| is_counted_by_brake(view, ledger, slot))
+        .count() as u64
+}
+
+/// Returns the numbers of past and `planned` releases, by the end of their interval.
+fn releases_by_interval(
+    brake: &Brake,
+    planned: u64,
+    policy: &Policy,
+    now: Now,
+) -> BTreeMap<u32, u32> {
     let step = (policy.brake.window.num_seconds() / INTERVALS).max(1);
-    let next = (planned > 0).then_some((now.steady, planned));
-    for (at, count) in brake.released.iter().copied().chain(next) {
-        let sum = released.entry(stamp(at, step)).or_default();
-        *sum = sum.saturating_add(small(count));
-    }
-    let is_allowed = matches!(brake.state(), BrakeState::Allowed(_));
-    let departures = ledger.departures.recent().into_iter().take(MAX_DEPARTURES);
-    ledger.journal.record(History {
-        released,
-        engaged: brake.state() == BrakeState::Engaged,
-        allowance: brake.used.map(|(allowance, used)| UsedAllowance {
-            up_to: allowance.up_to,
-            until: allowance.until.to_rfc3339(),
-            used: small(used + if is_allowed { planned } else { 0 }),
-        }),
-        departed: departures.map(|(node, at)| (node, stamp(at, 1))).collect(),
-        pools: excluded_pools(view, policy),
+    let next = (planned > 0).then_some(Releases {
+        at: now.steady,
+        count: planned,
     });
+    let mut sums = BTreeMap::<u32, u32>::new();
+    for releases in brake.released.iter().copied().chain(next) {
+        let interval_end = unix_seconds_rounded_up(now.wall(releases.at), step);
+        let sum = sums.entry(interval_end).or_default();
+        *sum = sum.saturating_add(saturating_u32(releases.count));
+    }
+    sums
+}
+
+/// Returns the last allowance. The `planned` releases count as used if they happen under it.
+fn used_allowance(brake: &Brake, planned: u64) -> Option<UsedAllowance> {
+    let AllowanceUse {
+        allowance,
+        mut released,
+    } = brake.allowance_use?;
+    if matches!(brake.state(), BrakeState::Allowed(_)) {
+        released += planned;
+    }
+    Some(UsedAllowance {
+        up_to: allowance.up_to,
+        until: allowance.until.to_rfc3339(),
+        used: saturating_u32(released),
+    })
+}
+
+/// Returns the times of recent departures, by the digest of the node's name.
+fn recent_departures(ledger: &Ledger, now: Now) -> BTreeMap<u32, u32> {
+    ledger
+        .departures
+        .recent()
+        .into_iter()
+        .take(MAX_DEPARTURES)
+        .map(|(node, at)| (node, unix_seconds_rounded_up(now.wall(at), 1)))
+        .collect()
 }
 
 /// Returns the last known CIDRs of the pools that the configuration excludes.
@@ -95,24 +141,33 @@ pub(super) fn recall(view: &mut View, ledger: &mut Ledger, policy: &Policy, now:
         return;
     };
     ledger.recalled = Some(generation);
-    let now = by_server(policy, now);
-    let time = |seconds: u32| {
+    let now = with_server_time(policy, now);
+    let steady_time = |seconds: u32| {
         let at = Time::from_timestamp(seconds.into(), 0).unwrap_or(now.wall);
         now.steady(at).min(now.steady)
     };
-    let released = history.released.into_iter();
-    ledger.brake.released = released.map(|(at, n)| (time(at), n.into())).collect();
-    if let Some((last, _)) = ledger.brake.released.last() {
-        ledger.bucket.set(0, *last);
+    ledger.brake.released = history
+        .released
+        .into_iter()
+        .map(|(at, count)| Releases {
+            at: steady_time(at),
+            count: count.into(),
+        })
+        .collect();
+    if let Some(last) = ledger.brake.released.last() {
+        ledger.bucket.set(0, last.at);
     }
     // A new ledger has no leak that is due, so there is nothing to hold back.
     if history.engaged && ledger.observed.is_some() {
         ledger.brake.state = BrakeState::Engaged;
     }
-    ledger.brake.used = history.allowance.and_then(|stored| {
+    ledger.brake.allowance_use = history.allowance.and_then(|stored| {
         let until = DateTime::parse_from_rfc3339(&stored.until).ok()?.to_utc();
         let up_to = stored.up_to;
-        Some((Allowance { up_to, until }, stored.used.into()))
+        Some(AllowanceUse {
+            allowance: Allowance { up_to, until },
+            released: stored.used.into(),
+        })
     });
     let departures = &mut ledger.departures;
     let alive: BTreeSet<u32> = departures.alive.iter().map(|name| digest(name)).collect();
@@ -120,7 +175,7 @@ pub(super) fn recall(view: &mut View, ledger: &mut Ledger, policy: &Policy, now:
         .departed
         .into_iter()
         .filter(|(node, _)| !alive.contains(node));
-    departures.inherited = departed.map(|(node, at)| (node, time(at))).collect();
+    departures.inherited = departed.map(|(node, at)| (node, steady_time(at))).collect();
     for (name, cidr) in history.pools {
         view.annotated.recall_pool(name, cidr);
     }

@@ -17,7 +17,7 @@ use crate::execute::recheck::Recheck;
 use crate::execute::report::{Failure, PassReport};
 use crate::execute::{ActionOutcome, ActionResult, Executor};
 use crate::operator::history;
-use crate::plan::brake::counts;
+use crate::plan::brake::is_counted_by_brake;
 use crate::plan::{Action, Leaked, Observed, advance, next_due};
 use crate::state::ledger::{Ledger, PreviewedAction, Target, TimerKey};
 use crate::state::policy::{Mode, Policy};
@@ -386,7 +386,7 @@ fn count(action: &Action, ips: usize, view: &View, ledger: &mut Ledger, now: Now
             if view
                 .cache
                 .slot(m.at)
-                .is_some_and(|(_, slot)| counts(view, ledger, slot))
+                .is_some_and(|(_, slot)| is_counted_by_brake(view, ledger, slot))
             {
                 ledger.brake.released(now.steady);
             }

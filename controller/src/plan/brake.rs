@@ -9,15 +9,17 @@ use ipam_accounting::Time;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::{CachedBlock, Slot};
 
-use super::{Action, Planner};
-use crate::state::brake::{Allowance, Brake, BrakeState, Counted, ENGAGED_RECHECK, Limit};
+use super::{Action, Leaked, Planner};
+use crate::state::brake::{
+    Allowance, AllowanceUse, Brake, BrakeState, Counted, ENGAGED_RECHECK, Limit,
+};
 use crate::state::ledger::{Ledger, Target};
 use crate::state::tally::Count;
 use crate::state::view::View;
 
 /// Returns whether the circuit breaker counts an allocation: the owner must be a pod or VM whose
 /// node is not known to have departed.
-pub(crate) fn counts(view: &View, ledger: &Ledger, slot: &Slot) -> bool {
+pub(crate) fn is_counted_by_brake(view: &View, ledger: &Ledger, slot: &Slot) -> bool {
     let is_alias = |node| {
         ledger
             .departures
@@ -30,11 +32,19 @@ pub(crate) fn counts(view: &View, ledger: &Ledger, slot: &Slot) -> bool {
             .is_some_and(|n| view.cache.node(n).is_absent() && !is_alias(n))
 }
 
+/// A planned release that the circuit breaker counts.
+struct CountedRelease {
+    due_since: Time,
+    /// Position among the actions of the plan.
+    index: usize,
+    addresses: u64,
+}
+
 impl Planner<'_> {
     /// Removes the releases that the circuit breaker holds back from the plan. In audit mode and
     /// while writes are paused, the numbers are only counted for reporting and the circuit breaker
     /// never engages.
-    pub(super) fn brake(&mut self) {
+    pub(super) fn apply_brake(&mut self) {
         let limit = self.policy.brake;
         let count = self.recount();
         let mut counted = Counted {
@@ -50,41 +60,52 @@ impl Planner<'_> {
             self.ledger.brake.counted = counted;
             return self.ledger.brake.clear();
         }
-        let left = self.ledger.brake.left(self.policy.allow, self.wall);
-        let mut left = match self.ledger.brake.decide(counted, &limit, left, self.now) {
+        let left = self
+            .ledger
+            .brake
+            .allowance_left(self.policy.allow, self.wall);
+        let allowed = match self.ledger.brake.decide(counted, &limit, left, self.now) {
             BrakeState::Clear => return,
             BrakeState::Engaged => 0,
             BrakeState::Allowed(left) => left,
         };
-        let mut braked: Vec<(Time, usize, u64)> = Vec::new();
-        for (i, action) in self.plan.actions.iter().enumerate() {
-            let Action::Release(members) = action else {
-                continue;
-            };
-            if members.iter().any(|m| {
-                self.view
-                    .cache
-                    .slot(m.at)
-                    .is_some_and(|(_, s)| counts(self.view, &self.ledger, s))
-            }) {
-                braked.push((self.since(members), i, members.len() as u64));
+        let held_back = self.releases_beyond(allowed);
+        self.drop_actions(&held_back, self.now + ENGAGED_RECHECK);
+    }
+
+    /// Returns the sorted indices of the counted releases that exceed `allowed` addresses.
+    fn releases_beyond(&self, allowed: u64) -> Vec<usize> {
+        let is_counted = |leak: &Leaked| {
+            let found = self.view.cache.slot(leak.at);
+            found.is_some_and(|(_, slot)| is_counted_by_brake(self.view, &self.ledger, slot))
+        };
+        let mut releases = Vec::new();
+        for (index, action) in self.plan.actions.iter().enumerate() {
+            if let Action::Release(members) = action
+                && members.iter().any(is_counted)
+            {
+                releases.push(CountedRelease {
+                    due_since: self.due_since(members),
+                    index,
+                    addresses: members.len() as u64,
+                });
             }
         }
         // An allowance is used for the releases that have been due for longest. A handle is never
         // released partially.
-        braked.sort_unstable();
-        let mut out = Vec::new();
-        for (_, i, n) in braked {
-            match left.checked_sub(n) {
-                Some(rest) => left = rest,
-                None => {
-                    left = 0;
-                    out.push(i);
-                }
+        releases.sort_unstable_by_key(|release| (release.due_since, release.index));
+        let mut left = allowed;
+        let mut held_back = Vec::new();
+        for release in releases {
+            if release.addresses <= left {
+                left -= release.addresses;
+            } else {
+                left = 0;
+                held_back.push(release.index);
             }
         }
-        out.sort_unstable();
-        self.drop_actions(&out, self.now + ENGAGED_RECHECK);
+        held_back.sort_unstable();
+        held_back
     }
 
     /// Counts the blocks again whose numbers may have changed, and returns the sum of all blocks.
@@ -107,20 +128,24 @@ impl Planner<'_> {
     /// its wait is over and nothing holds it, unless its block was just written and the watch has
     /// not shown the new state yet.
     fn count(&self, block: &CachedBlock) -> (Count, Option<Time>) {
-        let is_counted = |slot: &&Slot| counts(self.view, &self.ledger, slot);
+        let is_counted = |slot: &&Slot| is_counted_by_brake(self.view, &self.ledger, slot);
         let target = Target::Block(block.cidr);
         let settled = self.ledger.acted_on(&target, &block.revision, self.now);
         let mut due = 0;
         let mut expires = None;
         for (ordinal, entry) in self.ledger.leaks_of(block.cidr) {
             let slot = block.slot(ordinal).filter(is_counted);
-            let at = self.policy.limits.due(entry.wait, entry.since);
-            let Some(at) = at.filter(|_| entry.held.is_none() && slot.is_some()) else {
+            let Some(wait_ends) = self.policy.limits.due(entry.wait, entry.since) else {
                 continue;
             };
-            match at.max(settled.unwrap_or(at)) {
-                at if at <= self.now => due += 1,
-                at => expires = Some(at.min(expires.unwrap_or(at))),
+            if entry.held.is_some() || slot.is_none() {
+                continue;
+            }
+            let due_at = wait_ends.max(settled.unwrap_or(wait_ends));
+            if due_at <= self.now {
+                due += 1;
+            } else {
+                expires = Some(due_at.min(expires.unwrap_or(due_at)));
             }
         }
         let total = block.slots.iter().filter(is_counted).count() as u64;
@@ -131,55 +156,54 @@ impl Planner<'_> {
 impl Counted {
     /// Returns whether the limit is exceeded.
     pub(crate) fn trips(&self, limit: &Limit) -> bool {
-        let would = self.due + self.released;
+        let affected = self.due + self.released;
         self.due > 0
-            && would >= limit.addresses
-            && would as f64 > limit.share * (self.total + self.released) as f64
+            && affected >= limit.addresses
+            && affected as f64 > limit.share * (self.total + self.released) as f64
     }
 }
 
 impl Brake {
     /// Returns the number of addresses released after `start`, and forgets earlier ones.
     fn released_since(&mut self, start: Time) -> u64 {
-        self.released.retain(|(at, _)| *at > start);
-        self.released.iter().map(|(_, n)| n).sum()
+        self.released.retain(|releases| releases.at > start);
+        self.released.iter().map(|releases| releases.count).sum()
     }
 
     /// Returns the number of addresses that an allowance still permits. A changed allowance starts
     /// at its full number.
-    fn left(&mut self, allow: Option<Allowance>, wall: Time) -> u64 {
+    fn allowance_left(&mut self, allow: Option<Allowance>, wall: Time) -> u64 {
         let Some(allow) = allow.filter(|a| wall < a.until) else {
             return 0;
         };
-        let used = match self.used {
-            Some((before, used)) if before == allow => used,
+        let released = match self.allowance_use {
+            Some(before) if before.allowance == allow => before.released,
             _ => 0,
         };
-        self.used = Some((allow, used));
-        allow.up_to.saturating_sub(used)
+        self.allowance_use = Some(AllowanceUse {
+            allowance: allow,
+            released,
+        });
+        allow.up_to.saturating_sub(released)
     }
 
     /// Updates and returns the state of the circuit breaker.
     fn decide(&mut self, counted: Counted, limit: &Limit, left: u64, now: Time) -> BrakeState {
         self.counted = counted;
-        self.state = match (counted.trips(limit), self.state) {
-            (true, _) => {
-                self.calm = None;
-                if left > 0 {
-                    BrakeState::Allowed(left)
-                } else {
-                    BrakeState::Engaged
-                }
-            }
-            (false, BrakeState::Engaged)
-                if now - *self.calm.get_or_insert(now) < ENGAGED_RECHECK =>
-            {
+        if counted.trips(limit) {
+            self.below_limit_since = None;
+            self.state = if left > 0 {
+                BrakeState::Allowed(left)
+            } else {
                 BrakeState::Engaged
+            };
+        } else if self.state == BrakeState::Engaged {
+            let since = *self.below_limit_since.get_or_insert(now);
+            if now - since >= ENGAGED_RECHECK {
+                self.clear();
             }
-            (false, _) => BrakeState::Clear,
-        };
-        if self.state == BrakeState::Clear {
-            self.calm = None;
+        } else {
+            self.clear();
         }
         self.state
     }

@@ -15,7 +15,7 @@ use crate::state::departures::{DepartureLimit, Departures};
 
 impl Planner<'_> {
     /// Records which of these nodes exist and which have departed.
-    pub(super) fn departures(&mut self, nodes: &FxHashSet<NodeId>) {
+    pub(super) fn record_departures(&mut self, nodes: &FxHashSet<NodeId>) {
         let cache = &self.view.cache;
         let is_first = self.ledger.observed.is_none();
         let was_blind = self.view.is_live() && (is_first || self.ledger.interrupted);
@@ -28,7 +28,7 @@ impl Planner<'_> {
         for (name, node) in by_name {
             match cache.node(node) {
                 Lookup::Seen(()) => {
-                    departures.here(name, cache.owned_blocks(node).next().is_some())
+                    departures.record_present(name, cache.owned_blocks(node).next().is_some())
                 }
                 Lookup::Absent => {
                     if cache.aliased_node(node).is_some() {
@@ -37,7 +37,7 @@ impl Planner<'_> {
                         // A node that is absent from the start counts as having departed now.
                         departures.alive.insert(name.into());
                     }
-                    departures.gone(name, self.now);
+                    departures.record_departed(name, self.now);
                     if self.view.left_opted_out(name) || departures.aliases.contains(name) {
                         departures.hold(name, self.now);
                     } else if was_blind {
@@ -52,7 +52,7 @@ impl Planner<'_> {
             self.ledger.examined += departures.alive.len() as u64;
             departures.forget(|name| cache.node_id(name).is_some());
         }
-        departures.look(&self.policy.departed, self.now);
+        departures.detect_mass_departure(&self.policy.departed, self.now);
     }
 
     /// Returns whether the node of an allocation departed in a way that may be a mistake.
@@ -78,16 +78,19 @@ impl Planner<'_> {
 impl Departures {
     /// Updates whether a mass departure is in progress. If so, the departed nodes become subject to
     /// the grace period.
-    pub(crate) fn look(&mut self, mass: &DepartureLimit, now: Time) {
-        self.gone.retain(|(at, _)| *at > now - mass.window);
-        self.inherited.retain(|_, at| *at > now - mass.window);
-        let gone = self.recent().len();
-        let seen = gone + self.alive.len();
-        let enough = mass.nodes.min(seen.div_ceil(2).max(2));
-        self.mass = gone >= enough && gone as f64 > mass.share * seen as f64;
-        if self.mass {
-            for (at, name) in &self.gone {
-                self.patient.entry(name.clone()).or_insert(*at);
+    pub(crate) fn detect_mass_departure(&mut self, limit: &DepartureLimit, now: Time) {
+        self.departed
+            .retain(|departure| departure.at > now - limit.window);
+        self.inherited.retain(|_, at| *at > now - limit.window);
+        let departed = self.recent().len();
+        let seen = departed + self.alive.len();
+        let enough = limit.nodes.min(seen.div_ceil(2).max(2));
+        self.is_mass_departure = departed >= enough && departed as f64 > limit.share * seen as f64;
+        if self.is_mass_departure {
+            for departure in &self.departed {
+                self.suspect
+                    .entry(departure.node.clone())
+                    .or_insert(departure.at);
             }
         }
     }

@@ -24,7 +24,7 @@ pub(super) enum ReleaseUnit {
 
 impl ReleaseUnit {
     /// Returns the unit with which an allocation is released.
-    pub(super) fn of(cache: &Inventory, at: AllocRef, slot: &Slot) -> Self {
+    pub(super) fn containing(cache: &Inventory, at: AllocRef, slot: &Slot) -> Self {
         let first = slot
             .handle()
             .and_then(|handle| cache.sandbox(handle).first().copied());
@@ -42,7 +42,7 @@ impl Planner<'_> {
     ) -> Vec<ReleaseUnit> {
         let mut leaked = Vec::new();
         let mut known = FxHashSet::default();
-        let mut still = Vec::new();
+        let mut leaked_ordinals = Vec::new();
         let cache = &self.view.cache;
         for id in blocks {
             let Some(block) = cache.block(*id) else {
@@ -51,39 +51,40 @@ impl Planner<'_> {
             self.ledger.backlog.remove_block(block.cidr);
             self.ledger.tally.outdate(block.cidr);
             self.ledger.examined += block.slots.len() as u64;
-            still.clear();
-            let mut last = None;
+            leaked_ordinals.clear();
+            let mut last_node = None;
             for slot in &block.slots {
-                if slot.node() != last {
-                    last = slot.node();
-                    nodes.extend(last);
+                if slot.node() != last_node {
+                    last_node = slot.node();
+                    nodes.extend(last_node);
                 }
                 let verdict = judge(&cache.allocation(block, slot), cache);
                 if matches!(verdict, Verdict::Leaked(_)) {
-                    still.push(slot.ordinal);
+                    leaked_ordinals.push(slot.ordinal);
                     let at = AllocRef {
                         block: *id,
                         ordinal: slot.ordinal,
                     };
-                    let together = ReleaseUnit::of(cache, at, slot);
-                    if known.insert(together) {
-                        leaked.push(together);
+                    let unit = ReleaseUnit::containing(cache, at, slot);
+                    if known.insert(unit) {
+                        leaked.push(unit);
                     }
                 }
             }
             if self.ledger.has_leaks(block.cidr) {
-                self.ledger.keep_leaks(block.cidr, &still);
+                self.ledger.keep_leaks(block.cidr, &leaked_ordinals);
             }
         }
         leaked
     }
 
-    pub(super) fn groups(&mut self, leaked: Vec<ReleaseUnit>) {
-        for together in leaked {
+    /// Plans the release of the units that are due, and schedules a check of those that will be.
+    pub(super) fn release_due_units(&mut self, leaked: Vec<ReleaseUnit>) {
+        for unit in leaked {
             let Decision::Open {
                 due: Some(due),
                 nodes,
-            } = self.decide(together)
+            } = self.decide(unit)
             else {
                 continue;
             };
@@ -92,8 +93,8 @@ impl Planner<'_> {
                 continue;
             }
             if due <= self.now {
-                self.release(together);
-            } else if let Some(at) = self.members(together).first()
+                self.release(unit);
+            } else if let Some(at) = self.members(unit).first()
                 && let Some(block) = self.view.cache.block(at.block)
             {
                 self.wake_block(block.cidr, due);
@@ -102,8 +103,8 @@ impl Planner<'_> {
     }
 
     /// Returns the allocations of a unit, sorted by address.
-    pub(super) fn members(&self, together: ReleaseUnit) -> Vec<AllocRef> {
-        match together {
+    pub(super) fn members(&self, unit: ReleaseUnit) -> Vec<AllocRef> {
+        match unit {
             ReleaseUnit::Single(at) => vec![at],
             ReleaseUnit::Handle(handle) => {
                 let mut members = self.view.cache.released_with(handle);
@@ -116,8 +117,8 @@ impl Planner<'_> {
     }
 
     /// Decides about a unit, and records each of its leaks with the reason that holds it, if any.
-    pub(super) fn decide(&mut self, together: ReleaseUnit) -> Decision {
-        let members = self.members(together);
+    pub(super) fn decide(&mut self, unit: ReleaseUnit) -> Decision {
+        let members = self.members(unit);
         let view = self.view;
         let limits = self.policy.limits;
         let rules = self.rules();
@@ -168,26 +169,28 @@ impl Planner<'_> {
     }
 
     /// Plans the release of all addresses of a unit, once in a pass.
-    pub(super) fn release(&mut self, together: ReleaseUnit) {
-        if !self.considered.insert(together) {
+    pub(super) fn release(&mut self, unit: ReleaseUnit) {
+        if !self.considered.insert(unit) {
             return;
         }
-        let members = self.members(together);
+        let members = self.members(unit);
         if members.iter().any(|at| self.settling(at.block)) {
             return;
         }
         let leaked: Vec<Leaked> = members.iter().filter_map(|at| self.leaked(*at)).collect();
-        let shown = |l: &Leaked| {
+        let shown = |leak: &Leaked| {
             self.audit()
                 && self.ledger.was_shown(
-                    l.block.net(),
-                    &PreviewedAction::Address(l.at.ordinal),
-                    l.seq,
+                    leak.block.net(),
+                    &PreviewedAction::Address(leak.at.ordinal),
+                    leak.seq,
                 )
         };
         if leaked.len() == members.len() && !leaked.is_empty() && !leaked.iter().all(shown) {
-            for l in &leaked {
-                self.ledger.backlog.remove(l.block.net(), l.at.ordinal);
+            for leak in &leaked {
+                self.ledger
+                    .backlog
+                    .remove(leak.block.net(), leak.at.ordinal);
             }
             self.plan.actions.push(Action::Release(leaked));
         }

@@ -64,7 +64,7 @@ impl Planner<'_> {
                 .cache
                 .slot(at)
                 .map_or(ReleaseUnit::Single(at), |(_, slot)| {
-                    ReleaseUnit::of(&view.cache, at, slot)
+                    ReleaseUnit::containing(&view.cache, at, slot)
                 });
             if self.tunnel_may_go(node, together) {
                 self.release(together);

@@ -10,9 +10,18 @@ use ipam_accounting::inventory::AllocRef;
 use ipnet::IpNet;
 
 use super::{Action, Leaked, Planner};
-use crate::state::backlog::Turn;
+use crate::state::backlog::{Queued, Turn};
 use crate::state::rate::TOKEN;
 
+/// A planned release, ordered by its turn.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PlannedRelease {
+    turn: Turn,
+    /// Position among the actions of the plan.
+    index: usize,
+}
+
+/// Returns the addresses that an action releases as leaks.
 fn members(action: &Action) -> &[Leaked] {
     if let Action::Release(members) = action {
         members
@@ -29,15 +38,15 @@ impl Planner<'_> {
             return BTreeSet::new();
         }
         let mut room = if self.policy.writes() {
-            self.room()
+            self.addresses_allowed()
         } else {
             usize::MAX
         };
-        let mut planned = self.turns().into_iter().peekable();
+        let mut planned = self.planned_releases().into_iter().peekable();
         let mut blocks = BTreeSet::new();
-        for (turn, block, _) in self.ledger.backlog.iter() {
-            while let Some((_, i)) = planned.next_if(|(other, _)| *other < turn) {
-                room = room.saturating_sub(members(&self.plan.actions[i]).len());
+        for Queued { turn, block, .. } in self.ledger.backlog.iter() {
+            while let Some(earlier) = planned.next_if(|release| release.turn < turn) {
+                room = room.saturating_sub(members(&self.plan.actions[earlier.index]).len());
             }
             if room == 0 {
                 break;
@@ -49,14 +58,14 @@ impl Planner<'_> {
     }
 
     /// Returns the number of addresses that this pass may release. The last handle may exceed it.
-    fn room(&mut self) -> usize {
+    fn addresses_allowed(&mut self) -> usize {
         let rate = self.policy.rate;
         if rate.per_second == 0 {
             return rate.per_pass;
         }
         let planned = self.plan.actions.iter().map(|action| members(action).len());
         let all = planned.sum::<usize>() + self.ledger.backlog.len();
-        let tokens = self.ledger.bucket.fill(&rate, self.now);
+        let tokens = self.ledger.bucket.refill(&rate, self.now);
         if tokens >= rate.batch(all) {
             rate.per_pass.min((tokens / TOKEN) as usize)
         } else {
@@ -64,64 +73,66 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the turn and the index of each planned release, sorted.
-    fn turns(&self) -> Vec<(Turn, usize)> {
-        let turn = |(i, action): (usize, &Action)| {
+    /// Returns the planned releases in the order of their turn.
+    fn planned_releases(&self) -> Vec<PlannedRelease> {
+        let mut releases = Vec::new();
+        for (index, action) in self.plan.actions.iter().enumerate() {
             let members = members(action);
-            let turn = Turn {
-                first: members.first()?.ip,
-                on_existing_node: !self.of_a_departed_node(members),
-                due: self.since(members),
+            let Some(first) = members.first() else {
+                continue;
             };
-            Some((turn, i))
-        };
-        let actions = self.plan.actions.iter().enumerate();
-        let mut turns: Vec<(Turn, usize)> = actions.filter_map(turn).collect();
-        turns.sort_unstable();
-        turns
+            let turn = Turn {
+                first: first.ip,
+                on_existing_node: !self.is_on_departed_node(members),
+                due: self.due_since(members),
+            };
+            releases.push(PlannedRelease { turn, index });
+        }
+        releases.sort_unstable();
+        releases
     }
 
     /// Moves the releases that exceed the rate limit or the limit per pass from the plan to the
     /// backlog.
-    pub(super) fn limit(&mut self) {
+    pub(super) fn apply_rate_limit(&mut self) {
         let rate = self.policy.rate;
-        let room = self.room();
+        let room = self.addresses_allowed();
         let mut taken = 0;
-        let mut out = Vec::new();
-        for (turn, i) in self.turns() {
-            let members = members(&self.plan.actions[i]);
+        let mut removed = Vec::new();
+        for PlannedRelease { turn, index } in self.planned_releases() {
+            let members = members(&self.plan.actions[index]);
             if taken < room {
                 taken += members.len();
                 continue;
             }
             let mut handles = BTreeSet::new();
-            for m in members {
-                let starts_handle = m.handle.as_ref().is_some_and(|h| handles.insert(h));
+            for leak in members {
+                let starts_handle = leak.handle.as_ref().is_some_and(|h| handles.insert(h));
                 let backlog = &mut self.ledger.backlog;
-                backlog.insert(m.block.net(), m.at.ordinal, turn, starts_handle);
+                backlog.insert(leak.block.net(), leak.at.ordinal, turn, starts_handle);
             }
-            out.push(i);
+            removed.push(index);
         }
-        out.sort_unstable();
-        self.remove_actions(&out);
+        removed.sort_unstable();
+        self.remove_actions(&removed);
         let waiting = self.ledger.backlog.len();
         self.plan.waiting += waiting as u64;
         let mut opens = self.now;
         if rate.per_second > 0 {
             let bucket = &mut self.ledger.bucket;
-            let tokens = bucket.fill(&rate, self.now) - taken as i64 * TOKEN;
+            let tokens = bucket.refill(&rate, self.now) - taken as i64 * TOKEN;
             bucket.set(tokens, self.now);
-            opens = bucket.next(&rate, rate.batch(waiting));
+            opens = bucket.time_of_level(&rate, rate.batch(waiting));
         }
         if waiting > 0 {
             self.ledger.backlog.opens = opens;
-            self.announce();
+            self.announce_next_releases();
         }
     }
 
     /// Names the addresses that are released next, if handles are about to be read: one list of all
     /// handles then serves the following passes, too.
-    fn announce(&mut self) {
+    fn announce_next_releases(&mut self) {
         let planned = self.plan.actions.iter().flat_map(members);
         let releases: Vec<_> = planned.map(Leaked::release).collect();
         let waiting = self.ledger.backlog.handles();
@@ -129,44 +140,47 @@ impl Planner<'_> {
             return;
         }
         let next = self.ledger.backlog.iter().take(self.policy.rate.per_pass);
-        let leaked = |(_, cidr, ordinal): (Turn, IpNet, u16)| {
-            let (block, _) = self.view.cache.block_of(cidr)?;
-            self.leaked(AllocRef { block, ordinal })
+        let leaked = |queued: Queued| {
+            let (block, _) = self.view.cache.block_of(queued.block)?;
+            self.leaked(AllocRef {
+                block,
+                ordinal: queued.ordinal,
+            })
         };
         self.plan.soon = next.filter_map(leaked).collect();
         self.ledger.examined += self.plan.soon.len() as u64;
     }
 
     /// Removes the actions with these sorted indices from the plan, and returns them.
-    fn remove_actions(&mut self, out: &[usize]) -> Vec<Action> {
+    fn remove_actions(&mut self, removed: &[usize]) -> Vec<Action> {
         let mut indices = 0..;
-        let is_out =
-            |_: &mut Action| (indices.next()).is_some_and(|i| out.binary_search(&i).is_ok());
-        self.plan.actions.extract_if(.., is_out).collect()
+        let is_removed =
+            |_: &mut Action| (indices.next()).is_some_and(|i| removed.binary_search(&i).is_ok());
+        self.plan.actions.extract_if(.., is_removed).collect()
     }
 
     /// Removes actions from the plan, and schedules another check of their blocks at `again`.
-    pub(super) fn drop_actions(&mut self, out: &[usize], again: Time) {
-        for m in self.remove_actions(out).iter().flat_map(members) {
+    pub(super) fn drop_actions(&mut self, removed: &[usize], again: Time) {
+        for leak in self.remove_actions(removed).iter().flat_map(members) {
             self.plan.waiting += 1;
-            self.wake_block(m.block.net(), again);
+            self.wake_block(leak.block.net(), again);
         }
     }
 
-    fn of_a_departed_node(&self, members: &[Leaked]) -> bool {
-        members.iter().any(|m| {
+    fn is_on_departed_node(&self, members: &[Leaked]) -> bool {
+        members.iter().any(|leak| {
             self.view
                 .cache
-                .slot(m.at)
+                .slot(leak.at)
                 .and_then(|(_, s)| s.node())
                 .is_some_and(|n| self.view.cache.node(n).is_absent())
         })
     }
 
     /// Returns the time since which all of these leaks are due.
-    pub(super) fn since(&self, members: &[Leaked]) -> Time {
-        let due = |m: &Leaked| {
-            let entry = self.ledger.leak(m.block.net(), m.at.ordinal)?;
+    pub(super) fn due_since(&self, members: &[Leaked]) -> Time {
+        let due = |leak: &Leaked| {
+            let entry = self.ledger.leak(leak.block.net(), leak.at.ordinal)?;
             self.policy.limits.due(entry.wait, entry.since)
         };
         members

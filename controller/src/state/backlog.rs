@@ -28,10 +28,18 @@ struct Waiting {
     starts_handle: bool,
 }
 
-/// The waiting addresses, each as block and ordinal.
+/// An address in the queue. The order of the fields is the order of the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Queued {
+    pub turn: Turn,
+    pub block: IpNet,
+    pub ordinal: u16,
+}
+
+/// The waiting addresses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Backlog {
-    queue: OrdSet<(Turn, IpNet, u16)>,
+    queue: OrdSet<Queued>,
     by_block: SharedMap<IpNet, BTreeMap<u16, Waiting>>,
     handles: usize,
     /// Time at which the rate limit allows the next releases.
@@ -50,7 +58,7 @@ impl Backlog {
     }
 
     /// Returns the addresses in the order of their turn.
-    pub fn iter(&self) -> impl Iterator<Item = (Turn, IpNet, u16)> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = Queued> + '_ {
         self.queue.iter().copied()
     }
 
@@ -71,14 +79,22 @@ impl Backlog {
             },
         );
         self.handles += usize::from(starts_handle);
-        self.queue.insert((turn, block, ordinal));
+        self.queue.insert(Queued {
+            turn,
+            block,
+            ordinal,
+        });
     }
 
     /// Removes an address.
     pub fn remove(&mut self, block: IpNet, ordinal: u16) {
         let addresses = self.by_block.get_mut(&block);
         if let Some(waiting) = addresses.and_then(|addresses| addresses.remove(&ordinal)) {
-            self.queue.remove(&(waiting.turn, block, ordinal));
+            self.queue.remove(&Queued {
+                turn: waiting.turn,
+                block,
+                ordinal,
+            });
             self.handles -= usize::from(waiting.starts_handle);
         }
     }
@@ -86,7 +102,11 @@ impl Backlog {
     /// Removes all addresses of a block.
     pub fn remove_block(&mut self, block: IpNet) {
         for (ordinal, waiting) in self.by_block.remove(&block).unwrap_or_default() {
-            self.queue.remove(&(waiting.turn, block, ordinal));
+            self.queue.remove(&Queued {
+                turn: waiting.turn,
+                block,
+                ordinal,
+            });
             self.handles -= usize::from(waiting.starts_handle);
         }
     }

@@ -77,6 +77,20 @@ pub enum BrakeState {
 /// the time for which the limit must not be exceeded before the circuit breaker disengages.
 pub(crate) const ENGAGED_RECHECK: TimeDelta = TimeDelta::seconds(60);
 
+/// Number of addresses that were released at one time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Releases {
+    pub(crate) at: Time,
+    pub(crate) count: u64,
+}
+
+/// An allowance, and the number of addresses released under it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AllowanceUse {
+    pub(crate) allowance: Allowance,
+    pub(crate) released: u64,
+}
+
 /// State of the circuit breaker that is kept between passes.
 #[derive(Clone, Debug, Default)]
 pub struct Brake {
@@ -84,10 +98,11 @@ pub struct Brake {
     /// Numbers of the last pass.
     pub counted: Counted,
     /// Time since which an engaged circuit breaker is below its limit.
-    pub(crate) calm: Option<Time>,
-    pub(crate) released: Vec<(Time, u64)>,
+    pub(crate) below_limit_since: Option<Time>,
+    /// Releases within the window, the oldest first.
+    pub(crate) released: Vec<Releases>,
     /// The last allowance, and the number of addresses released under it.
-    pub(crate) used: Option<(Allowance, u64)>,
+    pub(crate) allowance_use: Option<AllowanceUse>,
 }
 
 impl Brake {
@@ -99,18 +114,20 @@ impl Brake {
     /// Disengages the circuit breaker.
     pub fn clear(&mut self) {
         self.state = BrakeState::Clear;
-        self.calm = None;
+        self.below_limit_since = None;
     }
 
     /// Records the release of an address that is counted.
     pub fn released(&mut self, at: Time) {
         match self.released.last_mut() {
-            Some((last, n)) if *last == at => *n += 1,
-            _ => self.released.push((at, 1)),
+            Some(last) if last.at == at => last.count += 1,
+            _ => self.released.push(Releases { at, count: 1 }),
         }
-        if let (BrakeState::Allowed(left), Some((_, used))) = (&mut self.state, &mut self.used) {
+        if let BrakeState::Allowed(left) = &mut self.state
+            && let Some(used) = &mut self.allowance_use
+        {
             *left = left.saturating_sub(1);
-            *used += 1;
+            used.released += 1;
         }
     }
 }

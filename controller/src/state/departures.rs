@@ -31,22 +31,30 @@ impl Default for DepartureLimit {
     }
 }
 
+/// The departure of one node.
+#[derive(Clone, Debug)]
+pub(crate) struct Departure {
+    pub(crate) at: Time,
+    pub(crate) node: Box<str>,
+}
+
 /// Nodes that own blocks and were seen alive, and those of them that departed.
 #[derive(Clone, Debug, Default)]
 pub struct Departures {
     pub(crate) alive: HashSet<Box<str>>,
-    pub(crate) gone: Vec<(Time, Box<str>)>,
+    /// Departures within the window that this process has seen.
+    pub(crate) departed: Vec<Departure>,
     /// Nodes whose departure is suspect, with the time of departure: they departed together with
     /// many others or unobserved, were opted out, or may be another name of an existing node. Their
     /// addresses wait for the grace period.
-    pub(crate) patient: BTreeMap<Box<str>, Time>,
-    /// Those of `patient` whose departure this process could not observe.
+    pub(crate) suspect: BTreeMap<Box<str>, Time>,
+    /// Those of `suspect` whose departure this process could not observe.
     pub(crate) unobserved: HashSet<Box<str>>,
-    /// Those of `patient` that are the plugin's name for an existing node.
+    /// Those of `suspect` that are the plugin's name for an existing node.
     pub(crate) aliases: HashSet<Box<str>>,
     /// Recent departures that earlier leaders have seen, by [`digest`] of the name.
     pub(crate) inherited: BTreeMap<u32, Time>,
-    pub(crate) mass: bool,
+    pub(crate) is_mass_departure: bool,
     /// Number of nodes that the cache had forgotten when the names above were last checked.
     pub(crate) forgotten: u64,
 }
@@ -60,12 +68,12 @@ pub(crate) fn digest(name: &str) -> u32 {
 
 impl Departures {
     /// Records that a node exists.
-    pub(crate) fn here(&mut self, name: &str, owns_blocks: bool) {
-        self.patient.remove(name);
+    pub(crate) fn record_present(&mut self, name: &str, owns_blocks: bool) {
+        self.suspect.remove(name);
         self.unobserved.remove(name);
         self.aliases.remove(name);
         self.inherited.remove(&digest(name));
-        self.gone.retain(|(_, gone)| **gone != *name);
+        self.departed.retain(|departure| *departure.node != *name);
         if owns_blocks {
             self.alive.insert(name.into());
         } else {
@@ -74,16 +82,16 @@ impl Departures {
     }
 
     /// Records that a node has departed.
-    pub(crate) fn gone(&mut self, name: &str, now: Time) {
-        if let Some(name) = self.alive.remove(name) {
-            self.gone.push((now, name));
+    pub(crate) fn record_departed(&mut self, name: &str, now: Time) {
+        if let Some(node) = self.alive.remove(name) {
+            self.departed.push(Departure { at: now, node });
         }
     }
 
     /// Forgets nodes that have no object, allocation, block or affinity any more.
     pub(crate) fn forget(&mut self, known: impl Fn(&str) -> bool) {
         self.alive.retain(|name| known(name));
-        self.patient.retain(|name, _| known(name));
+        self.suspect.retain(|name, _| known(name));
         self.unobserved.retain(|name| known(name));
         self.aliases.retain(|name| known(name));
     }
@@ -91,7 +99,7 @@ impl Departures {
     /// Makes the addresses of a node wait that departed at an unknown time, and possibly together
     /// with many others.
     pub(crate) fn hold_unobserved(&mut self, name: &str, now: Time) {
-        if !self.patient.contains_key(name) {
+        if !self.suspect.contains_key(name) {
             self.hold(name, now);
             self.unobserved.insert(name.into());
         }
@@ -100,7 +108,9 @@ impl Departures {
     /// Returns the departures within the window, by [`digest`] of the name.
     pub(crate) fn recent(&self) -> BTreeMap<u32, Time> {
         let mut all = self.inherited.clone();
-        all.extend(self.gone.iter().map(|(at, name)| (digest(name), *at)));
+        for departure in &self.departed {
+            all.insert(digest(&departure.node), departure.at);
+        }
         all
     }
 
@@ -118,18 +128,18 @@ impl Departures {
 
     /// Makes the addresses of a departed node wait for the grace period.
     pub(crate) fn hold(&mut self, name: &str, now: Time) {
-        self.patient.entry(name.into()).or_insert(now);
+        self.suspect.entry(name.into()).or_insert(now);
     }
 
     /// Returns whether a mass departure is in progress.
     pub fn many(&self) -> bool {
-        self.mass
+        self.is_mass_departure
     }
 
     /// Returns the time since which a node waits whose departure is suspect; `None` for any other
     /// node.
     pub fn waits(&self, name: &str) -> Option<Time> {
-        self.patient.get(name).copied()
+        self.suspect.get(name).copied()
     }
 }
 
@@ -142,17 +152,17 @@ mod tests {
         let at = |s| Time::UNIX_EPOCH + TimeDelta::seconds(s);
         let mut departures = Departures::default();
         for name in ["a", "b", "c", "d", "e", "f"] {
-            departures.here(name, true);
+            departures.record_present(name, true);
         }
-        departures.gone("f", at(0));
-        departures.patient.insert("f".into(), at(0));
+        departures.record_departed("f", at(0));
+        departures.suspect.insert("f".into(), at(0));
         departures.forget(|name| ["a", "b", "c"].contains(&name));
         assert_eq!(departures.waits("f"), None);
-        departures.look(&DepartureLimit::default(), at(1000));
+        departures.detect_mass_departure(&DepartureLimit::default(), at(1000));
         for name in ["a", "b"] {
-            departures.gone(name, at(1000));
+            departures.record_departed(name, at(1000));
         }
-        departures.look(&DepartureLimit::default(), at(1000));
+        departures.detect_mass_departure(&DepartureLimit::default(), at(1000));
         assert!(departures.many(), "two of the three remaining nodes");
         assert_eq!(departures.waits("a"), Some(at(1000)));
     }
@@ -162,13 +172,15 @@ mod tests {
         let at = Time::UNIX_EPOCH;
         let mut departures = Departures::default();
         for name in ["a", "b", "c", "d", "e"] {
-            departures.here(name, true);
+            departures.record_present(name, true);
         }
         let mut gone = |names: &[&str]| {
-            names.iter().for_each(|name| departures.gone(name, at));
-            departures.look(&DepartureLimit::default(), at);
+            names
+                .iter()
+                .for_each(|name| departures.record_departed(name, at));
+            departures.detect_mass_departure(&DepartureLimit::default(), at);
             let many = departures.many();
-            departures.here("a", true);
+            departures.record_present("a", true);
             many
         };
         assert!(!gone(&["a", "b"]), "two of five");

@@ -73,7 +73,8 @@ impl Journal {
     pub fn inherit(&self, history: History) {
         self.entry.send_modify(|entry| {
             entry.generation += u64::from(entry.history != history);
-            (entry.history, entry.unstored) = (history, false);
+            entry.history = history;
+            entry.unstored = false;
         });
     }
 

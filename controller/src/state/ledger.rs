@@ -308,7 +308,7 @@ impl Ledger {
             (*cidr, EmptyBlock { since, ..*empty })
         };
         self.empties = self.empties.iter().map(later).collect();
-        for since in self.departures.patient.values_mut() {
+        for since in self.departures.suspect.values_mut() {
             *since += gap;
         }
     }

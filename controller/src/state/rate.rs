@@ -57,7 +57,7 @@ pub(crate) const TOKEN: i64 = 1000;
 
 impl Bucket {
     /// Refills the bucket. Returns the level at `now`.
-    pub(crate) fn fill(&mut self, rate: &Rate, now: Time) -> i64 {
+    pub(crate) fn refill(&mut self, rate: &Rate, now: Time) -> i64 {
         let full = rate.burst as i64 * TOKEN;
         let level = match self.level {
             None => full,
@@ -80,7 +80,7 @@ impl Bucket {
     }
 
     /// Returns the time at which the level reaches `wanted`.
-    pub(crate) fn next(&self, rate: &Rate, wanted: i64) -> Time {
+    pub(crate) fn time_of_level(&self, rate: &Rate, wanted: i64) -> Time {
         let Level { amount, at } = self.level.unwrap_or(Level {
             amount: 0,
             at: Time::MIN_UTC,
