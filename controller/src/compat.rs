@@ -72,7 +72,7 @@ fn old_value<'a>(label: &str, value: &'a str) -> &'a str {
 }
 
 impl Compatibility {
-    pub(crate) fn of(values: &Values) -> Self {
+    pub(crate) fn from_values(values: &Values) -> Self {
         match values.get("compatibility").0.as_str() {
             Some("251a9ad") => Self::Release251a9ad,
             _ => Self::Current,

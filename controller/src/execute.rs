@@ -98,7 +98,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 some += 1;
             }
             // Addresses of earlier batches are excluded: they may be in use again.
-            self.guard.releasing(PendingRelease::of(rest));
+            self.guard.releasing(PendingRelease::from_groups(rest));
             let (chunk, later) = rest.split_at(some);
             rest = later;
             self.guard.beat();

@@ -301,7 +301,7 @@ impl Observer {
                 )
             };
             self.events.clear();
-            if let Some((_, sent)) = self.closed.as_mut().filter(|_| active) {
+            if active && let Some((_, sent)) = &mut self.closed {
                 // The new leader sends the events about a closed gate that a standby does not send.
                 *sent = false;
             }

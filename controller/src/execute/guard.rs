@@ -41,7 +41,7 @@ pub struct PendingRelease {
 }
 
 impl PendingRelease {
-    pub(crate) fn of(groups: &[&Vec<Leaked>]) -> Self {
+    pub(crate) fn from_groups(groups: &[&Vec<Leaked>]) -> Self {
         let members = || groups.iter().flat_map(|members| members.iter());
         Self {
             ips: members().map(|m| m.ip).collect(),

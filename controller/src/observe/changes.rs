@@ -230,7 +230,10 @@ impl Observer {
     fn log_gate(&mut self, not_ready: Option<&NotReady>) -> bool {
         let kind = not_ready.map(std::mem::discriminant);
         let changed = std::mem::replace(&mut self.closed_by, kind) != kind;
-        match not_ready.filter(|_| changed) {
+        if !changed {
+            return false;
+        }
+        match not_ready {
             Some(why @ NotReady::DatastoreLocked) => {
                 tracing::warn!(%why, "datastore locked, skipping pass");
             }

@@ -129,7 +129,7 @@ impl ProcessMetrics {
                 d.sum,
             );
         }
-        if let Some(at) = self.last_ok.filter(|_| active) {
+        if active && let Some(at) = self.last_ok {
             out.set(&series::LAST_PASS, &[], at.timestamp() as f64);
         }
         if !self.was_active {

@@ -90,7 +90,7 @@ impl Observer {
             out.set(&series::SKEW, &[], skew.as_seconds_f64());
         }
         out.count(&series::DROPPED, &[], self.lost_events());
-        Compatibility::of(&config_file.values).relabel(&mut out);
+        Compatibility::from_values(&config_file.values).relabel(&mut out);
         self.page
             .publish_further(if active { out } else { out.for_standby() });
     }

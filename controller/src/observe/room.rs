@@ -60,13 +60,21 @@ impl Tight<'_> {
     }
 }
 
+/// Numbers of the nodes of a pool that are short of room.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ShortNodes {
+    /// Nodes that are low on room, including those without any.
+    pub(crate) low: u64,
+    pub(crate) without_room: u64,
+}
+
 /// The room of all nodes and pools at one moment.
 pub struct Rooms<'a> {
     /// Rooms that are low or close to it, the smallest first.
     tight: Vec<Tight<'a>>,
     pools: Vec<PoolRoom>,
     /// Numbers of nodes that are low on room, and that have none, by pool.
-    short: BTreeMap<String, (u64, u64)>,
+    short: BTreeMap<String, ShortNodes>,
     /// Room of a further node, by each pool that nodes use.
     of_new_node: BTreeMap<String, u128>,
 }
@@ -112,14 +120,14 @@ impl<'a> Rooms<'a> {
         mark_contested(&mut tight, &demand, &pools, threshold);
         Some(Self {
             short: short_by_pool(&tight),
-            of_new_node: of_new_node(&mut survey, &pools, node_types),
+            of_new_node: room_of_new_node(&mut survey, &pools, node_types),
             tight,
             pools,
         })
     }
 
     /// Returns the numbers of the nodes of a pool that are low on room, and that have none.
-    pub(crate) fn short_in(&self, pool: &str) -> (u64, u64) {
+    pub(crate) fn short_in(&self, pool: &str) -> ShortNodes {
         self.short.get(pool).copied().unwrap_or_default()
     }
 
@@ -134,9 +142,9 @@ impl<'a> Rooms<'a> {
         }
         let enabled = self.pools.iter().map(|pool| &pool.name);
         for pool in enabled.chain(self.short.keys()) {
-            let (low, none) = self.short_in(pool);
-            out.count(&series::POOL_LOW, &[pool], low);
-            out.count(&series::POOL_WITHOUT, &[pool], none);
+            let short = self.short_in(pool);
+            out.count(&series::POOL_LOW, &[pool], short.low);
+            out.count(&series::POOL_WITHOUT, &[pool], short.without_room);
         }
         for (pool, room) in &self.of_new_node {
             out.set(&series::POOL_NEW_NODE, &[pool], *room as f64);
@@ -159,10 +167,12 @@ fn mark_contested(
     threshold: u128,
 ) {
     let needs = |t: &Tight<'_>, pods| demand.needs_block(t.id, &t.room, pods);
-    let [low, close] = [threshold, RECOVERED * threshold].map(|pods| {
+    let contests_for = |pods| {
         let needy = tight.iter().filter(|t| needs(t, pods));
         contests(needy.map(|t| &t.room), pools)
-    });
+    };
+    let low = contests_for(threshold);
+    let close = contests_for(RECOVERED * threshold);
     tight.retain(|t| t.room.total() < RECOVERED * threshold || close.contains_key(&t.room.pools));
     for t in tight
         .iter_mut()
@@ -173,7 +183,7 @@ fn mark_contested(
     }
 }
 
-fn short_by_pool(tight: &[Tight<'_>]) -> BTreeMap<String, (u64, u64)> {
+fn short_by_pool(tight: &[Tight<'_>]) -> BTreeMap<String, ShortNodes> {
     let mut nodes = BTreeMap::<&str, BTreeMap<&str, bool>>::new();
     for t in tight.iter().filter(|t| t.is_low) {
         let pools = t.room.pools.iter().map(String::as_str);
@@ -183,7 +193,11 @@ fn short_by_pool(tight: &[Tight<'_>]) -> BTreeMap<String, (u64, u64)> {
     }
     let counts = nodes.into_iter().map(|(pool, nodes)| {
         let none = nodes.values().filter(|has_none| **has_none).count();
-        (pool.to_owned(), (nodes.len() as u64, none as u64))
+        let short = ShortNodes {
+            low: nodes.len() as u64,
+            without_room: none as u64,
+        };
+        (pool.to_owned(), short)
     });
     counts.collect()
 }
@@ -198,7 +212,7 @@ struct NodeType {
 
 /// Returns for each pool the least room of a node without blocks, over the types of the existing
 /// nodes that use the pool.
-fn of_new_node(
+fn room_of_new_node(
     survey: &mut Survey,
     pools: &[PoolRoom],
     node_types: BTreeSet<NodeType>,
@@ -227,7 +241,8 @@ pub(super) struct RoomReporter {
 impl RoomReporter {
     pub(super) fn report(&mut self, rooms: &Rooms<'_>, events: &mut EventAggregator) {
         let tight: BTreeSet<&str> = rooms.tight.iter().map(|t| t.node).collect();
-        (self.reported).retain(|node, _| tight.contains(node.as_str()));
+        self.reported
+            .retain(|node, _| tight.contains(node.as_str()));
         let mut left = EVENTS_AT_ONCE;
         for t in rooms.named() {
             let reason = match t.room.total() {

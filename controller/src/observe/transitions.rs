@@ -175,11 +175,13 @@ impl TransitionTracker {
         let cache = &gauges.view.cache;
         let mut now = BTreeSet::new();
         for (cidr, ordinal, entry) in gauges.ledger.leaks() {
-            let old = gauges.now.steady - entry.since >= HELD_HANDLE_EVENT
+            let is_held_for_long = gauges.now.steady - entry.since >= HELD_HANDLE_EVENT
                 && matches!(entry.held, Some(HeldBy::InUse | HeldBy::Unknown));
+            if !is_held_for_long {
+                continue;
+            }
             let Some((block, slot)) = cache
                 .block_of(cidr)
-                .filter(|_| old)
                 .and_then(|(_, b)| Some((b, b.slot(ordinal)?)))
             else {
                 continue;

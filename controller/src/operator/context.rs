@@ -55,7 +55,7 @@ impl RunContext {
     ) -> Self {
         let (mut status, questions) = Status::new(clocks, leadership.clone());
         status.cluster.configured.clone_from(&config.cluster_name);
-        status.set_compatibility(Compatibility::of(&config_file.values));
+        status.set_compatibility(Compatibility::from_values(&config_file.values));
         Self {
             clocks,
             observer: Observer::new(clocks, status, &config, events, simulated),
@@ -98,7 +98,7 @@ impl RunContext {
                 }
                 self.observer
                     .config_changed(&self.config, &config, &changed, &restart);
-                let compatibility = Compatibility::of(&self.config_file.values);
+                let compatibility = Compatibility::from_values(&self.config_file.values);
                 self.observer.status.set_compatibility(compatibility);
                 (self.set_log)(&config.log_level);
                 self.config = *config;

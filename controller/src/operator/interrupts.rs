@@ -39,7 +39,7 @@ struct Premises {
 }
 
 impl Premises {
-    fn of(view: &View) -> Self {
+    fn from_view(view: &View) -> Self {
         let config = view.config().cloned();
         let cluster = view.cluster().cloned();
         Self {
@@ -169,7 +169,7 @@ impl<'a, P: ExecutionGuard, S: UpdateSource> Interrupts<'a, P, S> {
         let clocks_agree = agrees(source.skew());
         Self {
             inner,
-            premises: Premises::of(view),
+            premises: Premises::from_view(view),
             now: view.cache.time(),
             clocks_agree,
             feeds: Mutex::new((source, PendingUpdates::default())),

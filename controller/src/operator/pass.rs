@@ -213,9 +213,9 @@ fn absorb(
     ledger.forget_acts(now.steady);
     for result in results {
         let action = &result.action;
-        let came = TargetProgress::of(&result.done);
+        let progress = TargetProgress::from_outcome(&result.done);
         // The next pass resumes after the last action that was tried.
-        match (action, came) {
+        match (action, progress) {
             (Action::Release(_), _) => {}
             (_, TargetProgress::NotTried) => {
                 ledger.resume.get_or_insert_with(|| action.resume());
@@ -223,7 +223,9 @@ fn absorb(
             _ => ledger.resume = None,
         }
         match action {
-            Action::Release(members) => worst(&mut blocks, members[0].block.net(), came),
+            Action::Release(members) => {
+                keep_worst_progress(&mut blocks, members[0].block.net(), progress)
+            }
             Action::ReleaseBlock {
                 node,
                 block,
@@ -234,20 +236,20 @@ fn absorb(
                     node,
                     Target::Row(node.as_str().into(), block.net()),
                     revision,
-                    came,
+                    progress,
                     view,
                     ledger,
                     now,
                 );
             }
             Action::CollectCold(block) | Action::ReleaseBlock { block, .. } => {
-                worst(&mut blocks, block.net(), came)
+                keep_worst_progress(&mut blocks, block.net(), progress)
             }
             Action::ReleaseHost(node) => acted_for(
                 node,
                 Target::Host(node.as_str().into()),
                 "",
-                came,
+                progress,
                 view,
                 ledger,
                 now,
@@ -255,8 +257,8 @@ fn absorb(
         }
         report_result(result, view, ledger, now, report);
     }
-    for (block, came) in blocks {
-        acted_on_block(block, came, view, ledger, now);
+    for (block, progress) in blocks {
+        acted_on_block(block, progress, view, ledger, now);
     }
 }
 
@@ -315,7 +317,7 @@ enum TargetProgress {
 }
 
 impl TargetProgress {
-    fn of(done: &ActionOutcome) -> Self {
+    fn from_outcome(done: &ActionOutcome) -> Self {
         match done {
             ActionOutcome::Completed(_) | ActionOutcome::AlreadyDone => TargetProgress::Worked,
             ActionOutcome::Refused(Refusal::NotLeader | Refusal::Outdated)
@@ -325,9 +327,13 @@ impl TargetProgress {
     }
 }
 
-fn worst(blocks: &mut BTreeMap<IpNet, TargetProgress>, block: IpNet, came: TargetProgress) {
-    let before = blocks.entry(block).or_insert(came);
-    *before = came.max(*before);
+fn keep_worst_progress(
+    blocks: &mut BTreeMap<IpNet, TargetProgress>,
+    block: IpNet,
+    progress: TargetProgress,
+) {
+    let before = blocks.entry(block).or_insert(progress);
+    *before = progress.max(*before);
 }
 
 /// Returns whether an action cleans up a node that was cleaned up already. Such actions are planned
@@ -342,14 +348,20 @@ fn cleaned_before(action: &Action, view: &View, ledger: &mut Ledger) -> bool {
 }
 
 /// Records the actions on a block. The block is checked again as soon as it may be acted on.
-fn acted_on_block(block: IpNet, came: TargetProgress, view: &View, ledger: &mut Ledger, now: Now) {
+fn acted_on_block(
+    block: IpNet,
+    progress: TargetProgress,
+    view: &View,
+    ledger: &mut Ledger,
+    now: Now,
+) {
     let Some((_, cached)) = view.cache.block_of(block) else {
         return;
     };
     let target = Target::Block(block);
     let revision = &cached.revision;
     let subject = TimerKey::Block(block);
-    match came {
+    match progress {
         TargetProgress::NotTried => ledger.timers.lower(subject, now.steady),
         TargetProgress::Worked => ledger.act(target, revision, now.steady, true, Some(subject)),
         TargetProgress::Failed => ledger.act(target, revision, now.steady, false, Some(subject)),
@@ -362,7 +374,7 @@ fn acted_for(
     node: &str,
     target: Target,
     revision: &str,
-    came: TargetProgress,
+    progress: TargetProgress,
     view: &View,
     ledger: &mut Ledger,
     now: Now,
@@ -370,7 +382,7 @@ fn acted_for(
     let Some(subject) = view.cache.node_id(node).map(TimerKey::Node) else {
         return;
     };
-    match came {
+    match progress {
         TargetProgress::NotTried => ledger.timers.lower(subject, now.steady),
         TargetProgress::Worked => ledger.act(target, revision, now.steady, true, None),
         TargetProgress::Failed => ledger.act(target, revision, now.steady, false, Some(subject)),

@@ -232,7 +232,7 @@ impl Finding {
     }
 
     /// Adds the pods that report the address.
-    pub(super) fn by(self, pods: Vec<(String, String)>) -> Self {
+    pub(super) fn with_pods(self, pods: Vec<(String, String)>) -> Self {
         Self { pods, ..self }
     }
 

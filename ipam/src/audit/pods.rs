@@ -22,8 +22,9 @@ pub(super) fn pods(cluster: &Inventory, findings: &mut BTreeSet<Finding>) {
             let object = ObjectName::new("Pod", cluster.pod_text(pod));
             let message =
                 format!("has not started, and holds the addresses of {attempts} sandboxes");
-            findings
-                .insert(Finding::new(FindingKind::SandboxesLeft, object, message).by(named(pod)));
+            findings.insert(
+                Finding::new(FindingKind::SandboxesLeft, object, message).with_pods(named(pod)),
+            );
         }
     }
     let absent = cluster
@@ -38,8 +39,9 @@ pub(super) fn pods(cluster: &Inventory, findings: &mut BTreeSet<Finding>) {
                 cluster.pod_text(pod),
                 cluster.node_text(other)
             );
-            findings
-                .insert(Finding::new(FindingKind::NodeNameUnknown, object, message).by(named(pod)));
+            findings.insert(
+                Finding::new(FindingKind::NodeNameUnknown, object, message).with_pods(named(pod)),
+            );
         }
     }
 }

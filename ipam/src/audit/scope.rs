@@ -92,7 +92,8 @@ impl IpamScope {
                 .node_facts(node)
                 .is_some_and(|f| !f.tunnels.is_empty())
         };
-        let pools = pools.filter(|_| !missing.pools && !cluster.holds.unknown_pools);
+        let are_pools_known = !missing.pools && !cluster.holds.unknown_pools;
+        let pools = if are_pools_known { pools } else { None };
         let is_lost = pools.is_some()
             && cluster.tracker.pools().next().is_none()
             && cluster.blocks().next().is_none()
@@ -101,7 +102,7 @@ impl IpamScope {
             other: None,
             virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
             is_canal,
-            pools: pools.filter(|_| !is_lost),
+            pools: if is_lost { None } else { pools },
             is_lost,
         };
         scope.other = scope.infer(cluster);

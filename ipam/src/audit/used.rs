@@ -129,7 +129,7 @@ impl Used<'_> {
                     let message = format!("reported by {reporter}, allocated to {owner}{hint}");
                     findings.insert(
                         Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
-                            .by(reporting_pods(self.cluster, allocation.ip)),
+                            .with_pods(reporting_pods(self.cluster, allocation.ip)),
                     );
                 }
                 if allocation.class == OwnerClass::Tunnel
@@ -169,7 +169,7 @@ impl Used<'_> {
                     let users = Reporter::join(&users, " and ");
                     let message = format!("is the address of node {name}, and reported by {users}");
                     let finding = Finding::of_address(FindingKind::NodeAddressUsed, ip, message);
-                    findings.insert(finding.by(reporting_pods(self.cluster, ip)));
+                    findings.insert(finding.with_pods(reporting_pods(self.cluster, ip)));
                 }
             }
         }
@@ -282,7 +282,7 @@ impl Used<'_> {
                 self.fixed_hint(ip)
             );
             findings.insert(
-                Finding::of_address(kind, ip, message).by(reporting_pods(self.cluster, ip)),
+                Finding::of_address(kind, ip, message).with_pods(reporting_pods(self.cluster, ip)),
             );
         }
         if !self.is_foreign(ip) {
@@ -308,7 +308,7 @@ impl Used<'_> {
                 let message = format!("reported by {}, {state}", reporters());
                 Finding::of_address(FindingKind::UsedUnreserved, ip, message)
             };
-            findings.insert(finding.by(reporting_pods(self.cluster, ip)));
+            findings.insert(finding.with_pods(reporting_pods(self.cluster, ip)));
         } else if (self.space.complete || self.scope.is_lost)
             && !is_exempt()
             && self
@@ -333,7 +333,7 @@ impl Used<'_> {
             let message = format!("reported by {}, and {place}", reporters());
             findings.insert(
                 Finding::of_address(FindingKind::OutsidePools, ip, message)
-                    .by(reporting_pods(self.cluster, ip)),
+                    .with_pods(reporting_pods(self.cluster, ip)),
             );
         }
     }

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 
 use crate::clocks::Now;
 use crate::observe::gauges::{Gauges, InBlocks};
-use crate::observe::room::Rooms;
+use crate::observe::room::{Rooms, ShortNodes};
 use crate::observe::snapshot::StateSnapshot;
 use crate::plan::{Action, Plan, next_due, plan};
 use crate::state::ledger::LeakEntry;
@@ -41,7 +41,7 @@ pub struct PoolView {
     /// Whether the pool can be used.
     pub state: PoolState,
     /// Numbers of its nodes that are low on room, and that have none; `None` if unknown.
-    pub short: Option<(u64, u64)>,
+    pub short: Option<ShortNodes>,
 }
 
 impl PoolView {

@@ -64,7 +64,7 @@ fn only_changed_premises_invalidate_a_plan() {
         settings(false),
     ];
     updates.iter().for_each(|update| view.apply(update));
-    let premises = Premises::of(&view);
+    let premises = Premises::from_view(&view);
     let upsets = [
         config(61),
         Update::Config(Err("cannot be decoded".into())),
