@@ -27,7 +27,7 @@ pub mod fault_injection {
     }
 }
 
-/// The release whose meaning of a name applies.
+/// The version whose meaning of a name applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Compatibility {
     #[default]
@@ -79,7 +79,7 @@ impl Compatibility {
         }
     }
 
-    /// Gives samples the label values of the release.
+    /// Gives samples the label values of the version.
     pub(crate) fn relabel(self, samples: &mut Samples) {
         if self == Self::Release251a9ad {
             for (series, label) in RENAMED_LABELS {
@@ -88,7 +88,7 @@ impl Compatibility {
         }
     }
 
-    /// Gives the response of `/explain` the values of the release.
+    /// Gives the response of `/explain` the values of the version.
     pub(crate) fn explanation(
         self,
         cache: &ipam_accounting::Inventory,

@@ -91,20 +91,14 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         let mut results = Vec::new();
         let mut rest = &handles[..];
         while !rest.is_empty() {
-            let mut some = 0;
-            let mut addresses = 0;
-            while some < rest.len() && addresses < RELEASE_BATCH {
-                addresses += rest[some].len();
-                some += 1;
-            }
             // Addresses of earlier batches are excluded: they may be in use again.
             self.guard.releasing(PendingRelease::from_groups(rest));
-            let (chunk, later) = rest.split_at(some);
+            let (batch, later) = rest.split_at(handles_in_next_batch(rest));
             rest = later;
             self.guard.beat();
             match self.guard.halt() {
-                None => results.extend(self.release(chunk, known).await),
-                Some(why) => results.extend(refused(chunk, why)),
+                None => results.extend(self.release(batch, known).await),
+                Some(why) => results.extend(refused(batch, why)),
             }
         }
         self.guard.releasing(PendingRelease::default());
@@ -122,33 +116,28 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
             .filter(|action| !matches!(action, Action::Release(_)))
         {
             self.guard.beat();
-            let done = match (self.guard.halt(), action) {
-                (_, Action::Release(_)) => continue,
-                (Some(why), _) => ActionOutcome::Refused(why),
-                _ if self.guard.seconds() - start >= CLEANUP_SECONDS => ActionOutcome::Deferred,
-                (None, Action::CollectCold(block) | Action::ReleaseBlock { block, .. })
-                    if self.is_used_by_now(*block) =>
-                {
-                    ActionOutcome::Deferred
-                }
-                (None, Action::CollectCold(block)) => {
-                    self.run_to_end(async |ipam| collect(ipam, *block, self.config).await)
-                        .await
-                }
-                (
-                    None,
+            let done = if let Some(why) = self.guard.halt() {
+                ActionOutcome::Refused(why)
+            } else if self.guard.seconds() - start >= CLEANUP_SECONDS {
+                ActionOutcome::Deferred
+            } else {
+                match action {
+                    Action::Release(_) => continue,
+                    Action::CollectCold(block) | Action::ReleaseBlock { block, .. }
+                        if self.is_used_by_now(*block) =>
+                    {
+                        ActionOutcome::Deferred
+                    }
+                    Action::CollectCold(block) => {
+                        self.run_to_end(async |ipam| collect(ipam, *block, self.config).await)
+                            .await
+                    }
                     Action::ReleaseBlock {
                         node,
                         block,
                         observed,
                         departed,
-                    },
-                ) => {
-                    match self
-                        .refuses(node, *departed)
-                        .await
-                        .or_else(|| self.guard.halt())
-                    {
+                    } => match self.refusal_for_node(node, *departed).await {
                         None => {
                             self.run_to_end(async |ipam| {
                                 release_block(ipam, node, *block, observed).await
@@ -156,15 +145,13 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                             .await
                         }
                         Some(why) => ActionOutcome::Refused(why),
-                    }
-                }
-                // A node whose blocks could not all be released is not cleaned up yet.
-                (None, Action::ReleaseHost(node)) if unfinished.contains(node.as_str()) => continue,
-                (None, Action::ReleaseHost(node)) => {
-                    match self.refuses(node, true).await.or_else(|| self.guard.halt()) {
+                    },
+                    // A node whose blocks could not all be released is not cleaned up yet.
+                    Action::ReleaseHost(node) if unfinished.contains(node.as_str()) => continue,
+                    Action::ReleaseHost(node) => match self.refusal_for_node(node, true).await {
                         None => release_host(self.ipam, node).await,
                         Some(why) => ActionOutcome::Refused(why),
-                    }
+                    },
                 }
             };
             if let Action::ReleaseBlock { node, .. } = action
@@ -200,12 +187,18 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         self.view.cache.frees_more(block.net(), cooldown) && self.is_used_by_now(block)
     }
 
-    /// Returns why nothing may be released for a node. A departed node must still be absent.
-    async fn refuses(&self, node: &str, departed: bool) -> Option<Refusal> {
-        let refuse = departed && !node_is_absent(&self.view.cache, self.recheck, node).await;
-        refuse.then_some(Refusal::NodePresent)
+    /// Returns why nothing may be released for a node. A departed node must still be absent, and
+    /// the guard is asked again after that read.
+    async fn refusal_for_node(&self, node: &str, departed: bool) -> Option<Refusal> {
+        let may_have_returned =
+            departed && !node_is_absent(&self.view.cache, self.recheck, node).await;
+        if may_have_returned {
+            return Some(Refusal::NodePresent);
+        }
+        self.guard.halt()
     }
 
+    /// Rechecks the handles, and releases those of which every address is confirmed.
     async fn release(
         &self,
         handles: &[&Vec<Leaked>],
@@ -214,28 +207,30 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         let fresh = LiveEvidence::gather(
             &self.view.cache,
             self.recheck,
-            handles.iter().flat_map(|h| h.iter()).map(|m| m.at),
+            handles
+                .iter()
+                .flat_map(|members| members.iter())
+                .map(|leak| leak.at),
         )
         .await;
         let mut results = Vec::new();
         let mut confirmed: Vec<&Leaked> = Vec::new();
         for members in handles {
-            if members.iter().any(|m| self.frees_what_is_used(m.block)) {
-                results.extend(
-                    members
-                        .iter()
-                        .map(|m| release_result(m, ActionOutcome::Deferred, fresh.describe(m.at))),
-                );
+            if members
+                .iter()
+                .any(|leak| self.frees_what_is_used(leak.block))
+            {
+                results.extend(members.iter().map(|leak| {
+                    release_result(leak, ActionOutcome::Deferred, fresh.describe(leak.at))
+                }));
                 continue;
             }
-            let refuses = |m| refusal(&self.view.cache, &fresh, m, self.config.cooldown());
+            let refuses = |leak| refusal(&self.view.cache, &fresh, leak, self.config.cooldown());
             match members.iter().find_map(refuses) {
                 None => confirmed.extend(members.iter()),
-                Some(why) => {
-                    results.extend(members.iter().map(|m| {
-                        release_result(m, ActionOutcome::Refused(why), fresh.describe(m.at))
-                    }))
-                }
+                Some(why) => results.extend(members.iter().map(|leak| {
+                    release_result(leak, ActionOutcome::Refused(why), fresh.describe(leak.at))
+                })),
             }
         }
         while !confirmed.is_empty() {
@@ -243,34 +238,44 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
             // released from one block after the other.
             let mut ips = BTreeSet::new();
             let (now, later): (Vec<&Leaked>, _) =
-                confirmed.into_iter().partition(|m| ips.insert(m.ip));
-            let exact: Vec<Release> = now.iter().map(|m| m.release()).collect();
-            let (outcomes, stop) = self
-                .stoppable(
-                    |_| true,
-                    async |ipam| {
-                        ipam.without_cleanup()
-                            .release_ips_with_handles(&exact, known)
-                            .await
-                    },
-                )
-                .await;
-            let outcomes = outcomes.map(|report| {
-                // A release that was stopped reports the reason itself.
-                let behind = report.handles_behind.iter();
-                for (handle, error) in behind.filter(|_| stop.reason().is_none()) {
-                    tracing::warn!(%handle, error, "count of the handle not lowered");
-                }
-                report.outcomes
-            });
-            results.extend(now.into_iter().map(|m| {
-                release_result(
-                    m,
-                    unless_stopped(release_outcome(&outcomes, m.ip), &stop),
-                    fresh.describe(m.at),
-                )
-            }));
+                confirmed.into_iter().partition(|leak| ips.insert(leak.ip));
+            results.extend(self.release_confirmed(&now, &fresh, known).await);
             confirmed = later;
+        }
+        results
+    }
+
+    /// Releases leaks that `fresh` has confirmed. No address may occur twice.
+    async fn release_confirmed(
+        &self,
+        leaks: &[&Leaked],
+        fresh: &LiveEvidence<'_>,
+        known: &mut KnownHandles,
+    ) -> Vec<ActionResult> {
+        let exact: Vec<Release> = leaks.iter().map(|leak| leak.release()).collect();
+        let (report, stop) = self
+            .stoppable(
+                |_| true,
+                async |ipam| {
+                    ipam.without_cleanup()
+                        .release_ips_with_handles(&exact, known)
+                        .await
+                },
+            )
+            .await;
+        // A release that was stopped reports the reason itself.
+        if let Ok(report) = &report
+            && stop.reason().is_none()
+        {
+            for (handle, error) in &report.handles_behind {
+                tracing::warn!(%handle, error, "count of the handle not lowered");
+            }
+        }
+        let outcomes = report.map(|report| report.outcomes);
+        let mut results = Vec::new();
+        for leak in leaks {
+            let done = refusal_if_stopped(release_outcome(&outcomes, leak.ip), &stop);
+            results.push(release_result(leak, done, fresh.describe(leak.at)));
         }
         results
     }
@@ -284,33 +289,44 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         let (done, stop) = self
             .stoppable(|why| why == Refusal::NotLeader, action)
             .await;
-        unless_stopped(done, &stop)
+        refusal_if_stopped(done, &stop)
     }
 
     /// Runs `work`, whose requests are cancelled as soon as the guard returns a reason for which
-    /// `counts` is true.
+    /// `cancels` is true.
     async fn stoppable<T>(
         &self,
-        counts: impl Fn(Refusal) -> bool,
+        cancels: impl Fn(Refusal) -> bool,
         work: impl AsyncFnOnce(&Ipam<CancellableStore<S>, &C>) -> T,
     ) -> (T, Cancellation) {
         let stop = Cancellation::default();
         let ipam = stop.over(self.ipam);
-        (stop.watch(self.guard, counts, work(&ipam)).await, stop)
+        (stop.watch(self.guard, cancels, work(&ipam)).await, stop)
     }
+}
+
+/// Returns how many of these handles make up the next batch. A handle is never split.
+fn handles_in_next_batch(handles: &[&Vec<Leaked>]) -> usize {
+    let mut taken = 0;
+    let mut addresses = 0;
+    while taken < handles.len() && addresses < RELEASE_BATCH {
+        addresses += handles[taken].len();
+        taken += 1;
+    }
+    taken
 }
 
 /// Returns a refusal for every address of these handles.
 fn refused(handles: &[&Vec<Leaked>], why: Refusal) -> Vec<ActionResult> {
     handles
         .iter()
-        .flat_map(|h| h.iter())
-        .map(|m| release_result(m, ActionOutcome::Refused(why), String::new()))
+        .flat_map(|members| members.iter())
+        .map(|leak| release_result(leak, ActionOutcome::Refused(why), String::new()))
         .collect()
 }
 
 /// Turns the error of a cancelled write into a refusal.
-fn unless_stopped(done: ActionOutcome, stop: &Cancellation) -> ActionOutcome {
+fn refusal_if_stopped(done: ActionOutcome, stop: &Cancellation) -> ActionOutcome {
     match &done {
         ActionOutcome::Failed(why) => stop.stopped(why).map_or(done, ActionOutcome::Refused),
         _ => done,
@@ -396,8 +412,10 @@ async fn release_host<S: Datastore, C: Clock>(ipam: &Ipam<S, C>, node: &str) -> 
         Ok(left) => left,
         Err(e) => return ActionOutcome::Failed(e),
     };
+    if !left.rows.is_empty() {
+        return ActionOutcome::Refused(Refusal::Conflict);
+    }
     match left.undecodable.into_iter().next() {
-        _ if !left.rows.is_empty() => ActionOutcome::Refused(Refusal::Conflict),
         Some(object) => ActionOutcome::Failed(StoreError::Undecodable(object.into()).into()),
         None => ActionOutcome::Completed(Vec::new()),
     }

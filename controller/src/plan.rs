@@ -110,14 +110,14 @@ impl<'a> Planner<'a> {
     }
 
     fn run(&mut self, dirty: Dirty) {
-        dirty
-            .removed
-            .iter()
-            .for_each(|cidr| self.ledger.forget(*cidr));
+        for cidr in &dirty.removed {
+            self.ledger.forget(*cidr);
+        }
         self.ledger.skip_unobserved(self.now);
-        let (blocks, nodes) = self.wake(dirty.blocks, dirty.nodes);
+        let (blocks, nodes) = self.take_due(dirty.blocks, dirty.nodes);
         self.record_departures(&nodes);
-        (self.ledger.observed, self.ledger.interrupted) = (Some(self.now), false);
+        self.ledger.observed = Some(self.now);
+        self.ledger.interrupted = false;
         self.check(&blocks, nodes);
         loop {
             // Sorted, so that the same state always gives the same plan.
@@ -149,28 +149,29 @@ impl<'a> Planner<'a> {
     fn check(&mut self, blocks: &[BlockId], mut nodes: FxHashSet<NodeId>) {
         let leaked = self.scan(blocks, &mut nodes);
         self.release_due_units(leaked);
-        self.cold(blocks);
+        self.collect_cooled(blocks);
         // Sorted by name, so that the order does not depend on internal ids.
         let nodes: BTreeSet<(&str, NodeId)> = nodes
             .into_iter()
             .filter(|n| self.view.cache.concerns(*n))
             .map(|n| (self.view.cache.node_text(n), n))
             .collect();
-        let mut gone = Vec::new();
+        let mut departed = Vec::new();
         for (name, node) in nodes {
             if self.view.cache.node(node).is_absent() {
-                gone.push((name, node));
+                departed.push((name, node));
             } else {
-                self.empty_blocks(name, node);
+                self.release_empty_blocks(name, node);
             }
         }
-        gone.into_iter()
-            .for_each(|(name, node)| self.departed(name, node));
+        for (name, node) in departed {
+            self.clean_up_departed(name, node);
+        }
     }
 
     /// Returns the blocks and nodes to check: those that changed, and those whose timer has
     /// expired. Clears their timers.
-    fn wake(
+    fn take_due(
         &mut self,
         dirty: FxHashSet<BlockId>,
         mut nodes: FxHashSet<NodeId>,
@@ -227,7 +228,7 @@ impl<'a> Planner<'a> {
         .steady(wall)
     }
 
-    fn audit(&self) -> bool {
+    fn is_audit(&self) -> bool {
         self.policy.mode == Mode::Audit
     }
 
@@ -238,7 +239,7 @@ impl<'a> Planner<'a> {
 
     /// Returns whether a block must not be touched yet, because the watch has not shown the last
     /// write to the block, or because a failed action is in backoff.
-    fn settling(&mut self, block: BlockId) -> bool {
+    fn defer_if_settling(&mut self, block: BlockId) -> bool {
         let Some(block) = self.view.cache.block(block) else {
             return true;
         };

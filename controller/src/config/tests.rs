@@ -420,7 +420,7 @@ fn schema_describes_every_key() {
         );
     }
     assert_eq!(schema["additionalProperties"], json!(false));
-    // Programs that were written against a release read these fields.
+    // Programs that were written against a version read these fields.
     let brake = &schema["properties"]["brake"];
     assert_eq!(brake["type"], "object");
     assert_eq!(brake["properties"]["maxShare"]["type"], "number");

@@ -119,14 +119,14 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
                 let results = execution
                     .run(&plan.actions, Arc::make_mut(&mut ledger.handles))
                     .await;
-                absorb(results, view, ledger, now, &mut report);
+                record_results(results, view, ledger, now, &mut report);
                 history::record(view, ledger, &[], policy, now);
                 plan.next_due = next_due(view, ledger, now, policy);
                 report.took.1 = Some(guard.seconds() - planned);
             }
         } else if policy.mode == Mode::Audit && policy.active && !policy.paused {
             history::forget_pools(view, ledger, policy);
-            show(&plan.actions, view, ledger, now, &mut report);
+            report_preview(&plan.actions, view, ledger, now, &mut report);
             report
                 .events
                 .iter_mut()
@@ -138,7 +138,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
 }
 
 /// Returns the details of a release for the log.
-fn trail(
+fn release_details(
     view: &View,
     ledger: &Ledger,
     now: Now,
@@ -158,19 +158,29 @@ fn trail(
 }
 
 /// Reports the actions of a plan in audit mode, each decision once. Nothing is written.
-fn show(actions: &[Action], view: &View, ledger: &mut Ledger, now: Now, report: &mut PassReport) {
+fn report_preview(
+    actions: &[Action],
+    view: &View,
+    ledger: &mut Ledger,
+    now: Now,
+    report: &mut PassReport,
+) {
     ledger.prune_shown(view);
     for action in actions {
         match action {
             Action::Release(members) => {
-                for m in members {
-                    if ledger.show(m.block.net(), PreviewedAction::Address(m.at.ordinal), m.seq) {
-                        let event = ActionEvent::of(now.wall, &Action::Release(vec![m.clone()]));
-                        report.events.push(event.with(trail(
+                for leak in members {
+                    if ledger.show(
+                        leak.block.net(),
+                        PreviewedAction::Address(leak.at.ordinal),
+                        leak.seq,
+                    ) {
+                        let event = ActionEvent::of(now.wall, &Action::Release(vec![leak.clone()]));
+                        report.events.push(event.with(release_details(
                             view,
                             ledger,
                             now,
-                            m,
+                            leak,
                             "not rechecked in audit mode".into(),
                         )));
                     }
@@ -202,7 +212,7 @@ fn show(actions: &[Action], view: &View, ledger: &mut Ledger, now: Now, report: 
 }
 
 /// Records the results of the actions. The view is not changed: the watch delivers the new state.
-fn absorb(
+fn record_results(
     results: Vec<ActionResult>,
     view: &View,
     ledger: &mut Ledger,
@@ -232,7 +242,7 @@ fn absorb(
                 observed: Observed::RowOnly { revision },
                 ..
             } => {
-                acted_for(
+                record_action_for_node(
                     node,
                     Target::Row(node.as_str().into(), block.net()),
                     revision,
@@ -245,7 +255,7 @@ fn absorb(
             Action::CollectCold(block) | Action::ReleaseBlock { block, .. } => {
                 keep_worst_progress(&mut blocks, block.net(), progress)
             }
-            Action::ReleaseHost(node) => acted_for(
+            Action::ReleaseHost(node) => record_action_for_node(
                 node,
                 Target::Host(node.as_str().into()),
                 "",
@@ -258,7 +268,7 @@ fn absorb(
         report_result(result, view, ledger, now, report);
     }
     for (block, progress) in blocks {
-        acted_on_block(block, progress, view, ledger, now);
+        record_actions_on_block(block, progress, view, ledger, now);
     }
 }
 
@@ -277,13 +287,13 @@ fn report_result(
     } = result;
     let mut event = ActionEvent::of(now.wall, &action);
     if let Action::Release(members) = &action {
-        event = event.with(trail(view, ledger, now, &members[0], evidence));
+        event = event.with(release_details(view, ledger, now, &members[0], evidence));
     }
     match done {
         // The node was cleaned up before, and the watch has yet to show it.
         ActionOutcome::Completed(_) if cleaned_before(&action, view, ledger) => {}
         ActionOutcome::Completed(ips) => {
-            count(&action, ips.len(), view, ledger, now);
+            count_completed(&action, ips.len(), view, ledger, now);
             report.events.push(ActionEvent {
                 ips: if event.ip.is_some() { Vec::new() } else { ips },
                 ..event
@@ -348,7 +358,7 @@ fn cleaned_before(action: &Action, view: &View, ledger: &mut Ledger) -> bool {
 }
 
 /// Records the actions on a block. The block is checked again as soon as it may be acted on.
-fn acted_on_block(
+fn record_actions_on_block(
     block: IpNet,
     progress: TargetProgress,
     view: &View,
@@ -370,7 +380,7 @@ fn acted_on_block(
 
 /// Records an action for a departed node whose target is not a block. The watch shows the effect of
 /// a successful action; a failed one is retried.
-fn acted_for(
+fn record_action_for_node(
     node: &str,
     target: Target,
     revision: &str,
@@ -390,26 +400,26 @@ fn acted_for(
 }
 
 /// Updates the counters for a completed action.
-fn count(action: &Action, ips: usize, view: &View, ledger: &mut Ledger, now: Now) {
+fn count_completed(action: &Action, ips: usize, view: &View, ledger: &mut Ledger, now: Now) {
     let pool = |block: IpNet| view.cache.pool_text(block).to_owned();
     match action {
         Action::Release(members) => {
-            let m = &members[0];
+            let leak = &members[0];
             if view
                 .cache
-                .slot(m.at)
+                .slot(leak.at)
                 .is_some_and(|(_, slot)| is_counted_by_brake(view, ledger, slot))
             {
                 ledger.brake.released(now.steady);
             }
-            let pool = pool(m.block.net());
-            let node = m.node.as_deref().unwrap_or(UNKNOWN_NODE);
+            let pool = pool(leak.block.net());
+            let node = leak.node.as_deref().unwrap_or(UNKNOWN_NODE);
             *Arc::make_mut(&mut ledger.reclaimed)
                 .entry((pool.clone(), node.into()))
                 .or_default() += 1;
             *Arc::make_mut(&mut ledger.done)
                 .by_rule
-                .entry((pool, m.leak.rule()))
+                .entry((pool, leak.leak.rule()))
                 .or_default() += 1;
         }
         Action::CollectCold(block) => {

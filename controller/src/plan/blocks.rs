@@ -13,7 +13,7 @@ use crate::state::ledger::{EmptyBlock, PreviewedAction};
 
 impl Planner<'_> {
     /// Plans to collect the addresses of blocks in which at least one cooldown is over.
-    pub(super) fn cold(&mut self, blocks: &[BlockId]) {
+    pub(super) fn collect_cooled(&mut self, blocks: &[BlockId]) {
         for id in blocks {
             let Some((cidr, since, seq)) = self
                 .view
@@ -37,11 +37,11 @@ impl Planner<'_> {
                 self.wake_block(cidr, self.steady(due));
                 continue;
             }
-            let shown = self.audit()
+            let shown = self.is_audit()
                 && self
                     .ledger
                     .was_shown(cidr, &PreviewedAction::Collection, seq);
-            if shown || self.settling(*id) {
+            if shown || self.defer_if_settling(*id) {
                 continue;
             }
             if let Ok(block) = BlockCidr::new(cidr) {
@@ -54,7 +54,7 @@ impl Planner<'_> {
     /// for a grace period at an unchanged sequence number. Blocks are released in ascending order,
     /// and the last one is kept, unless its release was started and interrupted. A block outside
     /// every pool is of no use to the node, so it is always spare and never counts as the last.
-    pub(super) fn empty_blocks(&mut self, name: &str, node: NodeId) {
+    pub(super) fn release_empty_blocks(&mut self, name: &str, node: NodeId) {
         let view = self.view;
         let owned: Vec<(IpNet, BlockId)> = view.cache.owned_blocks(node).collect();
         // A node whose object could not be decoded, or that is being migrated, keeps all blocks.
@@ -80,7 +80,8 @@ impl Planner<'_> {
         for (cidr, id) in &owned {
             // A block that was released may still be in the cache for a while, but no longer
             // counts.
-            let going = view.cache.block(*id).is_some_and(|b| b.is_empty()) && self.settling(*id);
+            let going =
+                view.cache.block(*id).is_some_and(|b| b.is_empty()) && self.defer_if_settling(*id);
             kept += usize::from(confirmed(*cidr) && !useless(*cidr) && !going);
         }
         for (cidr, id) in owned {
@@ -112,7 +113,7 @@ impl Planner<'_> {
             };
             if due > self.now {
                 self.wake_block(cidr, due);
-            } else if (kept > 1 || useless(cidr)) && !self.settling(id) {
+            } else if (kept > 1 || useless(cidr)) && !self.defer_if_settling(id) {
                 kept -= usize::from(!useless(cidr));
                 self.release_block(name, cidr, Observed::EmptyBlock { seq: block.seq }, false);
             }
@@ -145,7 +146,7 @@ impl Planner<'_> {
         observed: Observed,
         departed: bool,
     ) {
-        if self.audit()
+        if self.is_audit()
             && self
                 .ledger
                 .was_shown(cidr, &PreviewedAction::Block(name.into()), observed.seq())

@@ -174,12 +174,12 @@ impl Planner<'_> {
             return;
         }
         let members = self.members(unit);
-        if members.iter().any(|at| self.settling(at.block)) {
+        if members.iter().any(|at| self.defer_if_settling(at.block)) {
             return;
         }
         let leaked: Vec<Leaked> = members.iter().filter_map(|at| self.leaked(*at)).collect();
         let shown = |leak: &Leaked| {
-            self.audit()
+            self.is_audit()
                 && self.ledger.was_shown(
                     leak.block.net(),
                     &PreviewedAction::Address(leak.at.ordinal),

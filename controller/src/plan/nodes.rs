@@ -17,7 +17,7 @@ const REPORTED_RECHECK: TimeDelta = TimeDelta::minutes(1);
 /// Blocks or affinities of a departed node: how many exist, and how many of them are planned for
 /// release.
 #[derive(Default)]
-struct Part {
+struct Progress {
     found: usize,
     planned: usize,
 }
@@ -26,7 +26,7 @@ impl Planner<'_> {
     /// Plans the clean-up of a departed node. Once every address of the node is a confirmed leak or
     /// cooling, its tunnel addresses are released, then each empty block and each affinity without
     /// a block, and finally the node itself.
-    pub(super) fn departed(&mut self, name: &str, node: NodeId) {
+    pub(super) fn clean_up_departed(&mut self, name: &str, node: NodeId) {
         self.ledger.timers.clear(TimerKey::Node(node));
         let view = self.view;
         if self.rules().protection(node).is_some() {
@@ -52,43 +52,44 @@ impl Planner<'_> {
         let mut tunnels: Vec<AllocRef> = view
             .cache
             .allocations_of(node)
-            .filter(|(_, _, s)| s.class() == OwnerClass::Tunnel)
-            .map(|(id, _, s)| AllocRef {
+            .filter(|(_, _, slot)| slot.class() == OwnerClass::Tunnel)
+            .map(|(id, _, slot)| AllocRef {
                 block: id,
-                ordinal: s.ordinal,
+                ordinal: slot.ordinal,
             })
             .collect();
         tunnels.sort_unstable();
         for at in tunnels {
-            let together = view
+            let unit = view
                 .cache
                 .slot(at)
                 .map_or(ReleaseUnit::Single(at), |(_, slot)| {
                     ReleaseUnit::containing(&view.cache, at, slot)
                 });
-            if self.tunnel_may_go(node, together) {
-                self.release(together);
+            if self.may_release_tunnel(node, unit) {
+                self.release(unit);
             }
         }
-        let blocks = self.blocks_of_departed(name, node);
-        let rows = self.rows_of_departed(name, node);
-        let all = blocks.planned == blocks.found && rows.planned == rows.found;
+        let blocks = self.release_blocks_of_departed(name, node);
+        let affinities = self.release_affinities_of_departed(name, node);
+        let is_all_planned =
+            blocks.planned == blocks.found && affinities.planned == affinities.found;
         // In audit mode nothing is released, so this step never becomes possible.
-        if all
-            && blocks.found + rows.found > 0
-            && !self.audit()
-            && !self.left_alone(&Target::Host(name.into()), "", node)
+        if is_all_planned
+            && blocks.found + affinities.found > 0
+            && !self.is_audit()
+            && !self.defer_node_if_settling(&Target::Host(name.into()), "", node)
         {
             self.plan.actions.push(Action::ReleaseHost(name.into()));
         }
     }
 
     /// Plans to release the empty blocks of a departed node.
-    fn blocks_of_departed(&mut self, name: &str, node: NodeId) -> Part {
+    fn release_blocks_of_departed(&mut self, name: &str, node: NodeId) -> Progress {
         let view = self.view;
-        let mut part = Part::default();
+        let mut progress = Progress::default();
         for (cidr, id) in view.cache.owned_blocks(node) {
-            part.found += 1;
+            progress.found += 1;
             let empty = |b: &&CachedBlock| b.is_empty() && !view.cache.needs_block(b);
             let Some(block) = view.cache.block(id).filter(empty) else {
                 continue;
@@ -97,19 +98,19 @@ impl Planner<'_> {
             let old_enough = self.old_enough(block.claim_time);
             if old_enough > self.now {
                 self.wake_block(cidr, old_enough);
-            } else if !view.cache.holds.block(cidr) && !self.settling(id) {
-                part.planned += 1;
+            } else if !view.cache.holds.block(cidr) && !self.defer_if_settling(id) {
+                progress.planned += 1;
                 self.release_block(name, cidr, Observed::EmptyBlock { seq: block.seq }, true);
             }
         }
-        part
+        progress
     }
 
     /// Plans to release the affinities of a departed node for blocks that do not exist or have
     /// another owner.
-    fn rows_of_departed(&mut self, name: &str, node: NodeId) -> Part {
+    fn release_affinities_of_departed(&mut self, name: &str, node: NodeId) -> Progress {
         let view = self.view;
-        let mut part = Part::default();
+        let mut progress = Progress::default();
         for (cidr, row) in view.cache.rows(node) {
             if view
                 .cache
@@ -118,7 +119,7 @@ impl Planner<'_> {
             {
                 continue;
             }
-            part.found += 1;
+            progress.found += 1;
             // An empty block without an owner is deleted together with the affinity.
             let needed = |block: &CachedBlock| {
                 block.owner == BlockOwner::Nobody && view.cache.needs_block(block)
@@ -132,9 +133,13 @@ impl Planner<'_> {
                     .timers
                     .lower(TimerKey::Node(node), self.now + REPORTED_RECHECK);
             } else if !view.cache.holds.block(cidr)
-                && !self.left_alone(&Target::Row(name.into(), cidr), &row.revision, node)
+                && !self.defer_node_if_settling(
+                    &Target::Row(name.into(), cidr),
+                    &row.revision,
+                    node,
+                )
             {
-                part.planned += 1;
+                progress.planned += 1;
                 self.release_block(
                     name,
                     cidr,
@@ -145,13 +150,13 @@ impl Planner<'_> {
                 );
             }
         }
-        part
+        progress
     }
 
     /// Returns whether an object of a departed node must not be touched yet, because the watch has
     /// not shown the last write, or because a failed action is in backoff. Schedules another check
     /// of the node in that case.
-    fn left_alone(&mut self, target: &Target, revision: &str, node: NodeId) -> bool {
+    fn defer_node_if_settling(&mut self, target: &Target, revision: &str, node: NodeId) -> bool {
         let until = self.ledger.acted_on(target, revision, self.now);
         if let Some(until) = until {
             self.ledger.timers.lower(TimerKey::Node(node), until);
@@ -172,11 +177,11 @@ impl Planner<'_> {
     /// Returns whether the handle of a tunnel address may be released: all of its addresses must be
     /// leaked, their wait must be over, and their nodes must be ready for clean-up. The same holds
     /// for the nodes of other tunnels that have the same address in another block.
-    fn tunnel_may_go(&mut self, node: NodeId, together: ReleaseUnit) -> bool {
+    fn may_release_tunnel(&mut self, node: NodeId, unit: ReleaseUnit) -> bool {
         let Decision::Open {
             due: Some(due),
             nodes,
-        } = self.decide(together)
+        } = self.decide(unit)
         else {
             return false;
         };

@@ -45,7 +45,7 @@ fn cleaned_up_node_is_counted_once_per_departure() {
             done: ActionOutcome::Completed(Vec::new()),
             evidence: String::new(),
         };
-        absorb(
+        record_results(
             vec![done],
             view,
             ledger,
@@ -218,7 +218,7 @@ fn deferred_actions_are_resumed_at_once() {
     let absorbed = |results| {
         let mut ledger = Ledger::default();
         let mut report = PassReport::default();
-        absorb(results, &view, &mut ledger, now, &mut report);
+        record_results(results, &view, &mut ledger, now, &mut report);
         (ledger, report)
     };
 
