@@ -210,10 +210,8 @@ fn on_a_cluster(
     set_log: SetLog,
 ) -> anyhow::Result<()> {
     let identity = Identity::from_variables(|name| std::env::var(name).ok());
-    if let Some(lease) = config
-        .lease
-        .as_mut()
-        .filter(|lease| lease.namespace.is_empty())
+    if let Some(lease) = &mut config.lease
+        && lease.namespace.is_empty()
     {
         lease.namespace.clone_from(&identity.namespace);
         anyhow::ensure!(
@@ -258,7 +256,7 @@ fn on_a_cluster(
             .as_ref()
             .map_or(("", ""), |l| (l.namespace.as_str(), l.name.as_str()));
         let holder = holder_identity(&identity.name);
-        let (over, ended) = oneshot::channel();
+        let (end_election, ended) = oneshot::channel();
         let elector = lease
             .clone()
             .map(|lease| elect(connection.clone(), lease, holder, leadership, ended))
@@ -274,7 +272,7 @@ fn on_a_cluster(
                     return ended.and_then(|()| anyhow::bail!("leader election ended unexpectedly")),
             };
             // The Lease is released last, after all writes have ended.
-            drop(over);
+            drop(end_election);
             if elector.is_some() {
                 elected(&mut elector).await?;
             }

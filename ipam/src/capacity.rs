@@ -172,7 +172,8 @@ impl Capacity {
         let mut affinities = BTreeMap::<_, Vec<_>>::new();
         for mut row in rows.affinities {
             // Calico before v3.31 finds affinities without labels.
-            (row.value.indexed, row.extra) = (true, Extra::NONE);
+            row.value.indexed = true;
+            row.extra = Extra::NONE;
             affinities.entry(row.key.0.clone()).or_default().push(row);
         }
         let sets: Vec<_> = rows.reservations.iter().map(|r| r.value.set()).collect();
@@ -257,7 +258,8 @@ impl Capacity {
         }
         let rows = self.affinities.get(&request.owner()).cloned();
         let snapshot = Arc::make_mut(&mut self.snapshot);
-        (snapshot.node, snapshot.rows) = (labels, rows.unwrap_or_default());
+        snapshot.node = labels;
+        snapshot.rows = rows.unwrap_or_default();
         Ok(())
     }
 

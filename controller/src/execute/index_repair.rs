@@ -76,7 +76,8 @@ impl IndexRepair {
 
     /// Schedules a retry at `until`, because an audit or a repair has failed.
     pub fn postpone(&mut self, until: Time) {
-        (self.next, self.is_retry) = (Some(until), true);
+        self.next = Some(until);
+        self.is_retry = true;
     }
 
     /// Extends the wait of every finding by a time in which nothing could be observed.

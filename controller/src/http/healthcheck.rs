@@ -37,7 +37,8 @@ pub async fn healthcheck(url: &str, insecure: bool) -> Result<String, Healthchec
     let mut config = Config::new(server.parse().map_err(|_| no_address())?);
     config.accept_invalid_certs = insecure;
     config.default_retry = false;
-    (config.connect_timeout, config.read_timeout) = (Some(TIMEOUT), Some(TIMEOUT));
+    config.connect_timeout = Some(TIMEOUT);
+    config.read_timeout = Some(TIMEOUT);
     let client = Client::try_from(config).map_err(not_well)?;
     let path = uri.path_and_query().map_or("/", |p| p.as_str());
     let request = Request::get(path)

@@ -131,16 +131,16 @@ impl AffinityTable {
         });
     }
 
-    /// Compares the affinities with the blocks. `half` holds the affinities whose rows are
-    /// half-deleted.
+    /// Compares the affinities with the blocks. `half_deleted` holds the affinities whose rows
+    /// are half-deleted.
     pub(super) fn findings(
         &self,
         BlockTable { blocks, .. }: &BlockTable,
         unclear: &Unclear,
-        half: &BTreeSet<(Owner, BlockCidr)>,
+        half_deleted: &BTreeSet<(Owner, BlockCidr)>,
         findings: &mut BTreeSet<Finding>,
     ) {
-        let mut owners: BTreeMap<BlockCidr, BTreeSet<&Owner>> = BTreeMap::new();
+        let mut owners = OwnersByBlock::new();
         for Affinity {
             key,
             state,
@@ -182,39 +182,60 @@ impl AffinityTable {
                     .about(subject, Some(revision)),
             );
         }
-        for (cidr, of) in owners.iter().filter(|(_, o)| o.len() > 1) {
-            let of = of
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(", ");
-            let finding = Finding::new(
-                FindingKind::DuplicateAffinity,
-                ObjectName::of_block(*cidr),
-                format!("has affinities of several owners: {of}"),
-            );
-            findings.insert(finding.about(
-                SubjectRow::Block(*cidr),
-                blocks.get(cidr).map(|block| &block.revision),
-            ));
-        }
-        for (cidr, owner, revision) in blocks
+        report_duplicate_affinities(&owners, blocks, findings);
+        report_blocks_without_affinity(&owners, blocks, unclear, half_deleted, findings);
+    }
+}
+
+/// The owners that have an affinity for each block.
+type OwnersByBlock<'a> = BTreeMap<BlockCidr, BTreeSet<&'a Owner>>;
+
+fn report_duplicate_affinities(
+    owners: &OwnersByBlock<'_>,
+    blocks: &BTreeMap<BlockCidr, Block>,
+    findings: &mut BTreeSet<Finding>,
+) {
+    for (cidr, claimants) in owners.iter().filter(|(_, claimants)| claimants.len() > 1) {
+        let names = claimants
             .iter()
-            .filter_map(|(c, block)| Some((*c, block.owner.as_ref()?, &block.revision)))
-        {
-            let has_row = owners.get(&cidr).is_some_and(|o| o.contains(owner));
-            let excused = unclear.all_affinities
-                || unclear.blocks.contains(&cidr)
-                || half.contains(&(owner.clone(), cidr));
-            if !has_row && !excused {
-                let message = format!("belongs to {owner}, which has no affinity for the block");
-                let finding = Finding::new(
-                    FindingKind::BlockWithoutAffinity,
-                    ObjectName::of_block(cidr),
-                    message,
-                );
-                findings.insert(finding.about(SubjectRow::Block(cidr), Some(revision)));
-            }
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        let finding = Finding::new(
+            FindingKind::DuplicateAffinity,
+            ObjectName::of_block(*cidr),
+            format!("has affinities of several owners: {names}"),
+        );
+        findings.insert(finding.about(
+            SubjectRow::Block(*cidr),
+            blocks.get(cidr).map(|block| &block.revision),
+        ));
+    }
+}
+
+fn report_blocks_without_affinity(
+    owners: &OwnersByBlock<'_>,
+    blocks: &BTreeMap<BlockCidr, Block>,
+    unclear: &Unclear,
+    half_deleted: &BTreeSet<(Owner, BlockCidr)>,
+    findings: &mut BTreeSet<Finding>,
+) {
+    for (&cidr, block) in blocks {
+        let Some(owner) = &block.owner else {
+            continue;
+        };
+        let has_row = owners.get(&cidr).is_some_and(|o| o.contains(owner));
+        let excused = unclear.all_affinities
+            || unclear.blocks.contains(&cidr)
+            || half_deleted.contains(&(owner.clone(), cidr));
+        if !has_row && !excused {
+            let message = format!("belongs to {owner}, which has no affinity for the block");
+            let finding = Finding::new(
+                FindingKind::BlockWithoutAffinity,
+                ObjectName::of_block(cidr),
+                message,
+            );
+            findings.insert(finding.about(SubjectRow::Block(cidr), Some(&block.revision)));
         }
     }
 }
