@@ -12,7 +12,6 @@ use super::banners::banners;
 use super::kind::PageKind;
 use super::rows::{AddressView, BlockView, PoolView, span};
 use super::table::{Column, PageQuery, explain, link, table};
-use crate::observe::room::ShortNodes;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::{PassSummary, seconds};
 use crate::state::policy::Mode;
@@ -234,10 +233,7 @@ pub fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
             "room",
             "Nodes low on room",
             |r| match r.short {
-                Some(ShortNodes {
-                    low,
-                    without_room: none,
-                }) => html! { span.full[none > 0].leak[low > 0 && none == 0] {
+                Some((low, none)) => html! { span.full[none > 0].leak[low > 0 && none == 0] {
                 (low) } @if none > 0 { div.soft { (none) " without" } } },
                 None => html! { span.soft { "unknown" } },
             },

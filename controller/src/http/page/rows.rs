@@ -15,7 +15,7 @@ use ipnet::IpNet;
 
 use crate::clocks::Now;
 use crate::observe::gauges::{Gauges, InBlocks};
-use crate::observe::room::{Rooms, ShortNodes};
+use crate::observe::room::Rooms;
 use crate::observe::snapshot::StateSnapshot;
 use crate::plan::{Action, Plan, next_due, plan};
 use crate::state::ledger::LeakEntry;
@@ -41,7 +41,7 @@ pub struct PoolView {
     /// Whether the pool can be used.
     pub state: PoolState,
     /// Numbers of its nodes that are low on room, and that have none; `None` if unknown.
-    pub short: Option<ShortNodes>,
+    pub short: Option<(u64, u64)>,
 }
 
 impl PoolView {
@@ -158,7 +158,10 @@ impl StateSnapshot<'_> {
                 leaks,
                 nearly_full,
                 state: PoolState::of(&all, name),
-                short: rooms.as_ref().map(|rooms| rooms.short_in(name)),
+                short: rooms.as_ref().map(|rooms| {
+                    let short = rooms.short_in(name);
+                    (short.low, short.without_room)
+                }),
             });
         }
         rows.sort_by(|a, b| a.name.cmp(&b.name));
