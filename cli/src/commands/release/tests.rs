@@ -94,7 +94,7 @@ fn accepted_by_release(files: &Files) -> BTreeSet<Allocation> {
         wanted.extend(block.slots.iter().map(|slot| Expected::any(block.ip(slot))));
     }
     let decisions = decide(&checked.loaded, &LiveEvidence::cached(cache), &wanted, None);
-    let (candidates, _) = super::split(decisions);
+    let (candidates, _) = super::partition_decisions(decisions);
     let mut accepted = BTreeSet::new();
     for candidate in candidates {
         let identities = candidate.expected().allocations.expect("exact");
