@@ -1,11 +1,12 @@
-//! Keeps scripts for release 251a9ad working.
+//! Keeps scripts for version 251a9ad working.
 //!
-//! The JSON of `check`, `explain` and `show --ip` has the top-level keys of that release beside
+//! The JSON of `check`, `explain` and `show --ip` has the top-level keys of that version beside
 //! `items`. The JSON of `show` was an array, so it needs the variable
 //! `IPAM_OPERATOR_COMPATIBILITY`.
 
 mod arguments;
 mod check;
+pub(crate) mod loaders;
 mod show;
 
 use std::net::IpAddr;
@@ -22,13 +23,13 @@ use crate::Error;
 use crate::commands::check::Problem;
 use crate::commands::explain::ExplainedAddress;
 use crate::commands::show::AddressAssignment;
-use crate::output::{Item, OutputArgs, OutputFormat};
+use crate::output::{Item, List};
 use crate::snapshot::Loaded;
 
-/// The variable that selects the meaning of an earlier release. The operator reads it, too.
+/// The variable that selects the meaning of an earlier version. The operator reads it, too.
 const VARIABLE: &str = "IPAM_OPERATOR_COMPATIBILITY";
 
-/// Top-level keys of `explain ADDRESS` in release 251a9ad.
+/// Top-level keys of `explain ADDRESS` in version 251a9ad.
 const EXPLANATION_KEYS: &[&str] = &[
     "block",
     "blockOwner",
@@ -49,10 +50,10 @@ const EXPLANATION_KEYS: &[&str] = &[
     "wouldChange",
 ];
 
-/// Returns whether the user has selected the output of release 251a9ad.
+/// Returns whether the user has selected the output of version 251a9ad.
 ///
 /// # Errors
-/// The variable names an unknown release.
+/// The variable names an unknown version.
 pub(crate) fn selected() -> Result<bool, Error> {
     match std::env::var_os(VARIABLE).unwrap_or_default() {
         value if value.is_empty() => Ok(false),
@@ -79,15 +80,19 @@ pub(crate) fn describe(kind: &str, schema: &mut Value) {
     }
 }
 
-/// Returns an indented JSON object without its end, so that further keys can follow.
-fn reopened(object: &str) -> &str {
-    object.strip_suffix("\n}\n").unwrap_or(object)
+/// A list whose top-level keys are followed by those of `old`.
+#[derive(Serialize)]
+struct WithOldKeys<'a, T, S, O> {
+    #[serde(flatten)]
+    list: List<'a, T, S>,
+    #[serde(flatten)]
+    old: O,
 }
 
-/// Adds the keys of the object `more` to the indented JSON object `text`.
-fn extended(text: &str, more: &impl Serialize) -> Result<String, Error> {
-    let more = serde_json::to_string_pretty(more)?;
-    Ok(format!("{},{}\n", reopened(text), &more[1..]))
+/// Returns the JSON of a list of items, with the keys of the object `old` at its end.
+fn json_with_old_keys<T: Item>(items: &[T], old: impl Serialize) -> Result<String, Error> {
+    let list = List::<T, Value>::new(items, None);
+    Ok(serde_json::to_string_pretty(&WithOldKeys { list, old })? + "\n")
 }
 
 /// Returns the value of the field `when` of a leak.
@@ -101,26 +106,25 @@ fn when(held: bool, wait: Wait) -> &'static str {
     }
 }
 
-/// Adds the old keys to `text`, the output of `explain` for one address, if it is JSON.
+/// Returns the JSON of `explain` for one address, with the old keys.
 pub(crate) fn explanation(
-    text: String,
-    output: &OutputArgs,
+    items: &[ExplainedAddress],
     loaded: &Loaded,
     ip: IpAddr,
-    (limits, now): (&GracePeriods, Time),
+    limits: &GracePeriods,
+    now: Time,
 ) -> Result<String, Error> {
-    if output.output != OutputFormat::Json {
-        return Ok(text);
-    }
-    let e = loaded.explanation(ip);
-    let mut all = ipam_inspect::explained(&e);
-    ipam_inspect::restore_251a9ad(&e, &mut all);
-    if let Some((at, wait)) = e.allocation.and_then(|a| Some((a.at, a.wait?))) {
-        let (_, held) = loaded.leak_state(at, wait, limits, now);
+    let explanation = loaded.explanation(ip);
+    let mut all = ipam_inspect::explained(&explanation);
+    ipam_inspect::restore_251a9ad(&explanation, &mut all);
+    if let Some(allocation) = explanation.allocation
+        && let Some(wait) = allocation.wait
+    {
+        let (_, held) = loaded.leak_state(allocation.at, wait, limits, now);
         all["when"] = when(held.is_some(), wait).into();
         all["held"] = json!(held.map(|by| by.reason()));
     }
     let old = |key: &&str| Some(((*key).to_owned(), all.get_mut(key)?.take()));
     let old: Map<String, Value> = EXPLANATION_KEYS.iter().filter_map(old).collect();
-    extended(&text, &old)
+    json_with_old_keys(items, old)
 }

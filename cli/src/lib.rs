@@ -17,13 +17,14 @@
 //! | [`command_line`] | the list of commands |
 //! | [`args`] | arguments that several commands share |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
+//! | `write_guard` | the API group to which a command may write |
 //! | [`opt_outs`] | the opt-outs of the operator's configuration |
 //! | `releasable` | what keeps a leaked address, and the clock of the API server |
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | `placement` | addresses for many nodes, assigned in a copy of the IPAM objects |
 //! | [`schema`] | the JSON schema of all results |
-//! | `compat` | arguments and JSON of release 251a9ad |
+//! | `compat` | arguments, JSON and functions of earlier versions |
 
 pub mod args;
 pub mod command_line;
@@ -41,6 +42,7 @@ mod releasable;
 pub mod schema;
 pub mod snapshot;
 pub mod watch;
+mod write_guard;
 
 use std::process::ExitCode;
 

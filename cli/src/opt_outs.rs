@@ -59,7 +59,12 @@ impl OptOutArgs {
     pub(crate) fn apply(&self, loaded: &mut Loaded) -> Result<OptOutProblems, Error> {
         // A narrow read finds only addresses in use, to which opt-outs make no difference.
         let is_whole = !loaded.is_narrow();
-        let configured = self.read(loaded.cluster.as_ref().filter(|_| is_whole))?;
+        let cluster = if is_whole {
+            loaded.cluster.as_ref()
+        } else {
+            None
+        };
+        let configured = self.read(cluster)?;
         loaded.configured = OptOutSettings::opt_outs(&configured.files);
         let corrections = configured.files.iter().flat_map(|file| &file.corrections);
         let corrections = corrections.map(|(kind, text)| format!("{}: {text}", kind.key()));

@@ -76,7 +76,7 @@ pub trait Item: Serialize + JsonSchema {
 /// The result of a command as JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct List<'a, T, S> {
+pub(crate) struct List<'a, T, S> {
     /// Version of this format.
     api_version: &'a str,
     /// Kind of the items, followed by `List`.
@@ -86,6 +86,17 @@ struct List<'a, T, S> {
     /// Totals; the fields depend on the kind.
     #[serde(skip_serializing_if = "Option::is_none")]
     summary: Option<&'a S>,
+}
+
+impl<'a, T: Item, S> List<'a, T, S> {
+    pub(crate) fn new(items: &'a [T], summary: Option<&'a S>) -> Self {
+        Self {
+            api_version: API_VERSION,
+            kind: format!("{}List", T::KIND),
+            items,
+            summary,
+        }
+    }
 }
 
 /// What a command prints, and whether it found problems.
@@ -130,12 +141,7 @@ impl OutputArgs {
         summary: Option<&S>,
         text: impl FnOnce(&Screen) -> String,
     ) -> Result<String, Error> {
-        let list = || List {
-            api_version: API_VERSION,
-            kind: format!("{}List", T::KIND),
-            items,
-            summary,
-        };
+        let list = || List::new(items, summary);
         Ok(match self.output {
             OutputFormat::Table | OutputFormat::Wide => text(&Screen::of(self)),
             OutputFormat::Json => serde_json::to_string_pretty(&list())? + "\n",

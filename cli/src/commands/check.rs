@@ -19,6 +19,7 @@ use ipam_accounting::facts::Attrs;
 use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, LeakState};
 use ipam_accounting::{Time, Verdict, VerdictKind};
+use ipam_inspect::{EVERY_SERVICE, Kinds};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -30,7 +31,7 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, as_optional_text, as_text, name_of};
 use crate::progress::Progress;
 use crate::releasable::UnitStates;
-use crate::snapshot::{Loaded, audited, basic_findings};
+use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source, basic_findings};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `check`.
@@ -396,22 +397,48 @@ pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<Ch
 /// # Errors
 /// The objects cannot be loaded, or the report cannot be written.
 pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
-    watched(&args.watch, || Ok(checked(args)?.0))
+    watched(&args.watch, || {
+        let checked = checked(args)?;
+        let listed = names::listed(args, &checked.problems);
+        let summary = &checked.summary;
+        let text = args.output.render_with(&listed, Some(summary), |screen| {
+            text::text(&checked.problems, summary, &checked.not_judged, screen)
+        })?;
+        let problems = checked.has_problems();
+        Ok(CommandResult { text, problems })
+    })
 }
 
-/// What the result of a check is based on.
+/// The result of a check, and what it is based on.
 pub(crate) struct Checked {
     pub loaded: Loaded,
     /// The findings that the filters select.
     pub findings: Vec<AnyFinding>,
     pub now: Time,
+    pub problems: Vec<Problem>,
+    pub summary: CheckSummary,
+    not_judged: NotJudged,
 }
 
-/// Runs the command once.
-pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Error> {
-    let complete = &args.judging.complete;
-    let now = |loaded: &Loaded| args.judging.now.unwrap_or_else(|| loaded.clock().now());
-    let (mut loaded, findings, now) = audited(&args.source, complete, now, args.report.is_some())?;
+impl Checked {
+    /// Returns whether the exit status reports problems.
+    pub fn has_problems(&self) -> bool {
+        text::count(&self.problems) > 0
+    }
+}
+
+/// Checks the objects once.
+pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
+    // The leaks are confirmed below, in one second read with the findings.
+    let read = Read {
+        kinds: Kinds::ALL.with(EVERY_SERVICE),
+        about: About::Everything,
+        order: Order::Any,
+        leaks: Leaks::Unconfirmed,
+    };
+    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
+    let now = args.judging.now.unwrap_or_else(|| loaded.clock().now());
+    let findings = loaded.audit_and_confirm(now, args.report.is_some())?;
     args.filter.require_known(&loaded)?;
     let opt_outs = args.opt_outs.apply(&mut loaded)?;
     if args.report.is_some() {
@@ -452,15 +479,12 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<(CommandResult, Checked), Erro
     problems.extend(findings.iter().map(Problem::of_finding));
     let not_judged = uncertain.not_judged(&loaded);
     summary.not_judged.clone_from(&not_judged.0);
-    let listed = names::listed(args, &problems);
-    let text = args.output.render_with(&listed, Some(&summary), |screen| {
-        text::text(&problems, &summary, &not_judged, screen)
-    })?;
-    let problems = text::count(&problems) > 0;
-    let checked = Checked {
+    Ok(Checked {
         loaded,
         findings,
         now,
-    };
-    Ok((CommandResult { text, problems }, checked))
+        problems,
+        summary,
+        not_judged,
+    })
 }

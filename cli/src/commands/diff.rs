@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text as column};
-use crate::snapshot::{ClusterClient, loaded, namespace_of, read_kinds};
+use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source, namespace_of};
 
 /// Arguments of `diff`.
 #[derive(Debug, Args)]
@@ -143,17 +143,19 @@ fn text(rows: &[ChangedAddress], screen: &Screen) -> String {
         column("NODE BEFORE", 2),
         column("NODE AFTER", 2),
     ]);
-    let of = |holder: &Option<Holder>| {
-        holder
-            .as_ref()
-            .map_or_else(Default::default, |h| (h.owner.clone(), h.node.clone()))
-    };
+    let owner = |holder: Option<&Holder>| holder.map(|h| h.owner.clone()).unwrap_or_default();
+    let node = |holder: Option<&Holder>| holder.map(|h| h.node.clone()).unwrap_or_default();
     for row in rows {
-        let before = of(&row.before);
-        let after = of(&row.after);
-        let ip = row.ip.to_string();
-        let change = row.change.into();
-        table.row([ip, change, before.0, after.0, before.1, after.1]);
+        let before = row.before.as_ref();
+        let after = row.after.as_ref();
+        table.row([
+            row.ip.to_string(),
+            row.change.into(),
+            owner(before),
+            owner(after),
+            node(before),
+            node(after),
+        ]);
     }
     table.render(screen)
 }
@@ -163,16 +165,25 @@ fn text(rows: &[ChangedAddress], screen: &Screen) -> String {
 /// # Errors
 /// One of the states cannot be loaded.
 pub fn run(args: &DiffArgs) -> Result<CommandResult, Error> {
-    let file = |path: &PathBuf| InputArgs {
-        from: vec![path.clone()],
-        ..InputArgs::default()
+    let read = Read {
+        kinds: Kinds::BLOCKS.with(args.scope.kinds()),
+        about: About::Everything,
+        order: Order::Any,
+        leaks: Leaks::Unconfirmed,
     };
-    let before = loaded(&file(&args.before), &[])?;
+    let read_file = |path: &PathBuf| {
+        let input = InputArgs {
+            from: vec![path.clone()],
+            ..InputArgs::default()
+        };
+        Loaded::read(Source::input(&input, &[]), read)
+    };
+    let before = read_file(&args.before)?;
     let after = match &args.after {
-        Some(path) => loaded(&file(path), &[])?,
+        Some(path) => read_file(path)?,
         None => {
-            let kinds = Kinds::BLOCKS.with(args.scope.kinds());
-            read_kinds(ClusterClient::connect(&args.cluster)?, kinds)?
+            let cluster = ClusterClient::connect(&args.cluster)?;
+            Loaded::read(Source::connected(cluster), read)?
         }
     };
     after.note_unknown(&args.scope);

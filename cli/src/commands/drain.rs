@@ -45,7 +45,7 @@ use crate::args::{GracePeriodArgs, InputArgs};
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::placement::pool_or_cidr;
-use crate::snapshot::{Loaded, loaded_kinds, read_every_allocation};
+use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 use crate::watch::{WatchArgs, pause, watched_until_solved};
 
 /// Time in which a call of the CNI plugin ends, even if it has to retry.
@@ -264,7 +264,13 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
         assess(args, loaded, now)
     };
     watched_until_solved(&args.watch, || {
-        let mut first = loaded_kinds(&args.source, &args.judging.complete, KINDS)?;
+        let read = Read {
+            kinds: KINDS,
+            about: About::Everything,
+            order: Order::Any,
+            leaks: Leaks::Confirmed,
+        };
+        let mut first = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
         let (mut residents, mut summary) = look(&mut first)?;
         let is_live = args.source.from.is_empty();
         if summary.verdict == DrainVerdict::Safe && is_live {
@@ -273,7 +279,15 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
                 cluster.wait(pause(ASSIGNMENT));
             }
             drop(first);
-            let mut second = read_every_allocation(&args.source.cluster, KINDS)?;
+            // A confirmation may drop an allocation, and this verdict must see every one.
+            let read = Read {
+                kinds: KINDS,
+                about: About::Everything,
+                order: Order::BlocksFirst,
+                leaks: Leaks::Unconfirmed,
+            };
+            let cluster = ClusterClient::connect(&args.source.cluster)?;
+            let mut second = Loaded::read(Source::connected(cluster), read)?;
             (residents, summary) = look(&mut second)?;
         }
         let text = |screen: &_| text::text(&residents, &summary, is_live, screen);

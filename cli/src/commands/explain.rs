@@ -13,12 +13,14 @@ use ipam_objects::text::namespace_name;
 
 pub use self::address::{ExplainedAddress, RelatedAddress};
 pub use self::target::ExplainTarget;
+use self::target::TargetName;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::commands::stuck::{StuckPod, waiting, waiting_for};
+use crate::compat;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, OutputFormat};
-use crate::snapshot::{FullArgs, Need, Question};
+use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read, Source};
 
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
@@ -63,30 +65,12 @@ pub struct ExplainArgs {
 /// # Errors
 /// There is no such object, or the objects cannot be loaded.
 pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
-    target::check(&args.target)?;
-    let text = args.target.as_str();
-    let namespace = args.namespace.as_deref();
-    // A script does not read the note on what is left out, and takes a short list for a whole one.
-    let is_text = matches!(args.output.output, OutputFormat::Table | OutputFormat::Wide);
-    let question = Question {
-        source: &args.source,
-        judging: &args.judging,
-        full: FullArgs {
-            full: args.full.full || !is_text,
-        },
-        subject: reading::subject(text, namespace),
-        kinds: Kinds::VERDICTS,
-    };
-    let mut loaded =
-        question.load(
-            |loaded| match ExplainTarget::find(loaded, text, namespace) {
-                Ok(target) => reading::need(loaded, &target),
-                Err(_) => Need::Everything,
-            },
-        )?;
+    let name = TargetName::parse(&args.target, args.namespace.as_deref());
+    name.reject_malformed_address()?;
+    let mut loaded = load(args, &name)?;
     args.opt_outs.apply(&mut loaded)?.warn();
     let limits = args.judging.limits();
-    let target = ExplainTarget::find(&loaded, text, namespace)?;
+    let target = name.find(&loaded)?;
     let mut items: Vec<ExplainedAddress> = target
         .addresses(&loaded)
         .into_iter()
@@ -108,12 +92,40 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     {
         item.waiting_pods = waiting_for(&loaded, *ip, now)?;
     }
+    if let ExplainTarget::Address(ip) = target
+        && args.output.output == OutputFormat::Json
+    {
+        let json = compat::explanation(&items, &loaded, ip, &limits, args.judging.now())?;
+        return Ok(CommandResult::done(json));
+    }
     let text = args.output.render(&items, |screen| {
         objects::text(&loaded, &target, &items, &pods, screen)
     })?;
-    let ExplainTarget::Address(ip) = target else {
-        return Ok(CommandResult::done(text));
+    Ok(CommandResult::done(text))
+}
+
+/// Loads as many objects as the explanation of a target needs.
+fn load(args: &ExplainArgs, name: &TargetName<'_>) -> Result<Loaded, Error> {
+    // A script does not read the note on what is left out, and takes a short list for a whole one.
+    let is_text = matches!(args.output.output, OutputFormat::Table | OutputFormat::Wide);
+    let full = args.full.full || !is_text;
+    let need = |loaded: &Loaded| match name.find(loaded) {
+        Ok(target) => reading::need(loaded, &target),
+        Err(_) => Need::Everything,
     };
-    let judging = (&limits, args.judging.now());
-    crate::compat::explanation(text, &args.output, &loaded, ip, judging).map(CommandResult::done)
+    let question = reading::subject(name).map(|subject| Question {
+        subject,
+        need: &need,
+        full: Some(FullArgs { full }),
+        judging: &args.judging,
+    });
+    let read = Read {
+        kinds: Kinds::VERDICTS,
+        about: question.as_ref().map_or(About::Everything, About::One),
+        order: Order::Any,
+        leaks: Leaks::Confirmed,
+    };
+    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
+    loaded.cache.set_time(Some(args.judging.now()));
+    Ok(loaded)
 }

@@ -14,7 +14,8 @@ use crate::Error;
 use crate::args::ClusterArgs;
 use crate::output::{CommandResult, Item, OutputArgs};
 pub use crate::snapshot::origin;
-use crate::snapshot::{ClusterClient, LEFT_BEHIND, Loaded, is_our_lock};
+use crate::snapshot::{ClusterClient, Loaded};
+use crate::write_guard::{LEFT_BEHIND, is_our_lock};
 
 /// Arguments of `lock`.
 #[derive(Debug, Args)]

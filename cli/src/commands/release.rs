@@ -34,7 +34,7 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{
     CommandResult, Item, OutputArgs, Screen, TextTable, folded, note, note_lines, text as column,
 };
-use crate::snapshot::{ClusterClient, Loaded, read_to_write};
+use crate::snapshot::{ClusterClient, Loaded, Read, Source};
 
 /// Arguments of `release`.
 #[derive(Debug, Args)]
@@ -351,7 +351,7 @@ fn release_all(
 /// Reads all objects, and judges them as of the API server's time. While that time is unknown, no
 /// allocation counts as old and no deletion as complete.
 fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
-    let mut loaded = read_to_write(cluster)?;
+    let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
     let now = loaded.clock().known_time();
     if now.is_none() {
         note(

@@ -20,7 +20,7 @@ use crate::args::{ClusterArgs, Given, WriteArgs};
 use crate::commands::release::confirmed;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note_lines};
-use crate::snapshot::{ClusterClient, Loaded, read_to_write};
+use crate::snapshot::{ClusterClient, Loaded, Read, Source};
 use crate::watch::pause;
 
 mod basis;
@@ -197,7 +197,7 @@ pub fn run(args: &RepairArgs) -> Result<CommandResult, Error> {
 #[doc(hidden)]
 pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.write.dry_run)?;
-    let mut loaded = read_to_write(cluster)?;
+    let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
     let problems = args.opt_outs.apply(&mut loaded)?;
     let mut found = repairable(&loaded)?;
     problems.accept(args.force || args.write.dry_run || found.is_empty())?;

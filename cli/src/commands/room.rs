@@ -12,6 +12,7 @@ use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
 use ipam_inspect::Kinds;
+use ipam_inspect::narrow::Subject;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{POOLS, PodRequest};
 use ipam_objects::text::{integer, namespace_name, node_name};
@@ -22,7 +23,7 @@ use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::commands::stuck::named_pools;
 use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, note};
-use crate::snapshot::{Loaded, OF_ASSIGNMENTS, unjudged};
+use crate::snapshot::{About, Leaks, Loaded, Need, OF_ASSIGNMENTS, Order, Question, Read, Source};
 use crate::watch::{WatchArgs, watched};
 
 /// Number of its own addresses below which a node is about to need a block: the default of the
@@ -356,8 +357,23 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
     }
     watched(&args.watch, || {
         let node = args.node.as_deref();
-        let needs_others = |loaded: &Loaded| node.is_some_and(|n| depends_on_others(loaded, n));
-        let mut loaded = unjudged((&args.source, &args.judging), kinds, node, needs_others)?;
+        let need = |loaded: &Loaded| match node {
+            Some(node) if depends_on_others(loaded, node) => Need::Everything,
+            _ => Need::Nothing,
+        };
+        let question = node.map(|node| Question {
+            subject: Subject::Room(node.into()),
+            need: &need,
+            full: None,
+            judging: &args.judging,
+        });
+        let read = Read {
+            kinds,
+            about: question.as_ref().map_or(About::Everything, About::One),
+            order: Order::Any,
+            leaks: Leaks::Unconfirmed,
+        };
+        let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
         loaded.cache.set_time(Some(args.judging.now()));
         loaded.note_scope();
         let (mut rows, summary) = count(&loaded, args, args.judging.now())?;

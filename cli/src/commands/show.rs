@@ -25,7 +25,7 @@ use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs, address_of};
 use crate::commands::configure::feature_of;
 use crate::compat;
-use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, note, text};
+use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, Screen, TextTable, note, text};
 use crate::snapshot::{FullArgs, Loaded};
 use crate::watch::{WatchArgs, watched};
 
@@ -145,15 +145,18 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
         loaded.note_unknown(&args.scope);
         loaded.note_scope();
         Ok(CommandResult::done(match ip {
-            Some(ip) => {
-                let found = assignment(&loaded, ip);
-                let items = std::slice::from_ref(&found);
-                let text = args.output.render(items, |_| address::text(&found))?;
-                compat::assignment(text, &args.output, &found)?
-            }
+            Some(ip) => address_view(args, &assignment(&loaded, ip))?,
             None => view(args, &loaded)?,
         }))
     })
+}
+
+fn address_view(args: &ShowArgs, found: &AddressAssignment) -> Result<String, Error> {
+    if args.output.output == OutputFormat::Json {
+        return compat::assignment(found);
+    }
+    let items = std::slice::from_ref(found);
+    args.output.render(items, |_| address::text(found))
 }
 
 fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {

@@ -21,8 +21,9 @@ use crate::args::ClusterArgs;
 use crate::commands::lock::information;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, note};
-use crate::snapshot::{ClusterClient, is_our_lock};
+use crate::snapshot::ClusterClient;
 use crate::watch::pause;
+use crate::write_guard::is_our_lock;
 
 /// Usage of the command: the pool and the number can be given in three ways.
 pub const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       \

@@ -29,7 +29,7 @@ pub(crate) use self::trial::{locked_by, named_pools};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
 use crate::output::{CommandResult, Item, OutputArgs, Screen};
-use crate::snapshot::{Loaded, NotJudged, OF_ASSIGNMENTS, unconfirmed};
+use crate::snapshot::{About, Leaks, Loaded, NotJudged, OF_ASSIGNMENTS, Order, Read, Source};
 
 /// Arguments of `stuck`.
 #[derive(Debug, Args)]
@@ -283,7 +283,13 @@ fn text(pods: &[StuckPod], unseen: &NotJudged, screen: &Screen) -> String {
 pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     let requesters = Kinds::PODS.with(Kinds::NODES).with(Kinds::NAMESPACES);
     let kinds = OF_ASSIGNMENTS.with(requesters);
-    let mut loaded = unconfirmed(&args.source, &args.judging.complete, kinds)?;
+    let read = Read {
+        kinds,
+        about: About::Everything,
+        order: Order::Any,
+        leaks: Leaks::Unconfirmed,
+    };
+    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
     let now = args.judging.now();
     loaded.cache.set_time(Some(now));
     let failures = match &loaded.cluster {

@@ -19,7 +19,7 @@ use crate::commands::show::percent;
 use crate::output::{
     CommandResult, Item, OutputArgs, Screen, TextTable, WIDE, number, text as column,
 };
-use crate::snapshot::{LEAK_COUNTS, Loaded, loaded_kinds, namespace_of};
+use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Order, Read, Source, namespace_of};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `top`.
@@ -293,7 +293,13 @@ fn stranded(all: &[Usage], screen: &Screen) -> String {
 pub fn run(args: &TopArgs) -> Result<CommandResult, Error> {
     watched(&args.watch, || {
         let kinds = LEAK_COUNTS.with(args.scope.kinds());
-        let mut loaded = loaded_kinds(&args.source, &args.judging.complete, kinds)?;
+        let read = Read {
+            kinds,
+            about: About::Everything,
+            order: Order::Any,
+            leaks: Leaks::Confirmed,
+        };
+        let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
         loaded.cache.set_time(Some(args.judging.now()));
         loaded.note_unknown(&args.scope);
         loaded.note_scope();

@@ -1,4 +1,4 @@
-//! Several files after one `--from`, also where a release took the second word as another argument.
+//! Several files after one `--from`, also where a version took the second word as another argument.
 
 use clap::error::ErrorKind;
 use clap::{Command as Parser, FromArgMatches as _};

@@ -1,19 +1,23 @@
 //! The keys `allocations` and `findings` of `check -o json`.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::net::IpAddr;
 
 use ipam::BlockCidr;
 use ipam::audit::AnyFinding;
 use ipam_accounting::facts::Attrs;
-use serde::Serialize;
+use serde::ser::{Error as _, SerializeSeq as _};
+use serde::{Serialize, Serializer};
+use serde_json::value::{RawValue, to_raw_value};
 
-use super::{reopened, when};
+use super::{WithOldKeys, when};
 use crate::Error;
 use crate::commands::check::{
     CheckArgs, Checked, CheckedAllocation, checked, each_allocation_of, run,
 };
-use crate::output::{CommandResult, OutputFormat, print};
+use crate::output::{CommandResult, List, OutputFormat, print};
 use crate::snapshot::Loaded;
 
 /// Number of allocations that are sorted and printed together. Files contain blocks in any order,
@@ -42,7 +46,7 @@ struct Allocation {
 }
 
 impl Allocation {
-    fn new(checked: &Checked, (block, ordinal): (BlockCidr, u32), a: CheckedAllocation) -> Self {
+    fn new(checked: &Checked, block: BlockCidr, ordinal: u32, a: CheckedAllocation) -> Self {
         let cache = &checked.loaded.cache;
         let when = a.state.and_then(|state| {
             let (_, block) = cache.block_of(block.net())?;
@@ -74,44 +78,123 @@ pub(crate) fn check(args: &CheckArgs) -> Result<CommandResult, Error> {
     if args.output.output != OutputFormat::Json || args.watch.watch.is_some() {
         return run(args);
     }
-    let (result, checked) = checked(args)?;
-    if print(reopened(&result.text))? && print_allocations(args, &checked)? {
-        let findings: Vec<_> = checked.findings.iter().map(AnyFinding::fields).collect();
-        let findings = serde_json::to_string(&findings)?;
-        print(&format!(",\n  \"findings\": {findings}\n}}\n"))?;
+    let checked = checked(args)?;
+    let findings: Vec<_> = checked.findings.iter().map(AnyFinding::fields).collect();
+    let document = WithOldKeys {
+        list: List::new(&checked.problems, Some(&checked.summary)),
+        old: OldKeys {
+            allocations: Allocations {
+                args,
+                checked: &checked,
+                failure: Cell::new(None),
+            },
+            findings: to_raw_value(&findings)?,
+        },
+    };
+    let printed = print_json(&document);
+    if let Some(e) = document.old.allocations.failure.take() {
+        return Err(e);
     }
-    Ok(CommandResult {
-        text: String::new(),
-        ..result
-    })
+    match printed {
+        Err(e) if e.kind() != ErrorKind::BrokenPipe => Err(Error::Output(e)),
+        _ => Ok(CommandResult {
+            text: String::new(),
+            problems: checked.has_problems(),
+        }),
+    }
 }
 
-/// Prints the key `allocations`, with one line for each. Returns whether the output is still read.
-fn print_allocations(args: &CheckArgs, checked: &Checked) -> Result<bool, Error> {
-    let loaded = &checked.loaded;
-    let limits = args.judging.limits();
-    let mut text = String::from(",\n  \"allocations\": [");
-    let mut separator = "";
-    for blocks in batches(loaded) {
+/// The old keys. A raw value stays on one line in indented JSON.
+#[derive(Serialize)]
+struct OldKeys<'a> {
+    allocations: Allocations<'a>,
+    findings: Box<RawValue>,
+}
+
+/// The selected allocations, which are read batch by batch while they are serialised.
+struct Allocations<'a> {
+    args: &'a CheckArgs,
+    checked: &'a Checked,
+    /// Why a batch could not be read. The error of a serialiser can carry only text.
+    failure: Cell<Option<Error>>,
+}
+
+impl Allocations<'_> {
+    /// Returns the JSON of the selected allocations of these blocks, in the order of addresses.
+    fn read_batch(&self, blocks: &BTreeSet<BlockCidr>) -> Result<Vec<Box<RawValue>>, Error> {
+        let loaded = &self.checked.loaded;
+        let limits = self.args.judging.limits();
         let mut lines = Vec::new();
-        each_allocation_of(loaded, &blocks, &limits, checked.now, |row, ordinal, a| {
-            if args.filter.selects(loaded, &a) {
-                let place = (row.key, ordinal);
-                let allocation = Allocation::new(checked, place, a);
-                lines.push((place, serde_json::to_string(&allocation)));
-            }
-        })?;
+        each_allocation_of(
+            loaded,
+            blocks,
+            &limits,
+            self.checked.now,
+            |row, ordinal, a| {
+                if self.args.filter.selects(loaded, &a) {
+                    let allocation = Allocation::new(self.checked, row.key, ordinal, a);
+                    lines.push(((row.key, ordinal), to_raw_value(&allocation)));
+                }
+            },
+        )?;
         lines.sort_unstable_by_key(|(place, _)| *place);
-        for (_, line) in lines {
-            text.extend([separator, "\n    ", &line?]);
-            separator = ",";
-        }
-        if !print(&text)? {
-            return Ok(false);
-        }
-        text.clear();
+        lines.into_iter().map(|(_, line)| Ok(line?)).collect()
     }
-    print(&(text + "\n  ]"))
+}
+
+impl Serialize for Allocations<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut batches = batches(&self.checked.loaded)
+            .into_iter()
+            .map(|blocks| self.read_batch(&blocks))
+            .filter(|batch| !batch.as_ref().is_ok_and(Vec::is_empty))
+            .peekable();
+        if batches.peek().is_none() {
+            // The closing bracket has a line of its own, also in an empty list.
+            let empty = RawValue::from_string("[\n  ]".into()).map_err(S::Error::custom)?;
+            return empty.serialize(serializer);
+        }
+        let mut list = serializer.serialize_seq(None)?;
+        for batch in batches {
+            let lines = batch.map_err(|e| {
+                let error = S::Error::custom(&e);
+                self.failure.set(Some(e));
+                error
+            })?;
+            for line in lines {
+                list.serialize_element(&line)?;
+            }
+        }
+        list.end()
+    }
+}
+
+/// Prints indented JSON while it is serialised.
+fn print_json(document: &impl Serialize) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(1 << 16, Printer);
+    serde_json::to_writer_pretty(&mut out, document)?;
+    out.write_all(b"\n")?;
+    out.flush()
+}
+
+/// Standard output behind [`print()`], which escapes control characters. Each write must consist of
+/// whole characters, as those of `serde_json` do.
+struct Printer;
+
+impl Write for Printer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = std::str::from_utf8(bytes).map_err(io::Error::other)?;
+        match print(text) {
+            Ok(true) => Ok(bytes.len()),
+            Ok(false) => Err(ErrorKind::BrokenPipe.into()),
+            Err(Error::Output(e)) => Err(e),
+            Err(e) => Err(io::Error::other(e.to_string())),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Returns all blocks in their order, in sets with about [`BATCH`] allocations.

@@ -1,9 +1,9 @@
-//! The JSON of `show` in release 251a9ad.
+//! The JSON of `show` in version 251a9ad.
 
 use serde::Serialize;
 use serde_json::json;
 
-use super::{extended, selected};
+use super::{json_with_old_keys, selected};
 use crate::Error;
 use crate::commands::show::{AddressAssignment, AddressCounts, AssignmentState, ORPHANS, PoolRow};
 use crate::output::{OutputArgs, OutputFormat};
@@ -55,7 +55,7 @@ impl<'a> Pool<'a> {
     }
 }
 
-/// Returns the pools as an array, if the user has selected JSON and release 251a9ad.
+/// Returns the pools as an array, if the user has selected JSON and version 251a9ad.
 pub(crate) fn utilization(output: &OutputArgs, rows: &[PoolRow]) -> Result<Option<String>, Error> {
     if output.output != OutputFormat::Json || !selected()? {
         return Ok(None);
@@ -71,15 +71,8 @@ pub(crate) fn utilization(output: &OutputArgs, rows: &[PoolRow]) -> Result<Optio
     Ok(Some(serde_json::to_string(&pools)? + "\n"))
 }
 
-/// Adds the old keys to `text`, the output of `show --ip`, if it is JSON.
-pub(crate) fn assignment(
-    text: String,
-    output: &OutputArgs,
-    found: &AddressAssignment,
-) -> Result<String, Error> {
-    if output.output != OutputFormat::Json {
-        return Ok(text);
-    }
+/// Returns the JSON of `show --ip`, with the old keys.
+pub(crate) fn assignment(found: &AddressAssignment) -> Result<String, Error> {
     let state = match found.state {
         AssignmentState::InUse | AssignmentState::Leaked => "in use",
         AssignmentState::Cooling => "cooling down",
@@ -93,5 +86,5 @@ pub(crate) fn assignment(
             old[key] = value.as_str().into();
         }
     }
-    extended(&text, &old)
+    json_with_old_keys(std::slice::from_ref(found), old)
 }

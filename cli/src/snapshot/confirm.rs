@@ -1,7 +1,7 @@
-//! Audits of the loaded objects, and the second look that confirms what a cluster seems to show.
+//! Audits of the loaded objects, and the second read that confirms what a cluster seems to show.
 
 use futures::executor::block_on;
-use ipam::audit::{AnyFinding, AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
@@ -12,7 +12,7 @@ use super::Loaded;
 use crate::output::note;
 use crate::progress::Progress;
 
-/// Prints a note about the leaks and findings that a second look did not confirm. `effect` is
+/// Prints a note about the leaks and findings that a second read did not confirm. `effect` is
 /// its end.
 pub(crate) fn note_changed(changed: usize, effect: &str) {
     if changed > 0 {
@@ -48,7 +48,7 @@ impl Loaded {
     }
 
     /// Returns the findings of the objects as they were read.
-    pub(super) fn audit(&self, now: Time) -> Result<Vec<AnyFinding>, StoreError> {
+    fn audit(&self, now: Time) -> Result<Vec<AnyFinding>, StoreError> {
         let _progress = Progress::new("checking the IPAM objects");
         let bad = self.dump.bad.clone();
         let missing = self.dump.missing;
@@ -58,14 +58,33 @@ impl Loaded {
         Ok(all_findings(&snapshot, &self.cache, calico, config, now))
     }
 
-    /// Confirms the leaks of a cluster together with these findings, and returns the confirmed
-    /// findings. The other leaks are no longer in the objects.
-    pub(super) fn confirm(&mut self, findings: Vec<Finding>) -> Result<Vec<Finding>, StoreError> {
-        self.confirm_with(findings, false)
+    /// Audits the objects as of `now`. One second read confirms both the leaks and the findings of
+    /// a cluster. It takes its full time `for_report`, because calicoctl releases what a report
+    /// lists without another check.
+    pub(crate) fn audit_and_confirm(
+        &mut self,
+        now: Time,
+        for_report: bool,
+    ) -> Result<Vec<AnyFinding>, StoreError> {
+        self.cache.set_time(Some(now));
+        let mut findings = self.audit(now)?;
+        let confirmed = self.confirm(basic_findings(&findings), for_report)?;
+        // A pool that overlaps the Services is no passing state, so these findings need no second
+        // read.
+        findings.retain(|finding| !matches!(finding.kind, AnyFindingKind::Basic(_)));
+        findings.extend(confirmed.into_iter().map(AnyFinding::from));
+        findings.sort();
+        Ok(findings)
     }
 
-    /// Does the same as [`Self::confirm`], and waits as on a busy cluster if `is_patient`.
-    pub(super) fn confirm_with(
+    /// Confirms the leaks of a cluster. The other leaks are no longer in the objects.
+    pub(super) fn confirm_leaks(&mut self) -> Result<(), StoreError> {
+        self.confirm(Vec::new(), false).map(drop)
+    }
+
+    /// Confirms the leaks of a cluster together with these findings, and returns the confirmed
+    /// findings. Waits as on a busy cluster if `is_patient`.
+    fn confirm(
         &mut self,
         findings: Vec<Finding>,
         is_patient: bool,

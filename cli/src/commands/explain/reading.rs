@@ -11,22 +11,20 @@ use ipam_inspect::narrow::{Subject, is_in_use};
 use ipam_objects::text::ObjectKind;
 
 use super::ExplainTarget;
-use crate::args::address_of;
+use super::target::TargetName;
 use crate::snapshot::{Loaded, Need};
 
-/// Returns what a text most likely names. [`ExplainTarget::find`] decides on the objects that are
+/// Returns what a target most likely names. [`TargetName::find`] decides on the objects that are
 /// read for it.
-pub(super) fn subject(text: &str, namespace: Option<&str>) -> Option<Subject> {
-    if let Ok(ip) = address_of(text) {
+pub(super) fn subject(target: &TargetName<'_>) -> Option<Subject> {
+    if let Some(ip) = target.address {
         return Some(Subject::Address(ip));
     }
-    let (kind, name) = ObjectKind::split(text.trim());
-    let (kind, name) = match name.strip_prefix("vm:") {
+    let (kind, name) = match target.vm_name {
         Some(name) => (Some(ObjectKind::Vm), name),
-        None => (kind, name),
+        None => (target.kind, target.name),
     };
-    let full = name.split_once('/').or(namespace.map(|of| (of, name)));
-    Some(match (kind, full) {
+    Some(match (kind, target.with_namespace(name)) {
         (Some(ObjectKind::Node), _) => Subject::Node(name.into()),
         (Some(ObjectKind::Handle), _) => Subject::Handle(HandleId::new(name)),
         (Some(ObjectKind::Vm | ObjectKind::VmInstance), Some((namespace, name))) => {
@@ -39,7 +37,7 @@ pub(super) fn subject(text: &str, namespace: Option<&str>) -> Option<Subject> {
         (None, None) => Subject::Name(name.into()),
         // What looks like a kind may be a namespace.
         _ => {
-            let (namespace, name) = text.trim().split_once('/')?;
+            let (namespace, name) = target.text.split_once('/')?;
             Subject::Pod(Some(namespace.into()), name.into())
         }
     })

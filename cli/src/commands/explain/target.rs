@@ -28,17 +28,136 @@ pub enum ExplainTarget {
     Handle(HandleId),
 }
 
-/// Rejects a text that is meant as an address but is none, before anything is loaded.
-///
-/// # Errors
-/// The text is not an address.
-pub(super) fn check(text: &str) -> Result<(), Error> {
-    let text = text.trim();
-    let numeric = !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || c == '.');
-    if numeric || text.starts_with("ip/") || (text.contains("::") && !text.contains('/')) {
-        address_of(text)?;
+/// The target as the user has written it, taken apart.
+pub(super) struct TargetName<'a> {
+    /// The whole text, without the spaces around it.
+    pub text: &'a str,
+    /// The address, if the text is one.
+    pub address: Option<IpAddr>,
+    /// The kind that a prefix such as `pods/` names.
+    pub kind: Option<ObjectKind>,
+    /// The text after that prefix.
+    pub name: &'a str,
+    /// The name after `vm:`, if it has that prefix.
+    pub vm_name: Option<&'a str>,
+    /// The namespace of `-n`.
+    namespace: Option<&'a str>,
+}
+
+impl<'a> TargetName<'a> {
+    pub fn parse(text: &'a str, namespace: Option<&'a str>) -> Self {
+        let text = text.trim();
+        let (kind, name) = ObjectKind::split(text);
+        Self {
+            text,
+            address: address_of(text).ok(),
+            kind,
+            name,
+            vm_name: name.strip_prefix("vm:"),
+            namespace,
+        }
     }
-    Ok(())
+
+    /// Rejects a text that is meant as an address but is none, before anything is loaded.
+    pub fn reject_malformed_address(&self) -> Result<(), Error> {
+        let text = self.text;
+        let is_numeric = !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || c == '.');
+        let is_like_ipv6 = text.contains("::") && !text.contains('/');
+        if self.address.is_none() && (is_numeric || is_like_ipv6 || text.starts_with("ip/")) {
+            return Err(Error::Address(text.into()));
+        }
+        Ok(())
+    }
+
+    /// Splits `namespace/name`, or pairs a plain name with the namespace of `-n`.
+    pub fn with_namespace(&self, name: &'a str) -> Option<(&'a str, &'a str)> {
+        name.split_once('/')
+            .or_else(|| Some((self.namespace?, name)))
+    }
+
+    /// Finds the object. A pod is searched in all namespaces if none is named.
+    ///
+    /// # Errors
+    /// There is no such object, or there are pods of this name in several namespaces.
+    pub fn find(&self, loaded: &Loaded) -> Result<ExplainTarget, Error> {
+        let cache = &loaded.cache;
+        if let Some(ip) = self.address {
+            return Ok(ExplainTarget::Address(ip));
+        }
+        let found = if let Some(name) = self.vm_name {
+            self.find_vm(cache, name)
+        } else if let Some(found) = self.find_by_kind(loaded)? {
+            Some(found)
+        } else {
+            self.find_any_kind(loaded)?
+        };
+        found.ok_or_else(|| self.not_found(loaded))
+    }
+
+    /// Finds an object of the kind that the prefix names.
+    fn find_by_kind(&self, loaded: &Loaded) -> Result<Option<ExplainTarget>, Error> {
+        let cache = &loaded.cache;
+        Ok(match self.kind {
+            Some(ObjectKind::Node) => find_node(cache, self.name),
+            Some(ObjectKind::Handle) => find_handle(loaded, self.name),
+            Some(ObjectKind::Pod) => self.find_pod(cache, self.name)?,
+            Some(ObjectKind::Vm | ObjectKind::VmInstance) => self.find_vm(cache, self.name),
+            _ => None,
+        })
+    }
+
+    /// Finds a node, or else a handle, pod or virtual machine.
+    fn find_any_kind(&self, loaded: &Loaded) -> Result<Option<ExplainTarget>, Error> {
+        let cache = &loaded.cache;
+        // What looks like a kind may be a namespace.
+        let name = if self.kind.is_some() {
+            self.text
+        } else {
+            self.name
+        };
+        if self.with_namespace(name).is_none()
+            && let Some(found) = find_node(cache, name).or_else(|| find_handle(loaded, name))
+        {
+            return Ok(Some(found));
+        }
+        let pod = self.find_pod(cache, name)?;
+        Ok(pod.or_else(|| self.find_vm(cache, name)))
+    }
+
+    fn find_pod(&self, cache: &Inventory, name: &'a str) -> Result<Option<ExplainTarget>, Error> {
+        let pod = match self.with_namespace(name) {
+            Some((namespace, name)) => cache.pod_id(namespace, name),
+            None => only_pod(cache, name)?,
+        };
+        Ok(pod.map(ExplainTarget::Pod))
+    }
+
+    fn find_vm(&self, cache: &Inventory, name: &'a str) -> Option<ExplainTarget> {
+        let (namespace, name) = self.with_namespace(name)?;
+        cache.vm_id(namespace, name).map(ExplainTarget::Vm)
+    }
+
+    fn not_found(&self, loaded: &Loaded) -> Error {
+        let text = self.text;
+        let is_pool = loaded.pools().iter().any(|row| row.key == self.name);
+        if is_pool || text.parse::<IpNet>().is_ok() {
+            return Error::Refused(format!(
+                "{text} is a range of addresses: run `ipamctl show --blocks`, or name one address"
+            ));
+        }
+        Error::NotFound(format!("a pod, node or handle named {text}"))
+    }
+}
+
+fn find_node(cache: &Inventory, name: &str) -> Option<ExplainTarget> {
+    cache.node_id(name).map(ExplainTarget::Node)
+}
+
+fn find_handle(loaded: &Loaded, id: &str) -> Option<ExplainTarget> {
+    let handle = HandleId::new(id);
+    let is_known =
+        loaded.cache.handle_id(handle.as_str()).is_some() || loaded.handle(&handle).is_some();
+    is_known.then_some(ExplainTarget::Handle(handle))
 }
 
 impl ExplainTarget {
@@ -48,64 +167,7 @@ impl ExplainTarget {
     /// # Errors
     /// There is no such object, or there are pods of this name in several namespaces.
     pub fn find(loaded: &Loaded, text: &str, namespace: Option<&str>) -> Result<Self, Error> {
-        let text = text.trim();
-        let (kind, name) = ObjectKind::split(text);
-        let missing = || {
-            let is_pool = loaded.pools().iter().any(|row| row.key == name);
-            if is_pool || text.parse::<IpNet>().is_ok() {
-                return Error::Refused(format!(
-                    "{text} is a range of addresses: run `ipamctl show --blocks`, or name one \
-                     address"
-                ));
-            }
-            Error::NotFound(format!("a pod, node or handle named {text}"))
-        };
-        let cache = &loaded.cache;
-        let pod = |text: &str| {
-            let full = text.split_once('/');
-            match full.or_else(|| Some((namespace?, text))) {
-                Some((namespace, name)) => Ok(cache.pod_id(namespace, name)),
-                None => only_pod(cache, text),
-            }
-        };
-        let vm = |text: &str| {
-            let full = text.split_once('/');
-            let (namespace, name) = full.or_else(|| Some((namespace?, text)))?;
-            cache.vm_id(namespace, name).map(Self::Vm)
-        };
-        let node = |name: &str| cache.node_id(name).map(Self::Node);
-        let handle = |id: &str| {
-            let handle = HandleId::new(id);
-            let known =
-                cache.handle_id(handle.as_str()).is_some() || loaded.handle(&handle).is_some();
-            known.then_some(Self::Handle(handle))
-        };
-        if let Ok(ip) = address_of(text) {
-            return Ok(Self::Address(ip));
-        }
-        if let Some(name) = name.strip_prefix("vm:") {
-            return vm(name).ok_or_else(missing);
-        }
-        let prefixed = match kind {
-            Some(ObjectKind::Node) => node(name),
-            Some(ObjectKind::Handle) => handle(name),
-            Some(ObjectKind::Pod) => pod(name)?.map(Self::Pod),
-            Some(ObjectKind::Vm | ObjectKind::VmInstance) => vm(name),
-            _ => None,
-        };
-        // What looks like a kind may be a namespace.
-        let whole = if kind.is_some() { text } else { name };
-        let other = || {
-            let wants_pod = namespace.is_some() || whole.contains('/');
-            (!wants_pod).then(|| node(whole).or_else(|| handle(whole)))?
-        };
-        match prefixed.or_else(other) {
-            Some(found) => Ok(found),
-            None => {
-                let pod = pod(whole)?.map(Self::Pod);
-                pod.or_else(|| vm(whole)).ok_or_else(missing)
-            }
-        }
+        TargetName::parse(text, namespace).find(loaded)
     }
 
     /// Returns the addresses that belong to the object, in their order.

@@ -87,7 +87,7 @@ fn released_by_operator(cluster: &RandomCluster, files: &Files) -> BTreeSet<Allo
 
 /// Returns what `release` accepts if it is given every allocated address.
 fn accepted_by_release(files: &Files) -> BTreeSet<Allocation> {
-    let (_, checked) = check::checked(&files.check_args(&[])).expect("checked");
+    let checked = check::checked(&files.check_args(&[])).expect("checked");
     let cache = &checked.loaded.cache;
     let mut wanted = Vec::new();
     for (_, block) in cache.blocks() {

@@ -10,7 +10,7 @@ use ipam_client::discovery::discover;
 use super::RepairArgs;
 use crate::Error;
 use crate::output::note;
-use crate::snapshot::{Loaded, read_to_write};
+use crate::snapshot::{Loaded, Read, Source};
 
 /// Minimum time between the two audits while Calico may write: the default leak grace period.
 const UNLOCKED_WAIT: TimeDelta = TimeDelta::minutes(15);
@@ -84,7 +84,7 @@ impl Basis {
             return changed("the cluster has changed its API group");
         }
         cluster.require_known_group(&args.cluster)?;
-        let mut loaded = read_to_write(cluster)?;
+        let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
         let problems = args.opt_outs.apply(&mut loaded)?;
         problems.require_complete(args.force)?;
         let now = Self::new(&loaded, args)?;

@@ -10,40 +10,66 @@ use ipam_inspect::narrow::{Subject, is_in_use};
 use super::ShowArgs;
 use crate::Error;
 use crate::output::OutputFormat;
-use crate::snapshot::{LEAK_COUNTS, Loaded, Need, Question, loaded_kinds};
+use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Need, Order, Question, Read, Source};
 
 /// Loads what the selected view shows. `ip` is the address of `--ip`.
 pub(super) fn load(args: &ShowArgs, ip: Option<IpAddr>) -> Result<Loaded, Error> {
-    let question = |subject, kinds| Question {
-        source: &args.source,
+    let subject = match (ip, node_view(args)) {
+        (Some(ip), _) => Some(Subject::Verdict(ip)),
+        (None, Some(name)) => Some(Subject::Room(name.into())),
+        (None, None) => None,
+    };
+    let need = |loaded: &Loaded| match (ip, node_view(args)) {
+        (Some(ip), _) => for_address(loaded, ip),
+        (None, Some(name)) => for_node(loaded, name),
+        (None, None) => Need::Everything,
+    };
+    let question = subject.map(|subject| Question {
+        subject,
+        need: &need,
+        full: Some(args.full),
         judging: &args.judging,
-        full: args.full,
-        subject: Some(subject),
-        kinds,
+    });
+    let read = Read {
+        kinds: kinds_shown(args),
+        about: question.as_ref().map_or(About::Everything, About::One),
+        order: Order::Any,
+        leaks: Leaks::Confirmed,
     };
-    let with_affinities = LEAK_COUNTS.with(Kinds::AFFINITIES);
-    let is_data = matches!(args.output.output, OutputFormat::Json | OutputFormat::Yaml);
-    let kinds = match (ip, &args.node) {
-        (Some(ip), _) => {
-            let kinds = LEAK_COUNTS.without(Kinds::RESERVATIONS);
-            return question(Subject::Verdict(ip), kinds).load(|loaded| for_address(loaded, ip));
-        }
-        _ if args.no_pods => Kinds::BLOCKS.with(Kinds::POOLS).with(Kinds::RESERVATIONS),
-        _ if args.blocks => with_affinities,
-        _ if args.borrowed => Kinds::BLOCKS.with(args.scope.kinds()),
-        // The pools show that Calico is there, so that a missing configuration is the default one.
-        _ if args.configuration => Kinds::POOLS,
-        (_, Some(name)) => {
-            let kinds = with_affinities.with(Kinds::NAMESPACES);
-            let question = question(Subject::Room(name.clone()), kinds);
-            return question.load(|loaded| for_node(loaded, name));
-        }
-        _ if is_data => with_affinities,
-        _ => LEAK_COUNTS,
-    };
-    let mut loaded = loaded_kinds(&args.source, &args.judging.complete, kinds)?;
+    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
     loaded.cache.set_time(Some(args.judging.now()));
     Ok(loaded)
+}
+
+/// Returns the node of `--node`, unless the view of another option takes precedence.
+fn node_view(args: &ShowArgs) -> Option<&str> {
+    if args.no_pods || args.blocks || args.borrowed || args.configuration {
+        return None;
+    }
+    args.node.as_deref()
+}
+
+/// Returns the kinds that the selected view needs of the whole cluster.
+fn kinds_shown(args: &ShowArgs) -> Kinds {
+    let with_affinities = LEAK_COUNTS.with(Kinds::AFFINITIES);
+    if args.ip.is_some() {
+        LEAK_COUNTS.without(Kinds::RESERVATIONS)
+    } else if args.no_pods {
+        Kinds::BLOCKS.with(Kinds::POOLS).with(Kinds::RESERVATIONS)
+    } else if args.blocks {
+        with_affinities
+    } else if args.borrowed {
+        Kinds::BLOCKS.with(args.scope.kinds())
+    } else if args.configuration {
+        // The pools show that Calico is there, so that a missing configuration is the default one.
+        Kinds::POOLS
+    } else if args.node.is_some() {
+        with_affinities.with(Kinds::NAMESPACES)
+    } else if matches!(args.output.output, OutputFormat::Json | OutputFormat::Yaml) {
+        with_affinities
+    } else {
+        LEAK_COUNTS
+    }
 }
 
 fn for_address(loaded: &Loaded, ip: IpAddr) -> Need {

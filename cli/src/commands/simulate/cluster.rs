@@ -24,7 +24,7 @@ use crate::commands::check::Problem;
 use crate::commands::stuck::named_pools;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, note, number, text as column};
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
-use crate::snapshot::{Loaded, loaded_kinds};
+use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
 
 /// A pool before and after the changes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -298,7 +298,13 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
         // Only leaks depend on these.
         kinds = kinds.without(Kinds::VMS);
     }
-    let loaded = loaded_kinds(&args.source, &args.judging.complete, kinds)?;
+    let read = Read {
+        kinds,
+        about: About::Everything,
+        order: Order::Any,
+        leaks: Leaks::Confirmed,
+    };
+    let loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
     let missing = loaded.dump.missing;
     if missing.pools || missing.blocks {
         let kind = if missing.pools { "IPPool" } else { "IPAMBlock" };

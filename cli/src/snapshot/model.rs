@@ -1,0 +1,200 @@
+//! The objects that were read, and the state of a leak among them.
+
+use std::net::IpAddr;
+use std::sync::OnceLock;
+
+use ipam::model::{ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
+use ipam::{HandleId, Row};
+use ipam_accounting::explain::{Explanation, UNREPORTED};
+use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::inventory::{AllocRef, Slot};
+use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
+use ipam_accounting::{Inventory, Time};
+use ipam_client::discovery::with_served_schemas;
+use ipam_dump::{Dump, DumpRows};
+use ipam_inspect::narrow::Excerpt;
+use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
+use ipam_inspect::release_rules::Obstacle;
+use ipam_objects::capabilities::Capabilities;
+
+use super::ClusterClient;
+use crate::args::NamespaceArgs;
+use crate::output::note;
+use crate::releasable::UnitStates;
+
+/// What was read by name.
+#[derive(Debug, Default)]
+pub(crate) struct ByName {
+    /// The objects of a narrow read; `None` if all pods were read.
+    pub excerpt: Option<Excerpt>,
+    /// The handle that a question is about, in place of the list of all handles.
+    pub handle: Option<Row<HandleKind>>,
+}
+
+/// Loaded objects, and the cache built from them.
+#[derive(Debug)]
+pub struct Loaded {
+    /// Stored objects.
+    pub dump: Dump,
+    /// Cache of allocations and their owners.
+    pub cache: Inventory,
+    /// Annotations that exclude addresses from releases.
+    pub opt_outs: OptOutAnnotations,
+    /// Cluster from which the objects were read; `None` for files.
+    pub cluster: Option<ClusterClient>,
+    /// Opt-outs of the operator's configuration; empty until `OptOutArgs::apply` has read them.
+    pub configured: OptOuts,
+    /// Whether opt-outs of an installed operator may be missing in `configured`.
+    pub(crate) configured_partly: bool,
+    /// What is needed to find opt-outs without effect.
+    pub review: OptOutReview,
+    capabilities: OnceLock<Capabilities>,
+    pub(crate) lock_remedy: OnceLock<&'static str>,
+    pub(crate) by_name: ByName,
+}
+
+impl Loaded {
+    /// Combines a dump with the cache that was built from it.
+    pub fn new(dump: Dump, cache: Inventory) -> Self {
+        Self {
+            dump,
+            cache,
+            opt_outs: OptOutAnnotations::default(),
+            cluster: None,
+            configured: OptOuts::default(),
+            configured_partly: false,
+            review: OptOutReview::default(),
+            capabilities: OnceLock::new(),
+            lock_remedy: OnceLock::new(),
+            by_name: ByName::default(),
+        }
+    }
+
+    /// Returns whether only some pods and nodes of a cluster were read.
+    pub(crate) fn is_narrow(&self) -> bool {
+        self.by_name.excerpt.is_some()
+    }
+
+    /// Explains an address, with evidence that claims nothing about objects that were not read.
+    pub(crate) fn explanation(&self, ip: IpAddr) -> Explanation {
+        let mut explanation = Explanation::of(&self.cache, ip);
+        if let Some(allocation) = &mut explanation.allocation
+            && self.is_narrow()
+        {
+            let facts = allocation.evidence.iter_mut();
+            let unreported = facts.filter(|fact| *fact == UNREPORTED);
+            unreported.for_each(|fact| fact.push_str(" that was read"));
+        }
+        explanation
+    }
+
+    /// Returns a handle. Of a cluster, only those are known that the question is about.
+    pub(crate) fn handle(&self, id: &HandleId) -> Option<Row<HandleKind>> {
+        let named = self.by_name.handle.clone().filter(|row| row.key == *id);
+        named.or_else(|| self.rows().find(id))
+    }
+
+    /// Returns the opt-outs of annotations and of the operator's configuration.
+    pub(crate) fn active_opt_outs(&self) -> ActiveOptOuts<'_> {
+        ActiveOptOuts::new(&self.cache, &self.opt_outs, &self.configured)
+    }
+
+    /// Returns the IPAM configuration: the stored one, or the defaults if there is none.
+    pub fn config(&self) -> Config {
+        let row = self.dump.store.rows::<ConfigKind>().into_iter().next();
+        row.map_or_else(Config::default, |row| row.value)
+    }
+
+    /// Returns the pools, sorted by name.
+    pub fn pools(&self) -> Vec<Row<PoolKind>> {
+        self.dump.store.rows()
+    }
+
+    /// Returns all rows, including those that are not in memory.
+    pub fn rows(&self) -> DumpRows {
+        self.dump.rows()
+    }
+
+    /// Returns the cluster information, if there is one.
+    pub fn information(&self) -> Option<Row<ClusterKind>> {
+        self.dump.store.rows::<ClusterKind>().into_iter().next()
+    }
+
+    /// Returns what the cluster's Calico can do. The first call reads the schemas of a live cluster.
+    pub fn capabilities(&self) -> &Capabilities {
+        self.capabilities.get_or_init(|| {
+            let known = self.dump.capabilities();
+            match &self.cluster {
+                Some(cluster) => cluster.wait(with_served_schemas(&cluster.store, known)),
+                None => known,
+            }
+        })
+    }
+
+    /// Prints a note if no object is in the selected namespace, whose name may be misspelled.
+    pub fn note_unknown(&self, scope: &NamespaceArgs) {
+        let Some(name) = scope.namespace.as_deref() else {
+            return;
+        };
+        let cache = &self.cache;
+        let of_pods = cache.live_pods().map(|(pod, _)| cache.pod_name(pod).0);
+        let slots = cache.blocks().flat_map(|(_, block)| block.slots.iter());
+        let of_slots = slots.filter_map(|slot| namespace_of(cache, slot));
+        let mut used = of_pods.chain(of_slots);
+        if !self.dump.namespaces.contains_key(name) && !used.any(|other| other == name) {
+            note(format_args!("note: there is no namespace named {name}"));
+        }
+    }
+
+    /// Returns the state of a leaked address and what holds it back, as if every leak had first
+    /// been seen at `now`. `wait` is what the leak waits for.
+    pub fn leak_state(
+        &self,
+        at: AllocRef,
+        wait: Wait,
+        limits: &GracePeriods,
+        now: Time,
+    ) -> (LeakState, Option<Obstacle>) {
+        self.leak_state_with(&mut UnitStates::new(), at, wait, limits, now)
+    }
+
+    /// Does the same as [`Self::leak_state`], and judges the addresses of a handle only once for all
+    /// calls with the same `units`: there may be thousands.
+    pub(crate) fn leak_state_with(
+        &self,
+        units: &mut UnitStates,
+        at: AllocRef,
+        wait: Wait,
+        limits: &GracePeriods,
+        now: Time,
+    ) -> (LeakState, Option<Obstacle>) {
+        let obstacle = self.obstacle(units, at);
+        let opt_outs = self.active_opt_outs();
+        let is_opted_out = |(block, slot)| opt_outs.allocation(block, slot).is_some();
+        let state = match obstacle {
+            Some(Obstacle::Unit(_)) if self.cache.slot(at).is_some_and(is_opted_out) => {
+                LeakState::OptedOut
+            }
+            Some(Obstacle::Unit(_)) => LeakState::HandleHeld,
+            _ => limits.leak_state(wait, now, now),
+        };
+        (state, obstacle)
+    }
+}
+
+/// Returns the namespace of the pod or VM that owns an allocation.
+pub fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
+    match slot.class() {
+        OwnerClass::Pod(pod) => Some(cache.pod_name(pod).0),
+        OwnerClass::Vm(Some(vm)) => Some(cache.vm_name(vm).0),
+        _ => None,
+    }
+}
+
+/// Describes who has locked the datastore, and why.
+pub fn origin(lock_reason: &Option<String>) -> String {
+    match lock_reason {
+        Some(reason) => format!("by {reason}"),
+        None => "by a program that gave no reason".into(),
+    }
+}

@@ -1,0 +1,267 @@
+//! The one way to read the objects of a cluster or dump.
+
+use std::path::PathBuf;
+
+use ipam::RowEvent;
+use ipam::audit::IpamScope;
+use ipam_accounting::Inventory;
+use ipam_dump::{CompleteKind, Dump, load_facts};
+use ipam_inspect::opt_outs::{OptOutAnnotations, OptOutReview};
+use ipam_inspect::{ClusterRead, Kinds};
+use ipam_objects::Update;
+use ipam_objects::wire::ClusterDetails;
+
+use super::{ClusterClient, Loaded, Question, not_judged, origin, scope};
+use crate::Error;
+use crate::args::{InputArgs, NamespaceArgs};
+use crate::output::note;
+use crate::progress::Progress;
+
+/// The kinds that show how many addresses of each pool and block are leaked. The address of a
+/// Service never is.
+pub(crate) const LEAK_COUNTS: Kinds = Kinds::BLOCKS
+    .with(Kinds::POOLS)
+    .with(Kinds::RESERVATIONS)
+    .with(Kinds::PODS)
+    .with(Kinds::NODES)
+    .with(Kinds::VMS);
+
+/// The kinds that assignments read.
+pub(crate) const OF_ASSIGNMENTS: Kinds = Kinds::BLOCKS
+    .with(Kinds::AFFINITIES)
+    .with(Kinds::POOLS)
+    .with(Kinds::RESERVATIONS);
+
+impl NamespaceArgs {
+    /// Returns the kinds that show whether the selected namespace exists.
+    pub(crate) fn kinds(&self) -> Kinds {
+        match self.namespace {
+            Some(_) => Kinds::NAMESPACES,
+            None => Kinds::NONE,
+        }
+    }
+}
+
+/// Where the objects come from.
+pub(crate) enum Source<'a> {
+    /// The files of `--from`, or else the cluster that the options name.
+    Input {
+        args: &'a InputArgs,
+        complete: &'a [CompleteKind],
+    },
+    /// A cluster to which the command has connected. It is never read narrowly.
+    Connected(Box<ClusterClient>),
+}
+
+impl<'a> Source<'a> {
+    /// Returns the source that the options name. Files count as complete for the kinds `complete`.
+    pub fn input(args: &'a InputArgs, complete: &'a [CompleteKind]) -> Self {
+        Self::Input { args, complete }
+    }
+
+    /// Returns the cluster behind a connection.
+    pub fn connected(cluster: ClusterClient) -> Self {
+        Self::Connected(Box::new(cluster))
+    }
+}
+
+/// What is read of a cluster. Files are always read whole, and once.
+///
+/// There is no default: whether a leak is confirmed decides whether it may be shown as one.
+#[derive(Clone, Copy)]
+pub(crate) struct Read<'a> {
+    /// The kinds that are listed if the whole cluster is read.
+    pub kinds: Kinds,
+    pub about: About<'a>,
+    pub order: Order,
+    pub leaks: Leaks,
+}
+
+/// What a read is about.
+#[derive(Clone, Copy)]
+pub(crate) enum About<'a> {
+    Everything,
+    /// One address, pod, node or handle, for which a few objects may be enough.
+    One(&'a Question<'a>),
+}
+
+/// The order in which the kinds are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// The fastest. The address of a pod that has just started may look leaked.
+    Any,
+    /// Blocks before their owners, so that a new allocation does not look leaked.
+    BlocksFirst,
+}
+
+/// Whether a second read confirms the leaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Leaks {
+    /// Every leak is confirmed. An allocation that has changed meanwhile may be left out.
+    Confirmed,
+    /// Every allocation is kept. For a command that shows no leak, must see every allocation, or
+    /// confirms leaks itself.
+    Unconfirmed,
+}
+
+impl Read<'_> {
+    /// For a command that rechecks each of its writes.
+    pub const ALL_UNCONFIRMED: Self = Self {
+        kinds: Kinds::ALL,
+        about: About::Everything,
+        order: Order::BlocksFirst,
+        leaks: Leaks::Unconfirmed,
+    };
+
+    /// Returns whether a second read follows. Without pods, nothing counts as leaked.
+    pub(super) fn confirms_leaks(&self) -> bool {
+        self.leaks == Leaks::Confirmed && self.kinds.has(Kinds::PODS)
+    }
+
+    /// Returns the lists that make up the whole cluster.
+    pub(super) fn lists(&self) -> ClusterRead {
+        match self.order {
+            Order::Any => ClusterRead::of(self.kinds),
+            Order::BlocksFirst => ClusterRead::of(self.kinds).blocks_first(),
+        }
+    }
+}
+
+impl Loaded {
+    /// Reads the objects of a cluster or of files. Prints notes to standard error, and also the
+    /// progress if that is a terminal.
+    ///
+    /// # Errors
+    /// The cluster cannot be read, or the files cannot be used or contain no IPAM objects.
+    pub(crate) fn read(source: Source<'_>, read: Read<'_>) -> Result<Self, Error> {
+        let args = match source {
+            Source::Connected(cluster) => return read_whole_cluster(*cluster, read),
+            Source::Input { args, complete } if !args.from.is_empty() => {
+                return read_files(&args.from, complete);
+            }
+            Source::Input { args, .. } => &args.cluster,
+        };
+        let loaded = match read.about {
+            About::One(question) => question.answer(args, read),
+            About::Everything => {
+                ClusterClient::connect(args).and_then(|cluster| read_whole_cluster(cluster, read))
+            }
+        };
+        // Files would have done as well, and the message says so.
+        loaded.map_err(|e| match e {
+            Error::NoKubeconfig => Error::NoInput,
+            e => e,
+        })
+    }
+}
+
+fn read_whole_cluster(cluster: ClusterClient, read: Read<'_>) -> Result<Loaded, Error> {
+    let mut loaded = list_objects(&cluster, read.lists())?;
+    loaded.cluster = Some(cluster);
+    if read.confirms_leaks() {
+        loaded.confirm_leaks()?;
+    }
+    Ok(loaded)
+}
+
+/// Lists objects of a cluster once. The connection stays with the caller.
+pub(crate) fn list_objects(cluster: &ClusterClient, lists: ClusterRead) -> Result<Loaded, Error> {
+    let mut builder = Builder::default();
+    let progress = Progress::new("objects read");
+    let mut sink = |update: Update| {
+        progress.add();
+        builder.apply(&update);
+    };
+    let dump = cluster.wait(lists.run(&cluster.store, &mut sink));
+    drop(progress);
+    let dump = dump.map_err(|e| scope::unserved(cluster, e))?;
+    Ok(builder.finish(dump, |text| cluster.note_once(text)))
+}
+
+/// Reads files. Blocks and handles stay in them: [`Loaded::rows`] reads those.
+fn read_files(paths: &[PathBuf], complete: &[CompleteKind]) -> Result<Loaded, Error> {
+    let mut builder = Builder::default();
+    let progress = Progress::new("objects read");
+    let dump = load_facts(
+        paths,
+        complete,
+        &mut |update| builder.apply(&update),
+        &mut |n| progress.set(n),
+    )?;
+    drop(progress);
+    if !shows_ipam(&dump, &builder.cache) {
+        return Err(Error::NoIpam);
+    }
+    Ok(builder.finish(dump, note))
+}
+
+/// Returns whether a dump has IPAM objects, or shows that its cluster needs none.
+fn shows_ipam(dump: &Dump, cache: &Inventory) -> bool {
+    let has = |kind: &str| dump.counts.contains_key(kind);
+    let ipam_kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
+    if ipam_kinds.into_iter().any(has) {
+        return true;
+    }
+    // Calico may be installed, and leave the addresses to another plugin.
+    let scope = IpamScope::of(cache, dump.missing, dump.capabilities().is_canal());
+    has("ClusterInformation") && scope.of_cluster().is_some()
+}
+
+/// What the updates of a dump or cluster add up to.
+#[derive(Default)]
+struct Builder {
+    cache: Inventory,
+    opt_outs: OptOutAnnotations,
+    review: OptOutReview,
+    notes: Vec<String>,
+}
+
+impl Builder {
+    fn apply(&mut self, update: &Update) {
+        self.notes.extend(why_nothing_is_released(update));
+        self.review.apply(update);
+        match update {
+            Update::OptOut(kind, name, says) => self.opt_outs.put(*kind, name, says.clone()),
+            Update::Pool(RowEvent::Put(row)) => {
+                if let Ok(cidr) = &row.value.cidr {
+                    self.opt_outs.put_pool(&row.key, *cidr);
+                }
+            }
+            _ => {}
+        }
+        update.apply(&mut self.cache);
+    }
+
+    fn finish(mut self, dump: Dump, print_note: impl Fn(String)) -> Loaded {
+        self.cache.set_services(dump.services.clone());
+        self.notes
+            .extend(not_judged::notes_on_empty_lists(&self.cache));
+        for text in dump.notes.iter().chain(&self.notes) {
+            print_note(format!("note: {text}"));
+        }
+        let mut loaded = Loaded::new(dump, self.cache);
+        loaded.opt_outs = self.opt_outs;
+        loaded.review = self.review;
+        loaded
+    }
+}
+
+/// Returns why the operator releases nothing in a cluster, if an update shows that.
+pub(super) fn why_nothing_is_released(update: &Update) -> Option<String> {
+    match update {
+        Update::Cluster(Err(e)) => Some(format!("ClusterInformation cannot be decoded: {e}")),
+        Update::Config(Err(e)) => Some(format!("the IPAM configuration cannot be decoded: {e}")),
+        Update::Config(Ok(RowEvent::Put(row))) => row.value.validate().err().map(|e| {
+            format!(
+                "the IPAM configuration is invalid, so the operator releases nothing: {e}; \
+                 correct the configuration with `ipamctl configure`"
+            )
+        }),
+        Update::Cluster(Ok(RowEvent::Put(row))) if row.value.ready == Some(false) => Some(format!(
+            "the datastore is locked ({}), so pods that need an address do not start, and the \
+             operator releases nothing",
+            origin(&ClusterDetails::of(row).lock_reason)
+        )),
+        _ => None,
+    }
+}
