@@ -18,14 +18,27 @@ pub struct WatchArgs {
     /// Repeat the command at this interval until it is interrupted, and print each result that
     /// differs from the one before. Each time, the objects are read again.
     #[arg(long, value_name = "INTERVAL", num_args = 0..=1, require_equals = true,
-        default_missing_value = "10s", value_parser = seconds)]
+        default_missing_value = "10s", value_parser = parse_interval)]
     pub watch: Option<Duration>,
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
-    let interval = duration(text)?.to_std().map_err(|e| e.to_string())?;
+/// Why a text is no interval.
+#[derive(Debug, thiserror::Error)]
+enum IntervalError {
+    #[error("{0}")]
+    NoDuration(String),
+    #[error(transparent)]
+    Negative(#[from] chrono::OutOfRangeError),
+    #[error("the interval must be at least 1s")]
+    TooShort,
+}
+
+fn parse_interval(text: &str) -> Result<Duration, IntervalError> {
+    let interval = duration(text)
+        .map_err(IntervalError::NoDuration)?
+        .to_std()?;
     if interval < Duration::from_secs(1) {
-        return Err("the interval must be at least 1s".into());
+        return Err(IntervalError::TooShort);
     }
     Ok(interval)
 }

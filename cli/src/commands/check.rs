@@ -206,7 +206,7 @@ impl Item for Problem {
 }
 
 impl Problem {
-    fn of_allocation(a: CheckedAllocation) -> Self {
+    fn from_allocation(a: CheckedAllocation) -> Self {
         Self {
             kind: a.verdict.as_str(),
             severity: if a.verdict == VerdictKind::Leaked {
@@ -216,7 +216,7 @@ impl Problem {
             },
             object: ObjectName::of_address(a.ip),
             message: a.why.clone(),
-            advice: advice::of_allocation(&a),
+            advice: advice::for_allocation(&a),
             allocation: Some(a),
         }
     }
@@ -464,7 +464,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         if args.filter.selects(&loaded, &checked) {
             summary.count(&checked);
             if is_shown(&checked) || args.show_all_ips {
-                problems.push(Problem::of_allocation(checked));
+                problems.push(Problem::from_allocation(checked));
             }
         }
     })?;

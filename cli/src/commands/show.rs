@@ -165,12 +165,12 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
         return pool_view(args, loaded);
     }
     if args.borrowed {
-        let (mut rows, unclear) = borrowed::borrowed(loaded);
-        rows.retain(|row| {
+        let mut found = borrowed::find(loaded);
+        found.addresses.retain(|row| {
             let owner = row.allocated_to.split_once('/');
             args.scope.selects(owner.map(|(namespace, _)| namespace))
         });
-        return out.render(&rows, |screen| borrowed::text(&rows, unclear, screen));
+        return out.render(&found.addresses, |screen| borrowed::text(&found, screen));
     }
     if args.configuration {
         let rows = settings(&loaded.config());

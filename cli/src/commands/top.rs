@@ -123,7 +123,7 @@ pub fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec<Usage>
     for (_, block) in cache.blocks() {
         let selected = |slot: &&Slot| scope.selects(namespace_of(cache, slot));
         for slot in block.slots.iter().filter(selected) {
-            let Some(name) = group_of(loaded, by, block, slot) else {
+            let Some(name) = group_of_allocation(loaded, by, block, slot) else {
                 continue;
             };
             let row = rows.entry(name).or_default();
@@ -131,8 +131,11 @@ pub fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec<Usage>
             let verdict = judge(&cache.allocation(block, slot), cache);
             row.leaked += u128::from(matches!(verdict, Verdict::Leaked(_)));
         }
-        let group = group_of_block(cache, by, block, &pools, strict);
-        let Some((name, reason)) = group.filter(|_| scope.namespace.is_none()) else {
+        if scope.namespace.is_some() {
+            continue;
+        }
+        let Some(BlockGroup { name, reason }) = group_of_block(cache, by, block, &pools, strict)
+        else {
             continue;
         };
         let counts = cache.tracker.block_counts(block.cidr).unwrap_or_default();
@@ -184,15 +187,21 @@ impl Usage {
     }
 }
 
-/// Returns the name of the group to which a block belongs, and why its free addresses are stranded.
-/// The reason is empty if they are not.
+/// The node or pool for which a block counts.
+struct BlockGroup<'a> {
+    name: &'a str,
+    /// Why the free addresses of the block are stranded; empty if they are not.
+    reason: &'static str,
+}
+
+/// Returns the group to which a block belongs.
 fn group_of_block<'a>(
     cache: &'a Inventory,
     by: Grouping,
     block: &CachedBlock,
     pools: &[Row<PoolKind>],
     strict: bool,
-) -> Option<(&'a str, &'static str)> {
+) -> Option<BlockGroup<'a>> {
     let node = match block.owner {
         BlockOwner::Host(node) => Some(node),
         BlockOwner::Virtual | BlockOwner::Nobody => None,
@@ -200,12 +209,17 @@ fn group_of_block<'a>(
     let departed = node.is_some_and(|node| cache.node(node).is_absent());
     match by {
         Grouping::Nodes => {
-            let reason = match (departed, strict) {
-                (true, _) => DEPARTED,
-                (false, true) => STRICT,
-                (false, false) => "",
+            let reason = if departed {
+                DEPARTED
+            } else if strict {
+                STRICT
+            } else {
+                ""
             };
-            Some((cache.node_text(node?), reason))
+            Some(BlockGroup {
+                name: cache.node_text(node?),
+                reason,
+            })
         }
         Grouping::Pools => {
             let name = cache.pool_text(block.cidr);
@@ -214,14 +228,19 @@ fn group_of_block<'a>(
                 PoolState::Enabled => "",
                 _ => UNUSABLE,
             };
-            Some((name, reason))
+            Some(BlockGroup { name, reason })
         }
         Grouping::Namespaces => None,
     }
 }
 
 /// Returns the name of the group to which an allocation belongs.
-fn group_of(loaded: &Loaded, by: Grouping, block: &CachedBlock, slot: &Slot) -> Option<String> {
+fn group_of_allocation(
+    loaded: &Loaded,
+    by: Grouping,
+    block: &CachedBlock,
+    slot: &Slot,
+) -> Option<String> {
     let cache = &loaded.cache;
     match by {
         Grouping::Nodes => slot.node().map(|node| cache.node_text(node).into()),
@@ -272,12 +291,12 @@ fn text(rows: &[Usage], all: &[Usage], screen: &Screen) -> String {
         "{}\nTotal: {}{shown}. Allocated addresses: maximum {largest}, median {median}.\n{}",
         table.render(screen),
         all.len(),
-        stranded(all, screen)
+        stranded_text(all, screen)
     )
 }
 
 /// Formats the number of stranded addresses by reason: narrow tables have no column for the reason.
-fn stranded(all: &[Usage], screen: &Screen) -> String {
+fn stranded_text(all: &[Usage], screen: &Screen) -> String {
     let mut counts = BTreeMap::<&str, u128>::new();
     for row in all.iter().filter(|row| row.stranded > 0) {
         *counts.entry(row.reason).or_default() += row.stranded;

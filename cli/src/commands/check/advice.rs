@@ -6,7 +6,7 @@ use ipam_accounting::schedule::LeakState;
 use super::CheckedAllocation;
 
 /// Returns what can be done about an address.
-pub(super) fn of_allocation(a: &CheckedAllocation) -> &'static str {
+pub(super) fn for_allocation(a: &CheckedAllocation) -> &'static str {
     match (a.verdict, a.state) {
         (VerdictKind::Leaked, _) if a.is_kept => {
             "run `ipamctl explain` with the address to see what keeps it"

@@ -31,7 +31,7 @@ pub struct FilterArgs {
 
     /// Show only problems of this kind: a verdict such as `leaked`, a rule such as `pod-gone`, or a
     /// finding such as `handle-count`. Repeat the option for several kinds.
-    #[arg(long, value_name = "KIND", value_parser = kind, value_delimiter = ',')]
+    #[arg(long, value_name = "KIND", value_parser = parse_kind, value_delimiter = ',')]
     pub kind: Vec<String>,
 
     /// Show only a part of the result.
@@ -39,21 +39,20 @@ pub struct FilterArgs {
     pub only: Option<Part>,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "there is no verdict, rule or finding of this name, such as leaked, pod-gone or handle-count; \
+     docs/rules.md lists the rules"
+)]
+struct UnknownKind;
+
 /// Checks the name of a verdict, rule or finding: a misspelled one would find no problem.
-fn kind(text: &str) -> Result<String, String> {
+fn parse_kind(text: &str) -> Result<String, UnknownKind> {
     let text = text.trim().to_lowercase();
     let is = |name: &str| name == text;
     let known = Verdict::all().any(|v| is(v.kind().as_str()) || is(v.rule()))
         || AnyFindingKind::all().any(|kind| is(kind.name()));
-    if known {
-        Ok(text)
-    } else {
-        Err(
-            "there is no verdict, rule or finding of this name, such as leaked, pod-gone or \
-             handle-count; docs/rules.md lists the rules"
-                .into(),
-        )
-    }
+    if known { Ok(text) } else { Err(UnknownKind) }
 }
 
 /// Returns whether a value is the wanted one, if any is wanted.

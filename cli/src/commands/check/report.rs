@@ -209,7 +209,7 @@ fn reported(
     let cooling = a.verdict == VerdictKind::Cooling;
     // An address that must not be released counts as in use, whoever reads the report.
     let leaked = a.verdict == VerdictKind::Leaked && !a.is_kept;
-    let doubt = doubt.filter(|_| leaked);
+    let doubt = if leaked { doubt } else { None };
     let kept = !cooling && (!leaked || doubt.is_some());
     let users: Vec<String> = loaded
         .cache
@@ -220,10 +220,12 @@ fn reported(
             Reporter::Node(node) => format!("Node({node})"),
         })
         .collect();
-    let owners = match users.is_empty() {
-        false => Some(users),
-        true if kept => Some(vec![doubt.unwrap_or(&a.why).to_owned()]),
-        true => None,
+    let owners = if !users.is_empty() {
+        Some(users)
+    } else if kept {
+        Some(vec![doubt.unwrap_or(&a.why).to_owned()])
+    } else {
+        None
     };
     ReportedAllocation {
         ip: a.ip.to_string(),

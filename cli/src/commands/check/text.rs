@@ -158,10 +158,8 @@ const NAMED: usize = 3;
 fn remedies(problems: &[Problem], screen: &Screen) -> String {
     let mut remedies = BTreeMap::<&str, Vec<IpAddr>>::new();
     for problem in problems {
-        if let Some(a) = problem
-            .allocation
-            .as_ref()
-            .filter(|_| !problem.advice.is_empty())
+        if let Some(a) = &problem.allocation
+            && !problem.advice.is_empty()
         {
             remedies.entry(problem.advice).or_default().push(a.ip);
         }

@@ -133,11 +133,11 @@ impl ExplainedAddress {
             waiting_pods: Vec::new(),
         };
         if let Some(allocation) = &e.allocation {
-            out.allocated(loaded, allocation, limits, now);
+            out.add_allocation(loaded, allocation, limits, now);
         } else if let Some(block) = e.undecodable_block {
             out.obstacles.push(block.reason());
         } else if let Some(released) = cooling_since(loaded, ip) {
-            out.cooling(released, loaded.config().cooldown(), now);
+            out.add_cooldown(released, loaded.config().cooldown(), now);
         } else {
             if out.block.is_some() {
                 out.why = "the block has not allocated the address".into();
@@ -152,7 +152,7 @@ impl ExplainedAddress {
         out
     }
 
-    fn allocated(
+    fn add_allocation(
         &mut self,
         loaded: &Loaded,
         a: &ExplainedAllocation,
@@ -165,7 +165,7 @@ impl ExplainedAddress {
         self.owner.clone_from(&a.owner);
         self.node.clone_from(&a.node);
         self.evidence.clone_from(&a.evidence);
-        self.evidence.extend(times(loaded, a));
+        self.evidence.extend(read_times(loaded, a));
         self.others_of_handle = related(&a.others);
         self.others_of_sandbox = related(&a.sandbox);
         self.would_change = Some(a.verdict.changes());
@@ -180,7 +180,7 @@ impl ExplainedAddress {
         }
     }
 
-    fn cooling(&mut self, released: Time, cooldown: TimeDelta, now: Time) {
+    fn add_cooldown(&mut self, released: Time, cooldown: TimeDelta, now: Time) {
         let verdict = Verdict::Cooling;
         self.verdict = verdict.kind();
         self.rule = Some(verdict.rule());
@@ -301,7 +301,7 @@ fn release_text(state: LeakState, wait: Wait, limits: &GracePeriods) -> String {
 
 /// Reads since when the owner of an allocation is being deleted, and its node is not ready. Only a
 /// live cluster is asked.
-fn times(loaded: &Loaded, a: &ExplainedAllocation) -> Vec<String> {
+fn read_times(loaded: &Loaded, a: &ExplainedAllocation) -> Vec<String> {
     let Some(cluster) = &loaded.cluster else {
         return Vec::new();
     };

@@ -25,17 +25,17 @@ pub(super) fn text(
 ) -> String {
     let head = match target {
         ExplainTarget::Address(_) => String::new(),
-        ExplainTarget::Pod(pod) => of_pod(loaded, *pod, addresses, waiting, screen),
+        ExplainTarget::Pod(pod) => pod_text(loaded, *pod, addresses, waiting, screen),
         ExplainTarget::Vm(vm) => field(screen, "VM:", loaded.cache.vm_text(*vm)),
-        ExplainTarget::Handle(handle) => of_handle(loaded, handle, screen),
-        ExplainTarget::Node(node) => return of_node(loaded, *node, addresses, waiting, screen),
+        ExplainTarget::Handle(handle) => handle_text(loaded, handle, screen),
+        ExplainTarget::Node(node) => return node_text(loaded, *node, addresses, waiting, screen),
     };
     let texts = addresses.iter().map(|address| address.text(screen));
     let parts = Some(head).filter(|head| !head.is_empty()).into_iter();
     parts.chain(texts).collect::<Vec<_>>().join("\n")
 }
 
-fn of_pod(
+fn pod_text(
     loaded: &Loaded,
     pod: PodId,
     addresses: &[ExplainedAddress],
@@ -62,7 +62,7 @@ fn of_pod(
     out
 }
 
-fn of_handle(loaded: &Loaded, handle: &HandleId, screen: &Screen) -> String {
+fn handle_text(loaded: &Loaded, handle: &HandleId, screen: &Screen) -> String {
     let mut out = field(screen, "Handle:", handle.as_str());
     match loaded.handle(handle) {
         None => out += &field(screen, "Object:", "the IPAMHandle object does not exist"),
@@ -95,7 +95,7 @@ fn of_handle(loaded: &Loaded, handle: &HandleId, screen: &Screen) -> String {
     out
 }
 
-fn of_node(
+fn node_text(
     loaded: &Loaded,
     node: NodeId,
     addresses: &[ExplainedAddress],
@@ -133,6 +133,14 @@ fn of_node(
         let text = format!("{}: {}", pod.full_name(), pod.reason);
         out += &field(screen, label, &text);
     }
+    if !addresses.is_empty() {
+        out.push('\n');
+        out += &address_table(addresses, screen);
+    }
+    out
+}
+
+fn address_table(addresses: &[ExplainedAddress], screen: &Screen) -> String {
     let mut table = TextTable::new([
         column("ADDRESS", 0),
         column("VERDICT", 0),
@@ -149,11 +157,7 @@ fn of_node(
             a.release.clone().unwrap_or_default(),
         ]);
     }
-    if !table.is_empty() {
-        out.push('\n');
-        out += &table.render(screen);
-    }
-    out
+    table.render(screen)
 }
 
 /// Describes what keeps the blocks of a departed node.

@@ -66,7 +66,8 @@ pub fn assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
     if out.state == AssignmentState::NotAssigned
         && let Some(block) = UndecodableBlock::of(&loaded.cache, ip)
     {
-        (out.state, out.why) = (AssignmentState::Unknown, Some(block.reason()));
+        out.state = AssignmentState::Unknown;
+        out.why = Some(block.reason());
     }
     let leak = loaded
         .cache
@@ -76,8 +77,11 @@ pub fn assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
             let verdict = judge(&loaded.cache.allocation(block, slot), &loaded.cache);
             verdict.leak().map(|_| verdict.reason())
         });
-    if let Some(reason) = leak.filter(|_| out.state == AssignmentState::InUse) {
-        (out.state, out.why) = (AssignmentState::Leaked, Some(reason.into()));
+    if let Some(reason) = leak
+        && out.state == AssignmentState::InUse
+    {
+        out.state = AssignmentState::Leaked;
+        out.why = Some(reason.into());
     }
     out
 }
@@ -124,7 +128,9 @@ fn decoded_assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
         } else {
             AssignmentState::InUse
         };
-        (out.handle, out.active, out.alternate) = (entry.handle, entry.active, entry.alternate);
+        out.handle = entry.handle;
+        out.active = entry.active;
+        out.alternate = entry.alternate;
     }
     out
 }

@@ -40,10 +40,17 @@ impl Item for BorrowedAddress {
     }
 }
 
-/// Returns all borrowed addresses, and the number of allocations that name no node.
-pub(super) fn borrowed(loaded: &Loaded) -> (Vec<BorrowedAddress>, usize) {
+/// The borrowed addresses of a cluster.
+pub(super) struct Borrowed {
+    pub addresses: Vec<BorrowedAddress>,
+    /// Number of allocations that name no node, and so may be borrowed.
+    pub without_node: usize,
+}
+
+/// Finds all borrowed addresses.
+pub(super) fn find(loaded: &Loaded) -> Borrowed {
     let mut found = Vec::new();
-    let mut unclear = 0;
+    let mut without_node = 0;
     let each = &mut |scanned: Scanned<BlockKind>| {
         let Scanned::Row(row) = scanned else { return };
         let owner = row.value.affinity.clone().unwrap_or_default();
@@ -51,22 +58,27 @@ pub(super) fn borrowed(loaded: &Loaded) -> (Vec<BorrowedAddress>, usize) {
             .split_once(':')
             .map_or(owner.as_str(), |(_, name)| name);
         for (ordinal, entry) in row.value.allocated() {
-            let of = |name: &str| entry.active.get(name).filter(|text| !text.is_empty());
-            let (Some(node), Some(ip)) = (of("node"), row.key.ip(ordinal)) else {
-                unclear += 1;
+            let attribute = |name: &str| entry.active.get(name).filter(|text| !text.is_empty());
+            let (Some(node), Some(ip)) = (attribute("node"), row.key.ip(ordinal)) else {
+                without_node += 1;
                 continue;
             };
             if node == owner {
                 continue;
             }
             let named = |name: &String| {
-                let namespace = of("namespace").map(String::as_str).unwrap_or_default();
+                let namespace = attribute("namespace")
+                    .map(String::as_str)
+                    .unwrap_or_default();
                 format!("{namespace}/{name}")
             };
-            let (kind, allocated_to) = match (of("vmi-name"), of("pod")) {
+            let (kind, allocated_to) = match (attribute("vmi-name"), attribute("pod")) {
                 (Some(vm), _) => ("vmi".into(), named(vm)),
                 (None, Some(pod)) => ("pod".into(), named(pod)),
-                (None, None) => (of("type").cloned().unwrap_or_default(), String::new()),
+                (None, None) => (
+                    attribute("type").cloned().unwrap_or_default(),
+                    String::new(),
+                ),
             };
             found.push(BorrowedAddress {
                 ip,
@@ -80,11 +92,14 @@ pub(super) fn borrowed(loaded: &Loaded) -> (Vec<BorrowedAddress>, usize) {
     };
     block_on(loaded.rows().scan(each)).expect("the files were read before");
     found.sort_by_key(|row| row.ip);
-    (found, unclear)
+    Borrowed {
+        addresses: found,
+        without_node,
+    }
 }
 
 /// Formats the borrowed addresses.
-pub(super) fn text(rows: &[BorrowedAddress], unclear: usize, screen: &Screen) -> String {
+pub(super) fn text(borrowed: &Borrowed, screen: &Screen) -> String {
     let mut table = TextTable::new([
         column("IP", 0),
         column("BORROWING-NODE", 0),
@@ -93,7 +108,7 @@ pub(super) fn text(rows: &[BorrowedAddress], unclear: usize, screen: &Screen) ->
         column("TYPE", 3),
         column("ALLOCATED-TO", 1),
     ]);
-    for row in rows {
+    for row in &borrowed.addresses {
         table.row([
             row.ip.to_string(),
             row.borrowing_node.clone(),
@@ -104,11 +119,11 @@ pub(super) fn text(rows: &[BorrowedAddress], unclear: usize, screen: &Screen) ->
         ]);
     }
     let mut out = table.render(screen);
-    if unclear > 0 {
+    if borrowed.without_node > 0 {
         let note = format!(
             "Note: {} borrowed.",
             quantity(
-                unclear,
+                borrowed.without_node,
                 "allocation names no node, so it is unknown whether it is",
                 "allocations name no node, so it is unknown whether they are"
             )

@@ -94,7 +94,10 @@ pub(super) fn text(pools: &[PoolCounts], with_blocks: bool, screen: &Screen) -> 
         if pool.name != ORPHANS {
             table.row(pool.counts.cells("IP Pool"));
         }
-        for block in pool.blocks.iter().filter(|_| with_blocks) {
+        if !with_blocks {
+            continue;
+        }
+        for block in &pool.blocks {
             table.row(block.cells("Block"));
         }
     }

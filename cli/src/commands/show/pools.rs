@@ -251,16 +251,36 @@ pub fn age(then: Option<Time>, now: Time) -> String {
     }
 }
 
-fn counted(c: &AddressCounts) -> [String; 7] {
-    [
-        c.capacity.to_string(),
-        share(c.in_use, c.capacity),
-        share(c.leaked, c.capacity),
-        share(c.cooling, c.capacity),
-        share(c.reserved, c.capacity),
-        share(c.available, c.capacity),
-        c.fill.map_or_else(String::new, |fill| format!("{fill}%")),
-    ]
+/// A line of the table: a pool or a block.
+struct Line<'a> {
+    grouping: &'static str,
+    name: &'a str,
+    cidr: &'a str,
+    counts: &'a AddressCounts,
+    state: &'a str,
+    age: String,
+}
+
+impl Line<'_> {
+    fn cells(self) -> [String; 12] {
+        let counts = self.counts;
+        [
+            self.grouping.into(),
+            self.name.into(),
+            self.cidr.into(),
+            counts.capacity.to_string(),
+            share(counts.in_use, counts.capacity),
+            share(counts.leaked, counts.capacity),
+            share(counts.cooling, counts.capacity),
+            share(counts.reserved, counts.capacity),
+            share(counts.available, counts.capacity),
+            counts
+                .fill
+                .map_or_else(String::new, |fill| format!("{fill}%")),
+            self.state.into(),
+            self.age,
+        ]
+    }
 }
 
 /// Formats the pools, with or without their blocks.
@@ -281,44 +301,30 @@ pub(super) fn text(rows: &[PoolRow], with_blocks: bool, now: Time, screen: &Scre
     ]);
     for pool in rows {
         if pool.name != ORPHANS {
-            let [total, in_use, leaked, cooling, reserved, free, fill] = counted(&pool.counts);
-            let name = pool.name.clone();
-            let cidr = pool.cidr.clone();
-            let state = pool.state.into();
-            let age = String::new();
-            table.row([
-                "IP Pool".into(),
-                name,
-                cidr,
-                total,
-                in_use,
-                leaked,
-                cooling,
-                reserved,
-                free,
-                fill,
-                state,
-                age,
-            ]);
+            let line = Line {
+                grouping: "IP Pool",
+                name: &pool.name,
+                cidr: &pool.cidr,
+                counts: &pool.counts,
+                state: pool.state,
+                age: String::new(),
+            };
+            table.row(line.cells());
         }
-        for b in pool.blocks.iter().flatten().filter(|_| with_blocks) {
-            let [total, in_use, leaked, cooling, reserved, free, fill] = counted(&b.counts);
-            let owner = b.owner.clone().unwrap_or_default();
-            let owner = owner.strip_prefix("host:").unwrap_or(&owner).to_owned();
-            table.row([
-                "Block".into(),
-                owner,
-                b.cidr.clone(),
-                total,
-                in_use,
-                leaked,
-                cooling,
-                reserved,
-                free,
-                fill,
-                b.affinity.into(),
-                age(b.claimed, now),
-            ]);
+        if !with_blocks {
+            continue;
+        }
+        for block in pool.blocks.iter().flatten() {
+            let owner = block.owner.as_deref().unwrap_or_default();
+            let line = Line {
+                grouping: "Block",
+                name: owner.strip_prefix("host:").unwrap_or(owner),
+                cidr: &block.cidr,
+                counts: &block.counts,
+                state: block.affinity,
+                age: age(block.claimed, now),
+            };
+            table.row(line.cells());
         }
     }
     table.render(screen)
