@@ -2,6 +2,7 @@
 //! tokens, because an issuer may accept each refresh token only once.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use chrono::DateTime;
@@ -12,8 +13,10 @@ use ipam::error::chain;
 use kube::config::{Cluster, Kubeconfig};
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use tower::BoxError;
 
 use super::credentials::Credential;
+use super::kubeconfig::KubeconfigError;
 use super::sources::Source;
 use super::{Access, client, kubeconfig, proxy};
 
@@ -31,42 +34,87 @@ static REFRESHING: async_lock::Mutex<()> = async_lock::Mutex::new(());
 /// `config` of the provider.
 type Settings = HashMap<String, String>;
 
+/// Why there is no valid ID token. Each message includes its causes.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OidcError {
+    #[error("{}", chain(.0))]
+    Kubeconfig(KubeconfigError),
+    #[error("the OIDC token has expired and cannot be refreshed: {0}")]
+    Refresh(RefreshError),
+    #[error("failed to store the new OIDC refresh token: {0}")]
+    Store(StoreTokenError),
+    #[error("the OIDC issuer sent no ID token")]
+    NoIdToken,
+}
+
+/// Why the issuer has not given new tokens.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RefreshError {
+    #[error("the kubeconfig has no {0}")]
+    MissingSetting(&'static str),
+    #[error("{url} names no token endpoint (status {status})")]
+    NoEndpoint { url: String, status: StatusCode },
+    #[error("{url} answered {status} ({reason:?})")]
+    Refused {
+        url: String,
+        status: StatusCode,
+        reason: String,
+    },
+    #[error("{url}: {}", chain(cause.as_ref()))]
+    Request { url: String, cause: BoxError },
+    #[error("{url}: no response within {} s", TIMEOUT.as_secs())]
+    Timeout { url: String },
+}
+
+/// Why new tokens are not in the kubeconfig.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoreTokenError {
+    #[error("the kubeconfig no longer contains the old token")]
+    OldTokenGone,
+    #[error("{}: the token cannot be replaced without other changes", .0.display())]
+    OtherChanges(PathBuf),
+    #[error("{}: {cause}", path.display())]
+    Write {
+        path: PathBuf,
+        cause: std::io::Error,
+    },
+}
+
 /// Returns the ID token of the kubeconfig, after a refresh if it has expired.
-pub(super) async fn credential(access: &Access) -> Result<Credential, String> {
+pub(super) async fn credential(access: &Access) -> Result<Credential, OidcError> {
     let _only = REFRESHING.lock().await;
-    let context = kubeconfig::load_context(access).map_err(|e| chain(&e))?;
+    let context = kubeconfig::load_context(access).map_err(OidcError::Kubeconfig)?;
     let provider = context.and_then(|context| context.config.auth_info.auth_provider);
     let mut settings = provider.map(|p| p.config).unwrap_or_default();
     settings.retain(|_, value| !value.is_empty());
-    let stored = settings.get(ID_TOKEN).map(|token| of_token(token));
+    let stored = settings
+        .get(ID_TOKEN)
+        .map(|token| credential_from_token(token));
     if let Some(valid) = stored.filter(|stored| !stored.expired()) {
         return Ok(valid);
     }
-    let tokens = refresh(&settings)
-        .await
-        .map_err(|why| format!("the OIDC token has expired and cannot be refreshed: {why}"))?;
+    let tokens = refresh(&settings).await.map_err(OidcError::Refresh)?;
     let id_token = tokens["id_token"].as_str();
-    let changes = [
-        (ID_TOKEN, id_token),
-        (REFRESH_TOKEN, tokens["refresh_token"].as_str()),
-    ];
-    let changes = changes.map(|(key, new)| {
-        let pair = settings.get(key).map(String::as_str).zip(new);
-        pair.filter(|(old, new)| old != new && !new.is_empty())
-    });
+    let change = |key: &str, new| {
+        let old_and_new: Option<(&str, &str)> = settings.get(key).map(String::as_str).zip(new);
+        old_and_new.filter(|(old, new)| old != new && !new.is_empty())
+    };
+    let id_change = change(ID_TOKEN, id_token);
+    let refresh_change = change(REFRESH_TOKEN, tokens["refresh_token"].as_str());
+    let changes: Vec<_> = id_change.into_iter().chain(refresh_change).collect();
     // An ID token that is not stored only costs another refresh.
-    if let Err(why) = store(access, &Vec::from_iter(changes.into_iter().flatten()))
-        && changes[1].is_some()
+    if let Err(e) = store(access, &changes)
+        && refresh_change.is_some()
     {
-        return Err(format!("failed to store the new OIDC refresh token: {why}"));
+        return Err(OidcError::Store(e));
     }
-    Ok(of_token(
-        id_token.ok_or("the OIDC issuer sent no ID token")?,
-    ))
+    id_token
+        .map(credential_from_token)
+        .ok_or(OidcError::NoIdToken)
 }
 
 /// Reads the expiry of a token. One without a readable expiry is left for the server to judge.
-fn of_token(token: &str) -> Credential {
+fn credential_from_token(token: &str) -> Credential {
     let expires = || {
         let claims = token.split('.').nth(1)?.trim_end_matches('=');
         let claims = BASE64URL_NOPAD.decode(claims.as_bytes()).ok()?;
@@ -81,18 +129,21 @@ fn of_token(token: &str) -> Credential {
 }
 
 /// Returns the response of the issuer's token endpoint.
-async fn refresh(settings: &Settings) -> Result<Value, String> {
-    let required = |key: &str| {
+async fn refresh(settings: &Settings) -> Result<Value, RefreshError> {
+    let required = |key: &'static str| {
         let value = settings.get(key).map(String::as_str);
-        value.ok_or_else(|| format!("the kubeconfig has no {key}"))
+        value.ok_or(RefreshError::MissingSetting(key))
     };
     let token = required(REFRESH_TOKEN)?;
     let id = required("client-id")?;
     let issuer = required("idp-issuer-url")?.trim_end_matches('/');
     let discovery = format!("{issuer}/.well-known/openid-configuration");
-    let (status, found) = ask(settings, &discovery, Request::builder(), String::new()).await?;
-    let endpoint = (found["token_endpoint"].as_str())
-        .ok_or_else(|| format!("{discovery} names no token endpoint (status {status})"))?;
+    let (status, found) =
+        send_to_issuer(settings, &discovery, Request::builder(), String::new()).await?;
+    let endpoint = (found["token_endpoint"].as_str()).ok_or_else(|| RefreshError::NoEndpoint {
+        url: discovery.clone(),
+        status,
+    })?;
 
     let mut request = Request::builder()
         .method("POST")
@@ -114,59 +165,69 @@ async fn refresh(settings: &Settings) -> Result<Value, String> {
     let body = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(form)
         .finish();
-    let (status, tokens) = ask(settings, endpoint, request, body).await?;
+    let (status, tokens) = send_to_issuer(settings, endpoint, request, body).await?;
     if !status.is_success() {
         let error = tokens["error"].as_str().unwrap_or("no reason");
-        return Err(format!("{endpoint} answered {status} ({error:?})"));
+        return Err(RefreshError::Refused {
+            url: endpoint.into(),
+            status,
+            reason: error.into(),
+        });
     }
     Ok(tokens)
 }
 
 /// Sends a request to the issuer. A response that is not JSON becomes `null`.
-async fn ask(
+async fn send_to_issuer(
     settings: &Settings,
     url: &str,
     request: request::Builder,
     body: String,
-) -> Result<(StatusCode, Value), String> {
+) -> Result<(StatusCode, Value), RefreshError> {
     let whole = async {
-        let uri = url.parse::<Uri>().map_err(|e| chain(&e))?;
+        let uri = url.parse::<Uri>()?;
         let (scheme, host) = (uri.scheme().zip(uri.authority())).ok_or("not a URL")?;
         let mut config = kubeconfig::config_of(&Cluster {
             server: Some(format!("{scheme}://{host}")),
             certificate_authority: settings.get("idp-certificate-authority").cloned(),
             certificate_authority_data: settings.get("idp-certificate-authority-data").cloned(),
             ..Cluster::default()
-        })
-        .map_err(|e| chain(&e))?;
+        })?;
         config.proxy_url = proxy::select(&uri, None)?;
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let request = request.uri(path).body(body.into_bytes().into());
-        let client = client::build(config, None)?;
-        let request = request.map_err(|e| chain(&e))?;
-        let response = client.send(request).await.map_err(|e| chain(&e))?;
+        let client = client::build(config, None).map_err(|e| e as BoxError)?;
+        let request = request?;
+        let response = client.send(request).await?;
         let status = response.status();
         let body = response.into_body().collect().await;
-        let body = body.map_err(|e| chain(&e))?.to_bytes();
-        Ok::<_, String>((status, serde_json::from_slice(&body).unwrap_or_default()))
+        let body = body?.to_bytes();
+        Ok::<_, BoxError>((status, serde_json::from_slice(&body).unwrap_or_default()))
     };
-    let late = |_| Err(format!("no response within {} s", TIMEOUT.as_secs()));
-    let answer = timeout(TIMEOUT, whole).await.unwrap_or_else(late);
-    answer.map_err(|why| format!("{url}: {why}"))
+    match timeout(TIMEOUT, whole).await {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(cause)) => Err(RefreshError::Request {
+            url: url.into(),
+            cause,
+        }),
+        Err(_) => Err(RefreshError::Timeout { url: url.into() }),
+    }
 }
 
 /// Replaces old tokens by new ones in the kubeconfig, and keeps the rest of its text.
-fn store(access: &Access, changes: &[(&str, &str)]) -> Result<(), String> {
-    let mut stored = Err("the kubeconfig no longer contains the old token".into());
+fn store(access: &Access, changes: &[(&str, &str)]) -> Result<(), StoreTokenError> {
+    let mut stored = Err(StoreTokenError::OldTokenGone);
     for path in Source::find(access).files() {
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         if !changes.iter().any(|(old, _)| text.contains(old)) {
             continue;
         }
-        let failed = |why: String| format!("{}: {why}", path.display());
-        let new = replaced(&text, changes)
-            .ok_or_else(|| failed("the token cannot be replaced without other changes".into()))?;
-        let failed = |e: std::io::Error| failed(e.to_string());
+        let new =
+            replaced(&text, changes).ok_or_else(|| StoreTokenError::OtherChanges(path.clone()))?;
+        let failed = |cause| StoreTokenError::Write {
+            path: path.clone(),
+            cause,
+        };
         ipam_atomic_file::write(&path, failed, |out| {
             out.write_all(new.as_bytes()).map_err(failed)
         })?;

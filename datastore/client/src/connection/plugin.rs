@@ -9,7 +9,24 @@ use kube::config::{ExecConfig, ExecInteractiveMode};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::credentials::{Credential, Reuse};
+use super::credentials::{Credential, CredentialError, Reuse};
+
+/// What a plugin did in place of printing a credential. Each message follows its name.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PluginError {
+    #[error("cannot be started: {0}")]
+    Start(std::io::Error),
+    #[error("cannot be started: {cause}. {hint}")]
+    StartWithHint { cause: std::io::Error, hint: String },
+    #[error("failed with {0}")]
+    Failed(std::process::ExitStatus),
+    #[error("printed no ExecCredential with a status")]
+    NoStatus,
+    #[error("printed an invalid expiry: {0}")]
+    InvalidExpiry(String),
+    #[error("printed neither a token nor a certificate with its key")]
+    NoCredential,
+}
 
 /// The last credential of each plugin. A plugin may ask for a password, so all connections of the
 /// process share its result.
@@ -38,7 +55,7 @@ struct Status {
 
 impl Plugin {
     /// Returns the credential of the plugin. Blocks the thread while the plugin runs.
-    pub(super) fn credential(&self, reuse: Reuse) -> Result<Credential, String> {
+    pub(super) fn credential(&self, reuse: Reuse) -> Result<Credential, CredentialError> {
         let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         let same = |other: &Self| {
             let call = |p: &Self| json!([p.server, p.exec.command, p.exec.args, p.exec.env]);
@@ -51,16 +68,20 @@ impl Plugin {
         {
             return Ok(last);
         }
-        let program = (self.exec.command.as_ref()).ok_or("the credential plugin has no command")?;
-        let new = (self.run(program).and_then(|output| parse(&output)))
-            .map_err(|why| format!("the credential plugin {program} {why}"))?;
+        let program = (self.exec.command.as_ref()).ok_or(CredentialError::NoCommand)?;
+        let new = (self.run(program).and_then(|output| parse(&output))).map_err(|cause| {
+            CredentialError::Plugin {
+                program: program.clone(),
+                cause,
+            }
+        })?;
         let mut known = known();
         known.retain(|(plugin, _)| !same(plugin));
         known.push((self.clone(), new.clone()));
         Ok(new)
     }
 
-    fn run(&self, program: &str) -> Result<Vec<u8>, String> {
+    fn run(&self, program: &str) -> Result<Vec<u8>, PluginError> {
         let exec = &self.exec;
         let interactive = exec.interactive_mode != Some(ExecInteractiveMode::Never)
             && std::io::stdin().is_terminal();
@@ -80,30 +101,32 @@ impl Plugin {
             command.stdin(Stdio::inherit());
         }
         let output = command.output().map_err(|e| match &exec.install_hint {
-            Some(hint) => format!("cannot be started: {e}. {}", hint.trim()),
-            None => format!("cannot be started: {e}"),
+            Some(hint) => PluginError::StartWithHint {
+                cause: e,
+                hint: hint.trim().into(),
+            },
+            None => PluginError::Start(e),
         })?;
         if !output.status.success() {
-            return Err(format!("failed with {}", output.status));
+            return Err(PluginError::Failed(output.status));
         }
         Ok(output.stdout)
     }
 }
 
 /// Parses the output of a plugin. The error does not quote it, because it may be a secret.
-fn parse(output: &[u8]) -> Result<Credential, String> {
+fn parse(output: &[u8]) -> Result<Credential, PluginError> {
     let parsed = serde_json::from_slice(output).or_else(|_| yaml_serde::from_slice(output));
-    let ExecCredential { status } =
-        parsed.map_err(|_| "printed no ExecCredential with a status")?;
+    let ExecCredential { status } = parsed.map_err(|_| PluginError::NoStatus)?;
     let given = |text: Option<String>| text.filter(|text| !text.is_empty());
     let expires = given(status.expiration_timestamp).map(|text| time(&text));
     let credential = Credential {
         token: given(status.token),
         certificate: given(status.client_certificate_data).zip(given(status.client_key_data)),
-        expires: (expires.transpose()).map_err(|e| format!("printed an invalid expiry: {e}"))?,
+        expires: (expires.transpose()).map_err(|e| PluginError::InvalidExpiry(e.to_string()))?,
     };
     if credential.token.is_none() && credential.certificate.is_none() {
-        return Err("printed neither a token nor a certificate with its key".into());
+        return Err(PluginError::NoCredential);
     }
     Ok(credential)
 }

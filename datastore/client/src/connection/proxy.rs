@@ -6,9 +6,21 @@ use std::net::IpAddr;
 use http::Uri;
 use ipnet::IpNet;
 
+/// Why the URL of a proxy cannot be used. It is not repeated, because it may contain a password.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProxyError {
+    #[error("{origin}: the scheme must be http, https or socks5")]
+    UnknownScheme { origin: &'static str },
+    #[error("{origin} is no URL: {cause}")]
+    InvalidUrl {
+        origin: &'static str,
+        cause: http::uri::InvalidUri,
+    },
+}
+
 /// Returns the proxy through which `server` is reached: the one that the kubeconfig names, or else
 /// that of the environment.
-pub(super) fn select(server: &Uri, named: Option<&str>) -> Result<Option<Uri>, String> {
+pub(super) fn select(server: &Uri, named: Option<&str>) -> Result<Option<Uri>, ProxyError> {
     select_with(server, named, |name| std::env::var(name).ok())
 }
 
@@ -16,7 +28,7 @@ fn select_with(
     server: &Uri,
     named: Option<&str>,
     environment: impl Fn(&str) -> Option<String>,
-) -> Result<Option<Uri>, String> {
+) -> Result<Option<Uri>, ProxyError> {
     if let Some(url) = named.filter(|url| !url.is_empty()) {
         return parse("proxy-url in the kubeconfig", url).map(Some);
     }
@@ -35,8 +47,10 @@ fn select_with(
     let direct = host == "localhost"
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         || exceptions.split(',').any(|e| matches(e.trim(), host, port));
-    let url = variable(name).filter(|_| !direct);
-    url.map(|url| parse(name, &url)).transpose()
+    if direct {
+        return Ok(None);
+    }
+    variable(name).map(|url| parse(name, &url)).transpose()
 }
 
 fn unbracketed(host: &str) -> &str {
@@ -69,20 +83,16 @@ fn matches(entry: &str, host: &str, port: u16) -> bool {
     }
 }
 
-/// Parses the URL of a proxy. The error does not repeat it, because it may contain a password.
-fn parse(origin: &str, url: &str) -> Result<Uri, String> {
+/// Parses the URL of a proxy. `origin` names the setting that has it.
+fn parse(origin: &'static str, url: &str) -> Result<Uri, ProxyError> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let (scheme, port) = match scheme.to_lowercase().as_str() {
         "http" => ("http", 80),
         "https" => ("https", 443),
         "socks5" | "socks5h" => ("socks5", 1080),
-        _ => {
-            return Err(format!(
-                "{origin}: the scheme must be http, https or socks5"
-            ));
-        }
+        _ => return Err(ProxyError::UnknownScheme { origin }),
     };
-    let invalid = |e| format!("{origin} is no URL: {e}");
+    let invalid = |cause| ProxyError::InvalidUrl { origin, cause };
     let authority = rest.split('/').next().unwrap_or_default();
     let uri: Uri = format!("{scheme}://{authority}").parse().map_err(invalid)?;
     match uri.port() {
@@ -108,7 +118,7 @@ mod tests {
         };
         match select_with(&server.parse().expect("a URL"), named, environment) {
             Ok(proxy) => proxy.map_or("direct".into(), |proxy| proxy.to_string()),
-            Err(e) => e,
+            Err(e) => e.to_string(),
         }
     }
 
