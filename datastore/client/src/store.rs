@@ -1,17 +1,14 @@
 //! Rows of a live API server.
 
+mod nodes;
 mod table;
 
 use ipam::UndecodableObject;
-use ipam::model::{Node, NodeKind};
-use ipam::store::{
-    Extra, Freshness, Kind, Listing, Revision, Row, Scanned, StoreError, Table, Uid,
-};
+use ipam::store::{Extra, Freshness, Listing, Revision, Row, Scanned, StoreError, Table, Uid};
 use ipam_objects::bad::QuarantinedObject;
-use ipam_objects::facts::CoreObject;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::wire::{
-    Decoded, FieldError, NodeClass, Wire, WireClass, WireObject, decode, decode_item, encode,
+    Decoded, FieldError, Wire, WireClass, WireObject, decode, decode_item, encode,
 };
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
@@ -19,16 +16,11 @@ use serde_json::{Map, Value, json};
 use self::table::KubeTable;
 use crate::connection::Connection;
 use crate::direct_reads;
-use crate::list::ListRequest;
-use crate::object::Shape;
-use crate::reader::{ObjectReader, PAGE, limit, request, small_page};
+use crate::reader::{ObjectReader, limit, request, small_page};
 use crate::response::{ApiResponse, Purpose, deleted};
 use crate::strict;
 
 const LOG_TARGET: &str = "ipam_datastore::live::store";
-
-/// API path of the nodes.
-const NODES: &str = "/api/v1/nodes";
 
 /// Access to the rows of one API group of a server. It is a [`Table`] of each kind that implements
 /// [`Wire`], and of nodes.
@@ -131,49 +123,18 @@ impl KubeStore {
         Err(QuarantinedObject::new(K::kind(self.group), &whole, &error).what)
     }
 
-    async fn scanned_nodes(
-        &self,
-        limit: Option<usize>,
-        f: &mut (dyn FnMut(Scanned<NodeKind>) + Send),
-    ) -> Result<(), StoreError> {
-        let each = &mut |item: Option<&RawValue>| match item
-            .map(|item| (item, serde_json::from_str::<CoreObject>(item.get())))
-        {
-            Some((_, Ok(object))) => node(&object)
-                .into_iter()
-                .for_each(|row| f(Scanned::Row(row))),
-            Some((item, Err(e))) => {
-                let whole = serde_json::from_str(item.get()).unwrap_or_default();
-                let error = FieldError {
-                    field: "object".into(),
-                    why: e.to_string(),
-                };
-                f(Scanned::Bad(
-                    QuarantinedObject::new(NodeKind::NAME, &whole, &error).what,
-                ));
-            }
-            None => f(Scanned::Restart),
-        };
-        let request = ListRequest {
-            shape: Shape::Core,
-            ..request(NodeKind::NAME, NODES, "", limit)
-        };
-        ObjectReader::new(self).items(request, each).await.map(drop)
-    }
-
-    fn stored<K: Wire>(&self, body: &[u8]) -> Result<Decoded<K>, String> {
-        let object: Map<String, Value> = serde_json::from_slice(body).map_err(|e| e.to_string())?;
-        decode::<K>(object, self.group).map_err(|e| e.to_string())
-    }
-
     /// Decodes the response to a write. If that fails, the outcome is reported as unknown: the
     /// write succeeded, but the stored row is not known.
     fn written<K: Wire>(&self, body: &[u8]) -> Result<Row<K>, StoreError> {
-        self.stored(body).map(|d| d.row).map_err(|e| {
+        let outcome_unknown = |e: &dyn std::fmt::Display| {
             StoreError::Unavailable(format!(
                 "the object was written, but the response cannot be decoded: {e}"
             ))
-        })
+        };
+        let object: Map<String, Value> =
+            serde_json::from_slice(body).map_err(|e| outcome_unknown(&e))?;
+        let decoded = decode::<K>(object, self.group).map_err(|e| outcome_unknown(&e))?;
+        Ok(decoded.row)
     }
 
     /// Creates an object with the whole content of a row, including the fields that are not
@@ -322,80 +283,6 @@ impl<K: Wire> Table<K> for KubeTable<WireClass> {
 
     async fn purge(&self, row: &Row<K>) -> Result<(), StoreError> {
         self.store.remove(row).await
-    }
-}
-
-fn node(object: &CoreObject) -> Option<Row<NodeKind>> {
-    let metadata = object.metadata.as_ref()?;
-    let text = |t: &Option<String>| t.clone().unwrap_or_default();
-    Some(Row {
-        key: metadata.name.clone()?,
-        value: Node {
-            labels: object.node_labels(),
-        },
-        revision: Revision(text(&metadata.resource_version)),
-        uid: Uid(text(&metadata.uid)),
-        extra: Extra::NONE,
-    })
-}
-
-/// Returns the error for writes of nodes, which are read-only.
-fn only_read<T>() -> Result<T, StoreError> {
-    Err(StoreError::Invalid("nodes are read-only".into()))
-}
-
-impl Table<NodeKind> for KubeTable<NodeClass> {
-    async fn get(&self, name: &String) -> Result<Option<Row<NodeKind>>, StoreError> {
-        let path = format!("{NODES}/{name}");
-        match self
-            .store
-            .connection
-            .read(Purpose::Get, NodeKind::NAME, &path)
-            .await
-            .into_result(Purpose::Get, NodeKind::NAME)
-        {
-            Ok(body) => Ok(node(
-                &serde_json::from_slice(&body).map_err(|e| unreadable("Node", &e))?,
-            )),
-            Err(StoreError::Absent) => Ok(None),
-            Err(e) => Err(e),
-        }
-    }
-
-    async fn list(&self, (): &(), fresh: Freshness) -> Result<Listing<NodeKind>, StoreError> {
-        let mut listing = Listing::default();
-        let each = &mut |scanned| match scanned {
-            Scanned::Row(row) => listing.rows.push(row),
-            Scanned::HalfDeleted(_) => {}
-            Scanned::Bad(bad) => listing.undecodable.push(bad),
-            Scanned::Restart => listing = Listing::default(),
-        };
-        self.store.scanned_nodes(limit(fresh), each).await?;
-        listing.rows.sort_by(|a, b| a.key.cmp(&b.key));
-        Ok(listing)
-    }
-
-    async fn scan(
-        &self,
-        each: &mut (dyn FnMut(Scanned<NodeKind>) + Send),
-    ) -> Result<(), StoreError> {
-        self.store.scanned_nodes(Some(PAGE), each).await
-    }
-
-    async fn create(&self, _: &String, _: Node) -> Result<Row<NodeKind>, StoreError> {
-        only_read()
-    }
-
-    async fn update(&self, _: Row<NodeKind>) -> Result<Row<NodeKind>, StoreError> {
-        only_read()
-    }
-
-    async fn delete(&self, _: &Row<NodeKind>) -> Result<(), StoreError> {
-        only_read()
-    }
-
-    async fn purge(&self, _: &Row<NodeKind>) -> Result<(), StoreError> {
-        only_read()
     }
 }
 

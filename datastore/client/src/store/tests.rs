@@ -4,6 +4,7 @@ use ipam::HandleId;
 use ipam::ids::{BlockCidr, Owner};
 use ipam::model::{
     AffinityKind, AffinitySelection, AffinityState, BlockKind, ConfigKind, Handle, HandleKind,
+    NodeKind,
 };
 use ipam_objects::names::affinity_labels;
 
