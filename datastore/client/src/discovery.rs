@@ -35,7 +35,7 @@ pub fn failed(e: StoreError) -> ConnectError {
 }
 
 /// Returns the JSON of a response, which is null if the path does not exist.
-fn json(answer: ApiResponse, kind: &'static str) -> Result<Value, StoreError> {
+fn json_or_null(answer: ApiResponse, kind: &'static str) -> Result<Value, StoreError> {
     match answer.into_result(Purpose::Get, kind) {
         Ok(body) => serde_json::from_slice(&body).map_err(|e| StoreError::Invalid(e.to_string())),
         Err(StoreError::Absent | StoreError::NotServed(_)) => Ok(Value::Null),
@@ -58,20 +58,31 @@ pub async fn groups(connection: &Connection) -> Result<Vec<ApiGroup>, StoreError
     ))
 }
 
-/// Returns whether a group serves blocks, or `None` for the status 503, with which the API server
-/// reports that an aggregated server is down.
+/// Whether an API group serves blocks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServesBlocks {
+    Yes,
+    No,
+    /// The status 503, with which the API server reports that an aggregated server is down.
+    Unavailable,
+}
+
 async fn serves_blocks(
     connection: &Connection,
     group: ApiGroup,
-) -> Result<Option<bool>, StoreError> {
+) -> Result<ServesBlocks, StoreError> {
     let path = format!("/apis/{}", group.api_version());
     let answer = connection.read(Purpose::Get, "APIGroup", &path).await;
     if group == ApiGroup::V3 && answer.code() == Some(StatusCode::SERVICE_UNAVAILABLE) {
-        return Ok(None);
+        return Ok(ServesBlocks::Unavailable);
     }
-    let found = json(answer, "APIGroup")?;
+    let found = json_or_null(answer, "APIGroup")?;
     let mut resources = items(&found["resources"]);
-    Ok(Some(resources.any(|r| r["name"] == "ipamblocks")))
+    if resources.any(|r| r["name"] == "ipamblocks") {
+        Ok(ServesBlocks::Yes)
+    } else {
+        Ok(ServesBlocks::No)
+    }
 }
 
 /// Reads the cluster information of a group. The operator may only list it, and a user of `ipamctl
@@ -79,14 +90,14 @@ async fn serves_blocks(
 async fn readiness(connection: &Connection, group: ApiGroup) -> Result<Readiness, StoreError> {
     let kind = "ClusterInformation";
     let path = format!("/apis/{}/clusterinformations", group.api_version());
-    match json(connection.read(Purpose::List, kind, &path).await, kind) {
+    match json_or_null(connection.read(Purpose::List, kind, &path).await, kind) {
         Ok(list) => Ok(items(&list["items"])
             .map(Readiness::read)
             .find(|readiness| *readiness != Readiness::Missing)
             .unwrap_or_default()),
         Err(StoreError::Forbidden(_)) => {
             let path = format!("{path}/default");
-            let object = json(connection.read(Purpose::Get, kind, &path).await, kind)?;
+            let object = json_or_null(connection.read(Purpose::Get, kind, &path).await, kind)?;
             Ok(Readiness::read(&object))
         }
         Err(e) => Err(e),
@@ -102,23 +113,23 @@ enum Found {
     OnlyV1Responds,
 }
 
-async fn find(connection: &Connection) -> Result<Found, StoreError> {
+async fn find_group(connection: &Connection) -> Result<Found, StoreError> {
     match groups(connection).await?[..] {
         [] => return Ok(Found::Nothing),
         [only] => return Ok(Found::Group(only)),
         _ => {}
     }
     // The usual cluster is recognised without a request to Calico's API server, which may be down.
-    let v1_serves = serves_blocks(connection, ApiGroup::V1).await? == Some(true);
+    let v1_serves = serves_blocks(connection, ApiGroup::V1).await? == ServesBlocks::Yes;
     let v1 = readiness(connection, ApiGroup::V1).await;
     if v1_serves && v1 == Ok(Readiness::Ready) {
         return Ok(Found::Group(ApiGroup::V1));
     }
     Ok(match serves_blocks(connection, ApiGroup::V3).await? {
-        None => Found::OnlyV1Responds,
-        Some(false) => Found::Group(ApiGroup::V1),
-        Some(true) if !v1_serves => Found::Group(ApiGroup::V3),
-        Some(true) => {
+        ServesBlocks::Unavailable => Found::OnlyV1Responds,
+        ServesBlocks::No => Found::Group(ApiGroup::V1),
+        ServesBlocks::Yes if !v1_serves => Found::Group(ApiGroup::V3),
+        ServesBlocks::Yes => {
             let v3 = readiness(connection, ApiGroup::V3).await?;
             Found::Group(migration_state(v1?, v3).group())
         }
@@ -139,7 +150,7 @@ pub async fn discover(connection: &Connection) -> Result<ApiGroup, ConnectError>
 /// # Errors
 /// The server does not respond, or refuses a request.
 pub async fn initial_group(connection: &Connection) -> Result<Option<ApiGroup>, ConnectError> {
-    Ok(match find(connection).await.map_err(failed)? {
+    Ok(match find_group(connection).await.map_err(failed)? {
         Found::Nothing => None,
         Found::Group(group) => Some(group),
         Found::OnlyV1Responds => Some(ApiGroup::V1),
@@ -152,7 +163,7 @@ pub async fn initial_group(connection: &Connection) -> Result<Option<ApiGroup>, 
 /// # Errors
 /// The server does not respond, or refuses a request. This says nothing about the group.
 pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, ConnectError> {
-    match find(connection).await.map_err(failed)? {
+    match find_group(connection).await.map_err(failed)? {
         Found::Nothing => Ok(None),
         Found::Group(group) => Ok(Some(group)),
         Found::OnlyV1Responds => Err(ConnectError::new(format!(
@@ -167,24 +178,29 @@ pub async fn served_group(connection: &Connection) -> Result<Option<ApiGroup>, C
 /// # Errors
 /// The server does not respond, or refuses a request.
 pub async fn migration(connection: &Connection) -> Result<Option<Migration>, ConnectError> {
-    let state = async {
-        if groups(connection).await?.len() < 2
-            || serves_blocks(connection, ApiGroup::V1).await? != Some(true)
-        {
-            return Ok(None);
+    read_migration(connection).await.map_err(failed)
+}
+
+/// Unlike [`find_group`], this asks v3 even if v1 is ready, because a migration may have begun.
+async fn read_migration(connection: &Connection) -> Result<Option<Migration>, StoreError> {
+    if groups(connection).await?.len() < 2 {
+        return Ok(None);
+    }
+    if serves_blocks(connection, ApiGroup::V1).await? != ServesBlocks::Yes {
+        return Ok(None);
+    }
+    match serves_blocks(connection, ApiGroup::V3).await? {
+        ServesBlocks::No => Ok(None),
+        ServesBlocks::Unavailable => {
+            let v1 = readiness(connection, ApiGroup::V1).await?;
+            Ok((v1 != Readiness::Ready).then_some(Migration::Unknown))
         }
-        let v3_serves = serves_blocks(connection, ApiGroup::V3).await?;
-        if v3_serves == Some(false) {
-            return Ok(None);
+        ServesBlocks::Yes => {
+            let v1 = readiness(connection, ApiGroup::V1).await?;
+            let v3 = readiness(connection, ApiGroup::V3).await?;
+            Ok(Some(migration_state(v1, v3)))
         }
-        let v1 = readiness(connection, ApiGroup::V1).await?;
-        if v3_serves.is_none() {
-            return Ok((v1 != Readiness::Ready).then_some(Migration::Unknown));
-        }
-        let v3 = readiness(connection, ApiGroup::V3).await?;
-        Ok(Some(migration_state(v1, v3)))
-    };
-    state.await.map_err(failed)
+    }
 }
 
 /// Adds what the schemas of the store's API group say to the capabilities of the cluster

@@ -42,7 +42,7 @@ use self::query::{Key, Kind, Query};
 /// Maximum number of concurrent requests.
 const AT_ONCE: usize = 32;
 /// Number of requests above which the lists of the whole cluster are the better choice.
-const MOST: usize = 200;
+const MAX_REQUESTS: usize = 200;
 
 /// What a narrow read is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ pub async fn handle(
     id: &HandleId,
 ) -> Result<Option<Row<HandleKind>>, StoreError> {
     let mut excerpt = Excerpt::new(store);
-    excerpt.ask([Query::handle(id)].into()).await?;
+    excerpt.send_all([Query::handle(id)].into()).await?;
     Ok(excerpt.handle(id))
 }
 
@@ -145,16 +145,16 @@ impl Excerpt {
                 self.settle_vms(cache);
                 return Ok(());
             }
-            if self.answered.len() + queries.len() > MOST {
+            if self.answered.len() + queries.len() > MAX_REQUESTS {
                 return Err(StoreError::Cancelled);
             }
-            new = self.ask(queries).await?;
+            new = self.send_all(queries).await?;
         }
     }
 
     /// Sends queries side by side. Returns the keys of the objects that are new: an object that
     /// several queries return counts once, because it may have changed in between.
-    async fn ask(&mut self, queries: BTreeSet<Query>) -> Result<Vec<Key>, StoreError> {
+    async fn send_all(&mut self, queries: BTreeSet<Query>) -> Result<Vec<Key>, StoreError> {
         let answers = stream::iter(&queries).map(|query| query.send(&self.store));
         // No request is abandoned after an error: its connection serves the next round.
         let answers: Vec<_> = answers.buffered(AT_ONCE).collect().await;
@@ -170,13 +170,13 @@ impl Excerpt {
         Ok(new)
     }
 
-    fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&Key, &Value)> {
+    fn objects_of_kind(&self, kind: Kind) -> impl Iterator<Item = (&Key, &Value)> {
         self.objects.iter().filter(move |(key, _)| key.kind == kind)
     }
 
     /// Returns the rows of a kind that can be decoded.
     fn rows<K: Wire>(&self, kind: Kind) -> impl Iterator<Item = Row<K>> {
-        self.of_kind(kind).filter_map(|(_, object)| {
+        self.objects_of_kind(kind).filter_map(|(_, object)| {
             let decoded = decode_item::<K>(object.as_object()?.clone(), self.store.group()).ok()?;
             (!decoded.half_deleted).then_some(decoded.row)
         })
@@ -190,7 +190,7 @@ impl Excerpt {
 
     fn services(&self) -> Services {
         let mut services = Services::default();
-        for (_, object) in self.of_kind(Kind::Service) {
+        for (_, object) in self.objects_of_kind(Kind::Service) {
             let (key, facts) = ipam_objects::services::facts(object);
             services.insert(key, facts);
         }
@@ -227,7 +227,7 @@ impl Excerpt {
             .map(|(namespace, name)| (namespace.to_owned(), name.to_owned()))
             .partition(|(ns, name)| {
                 self.answered
-                    .contains(&Query::of(ResourceKind::Vm, ns, name))
+                    .contains(&Query::object(ResourceKind::Vm, ns, name))
             });
         if asked.is_empty() {
             return;
@@ -278,7 +278,8 @@ impl Excerpt {
         for node in part.store.rows::<NodeKind>() {
             dump.store.put(node, false);
         }
-        (dump.namespaces, dump.requests) = (part.namespaces, part.requests);
+        dump.namespaces = part.namespaces;
+        dump.requests = part.requests;
         let calico = dump.capabilities();
         restrict_requests(&mut dump.requests, &calico);
         Ok(())

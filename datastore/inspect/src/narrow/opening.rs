@@ -4,6 +4,7 @@
 //! groups are requested together with the list of groups, and the cluster information names the
 //! group. A block in that group proves that the group serves blocks, which is all that `discover`
 //! would ask besides. Without such a block, `discover` decides.
+//! Both ways leave the choice between two groups with blocks to [`migration_state`].
 
 use std::pin::pin;
 
@@ -30,8 +31,6 @@ pub struct NarrowRead {
     pub found: Result<(Excerpt, Inventory), StoreError>,
 }
 
-type Opened = Result<Excerpt, StoreError>;
-
 /// Reads the objects of a subject as of `now`, from the API group `named` or else the one in use.
 ///
 /// # Errors
@@ -42,87 +41,117 @@ pub async fn read(
     subject: &Subject,
     now: Time,
 ) -> Result<NarrowRead, ConnectError> {
-    let follow = async |group: ApiGroup, opened: Opened| {
+    if let Some(group) = named {
+        let round = FirstRound::read(connection, group).await;
+        return Ok(round.read_rest(subject, now).await);
+    }
+    let tentative = match choose_group(connection).await.map_err(failed)? {
+        GroupChoice::Certain(round) => return Ok(round.read_rest(subject, now).await),
+        GroupChoice::IfItServesBlocks(round) => {
+            let read = round.read_rest(subject, now).await;
+            if has_block(&read) {
+                return Ok(read);
+            }
+            Some(read)
+        }
+        GroupChoice::Undecided => None,
+    };
+    let group = discover(connection).await?;
+    if let Some(read) = tentative
+        && read.store.group() == group
+    {
+        return Ok(read);
+    }
+    let round = FirstRound::read(connection, group).await;
+    Ok(round.read_rest(subject, now).await)
+}
+
+fn has_block(read: &NarrowRead) -> bool {
+    matches!(&read.found, Ok((_, cache)) if cache.blocks().next().is_some())
+}
+
+/// What every subject needs from an API group: the pools and the cluster information.
+struct FirstRound {
+    store: KubeStore,
+    excerpt: Result<Excerpt, StoreError>,
+}
+
+impl FirstRound {
+    async fn read(connection: &Connection, group: ApiGroup) -> Self {
+        let store = KubeStore::new(connection.clone(), group);
+        let mut excerpt = Excerpt::new(&store);
+        let information = Query::object(ResourceKind::Cluster, "", "default");
+        let queries = [Query::All(ResourceKind::Pool), information];
+        let sent = excerpt.send_all(queries.into()).await;
+        Self {
+            store,
+            excerpt: sent.map(|_| excerpt),
+        }
+    }
+
+    /// Returns what the cluster information says; `None` if the round has failed.
+    fn readiness(&self) -> Option<Readiness> {
+        let excerpt = self.excerpt.as_ref().ok()?;
+        let mut objects = excerpt.objects_of_kind(Kind::Watched(ResourceKind::Cluster));
+        Some(match objects.next() {
+            Some((_, information)) => Readiness::read(information),
+            None => Readiness::Missing,
+        })
+    }
+
+    /// Reads the other objects of a subject from the same group.
+    async fn read_rest(self, subject: &Subject, now: Time) -> NarrowRead {
         let mut cache = Inventory::new();
         cache.set_time(Some(now));
-        let found = match opened {
+        let found = match self.excerpt {
             Ok(mut excerpt) => {
                 let done = excerpt.follow(subject, &mut cache).await;
                 done.map(|()| (excerpt, cache))
             }
             Err(e) => Err(e),
         };
-        let store = KubeStore::new(connection.clone(), group);
-        NarrowRead { store, found }
-    };
-    if let Some(group) = named {
-        return Ok(follow(group, open(connection, group).await).await);
-    }
-    let mut unproven = None;
-    match guess(connection).await.map_err(failed)? {
-        Guess::Certain(group, opened) => return Ok(follow(group, opened).await),
-        Guess::IfServed(group, excerpt) => {
-            let read = follow(group, Ok(excerpt)).await;
-            if matches!(&read.found, Ok((_, cache)) if cache.blocks().next().is_some()) {
-                return Ok(read);
-            }
-            unproven = Some(read);
+        NarrowRead {
+            store: self.store,
+            found,
         }
-        Guess::Unknown => {}
     }
-    let group = discover(connection).await?;
-    Ok(match unproven.filter(|read| read.store.group() == group) {
-        Some(read) => read,
-        None => follow(group, open(connection, group).await).await,
-    })
 }
 
-/// Reads what every subject needs.
-async fn open(connection: &Connection, group: ApiGroup) -> Opened {
-    let mut excerpt = Excerpt::new(&KubeStore::new(connection.clone(), group));
-    let information = Query::of(ResourceKind::Cluster, "", "default");
-    let queries = [Query::All(ResourceKind::Pool), information];
-    excerpt.ask(queries.into()).await?;
-    Ok(excerpt)
+/// The group that the cluster uses, as far as the first rounds show it.
+enum GroupChoice {
+    Certain(FirstRound),
+    IfItServesBlocks(FirstRound),
+    Undecided,
 }
 
-/// What the first round says about the API group.
-enum Guess {
-    Certain(ApiGroup, Opened),
-    /// The cluster uses this group if it serves blocks.
-    IfServed(ApiGroup, Excerpt),
-    Unknown,
-}
-
-fn readiness(excerpt: &Excerpt) -> Readiness {
-    let mut objects = excerpt.of_kind(Kind::Watched(ResourceKind::Cluster));
-    let first = objects.next();
-    first.map_or(Readiness::Missing, |(_, object)| Readiness::read(object))
-}
-
-async fn guess(connection: &Connection) -> Result<Guess, StoreError> {
+/// Reads the list of groups and the first round of both groups side by side.
+async fn choose_group(connection: &Connection) -> Result<GroupChoice, StoreError> {
     // The usual cluster does not wait for v3, which may be an aggregated server that is down.
-    let mut v3 = pin!(maybe_done(open(connection, ApiGroup::V3)));
-    let v1 = open(connection, ApiGroup::V1).map(Ok);
-    let first = pin!(try_join(groups(connection), v1));
-    let (listed, v1) = match select(first, v3.as_mut()).await {
-        Either::Left((first, _)) => first?,
-        Either::Right(((), first)) => first.await?,
+    let mut v3 = pin!(maybe_done(FirstRound::read(connection, ApiGroup::V3)));
+    let v1 = FirstRound::read(connection, ApiGroup::V1).map(Ok);
+    let groups_and_v1 = pin!(try_join(groups(connection), v1));
+    let (listed, v1) = match select(groups_and_v1, v3.as_mut()).await {
+        Either::Left((finished, _)) => finished?,
+        Either::Right(((), unfinished)) => unfinished.await?,
     };
-    let v1 = match v1 {
-        v1 if !listed.contains(&ApiGroup::V3) => return Ok(Guess::Certain(ApiGroup::V1, v1)),
-        Ok(v1) if readiness(&v1) == Readiness::Ready => {
-            return Ok(Guess::IfServed(ApiGroup::V1, v1));
-        }
-        v1 => v1,
-    };
+    if !listed.contains(&ApiGroup::V3) {
+        return Ok(GroupChoice::Certain(v1));
+    }
+    if v1.readiness() == Some(Readiness::Ready) {
+        return Ok(GroupChoice::IfItServesBlocks(v1));
+    }
     v3.as_mut().await;
-    Ok(match (v1, v3.take_output()) {
-        (_, Some(v3)) if listed == [ApiGroup::V3] => Guess::Certain(ApiGroup::V3, v3),
-        (Ok(v1), Some(Ok(v3))) => match migration_state(readiness(&v1), readiness(&v3)).group() {
-            ApiGroup::V1 => Guess::IfServed(ApiGroup::V1, v1),
-            ApiGroup::V3 => Guess::IfServed(ApiGroup::V3, v3),
-        },
-        _ => Guess::Unknown,
+    let Some(v3) = v3.take_output() else {
+        return Ok(GroupChoice::Undecided);
+    };
+    if listed == [ApiGroup::V3] {
+        return Ok(GroupChoice::Certain(v3));
+    }
+    let Some((of_v1, of_v3)) = v1.readiness().zip(v3.readiness()) else {
+        return Ok(GroupChoice::Undecided);
+    };
+    Ok(match migration_state(of_v1, of_v3).group() {
+        ApiGroup::V1 => GroupChoice::IfItServesBlocks(v1),
+        ApiGroup::V3 => GroupChoice::IfItServesBlocks(v3),
     })
 }

@@ -93,7 +93,10 @@ impl Plan<'_> {
         let Lookup::Seen(facts) = self.cache.pod(pod) else {
             return;
         };
-        for ip in facts.ips.iter().filter(|_| facts.vouches()) {
+        if !facts.vouches() {
+            return;
+        }
+        for ip in facts.ips.iter() {
             if self.pools.iter().any(|(cidr, _)| cidr.contains(ip)) {
                 self.locate(*ip);
             }
@@ -114,8 +117,8 @@ impl Plan<'_> {
         }
         if let OwnerClass::Vm(Some(vm)) = slot.class() {
             let (namespace, name) = cache.vm_name(vm);
-            self.want(Query::of(ResourceKind::Vm, namespace, name));
-            self.want(Query::of(ResourceKind::Vmi, namespace, name));
+            self.want(Query::object(ResourceKind::Vm, namespace, name));
+            self.want(Query::object(ResourceKind::Vmi, namespace, name));
         }
         if let Some((namespace, name)) = cache.service_text(slot).and_then(|s| s.split_once('/')) {
             self.want(Query::Object(Key::new(Kind::Service, namespace, name)));
@@ -128,7 +131,7 @@ impl Plan<'_> {
             && !matches!(self.cache.pod(pod), Lookup::Seen(_))
         {
             let (namespace, name) = self.cache.pod_name(pod);
-            self.want(Query::of(ResourceKind::Pod, namespace, name));
+            self.want(Query::object(ResourceKind::Pod, namespace, name));
         }
     }
 
@@ -178,7 +181,7 @@ impl Plan<'_> {
     fn pods(&mut self, namespace: Option<&str>, name: &str) {
         let cache = self.cache;
         self.want(match namespace {
-            Some(namespace) => Query::of(ResourceKind::Pod, namespace, name),
+            Some(namespace) => Query::object(ResourceKind::Pod, namespace, name),
             None => Query::PodsNamed(name.into()),
         });
         let is_meant = |pod: PodId| {
@@ -196,9 +199,13 @@ impl Plan<'_> {
         }
         let slots = cache.pod_allocations(pod).iter();
         let allocated = slots.filter_map(|at| cache.slot(*at));
-        let reported = facts.ips.iter().copied().filter(|_| !facts.host_network);
-        for ip in reported.chain(allocated.map(|(block, slot)| block.ip(slot))) {
-            self.address(ip);
+        if !facts.host_network {
+            for ip in facts.ips.iter() {
+                self.address(*ip);
+            }
+        }
+        for (block, slot) in allocated {
+            self.address(block.ip(slot));
         }
     }
 

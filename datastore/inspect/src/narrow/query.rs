@@ -87,21 +87,21 @@ fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c != '.') && text.chars().all(is_plain)
 }
 
-fn field(name: &str, value: &str) -> String {
+fn field_selector(name: &str, value: &str) -> String {
     format!("&fieldSelector={name}%3D{value}")
 }
 
 impl Query {
-    pub fn of(kind: ResourceKind, namespace: &str, name: &str) -> Self {
+    pub fn object(kind: ResourceKind, namespace: &str, name: &str) -> Self {
         Self::Object(Key::new(Kind::Watched(kind), namespace, name))
     }
 
     pub fn node(name: &str) -> Self {
-        Self::of(ResourceKind::Node, "", name)
+        Self::object(ResourceKind::Node, "", name)
     }
 
     pub fn block(cidr: IpNet) -> Self {
-        Self::of(ResourceKind::Block, "", &cidr_name(cidr))
+        Self::object(ResourceKind::Block, "", &cidr_name(cidr))
     }
 
     pub fn handle(id: &HandleId) -> Self {
@@ -125,8 +125,8 @@ impl Query {
             Self::Object(key) => get(store, key).await?,
             Self::All(_) => all(String::new()).await?,
             Self::PodsOn(name) | Self::PodsNamed(name) if !is_name(name) => Vec::new(),
-            Self::PodsOn(node) => all(field("spec.nodeName", node)).await?,
-            Self::PodsNamed(name) => all(field("metadata.name", name)).await?,
+            Self::PodsOn(node) => all(field_selector("spec.nodeName", node)).await?,
+            Self::PodsNamed(name) => all(field_selector("metadata.name", name)).await?,
             Self::Affinities(node) => {
                 let labels = affinity_selector(&AffinitySelection::Of(Owner::Host(node.clone())));
                 let labels = escaped(&labels.unwrap_or_default());
@@ -146,7 +146,8 @@ impl Query {
             .into_iter()
             .filter(Value::is_object)
             .map(|mut object| {
-                (object["kind"], object["apiVersion"]) = (kind.into(), version.into());
+                object["kind"] = kind.into();
+                object["apiVersion"] = version.into();
                 let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
                 let key = Key::new(self.kind(), text("namespace"), text("name"));
                 (key, object)
@@ -157,18 +158,18 @@ impl Query {
 
 async fn list(
     store: &KubeStore,
-    of: Kind,
+    listed: Kind,
     path: &str,
     selector: &str,
 ) -> Result<Vec<Value>, StoreError> {
-    let (kind, _) = of.place(store.group());
+    let (kind, _) = listed.place(store.group());
     let request = ListRequest {
         kind,
         path,
         selector,
         limit: Some(small_page(kind)),
         // The conditions of nodes are not among the fields that protobuf is read for.
-        shape: match of {
+        shape: match listed {
             Kind::Watched(ResourceKind::Pod) => Shape::Core,
             _ => Shape::Row,
         },
@@ -191,11 +192,13 @@ async fn get(store: &KubeStore, key: &Key) -> Result<Vec<Value>, StoreError> {
         return Ok(Vec::new());
     }
     let (kind, mut path) = key.kind.place(store.group());
-    if let Some((root, plural)) = path.rsplit_once('/').filter(|_| !namespace.is_empty()) {
+    if !namespace.is_empty()
+        && let Some((root, plural)) = path.rsplit_once('/')
+    {
         path = format!("{root}/namespaces/{namespace}/{plural}");
     }
-    let own = format!("{path}/{name}");
-    match ObjectReader::new(store).get(kind, &own).await {
+    let object_path = format!("{path}/{name}");
+    match ObjectReader::new(store).get(kind, &object_path).await {
         Ok(body) => match serde_json::from_slice::<Value>(&body) {
             Ok(object) if object["metadata"]["name"] == name.as_str() => Ok(vec![object]),
             Ok(_) => Err(unreadable(
@@ -206,7 +209,13 @@ async fn get(store: &KubeStore, key: &Key) -> Result<Vec<Value>, StoreError> {
         },
         Err(StoreError::Absent) => Ok(Vec::new()),
         Err(StoreError::Forbidden(_)) => {
-            list(store, key.kind, &path, &field("metadata.name", name)).await
+            list(
+                store,
+                key.kind,
+                &path,
+                &field_selector("metadata.name", name),
+            )
+            .await
         }
         Err(e) => Err(e),
     }
