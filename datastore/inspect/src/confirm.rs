@@ -53,7 +53,7 @@ const RECENT: u32 = 120;
 
 /// Returns the number of objects of a kind that are read by name. A request costs the server as
 /// much as 50 to 100 items of a list.
-fn few(allocations: usize) -> usize {
+fn max_reads_by_name(allocations: usize) -> usize {
     (allocations / 200).clamp(32, 1000)
 }
 
@@ -78,7 +78,7 @@ pub struct Suspects {
     pools: Vec<Row<PoolKind>>,
     /// The current owners of allocations that turned out to be in use.
     owners: Vec<Update>,
-    few: usize,
+    max_by_name: usize,
     is_busy: bool,
     now: Time,
     changed: usize,
@@ -113,7 +113,9 @@ impl Suspects {
             findings: findings.into_iter().map(with_claims).collect(),
             pools: pools.to_vec(),
             owners: Vec::new(),
-            few: few(cache.blocks().map(|(_, block)| block.slots.len()).sum()),
+            max_by_name: max_reads_by_name(
+                cache.blocks().map(|(_, block)| block.slots.len()).sum(),
+            ),
             is_busy: is_busy(cache, now),
             now,
             changed: 0,
@@ -166,7 +168,7 @@ impl Suspects {
         // The objects may be judged at a later time, when more pods count as finished.
         let time = cache.time();
         cache.set_time(Some(Time::MAX_UTC));
-        self.leaks = leaks(cache);
+        self.leaks = suspected_leaks(cache);
         let confirmed = self.read_until_settled(store, cache, age).await;
         cache.set_time(time);
         confirmed
@@ -183,10 +185,10 @@ impl Suspects {
         let settled = after(SETTLED);
         let mut is_done = !self.needs_second_read();
         let (rows, objects) = self.wanted(cache);
-        if !is_done && age < SETTLED && rows.most().max(objects.most()) <= self.few {
+        if !is_done && age < SETTLED && rows.most().max(objects.most()) <= self.max_by_name {
             drop(soon.await);
             self.read_again(store, cache).await?;
-            is_done = !self.needs_second_read() || !self.is_busy && self.changed == 0;
+            is_done = !self.needs_second_read() || (!self.is_busy && self.changed == 0);
         }
         if !is_done {
             drop(settled.await);
@@ -236,8 +238,8 @@ impl Suspects {
     /// Reads the objects of all suspects again, and drops those that no longer hold.
     async fn read_again(&mut self, store: &KubeStore, cache: &Inventory) -> Result<(), StoreError> {
         let (rows, objects) = self.wanted(cache);
-        let objects = objects.read(store, self.few, &self.pools, self.now);
-        let (mut rows, objects) = futures::try_join!(rows.read(store, self.few), objects)?;
+        let objects = objects.read(store, self.max_by_name, &self.pools, self.now);
+        let (mut rows, objects) = futures::try_join!(rows.read(store, self.max_by_name), objects)?;
         self.report_blocks(store, &rows).await;
         let before = self.leaks.len() + self.findings.len();
         self.is_busy |= objects.has_pod_without_network();
@@ -247,7 +249,9 @@ impl Suspects {
                 holds = holds && claim.holds(&rows, &objects).await;
             }
             holds = holds || is_still_conflict((finding.kind, &claims), &rows, &objects).await;
-            self.findings.extend(holds.then_some((finding, claims)));
+            if holds {
+                self.findings.push((finding, claims));
+            }
         }
         self.judge_leaks_again(cache, &rows, &objects).await;
         self.changed += before - self.leaks.len() - self.findings.len();
@@ -327,7 +331,7 @@ fn is_busy(cache: &Inventory, now: Time) -> bool {
         || pods.any(|(_, pod)| is_recent(pod.finished_from.and_then(UnixSeconds::of)))
 }
 
-fn leaks(cache: &Inventory) -> Vec<LeakSuspect> {
+fn suspected_leaks(cache: &Inventory) -> Vec<LeakSuspect> {
     let mut leaks = Vec::new();
     for (id, block) in cache.blocks() {
         for slot in &block.slots {
@@ -357,7 +361,7 @@ pub(crate) fn remove_other_leaks(
 ) -> BTreeSet<BlockCidr> {
     let time = cache.time();
     cache.set_time(Some(Time::MAX_UTC));
-    let places = leaks(cache).into_iter().map(|leak| leak.place);
+    let places = suspected_leaks(cache).into_iter().map(|leak| leak.place);
     let others: Vec<Place> = places.filter(|place| !confirmed.contains(place)).collect();
     cache.set_time(time);
     remove_allocations(&others, dump, cache)

@@ -85,13 +85,23 @@ impl WantedRows {
             has_half_deleted: self.has_half_deleted,
         };
         let is_wanted = |key: &HandleId| self.handles.contains(key);
-        let handles = Keys(Some(&self.handles), &is_wanted, &|_| None);
-        reader.rows::<HandleKind>(store, handles, &|_| {}).await?;
+        let handles = Selection {
+            keys: Some(&self.handles),
+            is_wanted: &is_wanted,
+            key_of_undecodable: &|_| None,
+        };
+        reader
+            .copy_rows::<HandleKind>(store, handles, &|_| {})
+            .await?;
 
         let is_wanted = |key: &BlockCidr| self.blocks.contains(key);
-        let blocks = Keys(Some(&self.blocks), &is_wanted, &|bad| bad.block);
-        let slim = |row: &mut Row<BlockKind>| self.slim(row);
-        reader.rows::<BlockKind>(store, blocks, &slim).await?;
+        let blocks = Selection {
+            keys: Some(&self.blocks),
+            is_wanted: &is_wanted,
+            key_of_undecodable: &|bad| bad.block,
+        };
+        let slim = |row: &mut Row<BlockKind>| self.remove_unwanted_owners(row);
+        reader.copy_rows::<BlockKind>(store, blocks, &slim).await?;
 
         let mut named = self.affinities.clone();
         for cidr in &self.owned {
@@ -101,8 +111,12 @@ impl WantedRows {
         let is_wanted =
             |key: &(Owner, BlockCidr)| named.contains(key) || self.contested.contains(&key.1);
         let all_named = self.contested.is_empty().then_some(&named);
-        let affinities = Keys(all_named, &is_wanted, &|_| None);
-        let read = reader.rows::<AffinityKind>(store, affinities, &|_| {});
+        let affinities = Selection {
+            keys: all_named,
+            is_wanted: &is_wanted,
+            key_of_undecodable: &|_| None,
+        };
+        let read = reader.copy_rows::<AffinityKind>(store, affinities, &|_| {});
         read.await?;
         Ok(CurrentRows {
             rows: into,
@@ -111,12 +125,17 @@ impl WantedRows {
     }
 
     /// Removes the owners that are not asked for, which take most of the memory of a block.
-    fn slim(&self, row: &mut Row<BlockKind>) {
+    fn remove_unwanted_owners(&self, row: &mut Row<BlockKind>) {
         let is_asked =
             |ordinal| (row.key.ip(ordinal)).is_some_and(|ip| self.addresses.contains(&ip));
-        let indexes = (0..).zip(&row.value.allocations);
-        let asked = indexes.filter_map(|(ordinal, index)| index.filter(|_| is_asked(ordinal)));
-        let asked: BTreeSet<u32> = asked.collect();
+        let mut asked = BTreeSet::<u32>::new();
+        for (ordinal, index) in (0..).zip(&row.value.allocations) {
+            if let Some(index) = index
+                && is_asked(ordinal)
+            {
+                asked.insert(*index);
+            }
+        }
         for (index, entry) in (0..).zip(&mut row.value.attributes) {
             if !asked.contains(&index) {
                 entry.active = Attrs::new();
@@ -129,13 +148,13 @@ impl WantedRows {
     }
 }
 
-/// The wanted rows of a kind: their keys if all are known, a test for them, and a function that
-/// returns the key of an undecodable object.
-struct Keys<'a, Key>(
-    Option<&'a BTreeSet<Key>>,
-    &'a (dyn Fn(&Key) -> bool + Sync),
-    &'a (dyn Fn(&UndecodableObject) -> Option<Key> + Sync),
-);
+/// The wanted rows of a kind.
+struct Selection<'a, Key> {
+    /// Their keys, if all are known.
+    keys: Option<&'a BTreeSet<Key>>,
+    is_wanted: &'a (dyn Fn(&Key) -> bool + Sync),
+    key_of_undecodable: &'a (dyn Fn(&UndecodableObject) -> Option<Key> + Sync),
+}
 
 struct Reader<'a> {
     into: &'a MemStore,
@@ -144,16 +163,16 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    async fn rows<K: StoredKind>(
+    async fn copy_rows<K: StoredKind>(
         &self,
         store: &impl Table<K>,
-        Keys(keys, is_wanted, key_of): Keys<'_, K::Key>,
+        wanted: Selection<'_, K::Key>,
         slim: &(dyn Fn(&mut Row<K>) + Sync),
     ) -> Result<(), StoreError> {
         let mut found: Vec<Scanned<K>> = Vec::new();
         let mut each = |mut scanned: Scanned<K>| {
             match &mut scanned {
-                Scanned::Row(row) | Scanned::HalfDeleted(row) if is_wanted(&row.key) => {
+                Scanned::Row(row) | Scanned::HalfDeleted(row) if (wanted.is_wanted)(&row.key) => {
                     row.extra = Extra::NONE;
                     slim(row);
                 }
@@ -163,29 +182,36 @@ impl Reader<'_> {
             }
             found.push(scanned);
         };
-        let by_name = match keys.filter(|keys| keys.len() <= self.few) {
-            Some(keys) => Some(self.by_name(store, keys, &mut each).await),
-            None => None,
+        let needs_list = match wanted.keys {
+            Some(keys) if keys.len() <= self.few => {
+                match self.read_by_name(store, keys, &mut each).await {
+                    Ok(()) => false,
+                    // A user may have the permission to list, and not to get.
+                    Err(StoreError::Forbidden(_)) => true,
+                    Err(e) => return Err(e),
+                }
+            }
+            _ => true,
         };
-        // A user may have the permission to list, and not to get.
-        if let None | Some(Err(StoreError::Forbidden(_))) = by_name {
+        if needs_list {
             each(Scanned::Restart);
             store.scan(&mut each).await?;
-        } else {
-            by_name.transpose()?;
         }
         for scanned in found {
             match scanned {
                 Scanned::Row(row) => self.into.put(row, false),
                 Scanned::HalfDeleted(row) => self.into.put(row, true),
-                Scanned::Bad(bad) => self.into.put_undecodable::<K>(key_of(&bad), bad),
+                Scanned::Bad(bad) => {
+                    let key = (wanted.key_of_undecodable)(&bad);
+                    self.into.put_undecodable::<K>(key, bad);
+                }
                 Scanned::Restart => {}
             }
         }
         Ok(())
     }
 
-    async fn by_name<K: StoredKind>(
+    async fn read_by_name<K: StoredKind>(
         &self,
         store: &impl Table<K>,
         keys: &BTreeSet<K::Key>,
@@ -194,7 +220,7 @@ impl Reader<'_> {
         for keys in Vec::from_iter(keys).chunks(AT_ONCE) {
             let mut reads = Vec::new();
             for key in keys {
-                reads.push(self.one(store, key));
+                reads.push(self.read_one(store, key));
             }
             for scanned in try_join_all(reads).await?.into_iter().flatten() {
                 each(scanned);
@@ -203,7 +229,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    async fn one<K: StoredKind>(
+    async fn read_one<K: StoredKind>(
         &self,
         store: &impl Table<K>,
         key: &K::Key,

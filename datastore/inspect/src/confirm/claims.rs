@@ -105,7 +105,9 @@ fn address_claims(
         claims.push(Claim::allocation((cidr, ip), slot));
         nodes.extend(slot.filter(|s| s.tunnel().is_some()).and_then(Slot::node));
         let service = slot.and_then(|slot| cache.service_text(slot));
-        if let Some(service) = service.filter(|_| kind == FindingKind::ServiceGone) {
+        if kind == FindingKind::ServiceGone
+            && let Some(service) = service
+        {
             claims.push(Claim::ServiceGone(service.into(), ip));
         }
     }

@@ -67,11 +67,11 @@ impl WantedObjects {
         self.names.values().map(BTreeSet::len).max().unwrap_or(0)
     }
 
-    /// Reads the objects. A kind of which more than `few` are wanted is listed.
+    /// Reads the objects. A kind of which more than `max_by_name` are wanted is listed.
     pub async fn read(
         &self,
         store: &KubeStore,
-        few: usize,
+        max_by_name: usize,
         pools: &[Row<PoolKind>],
         now: Time,
     ) -> Result<CurrentObjects, StoreError> {
@@ -85,12 +85,12 @@ impl WantedObjects {
             }
         };
         let (pods, nodes, vms, vmis, has_same_pools, services) = futures::try_join!(
-            self.kind(store, ResourceKind::Pod, few, &pod),
-            self.kind(store, ResourceKind::Node, few, &CoreObject::node),
-            self.kind(store, ResourceKind::Vm, few, &|_| ()),
-            self.kind(store, ResourceKind::Vmi, few, &CoreObject::vmi),
-            self.same_pools(store, pools),
-            self.services(store),
+            self.read_kind(store, ResourceKind::Pod, max_by_name, &pod),
+            self.read_kind(store, ResourceKind::Node, max_by_name, &CoreObject::node),
+            self.read_kind(store, ResourceKind::Vm, max_by_name, &|_| ()),
+            self.read_kind(store, ResourceKind::Vmi, max_by_name, &CoreObject::vmi),
+            self.are_pools_unchanged(store, pools),
+            self.read_services(store),
         )?;
         Ok(CurrentObjects {
             pods,
@@ -102,50 +102,25 @@ impl WantedObjects {
         })
     }
 
-    async fn kind<T: Send>(
+    async fn read_kind<T: Send>(
         &self,
         store: &KubeStore,
         kind: ResourceKind,
-        few: usize,
+        max_by_name: usize,
         facts: &(dyn Fn(&CoreObject) -> T + Sync),
     ) -> Result<Found<T>, StoreError> {
         let Some(names) = self.names.get(&kind) else {
             return Ok(Found::new());
         };
-        if names.len() <= few
-            && let Some(found) = by_name(store, kind, names, facts).await
+        if names.len() <= max_by_name
+            && let Some(found) = read_by_name(store, kind, names, facts).await
         {
             return Ok(found);
         }
-        let absent = names.iter().map(|name| (name.clone(), Lookup::Absent));
-        let mut found: Found<T> = absent.collect();
-        let mut revisions = BTreeMap::new();
-        let mut take = |item: &RawValue| {
-            if let Ok(object) = read_object(item, Shape::Core)
-                && let Some(state) = found.get_mut(&object.name)
-            {
-                *state = match object.content {
-                    Content::Core(core) => Lookup::Seen(facts(&core)),
-                    _ => Lookup::Unsure,
-                };
-                revisions.insert(object.name, object.revision);
-            }
-        };
-        let (kind, path) = place(kind, store.group());
-        ObjectReader::new(store)
-            .each_item(kind, &path, &mut take)
-            .await?;
-        for name in names {
-            let found = match revisions.remove(name) {
-                Some(revision) => direct_reads::Found::Revision(revision),
-                None => direct_reads::Found::Absent,
-            };
-            direct_reads::report(store.connection(), &path, name, found);
-        }
-        Ok(found)
+        read_by_list(store, kind, names, facts).await
     }
 
-    async fn same_pools(
+    async fn are_pools_unchanged(
         &self,
         store: &KubeStore,
         before: &[Row<PoolKind>],
@@ -160,7 +135,7 @@ impl WantedObjects {
         Ok(now.len() == before.len() && now.iter().all(is_known))
     }
 
-    async fn services(&self, store: &KubeStore) -> Result<Services, StoreError> {
+    async fn read_services(&self, store: &KubeStore) -> Result<Services, StoreError> {
         let mut all = Services::default();
         if self.has_services {
             let mut take = |service: serde_json::Value| {
@@ -178,9 +153,44 @@ impl WantedObjects {
     }
 }
 
+/// Picks the objects from a list of all, and tells the watch of the kind what it has found.
+async fn read_by_list<T: Send>(
+    store: &KubeStore,
+    kind: ResourceKind,
+    names: &BTreeSet<Name>,
+    facts: &(dyn Fn(&CoreObject) -> T + Sync),
+) -> Result<Found<T>, StoreError> {
+    let absent = names.iter().map(|name| (name.clone(), Lookup::Absent));
+    let mut found: Found<T> = absent.collect();
+    let mut revisions = BTreeMap::new();
+    let mut take = |item: &RawValue| {
+        if let Ok(object) = read_object(item, Shape::Core)
+            && let Some(state) = found.get_mut(&object.name)
+        {
+            *state = match object.content {
+                Content::Core(core) => Lookup::Seen(facts(&core)),
+                _ => Lookup::Unsure,
+            };
+            revisions.insert(object.name, object.revision);
+        }
+    };
+    let (kind, path) = place(kind, store.group());
+    ObjectReader::new(store)
+        .each_item(kind, &path, &mut take)
+        .await?;
+    for name in names {
+        let found = match revisions.remove(name) {
+            Some(revision) => direct_reads::Found::Revision(revision),
+            None => direct_reads::Found::Absent,
+        };
+        direct_reads::report(store.connection(), &path, name, found);
+    }
+    Ok(found)
+}
+
 /// Reads objects one by one. Returns `None` after an answer that is not certain, for example because
 /// the user may only list them.
-async fn by_name<T>(
+async fn read_by_name<T>(
     store: &KubeStore,
     kind: ResourceKind,
     names: &BTreeSet<Name>,
