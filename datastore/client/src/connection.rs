@@ -451,7 +451,7 @@ impl Connection {
             let code = answer.status();
             let after = answer.headers().get(header::RETRY_AFTER).cloned();
             let body = answer.into_body().collect().await.map_err(|e| chain(&e))?;
-            Ok::<_, String>(ApiResponse::of(
+            Ok::<_, String>(ApiResponse::from_http(
                 code,
                 after.as_ref(),
                 body.to_bytes().into(),

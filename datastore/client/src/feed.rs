@@ -38,7 +38,7 @@ use tokio::time::{Interval, interval};
 
 use self::adapter::Step;
 use self::doubts::Doubts;
-use self::known::{Known, Version};
+use self::known::{KnownObjects, Version};
 use self::layers::{Cause, Failure, Link, Signal, Stack};
 pub use self::timings::Timings;
 use crate::direct_reads::{self, CONTRADICTED, DirectRead};
@@ -94,7 +94,7 @@ pub struct KindWatcher {
     stack: Stack,
     steps: BoxStream<'static, Result<Step, Failure>>,
     signals: UnboundedReceiver<Signal>,
-    known: Known,
+    known: KnownObjects,
     direct_reads: UnboundedReceiver<DirectRead>,
     doubts: Arc<Doubts>,
     /// Names of objects whose events were lost.
@@ -175,7 +175,7 @@ impl KindWatcher {
             link,
             stack,
             signals,
-            known: Known::default(),
+            known: KnownObjects::default(),
             out: VecDeque::new(),
             reported: Reported::Nothing,
             relist: Some(Relist::Start),

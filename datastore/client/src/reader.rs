@@ -156,7 +156,8 @@ impl<'a> ObjectReader<'a> {
     }
 
     /// Does the same as [`Self::each`] for a consistent list of all objects. Pods and nodes may
-    /// have only the fields of a [`CoreObject`](ipam_objects::facts::CoreObject), which is much cheaper for both sides.
+    /// have only the fields of a [`CoreObject`](ipam_objects::facts::CoreObject), which is much
+    /// cheaper for both sides.
     pub async fn each_trimmed<T: DeserializeOwned>(
         self,
         kind: &'static str,

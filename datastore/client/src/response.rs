@@ -128,7 +128,7 @@ impl ApiResponse {
     }
 
     /// Creates a response from the status, the `Retry-After` header and the body of a response.
-    pub(crate) fn of(code: StatusCode, after: Option<&HeaderValue>, body: Vec<u8>) -> Self {
+    pub(crate) fn from_http(code: StatusCode, after: Option<&HeaderValue>, body: Vec<u8>) -> Self {
         match retry_after(code, after) {
             Some(pause) => Self::Later(code, pause),
             None => Self::Http(code, body),
@@ -274,7 +274,7 @@ mod tests {
     fn retry_after_header_delays_the_next_attempt() {
         let of = |code: u16, after: Option<&'static str>| {
             let after = after.map(HeaderValue::from_static);
-            ApiResponse::of(
+            ApiResponse::from_http(
                 StatusCode::from_u16(code).expect("a code"),
                 after.as_ref(),
                 Vec::new(),

@@ -1,4 +1,4 @@
-//! Writes with fields that the CRDs of older Calico releases lack.
+//! Writes with fields that the CRDs of older Calico versions lack.
 //!
 //! The API server drops unknown fields silently. That is harmless for most of them, such as the
 //! `type` of an affinity. But a dropped setting has no effect, and a released address without

@@ -55,7 +55,7 @@ impl Instance {
             let variable = format!("IPAM_OPERATOR_{}", option.replace('-', "_").to_uppercase());
             let variable = items(&self.container["env"]).rfind(|v| v["name"] == variable);
             let places = [
-                flag(&self.container, option),
+                option_value(&self.container, option),
                 variable.and_then(|variable| variable["value"].as_str()),
                 file["leaderElection"][key].as_str(),
                 file[format!("leaderElection.{key}")].as_str(),
@@ -116,7 +116,7 @@ pub async fn installed_operators(
             let pod = spec.pointer("/template/spec").unwrap_or(spec);
             let has_ended = matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed");
             for container in items(&pod["containers"]).filter(|c| !has_ended && is_operator(c)) {
-                let found = source(namespace, pod, container);
+                let found = config_source(namespace, pod, container);
                 instances.push(Instance {
                     namespace: namespace.into(),
                     container: container.clone(),
@@ -147,7 +147,7 @@ pub async fn installed_operators(
     installed.may_be_stopped &= instances.is_empty();
     let mut texts = BTreeMap::new();
     for (source, local) in sources {
-        let (place, read) = read(store, source.clone()).await;
+        let (place, read) = read_config_text(store, source.clone()).await;
         let read = read.or_else(|why| match local {
             Some(file) => config_file::read(&file).map_err(|e| format!("{why}; {e}")),
             None => Err(why),
@@ -169,7 +169,7 @@ pub async fn installed_operators(
 }
 
 /// Returns the description of a source, and its text.
-async fn read(store: &KubeStore, source: Source) -> (String, Result<String, String>) {
+async fn read_config_text(store: &KubeStore, source: Source) -> (String, Result<String, String>) {
     let (namespace, name, key) = match source {
         Source::ConfigMap(namespace, name, key) => (namespace, name, key),
         Source::Other(namespace, what) => {
@@ -203,7 +203,7 @@ fn words(container: &Value) -> Vec<&str> {
 }
 
 /// Returns the value that the arguments of a container give to a long option.
-fn flag<'a>(container: &'a Value, option: &str) -> Option<&'a str> {
+fn option_value<'a>(container: &'a Value, option: &str) -> Option<&'a str> {
     let words = words(container);
     words.iter().enumerate().find_map(|(at, word)| {
         match word.strip_prefix("--")?.strip_prefix(option)? {
@@ -232,11 +232,15 @@ fn is_operator(container: &Value) -> bool {
 
 /// Returns the source of the configuration file of a container, and its path if that is known.
 /// `None` if the operator has no such file.
-fn source(namespace: &str, pod: &Value, container: &Value) -> Option<(Source, Option<PathBuf>)> {
+fn config_source(
+    namespace: &str,
+    pod: &Value,
+    container: &Value,
+) -> Option<(Source, Option<PathBuf>)> {
     const VARIABLE: &str = "IPAM_OPERATOR_CONFIG";
     let other = |what: String| Source::Other(namespace.into(), what);
     let variable = items(&container["env"]).rfind(|variable| variable["name"] == VARIABLE);
-    let file = match (flag(container, "config"), variable) {
+    let file = match (option_value(container, "config"), variable) {
         (Some(file), _) => file,
         (None, Some(variable)) if variable["valueFrom"].is_null() => text(&variable["value"]),
         (None, None) if items(&container["envFrom"]).next().is_none() => "",
@@ -250,7 +254,7 @@ fn source(namespace: &str, pod: &Value, container: &Value) -> Option<(Source, Op
     }
     // The working directory of the image is the root.
     let path = Path::new("/").join(file);
-    let source = match mounted(pod, container, &path) {
+    let source = match mounted_config_map(pod, container, &path) {
         Some((name, key)) => Source::ConfigMap(namespace.into(), name, key),
         None => other(format!("the file {file}")),
     };
@@ -258,7 +262,7 @@ fn source(namespace: &str, pod: &Value, container: &Value) -> Option<(Source, Op
 }
 
 /// Returns the name and key of the ConfigMap that provides a file of a container.
-fn mounted(pod: &Value, container: &Value, file: &Path) -> Option<(String, String)> {
+fn mounted_config_map(pod: &Value, container: &Value, file: &Path) -> Option<(String, String)> {
     let mounts = items(&container["volumeMounts"])
         .filter_map(|mount| Some((mount, file.strip_prefix(text(&mount["mountPath"])).ok()?)));
     let (mount, rest) = mounts.min_by_key(|(_, rest)| rest.components().count())?;
@@ -314,7 +318,7 @@ mod tests {
             (json!({"args": ["run"]}), "none"),
         ] {
             container["volumeMounts"] = mounts.clone();
-            let found = match source("ns", &pod, &container) {
+            let found = match config_source("ns", &pod, &container) {
                 Some((Source::ConfigMap(_, name, key), _)) => format!("{name} {key}"),
                 Some(_) => "unreadable".into(),
                 None => "none".into(),

@@ -39,7 +39,7 @@ pub struct LiveNode {
 }
 
 impl LiveNode {
-    fn of(object: &CoreObject) -> Self {
+    fn from_object(object: &CoreObject) -> Self {
         let tunnels = object.node().tunnels.iter().map(|t| t.ip).collect();
         Self {
             opted_out: object.opt_out().is_some_and(|says| says.holds()),
@@ -113,7 +113,7 @@ impl Recheck for ClusterRecheck {
         Some(
             lookup(&self.connection, ResourceKind::Node, "", name)
                 .await
-                .map(|node| LiveNode::of(&node)),
+                .map(|node| LiveNode::from_object(&node)),
         )
     }
     async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {

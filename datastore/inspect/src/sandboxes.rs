@@ -68,6 +68,9 @@ pub async fn service_addresses(store: &KubeStore) -> Result<BTreeMap<IpAddr, Str
 
 fn failure(event: &Value) -> Option<SandboxFailure> {
     let about = &event["involvedObject"];
+    if about["kind"] != "Pod" {
+        return None;
+    }
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let time = |value: &Value| DateTime::parse_from_rfc3339(value.as_str()?).ok();
     let last = time(&event["series"]["lastObservedTime"])
@@ -76,7 +79,7 @@ fn failure(event: &Value) -> Option<SandboxFailure> {
         .or_else(|| time(&event["metadata"]["creationTimestamp"]));
     Some(SandboxFailure {
         namespace: text(&about["namespace"])?,
-        pod: text(&about["name"]).filter(|_| about["kind"] == "Pod")?,
+        pod: text(&about["name"])?,
         message: text(&event["message"]).unwrap_or_default(),
         last: last.map(|t| t.to_utc()),
     })

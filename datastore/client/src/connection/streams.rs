@@ -78,7 +78,7 @@ impl Connection {
         }
         let body = body.collect().await.map(|body| body.to_bytes().into());
         let after = head.headers.get(header::RETRY_AFTER);
-        Err(ApiResponse::of(
+        Err(ApiResponse::from_http(
             head.status,
             after,
             body.unwrap_or_default(),

@@ -8,14 +8,14 @@ use crate::object::{ListedObject, Name};
 
 /// Known objects as `namespace/name`.
 #[derive(Default)]
-pub(super) struct Known {
-    objects: BTreeMap<Box<str>, Seen>,
+pub(super) struct KnownObjects {
+    objects: BTreeMap<Box<str>, LastDelivery>,
     /// Number of the list that is being read or was read last.
     list: u32,
 }
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct LastDelivery {
     /// Number of the list in which, or after which, the object was last delivered.
     list: u32,
     /// Hash of its revision.
@@ -49,7 +49,7 @@ fn key((namespace, name): &Name) -> String {
     format!("{namespace}/{name}")
 }
 
-impl Known {
+impl KnownObjects {
     pub fn begin_list(&mut self) {
         self.list = self.list.wrapping_add(1);
     }
@@ -57,18 +57,18 @@ impl Known {
     /// Records an object. Returns whether it is new or has changed.
     pub fn put(&mut self, object: &ListedObject) -> bool {
         let revision = hash(&object.revision);
-        let seen = Seen {
+        let delivery = LastDelivery {
             list: self.list,
             revision,
         };
-        let before = self.objects.insert(key(&object.name).into(), seen);
+        let before = self.objects.insert(key(&object.name).into(), delivery);
         before.is_none_or(|before| before.revision != revision)
     }
 
     /// Returns the version in which an object was last delivered.
     pub fn version(&self, name: &Name) -> Version {
         match self.objects.get(key(name).as_str()) {
-            Some(seen) => Version::Revision(seen.revision),
+            Some(delivery) => Version::Revision(delivery.revision),
             None => Version::Absent,
         }
     }
@@ -80,7 +80,9 @@ impl Known {
     /// Removes and returns the objects that the complete list did not contain.
     pub fn end_list(&mut self) -> Vec<Name> {
         let list = self.list;
-        let gone = self.objects.extract_if(.., |_, seen| seen.list != list);
+        let gone = self
+            .objects
+            .extract_if(.., |_, delivery| delivery.list != list);
         // Names contain no slash.
         let name = |key: &str| key.split_once('/').map(|(a, b)| (a.into(), b.into()));
         gone.filter_map(|(key, _)| name(&key)).collect()

@@ -60,8 +60,10 @@ impl Edits {
             && let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations")
         {
             annotations.retain(|key, value| {
+                if !TUNNELS.contains(&key.as_str()) {
+                    return true;
+                }
                 let ip = value.as_str().and_then(|text| address(text.trim()));
-                let ip = ip.filter(|_| TUNNELS.contains(&key.as_str()));
                 ip.is_none_or(|ip| !self.tunnels.contains(&(name.1.clone(), ip)))
             });
         }
@@ -195,9 +197,10 @@ impl Settling {
     /// Makes a handle or an affinity match the blocks. Returns whether anything has changed.
     async fn repair(&mut self, finding: &Finding, edits: &mut Edits) -> bool {
         // The surplus affinities of a block have findings of their own.
-        let subject = finding.subject.as_ref();
-        let Some(subject) = subject.filter(|_| finding.kind != FindingKind::DuplicateAffinity)
-        else {
+        if finding.kind == FindingKind::DuplicateAffinity {
+            return false;
+        }
+        let Some(subject) = &finding.subject else {
             return false;
         };
         match &subject.row {

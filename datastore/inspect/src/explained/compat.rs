@@ -1,10 +1,10 @@
-//! The JSON form that release 251a9ad gave to the explanation of an address.
+//! The JSON form that version 251a9ad gave to the explanation of an address.
 
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::inventory::Reporter;
 use serde_json::{Value, json};
 
-/// Ids of the rules in release 251a9ad. Newer rules have only their name.
+/// Ids of the rules in version 251a9ad. Newer rules have only their name.
 const RULE_IDS: [(&str, &str); 21] = [
     ("host-reservation", "GCC-01"),
     ("no-known-owner", "GCC-02"),
@@ -29,7 +29,7 @@ const RULE_IDS: [(&str, &str); 21] = [
     ("reported-by-another-pod", "D-39"),
 ];
 
-/// Gives the fields of [`explained`](super::explained) in `out` the values of release 251a9ad.
+/// Gives the fields of [`explained`](super::explained) in `out` the values of version 251a9ad.
 #[doc(hidden)]
 pub fn restore_251a9ad(e: &Explanation, out: &mut Value) {
     let pod = e.reported_by.iter().find_map(|reporter| match reporter {
