@@ -135,7 +135,7 @@ fn findings(dump: &Dump, cache: &Inventory) -> Vec<Finding> {
 }
 
 fn problems(cache: &Inventory, findings: &[Finding]) -> Vec<String> {
-    let leaks = leaks(cache).into_iter();
+    let leaks = suspected_leaks(cache).into_iter();
     let leaks = leaks.map(|leak| format!("leaked {}", leak.place.1));
     let findings = findings.iter();
     let findings = findings.map(|f| format!("{} {}", f.kind.name(), f.object.name));
