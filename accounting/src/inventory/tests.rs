@@ -10,6 +10,9 @@ use crate::facts::{Attrs, NodeFacts};
 use proptest::prelude::*;
 use rustc_hash::FxHashMap;
 
+/// A container id.
+const CONTAINER: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+
 fn net(s: &str) -> IpNet {
     s.parse().expect("a CIDR")
 }

@@ -31,7 +31,7 @@ use ipam_operator::state::opt_outs::OptOuts;
 use ipam_operator::state::policy::Mode;
 use ipam_operator::state::view::OwnPod;
 
-use self::facts::{addresses, attrs, container, lookup, node, pod};
+use self::facts::{attrs, container, lookup, node, pod};
 use super::{World, duration};
 use crate::faulty::row_name;
 

@@ -2,9 +2,6 @@
 
 use super::*;
 
-/// A container id.
-const CONTAINER: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-
 fn sandbox(inv: &Inventory, handle: &str) -> Vec<String> {
     let mut found: Vec<String> = match inv.handle_id(handle) {
         Some(id) => inv

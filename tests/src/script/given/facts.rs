@@ -87,7 +87,7 @@ fn from_now(text: &str, now: Time) -> Result<Time, String> {
     })
 }
 
-pub(super) fn addresses(list: &str) -> Result<Vec<IpAddr>, String> {
+fn addresses(list: &str) -> Result<Vec<IpAddr>, String> {
     list.split(',')
         .map(|ip| ip.parse().map_err(|_| bad(ip)))
         .collect()
