@@ -3,6 +3,8 @@
 
 use ipam_accounting::Inventory;
 use ipam_accounting::plural::quantity;
+use ipam_objects::networks::networks_in_files;
+use ipam_objects::services;
 
 use super::Loaded;
 use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen};
@@ -21,6 +23,12 @@ impl NotJudged {
         "IPAMHandle",
         "IPPool",
     ];
+
+    /// Adds the comparison of pools with the addresses of Services.
+    pub fn add_cluster_ips(&mut self) {
+        let phrase = "whether pools contain cluster IPs of Services";
+        self.0.push(phrase.into());
+    }
 
     /// Returns the sentence that ends a result; `None` if everything was judged.
     pub fn sentence(&self) -> Option<String> {
@@ -83,6 +91,16 @@ impl Loaded {
             not_judged.0.push(phrase.into());
         }
         not_judged
+    }
+
+    /// Returns whether a read of all Services was refused, now or when the dump was collected.
+    pub(crate) fn were_services_refused(&self) -> bool {
+        match self.cluster {
+            Some(_) => !self.dump.is_complete(services::KIND),
+            None => networks_in_files(&self.dump.requests)
+                .unread
+                .contains(services::KIND),
+        }
     }
 
     fn may_lack(&self, kind: &str) -> bool {

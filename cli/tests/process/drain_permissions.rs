@@ -101,6 +101,24 @@ async fn a_missing_permission_is_a_doubt_on_a_cluster_and_in_its_dump() {
 }
 
 #[tokio::test]
+async fn services_that_may_not_be_listed_leave_the_check_of_the_pools_incomplete() {
+    const DOUBT: &str = "Not judged: whether pools contain cluster IPs of Services.\n";
+    let cluster = quiet().service("dns", "10.1.0.12");
+    let (dump, ..) = run_against(server(&cluster, "/services"), &["collect", "-"]).await;
+    let (_dir, path) = folder();
+    let file = path.join("dump.json").display().to_string();
+    std::fs::write(&file, &dump).expect("written");
+    for command in [&["check"][..], &["simulate", "--add-pods", "1"]] {
+        let (live, err, _) = run_against(server(&cluster, "/services"), command).await;
+        assert!(live.ends_with(DOUBT), "{live}{err}");
+        let (collected, err, _) = run(&[command, &["--from", &file]].concat());
+        assert!(collected.ends_with(DOUBT), "{collected}{err}");
+        let (permitted, ..) = run_against(server(&cluster, "nothing"), command).await;
+        assert!(!permitted.contains("Not judged"), "{permitted}");
+    }
+}
+
+#[tokio::test]
 async fn check_and_simulate_read_the_services_of_a_cluster_without_load_balancers() {
     let cluster = quiet().service("dns", "10.1.0.12");
     for command in [&["check"][..], &["simulate", "--add-pods", "1"]] {

@@ -145,6 +145,17 @@ fn the_last_line_says_what_a_dump_does_not_show() {
 }
 
 #[test]
+fn a_new_pool_is_not_approved_on_a_dump_without_services() {
+    let command = "simulate --add-pool 10.96.0.0/16 --add-pods 1";
+    let (line, status) = last_line(command, dump(&nodes(1).0).path());
+    let want = "Not judged: whether pools contain cluster IPs of Services.";
+    assert_eq!((line.as_str(), status), (want, Some(0)));
+    let with_services = nodes(1).service("dns", "10.97.0.10");
+    let (line, _) = last_line(command, dump(&with_services.0).path());
+    assert!(!line.contains("Not judged"), "{line}");
+}
+
+#[test]
 fn the_last_line_counts_blocks_that_cannot_be_decoded() {
     let cluster = nodes(1).change("IPAMBlock", json!({"spec": {"allocations": "none"}}));
     let file = dump(&cluster.0);

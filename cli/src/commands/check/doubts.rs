@@ -55,6 +55,9 @@ impl UncertainOwners {
     /// Returns these addresses, and all else that the check could not judge.
     pub fn not_judged(&self, loaded: &Loaded) -> NotJudged {
         let mut not_judged = loaded.not_judged_with_config(NotJudged::AUDITED);
+        if loaded.were_services_refused() {
+            not_judged.add_cluster_ips();
+        }
         if self.of_services > 0 {
             let addresses = quantity(self.of_services, "address", "addresses");
             not_judged

@@ -24,7 +24,7 @@ use crate::commands::check::Problem;
 use crate::commands::stuck::named_pools;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, note, number, text as column};
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
-use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
+use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source};
 
 /// A pool before and after the changes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -419,8 +419,17 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
         text: args.output.render_with(&pools, Some(&summary), text)?,
         problems: summary.first_failure.is_some() || adds_findings,
     };
-    let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
-    Ok(not_judged.append_to(result, &args.output))
+    Ok(not_judged(args, &loaded).append_to(result, &args.output))
+}
+
+fn not_judged(args: &SimulateArgs, loaded: &Loaded) -> NotJudged {
+    let mut not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
+    // Every cluster has a Service, that of its API server.
+    let lacks_services = loaded.dump.services.iter().next().is_none();
+    if loaded.were_services_refused() || (lacks_services && !args.add_pool.is_empty()) {
+        not_judged.add_cluster_ips();
+    }
+    not_judged
 }
 
 fn side_by_side(
