@@ -1,5 +1,7 @@
 //! A simulation as text for people: the actions, what needs attention, and the summary.
 
+use std::collections::BTreeSet;
+
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
@@ -32,8 +34,13 @@ impl Document {
                 out.extend([&escape_controls(&line), "\n"]);
             }
         };
+        let cleanups = self
+            .events
+            .iter()
+            .filter(|e| e.action == ActionKind::ReleaseHost);
+        let departed: BTreeSet<&str> = cleanups.filter_map(|e| e.node.as_deref()).collect();
         for events in self.events.chunk_by(|a, b| a.at == b.at) {
-            section(&moment(events[0].at, start), actions(events));
+            section(&moment(events[0].at, start), actions(events, &departed));
         }
         let failures = self.summary.failures.iter();
         section("Failed", failures.map(|text| format!("  {text}")).collect());
@@ -77,7 +84,7 @@ fn duration(span: TimeDelta) -> String {
 
 /// Returns the lines for the events of one moment. The ends of cooldowns only follow from earlier
 /// releases, so they share a line.
-fn actions(events: &[ActionEvent]) -> Vec<String> {
+fn actions(events: &[ActionEvent], departed: &BTreeSet<&str>) -> Vec<String> {
     let mut lines = Vec::new();
     let cooled: usize = events.iter().map(|event| event.ips.len()).sum();
     if events.iter().any(|e| e.action == ActionKind::CollectCold) {
@@ -87,21 +94,21 @@ fn actions(events: &[ActionEvent]) -> Vec<String> {
             "freed"
         };
         let addresses = match cooled {
-            0 => "released addresses".into(),
-            count => quantity(count, "released address", "released addresses"),
+            0 => "addresses".into(),
+            count => quantity(count, "address", "addresses"),
         };
         lines.push(format!(
-            "  {verb} {addresses} for reuse: the cooldown has ended"
+            "  {verb} {addresses} for reuse: released earlier, and the cooldown has ended"
         ));
     }
     let others = events
         .iter()
         .filter(|e| e.action != ActionKind::CollectCold);
-    lines.extend(others.map(action));
+    lines.extend(others.map(|event| action(event, departed)));
     lines
 }
 
-fn action(event: &ActionEvent) -> String {
+fn action(event: &ActionEvent, departed: &BTreeSet<&str>) -> String {
     let node = event.node.as_deref();
     let subject = match (event.ip, &event.block) {
         (Some(ip), _) => ip.to_string(),
@@ -123,7 +130,12 @@ fn action(event: &ActionEvent) -> String {
     if let Some(node) = node
         && event.action != ActionKind::ReleaseHost
     {
-        line += &format!(" (node {node})");
+        // This explains why some addresses do not wait for the grace period.
+        if event.ip.is_some() && departed.contains(node) {
+            line += &format!(" (departed node {node})");
+        } else {
+            line += &format!(" (node {node})");
+        }
     }
     line
 }
