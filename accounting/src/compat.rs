@@ -1,4 +1,4 @@
-//! Names of release 251a9ad that have been renamed or removed since.
+//! Names of version 251a9ad that have been renamed or removed since.
 //!
 //! Each module is re-exported by the module of the same name. Nothing else in the crate uses these
 //! names. `docs/upgrading.md` lists what could not be kept.

@@ -75,7 +75,7 @@ pub(crate) fn describe(kind: &str, schema: &mut Value) {
     for key in keys {
         schema["properties"][key] = json!({
             "deprecated": true,
-            "description": "As in release 251a9ad. Use `items` instead.",
+            "description": "As in version 251a9ad. Use `items` instead.",
         });
     }
 }

@@ -1,4 +1,4 @@
-//! Names of release 251a9ad that have been renamed since.
+//! Names of version 251a9ad that have been renamed since.
 //!
 //! Each module is re-exported by the module of the same name, and `root` by the crate. Nothing else
 //! in the crate uses these names. `docs/upgrading.md` lists what could not be kept.
@@ -215,7 +215,7 @@ macro_rules! injected_faults {
     };
 }
 
-/// Names that release 0d8f45f exported with a feature for its tests. They have no effect.
+/// Names that version 0d8f45f exported with a feature for its tests. They have no effect.
 pub mod fault_injection {
     injected_faults! {
         ReleaseWithoutSequence, CountAfterWrite, CountOnce, CountSecondOnce, LowerBeforeRelease,
@@ -228,7 +228,7 @@ pub mod fault_injection {
     }
 }
 
-/// The same names as release 251a9ad exported them.
+/// The same names as version 251a9ad exported them.
 pub mod planted {
     #[doc(hidden)]
     #[deprecated = "use `InjectedFault`"]
@@ -378,7 +378,7 @@ impl<'a> IntoIterator for &'a HandleRelease {
     }
 }
 
-/// Other names of methods, from release 0d8f45f.
+/// Other names of methods, from version 0d8f45f.
 impl<S: crate::Datastore, C: crate::Clock> crate::Ipam<S, C> {
     #[doc(hidden)]
     pub fn collecting(&self, yes: bool) -> crate::Ipam<S, &C> {

@@ -1,4 +1,4 @@
-{{/* Keeps installations and values of release 251a9ad working. */}}
+{{/* Keeps installations and values of version 251a9ad working. */}}
 
 {{/* "yes" if this is an upgrade of an installation whose last chart was that of 251a9ad. */}}
 {{- define "ipam-operator.upgrades251a9ad" -}}

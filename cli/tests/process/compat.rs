@@ -1,4 +1,4 @@
-//! Tests what `ipamctl` offers to scripts for release 251a9ad. The expected values are those that
+//! Tests what `ipamctl` offers to scripts for version 251a9ad. The expected values are those that
 //! this release printed.
 
 use std::net::{IpAddr, Ipv4Addr};

@@ -293,7 +293,7 @@ async fn scripts_get_everything(lab: &Lab) {
     assert_eq!(out, "ip/10.60.0.9\nip/10.60.0.32\n");
 }
 
-/// The pod of an address appears between the list of pods and the second look.
+/// The pod of an address appears between the list of pods and the second read.
 async fn an_address_that_turns_out_to_be_in_use_is_not_free(lab: &Lab) {
     let block = Cluster(Vec::new()).block("10.60.0.40/29", "odd", &[of_pod("late", "odd")]);
     add(&lab.plane, block).await;
@@ -316,7 +316,7 @@ async fn an_address_that_turns_out_to_be_in_use_is_not_free(lab: &Lab) {
     assert!(out.starts_with("IP 10.60.0.40 is in use"), "{out}");
 }
 
-/// A second look may take seconds, and other leaks do not change the answer.
+/// A second read may take seconds, and other leaks do not change the answer.
 async fn only_a_leak_that_is_shown_needs_a_second_look(lab: &Lab) {
     let proxy = Proxy::start(lab.plane.client().await).await;
     let kubeconfig = proxy.access().kubeconfig.expect("a file");
@@ -345,7 +345,7 @@ async fn full_reads_for_one_subject() {
     released_function_fills_the_store(&lab).await;
 }
 
-/// Programs that were written against release 0d8f45f find blocks and handles there.
+/// Programs that were written against version 0d8f45f find blocks and handles there.
 async fn released_function_fills_the_store(lab: &Lab) {
     let mut source = InputArgs::default();
     source.cluster.kubeconfig = Some(lab.kubeconfig.clone().into());

@@ -254,7 +254,7 @@ fn with_leaks(cluster: Cluster) -> Cluster {
         .block("10.2.0.8/29", "a", &[of_pod("x", "a"), of_pod("y", "a")])
 }
 
-/// Creates a Lease whose history has the form of release 6dc34e5.
+/// Creates a Lease whose history has the form of version 6dc34e5.
 async fn remember(lab: &Lab, lease: &str, cidr: &str) {
     let history = format!(r#"{{"released":{{"60":2}},"pools":{{"legacy":"{cidr}"}}}}"#);
     let metadata = json!({"name": lease, "annotations": {"ipam-operator/history": history}});

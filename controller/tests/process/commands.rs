@@ -140,7 +140,7 @@ impl Shell {
              if [[ $1 == run && \" $* \" != *' --fast-forward '* && ${!#} != --fast-forward ]]; then exec timeout -s INT --preserve-status 5 $program \"$@\" --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0; fi\n\
              exec $program \"$@\"",
         );
-        // The gate cannot run inside itself; `readme.rs` tests how it is called.
+        // `tests/run` cannot run inside itself; `readme.rs` tests how it is called.
         std::fs::create_dir(shell.folder.path().join("tests")).expect("made");
         shell.script("../tests/run", "");
         let helm = tool("helm").display().to_string();

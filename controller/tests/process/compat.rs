@@ -1,4 +1,4 @@
-//! Tests what the operator offers to users of release 251a9ad.
+//! Tests what the operator offers to users of version 251a9ad.
 
 use serde_json::{Value, json};
 

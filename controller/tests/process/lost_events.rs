@@ -74,7 +74,7 @@ async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     panic!("not within two minutes: {what}");
 }
 
-/// The watch loses the end of one pod and the start of another. The address of the second looks
+/// The watch loses the end of one pod and the start of another. The address of the second reads
 /// leaked, and its recheck contradicts the cache. Only a list shows the leak of the first.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]

@@ -119,7 +119,7 @@ fn the_second_command_serves_the_page_and_the_metrics() {
 fn the_third_command_is_the_one_of_ci_and_names_the_quick_tier() {
     let shell = Shell::new();
     let line = command(2);
-    // The gate cannot run inside itself, so this copy only shows how it is called.
+    // `tests/run` cannot run inside itself, so this copy only shows how it is called.
     let copy = tempfile::tempdir().expect("a folder");
     write_script(&copy.path().join("tests/run"), "echo \"gate($*)\"");
     std::fs::create_dir(copy.path().join(".ci")).expect("made");

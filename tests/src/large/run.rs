@@ -41,7 +41,7 @@ pub struct LargeOptions {
     /// The program to measure. Default: both.
     #[arg(long, value_parser = ["operator", "ipamctl"])]
     only: Option<String>,
-    /// Binary of release 0d8f45f, to which the limits on CPU time are relative.
+    /// Binary of version 0d8f45f, to which the limits on CPU time are relative.
     #[arg(long)]
     compare: Option<PathBuf>,
     /// Number of nodes, each with 62 or 63 pods.

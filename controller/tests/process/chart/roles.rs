@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use super::*;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-/// Verbs for the Lease in the Role of release 251a9ad.
+/// Verbs for the Lease in the Role of version 251a9ad.
 const OLD_VERBS: [&str; 4] = ["get", "list", "watch", "patch"];
 
 fn lease() -> String {

@@ -22,7 +22,7 @@ fn recorded() -> Vec<PathBuf> {
     list(repo("tests/compat/releases")).flat_map(list).collect()
 }
 
-/// A rename in the whole repository would otherwise rename what the gate expects, too.
+/// A rename in the whole repository would otherwise rename what the compatibility test expects, too.
 #[test]
 fn recorded_releases_are_unchanged() {
     let line = |path: PathBuf| {

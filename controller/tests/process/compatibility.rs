@@ -1,7 +1,7 @@
-//! The compatibility gate: the programs and libraries still offer what each release offered.
+//! The compatibility test: the programs and libraries still offer what each release offered.
 //!
 //! A folder of `tests/compat/releases` has the files that a release has written, and its surface:
-//! probes, such as command lines, each with the facts that the release has shown. The gate repeats
+//! probes, such as command lines, each with the facts that the release has shown. The test repeats
 //! the probes. Every recorded fact must hold; new facts do not matter.
 
 mod facts;
