@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use ipam::Row;
-use ipam::model::PoolKind;
+use ipam::model::{Pool, PoolKind};
 use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
 use ipam_inspect::tunnel_pools;
@@ -90,8 +90,7 @@ impl Drained {
     }
 
     pub fn allows(&self, purpose: Use) -> bool {
-        let uses = &self.row.value.allowed_uses;
-        uses.iter().any(|allowed| allowed == purpose.as_str())
+        allows(&self.row.value, purpose)
     }
 
     /// Returns whether an entry of a list of pools is the name or the CIDR of this pool.
@@ -185,6 +184,11 @@ impl Drained {
         }
         edited
     }
+}
+
+pub(super) fn allows(pool: &Pool, purpose: Use) -> bool {
+    let uses = &pool.allowed_uses;
+    uses.iter().any(|allowed| allowed == purpose.as_str())
 }
 
 /// The pool to which the users move.

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipam::audit::{AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::{Capacity, Demand, Survey};
 use ipam::model::{Pool, PoolKind};
-use ipam::pools::{Family, Use, enabled};
+use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Labels;
 use ipam::{Row, Time};
 use ipam_accounting::facts::NodeId;
 use ipam_inspect::tunnel_pools;
+use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::pool::Drained;
+use super::pool::{Drained, allows};
 use super::residents::Moves;
 use crate::Error;
 use crate::commands::check::Problem;
@@ -115,23 +116,29 @@ fn dependent_nodes(
 }
 
 /// Audits the pools that take over, in the state `after` the drain. Those are the pools to which
-/// pods move, or all of the family if no pod does.
+/// pods move, or all of the family if no pod does, and those to which a tunnel or a load balancer
+/// can move. `for_tunnels` has the pools that calico-node would ask for the tunnels.
 fn harmful_pools(
     loaded: &Loaded,
     pool: &Drained,
+    moves: &Moves<'_>,
+    for_tunnels: &BTreeSet<IpNet>,
     room: &RoomElsewhere,
     after: &Capacity,
 ) -> Vec<Problem> {
-    let of_family = enabled(after.pool_rows(), pool.family());
-    let takes_over = |name: &String| {
-        let is_target = pool.target.as_ref().is_some_and(|to| to.name == *name);
-        let is_candidate = room.pods.is_empty() && of_family.iter().any(|p| p.name == *name);
-        is_target || is_candidate || room.pods.contains_key(name)
+    let takes_over = |other: &Enabled| {
+        let is_target = pool.target.as_ref().is_some_and(|to| to.name == other.name);
+        let takes_pods = room.pods.is_empty() || room.pods.contains_key(&other.name);
+        let takes_tunnels = for_tunnels.contains(&other.cidr) && allows(&other.pool, Use::Tunnel);
+        let takes_balancers = moves.load_balancers > 0 && allows(&other.pool, Use::LoadBalancer);
+        is_target || takes_pods || takes_tunnels || takes_balancers
     };
+    let mut successors = enabled(after.pool_rows(), pool.family());
+    successors.retain(takes_over);
     let mut findings = audit_pools(after, &loaded.cache, &loaded.scope());
     // A pool that cannot assign addresses does no harm, and shows as a lack of room.
     findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
-    findings.retain(|f| takes_over(&f.object.name));
+    findings.retain(|f| successors.iter().any(|p| p.name == f.object.name));
     findings.iter().map(Problem::of_finding).collect()
 }
 
@@ -164,13 +171,15 @@ pub(super) fn elsewhere(
     let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
     let mut placement = Placement::new(after, tunnels, now);
 
+    let mut for_tunnels = BTreeSet::new();
     for (node, tunnel) in &moves.tunnels {
         let Some(host) = Host::from_node(cache, *node) else {
             continue;
         };
+        let asked = placement.tunnel_pools(&host, *tunnel);
         // calico-node removes a tunnel for which no enabled pool has an address, even if pods need it.
-        let is_needed = is_encapsulated && !moves.pods.is_empty()
-            || !placement.tunnel_pools(&host, *tunnel).is_empty();
+        let is_needed = is_encapsulated && !moves.pods.is_empty() || !asked.is_empty();
+        for_tunnels.extend(asked);
         if !placement.tunnel(&host, *tunnel) && is_needed && !pool.is_closed {
             placement.lose_tunnel(&host, *tunnel, family);
         }
@@ -210,7 +219,7 @@ pub(super) fn elsewhere(
     );
 
     let (after, shortfalls) = placement.finish();
-    room.findings = harmful_pools(loaded, pool, &room, &after);
+    room.findings = harmful_pools(loaded, pool, moves, &for_tunnels, &room, &after);
     room.shortfalls = shortfalls;
     let mut named: BTreeSet<String> = room.shortfalls.iter().map(|s| s.node.clone()).collect();
     room.shortfalls.extend(
