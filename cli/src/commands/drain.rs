@@ -10,6 +10,7 @@
 //!   an address, it begins only after an assignment that saw the pool enabled has had time to end.
 //! * No command that disables the pool or restarts a pod is printed while other pools lack room
 //!   or would assign the addresses of nodes or Services, or while pods hang for an unknown reason.
+//! * No step relies on a rollout that a node which is not ready keeps from ending.
 
 mod commands;
 mod doubts;

@@ -52,17 +52,17 @@ pub fn web() -> Cluster {
 }
 
 /// Returns the part of a node with its condition `Ready`.
-fn ready(status: &str) -> Value {
+pub fn ready(status: &str) -> Value {
     json!({"status": {"conditions": [{"type": "Ready", "status": status}]}})
 }
 
-fn plan(cluster: &Cluster) -> Value {
+pub fn plan(cluster: &Cluster) -> Value {
     listed(Some(cluster), DRAIN).0
 }
 
 /// Asserts that there are steps or commands with these texts, in this order.
 #[track_caller]
-fn assert_order(list: &Value, parts: &[&str]) {
+pub fn assert_order(list: &Value, parts: &[&str]) {
     let mut lines = items(&list["summary"]["steps"]).flat_map(|step| {
         let commands = items(&step["commands"]);
         [&step["description"]].into_iter().chain(commands)
@@ -73,7 +73,7 @@ fn assert_order(list: &Value, parts: &[&str]) {
     }
 }
 
-fn way_back(list: &Value) -> Vec<&str> {
+pub fn way_back(list: &Value) -> Vec<&str> {
     let steps = items(&list["summary"]["steps"]);
     let commands = steps.flat_map(|step| items(&step["wayBack"]));
     commands.map(text).collect()

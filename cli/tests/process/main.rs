@@ -10,6 +10,7 @@ mod drain_hazards;
 mod drain_live;
 mod drain_permissions;
 mod drain_races;
+mod drain_stops;
 mod dumps;
 mod files;
 mod habits;

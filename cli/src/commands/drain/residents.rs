@@ -174,8 +174,8 @@ pub(super) struct Residents<'a> {
     /// Number of their addresses.
     pub addresses: usize,
     pub moves: Moves<'a>,
-    /// Workloads whose rollout would wait for a pod on a node that is not ready.
-    pub stalled: BTreeSet<WorkloadName<'a>>,
+    /// Workloads whose rollout would wait for pods on nodes that are not ready, with these nodes.
+    pub stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
 }
 
 pub(super) fn is_not_ready(cache: &Inventory, node: NodeId) -> bool {

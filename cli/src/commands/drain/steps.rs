@@ -5,6 +5,7 @@ mod closing;
 mod deletion;
 mod destination;
 mod moving;
+mod unready;
 
 use std::collections::BTreeSet;
 
@@ -124,12 +125,17 @@ impl<'a> Plan<'a> {
         let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
         if steps.is_empty() {
             steps.extend(room.and_then(|room| self.warn_of_differences(room)));
+            let mut obstacles = Vec::from_iter(self.postpone_calico_config());
+            obstacles.extend(
+                self.investigate_hanging_pods("Restart nothing until these pods run or are gone."),
+            );
             // Where a restart is forbidden, the remedy ends with one, which must wait as well.
-            let may_apply = |remedy: Remedy| self.hanging.is_empty() || !remedy.forbids_restart();
+            let may_apply = |remedy: Remedy| obstacles.is_empty() || !remedy.forbids_restart();
             steps.extend(self.remedy_steps(|r| r < Remedy::TemplateAnnotation && may_apply(r)));
-            match self.investigate_hanging_pods() {
-                Some(investigate) => steps.push(investigate),
-                None => steps.extend(self.close_and_move()),
+            if obstacles.is_empty() {
+                steps.extend(self.close_and_move());
+            } else {
+                steps.extend(obstacles);
             }
         }
         steps.push(self.check_again());
@@ -149,10 +155,12 @@ impl<'a> Plan<'a> {
         } else {
             steps.extend(templates);
             steps.extend(self.warn_of_unseen_configurations());
+            steps.extend(self.warn_of_unfinished_rollout());
             steps.push(self.disable());
             steps.extend(self.prove_that_pods_start());
         }
         steps.extend(self.remedy_steps(|remedy| remedy > Remedy::TemplateAnnotation));
+        steps.extend(self.stalled_workloads());
         steps
     }
 

@@ -71,7 +71,7 @@ struct Search<'a> {
     addresses_by_pod: BTreeMap<PodId, BTreeSet<IpAddr>>,
     moves: Moves<'a>,
     units: UnitStates,
-    stalled: BTreeSet<WorkloadName<'a>>,
+    stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
 }
 
 impl<'a> Residents<'a> {
@@ -92,7 +92,7 @@ impl<'a> Residents<'a> {
             addresses_by_pod: BTreeMap::new(),
             moves: Moves::default(),
             units: UnitStates::new(),
-            stalled: BTreeSet::new(),
+            stalled: BTreeMap::new(),
         };
         let blocks = loaded.cache.blocks().map(|(_, block)| block);
         for block in blocks.filter(|block| overlap(block.cidr, pool.cidr)) {
@@ -397,13 +397,15 @@ impl<'a> Search<'a> {
             let unready_node = pod.node.filter(|node| is_not_ready(cache, *node));
             // A Deployment does not wait for its old pods to end.
             if let Some(workload) = &group.workload
-                && unready_node.is_some()
+                && let Some(node) = unready_node
                 && !workload.is("apps", "Deployment")
             {
-                self.stalled.insert(WorkloadName {
+                let stalled = WorkloadName {
                     namespace,
                     workload,
-                });
+                };
+                let nodes = self.stalled.entry(stalled).or_default();
+                nodes.insert(cache.node_text(node));
             }
             let addresses = self.addresses_by_pod.remove(&id).unwrap_or_default();
             if addresses.is_empty() && requested.is_none() {

@@ -23,7 +23,7 @@ impl Plan<'_> {
     }
 
     /// Returns the command that undoes [`Self::disable`]. A deletion cannot be undone.
-    fn reopen(&self) -> Option<Command> {
+    pub(super) fn reopen(&self) -> Option<Command> {
         if self.pool.state == PoolState::Deleting {
             None
         } else if self.pool.is_managed {
@@ -43,6 +43,23 @@ impl Plan<'_> {
              ipv6_pools, in /etc/cni/net.d on the nodes or in a NetworkAttachmentDefinition: this \
              command could not see them all. If one does, change it now, or its new pods will hang.";
         (!are_seen && self.pool.allows(Use::Workload)).then(|| step(description, []))
+    }
+
+    /// Returns a warning if the cluster has calico-config, because the nodes may have an earlier
+    /// state of it.
+    pub(super) fn warn_of_unfinished_rollout(&self) -> Option<Step> {
+        let mut configs = self.networks.configs.iter();
+        if !configs.any(|config| config.kind == CONFIG_MAP) {
+            return None;
+        }
+        let mut description = String::from(
+            "A change of calico-config counts only once the rollout of calico-node has ended. If it \
+             has named the pool, go on only if calico-node was restarted on every node since.",
+        );
+        if let Some(nodes) = self.nodes_that_stall_calico() {
+            description += &format!(" No rollout can end while {nodes}.");
+        }
+        Some(step(description, []))
     }
 
     pub(super) fn disable(&self) -> Step {
@@ -110,16 +127,16 @@ impl Plan<'_> {
         })
     }
 
-    /// Returns the step that replaces all restarts while pods hang.
-    pub(super) fn investigate_hanging_pods(&self) -> Option<Step> {
+    /// Returns a step if pods hang. `prohibition` is a sentence about what has to wait for them.
+    pub(super) fn investigate_hanging_pods(&self, prohibition: &str) -> Option<Step> {
         let first = self.hanging.first()?;
         let which = match self.hanging.len() - 1 {
             0 => format!("Pod {first} has"),
             more => format!("Pod {first} and {} have", quantity(more, "other", "others")),
         };
         let mut description = format!(
-            "{which} had no address for more than a minute, so a replaced pod may not start \
-             either. Restart nothing until these pods run or are gone."
+            "{which} had no address for more than a minute, so other new pods may not start \
+             either. {prohibition}"
         );
         let mut way_back = Vec::new();
         if self.pool.is_closed {

@@ -1,17 +1,40 @@
 //! The steps that delete an unused pool, so that it stays deleted and new pods still start.
 
-use ipam::pools::{PoolState, Use, enabled};
+use ipam::pools::{Enabled, PoolState, Use, enabled};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
+use super::super::pool::allows;
+use super::unready::REPAIR;
 use super::{Plan, Step, step};
 
 /// Where the Tigera operator has its list of pools.
 const POOL_LIST: &str =
     "spec.calicoNetwork.ipPools of the Installation, or the Helm values that it comes from";
+
+/// What has to wait while pods hang.
+const KEEP_THE_POOL: &str = "Do not delete the pool until these pods run, are gone, or are known to \
+     wait for something else: after the deletion, there is no way back.";
+
+/// Why the last pool of a family needs a further step.
+const DEFAULT_POOL: &str = "When calico-node starts and finds no pool of a family, it can create an \
+     enabled default pool, and this pool is the last of its family.";
+
+/// Why an entry in the Installation is replaced on old versions.
+const KEEP_THE_ENTRY: &str = "Never remove the entry: before Calico v3.28, new pods get an address \
+     of a family only while it has an entry.";
+
+/// What keeps a pool from being created again.
+enum Preparation {
+    Unnecessary,
+    /// The deletion follows this step.
+    Possible(Step),
+    /// The plan ends with this step.
+    Blocked(Step),
+}
 
 impl Plan<'_> {
     /// Returns the steps for a pool that can be deleted.
@@ -24,7 +47,7 @@ impl Plan<'_> {
             "Check what this command cannot see: no CNI configuration on a node may name the pool, \
              and traffic from pods to {cidr} will no longer be exempt from natOutgoing."
         );
-        let mut steps = Vec::from_iter(self.investigate_hanging_pods());
+        let mut steps = Vec::from_iter(self.investigate_hanging_pods(KEEP_THE_POOL));
         steps.push(step(check, []));
         if self.pool.is_managed {
             let description = format!(
@@ -34,10 +57,18 @@ impl Plan<'_> {
             steps.push(step(description, [self.edit_installation()]));
             return steps;
         }
-        if self.loaded.capabilities().is_operator_managed() {
-            steps.push(self.change_entry_in_installation());
+        let preparation = if self.loaded.capabilities().is_operator_managed() {
+            self.change_entry_in_installation()
         } else {
-            steps.extend(self.switch_off_default_pools());
+            self.switch_off_default_pools()
+        };
+        match preparation {
+            Preparation::Unnecessary => {}
+            Preparation::Possible(first) => steps.push(first),
+            Preparation::Blocked(last) => {
+                steps.push(last);
+                return steps;
+            }
         }
         let description = format!("Delete the pool.{}", self.blocks_left_behind());
         let delete = self.kubectl().words("delete").name(&self.pool_object());
@@ -47,41 +78,66 @@ impl Plan<'_> {
 
     /// Returns the step for a pool that the Installation may list, although it lacks the label of
     /// the Tigera operator.
-    fn change_entry_in_installation(&self) -> Step {
+    fn change_entry_in_installation(&self) -> Preparation {
         let cidr = self.pool.cidr;
         // An unknown version counts as old: its advice cannot stop new pods on any version.
         let is_old = self.loaded.capabilities().release() < CalicoRelease::parse("v3.28");
-        let description = match self.successor() {
-            Some(successor) if is_old => format!(
-                "If {cidr} is in {POOL_LIST}, replace it there by {successor}, with the settings \
-                 of that pool. Never remove the entry: before Calico v3.28, new pods get an \
-                 address of a family only while it has an entry."
-            ),
-            _ => format!(
+        let description = if !is_old {
+            format!(
                 "If {cidr} is in {POOL_LIST}, remove the entry first: otherwise the pool is \
                  created again. Keep the list, even if it is empty."
-            ),
+            )
+        } else if let Some(successor) = self.successor() {
+            format!(
+                "If {cidr} is in {POOL_LIST}, replace it there by {successor}, with the settings \
+                 of that pool. {KEEP_THE_ENTRY}"
+            )
+        } else {
+            let description = format!(
+                "If {cidr} is in {POOL_LIST}, the pool that serves the pods has to replace it \
+                 there, and it is unclear which that is. {KEEP_THE_ENTRY} Run this command again \
+                 with --to and a pool that allows the use Workload and selects a node. If there is \
+                 none, add one, or leave this pool disabled."
+            );
+            return Preparation::Blocked(step(description, []));
         };
-        step(description, [self.edit_installation()])
+        Preparation::Possible(step(description, [self.edit_installation()]))
     }
 
-    /// Returns the CIDR of a pool that serves the pods of the family from now on.
+    /// Returns the CIDR of the pool that serves the pods of the family from now on: the one that
+    /// the user has named, or else the only one with the most addresses of pods.
     fn successor(&self) -> Option<IpNet> {
-        if let Some(target) = &self.pool.target {
-            let cidr = target.cidr;
-            return Some(cidr);
-        }
-        let pools = enabled(&self.loaded.pools(), self.pool.family());
-        let for_pods = pools.into_iter().filter(|other| {
-            let mut uses = other.pool.allowed_uses.iter();
-            uses.any(|purpose| purpose == Use::Workload.as_str())
+        let mut candidates = enabled(&self.loaded.pools(), self.pool.family());
+        candidates.retain(|other| match &self.pool.target {
+            Some(target) => other.cidr == target.cidr,
+            None => !other.pool.manual,
         });
-        let first = for_pods.min_by_key(|other| other.pool.manual);
-        first.map(|other| other.cidr)
+        candidates.retain(|other| self.can_serve_pods(other));
+        let pod_addresses = |other: &Enabled| {
+            let reported = self.loaded.cache.reported();
+            reported.filter(|(ip, _)| other.cidr.contains(ip)).count()
+        };
+        let most = candidates.iter().map(pod_addresses).max()?;
+        candidates.retain(|other| pod_addresses(other) == most);
+        match &candidates[..] {
+            [only] => Some(only.cidr),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a pool is one for pods, and selects a node.
+    fn can_serve_pods(&self, other: &Enabled) -> bool {
+        let Ok(selector) = &other.node_selector else {
+            return false;
+        };
+        let cache = &self.loaded.cache;
+        let mut nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
+        allows(&other.pool, Use::Workload)
+            && nodes.any(|node| selector.matches(&node.host.labels()))
     }
 
     /// Returns a step if the pool is the last of its family. A disabled pool counts, too.
-    fn switch_off_default_pools(&self) -> Option<Step> {
+    fn switch_off_default_pools(&self) -> Preparation {
         let is_ipv4 = self.pool.cidr.addr().is_ipv4();
         let has_sibling = self.loaded.pools().iter().any(|row| {
             let cidr = row.value.cidr.as_ref();
@@ -90,18 +146,25 @@ impl Plan<'_> {
                 && cidr.is_ok_and(|cidr| cidr.addr().is_ipv4() == is_ipv4)
         });
         if has_sibling {
-            return None;
+            return Preparation::Unnecessary;
+        }
+        if let Some(nodes) = self.nodes_that_stall_calico() {
+            let description = format!(
+                "{DEFAULT_POOL} Switching that off needs a rollout of calico-node, which cannot \
+                 end while {nodes}. {REPAIR}. Leave the pool disabled until then, and check again."
+            );
+            return Preparation::Blocked(step(description, []));
         }
         // calico-node does not start with both settings, and old versions refuse the CIDR `none`.
-        let description = "When calico-node starts and finds no pool of a family, it can create an \
-             enabled default pool, and this pool is the last of its family. Either leave it \
-             disabled, or set NO_DEFAULT_POOLS and remove the CIDRs of the default pools, also \
-             where the manifest is maintained. This restarts calico-node.";
+        let description = format!(
+            "{DEFAULT_POOL} Either leave it disabled, or set NO_DEFAULT_POOLS and remove the CIDRs \
+             of the default pools, also where the manifest is maintained. This restarts calico-node."
+        );
         let set = self
             .for_calico_node("set env")
             .words("NO_DEFAULT_POOLS=true");
         let set = set.words("CALICO_IPV4POOL_CIDR- CALICO_IPV6POOL_CIDR-");
-        Some(step(
+        Preparation::Possible(step(
             description,
             [set, self.for_calico_node("rollout status")],
         ))

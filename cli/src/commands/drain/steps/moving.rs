@@ -14,11 +14,15 @@ use super::{Plan, Step, step};
 const ADDRESSES_PER_COMMAND: usize = 500;
 
 impl Resident {
-    fn workload_name(&self) -> Option<WorkloadName<'_>> {
+    pub(super) fn workload_name(&self) -> Option<WorkloadName<'_>> {
         Some(WorkloadName {
             namespace: &self.namespace,
             workload: self.workload.as_ref()?,
         })
+    }
+
+    pub(super) fn is_calico_config(&self) -> bool {
+        self.kind == CONFIG_MAP
     }
 
     fn loses_an_annotation(&self) -> bool {
@@ -38,11 +42,16 @@ impl<'a> Plan<'a> {
         command.words(verb).name(&object)
     }
 
-    /// Returns the workloads with a remedy whose pods may be replaced.
-    fn replaceable(&self, remedy: Remedy) -> Vec<(&'a Resident, WorkloadName<'a>)> {
+    /// Returns the workloads whose pods must not be replaced.
+    pub(super) fn held_workloads(&self) -> BTreeSet<WorkloadName<'a>> {
         let residents = self.residents.all.iter();
         let held = residents.filter(|resident| resident.remedy.forbids_restart());
-        let held = BTreeSet::from_iter(held.filter_map(Resident::workload_name));
+        held.filter_map(Resident::workload_name).collect()
+    }
+
+    /// Returns the workloads with a remedy whose pods may be replaced.
+    fn replaceable(&self, remedy: Remedy) -> Vec<(&'a Resident, WorkloadName<'a>)> {
+        let held = self.held_workloads();
         self.residents_with(remedy)
             .filter_map(|resident| Some((resident, resident.workload_name()?)))
             .filter(|(_, name)| !held.contains(name))
@@ -50,20 +59,20 @@ impl<'a> Plan<'a> {
     }
 
     fn can_roll_out(&self, name: WorkloadName<'a>) -> bool {
-        rolls(name.workload) && !self.residents.stalled.contains(&name)
+        rolls(name.workload) && !self.residents.stalled.contains_key(&name)
     }
 
     fn edit_configurations(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         for config in self.residents_with(Remedy::CniConfiguration) {
             let edit = self.kubectl().option("-n", &config.namespace).words("edit");
-            if config.kind == CONFIG_MAP {
+            if !config.is_calico_config() {
+                let kind = "network-attachment-definitions.k8s.cni.cncf.io";
+                commands.push(edit.name(&format!("{kind}/{}", config.name)));
+            } else if self.nodes_that_stall_calico().is_none() {
                 commands.push(edit.name(&format!("configmap/{}", config.name)));
                 commands.push(self.for_calico_node("rollout restart"));
                 commands.push(self.for_calico_node("rollout status"));
-            } else {
-                let kind = "network-attachment-definitions.k8s.cni.cncf.io";
-                commands.push(edit.name(&format!("{kind}/{}", config.name)));
             }
         }
         commands
@@ -127,7 +136,11 @@ impl<'a> Plan<'a> {
             Remedy::TemplateAnnotation => self.patch_templates(),
             Remedy::Restart => self.restart_workloads(),
             // Directly after the pool is disabled, calico-node is about to move them.
-            Remedy::Tunnel if self.pool.is_closed && addresses().next().is_some() => {
+            Remedy::Tunnel
+                if self.pool.is_closed
+                    && addresses().next().is_some()
+                    && self.nodes_that_stall_calico().is_none() =>
+            {
                 vec![self.for_calico_node("rollout restart")]
             }
             Remedy::Leaked => (Vec::from_iter(addresses()).chunks(ADDRESSES_PER_COMMAND))
@@ -148,8 +161,9 @@ impl<'a> Plan<'a> {
     /// Returns the step for a remedy, if anything needs it.
     pub(super) fn remedy_step(&self, remedy: Remedy) -> Option<Step> {
         let commands = self.remedy_commands(remedy);
-        // Without a command, the step would advise a restart of the workloads that are held.
-        let is_manual = remedy != Remedy::Restart && self.residents_with(remedy).next().is_some();
+        // Without a command, the step would advise a restart or an edit that has to wait.
+        let needs_command = matches!(remedy, Remedy::Restart | Remedy::CniConfiguration);
+        let is_manual = !needs_command && self.residents_with(remedy).next().is_some();
         if commands.is_empty() && !is_manual {
             return None;
         }
@@ -166,6 +180,17 @@ impl<'a> Plan<'a> {
         {
             description +=
                 " Without the annotation, pods get an address of any pool; --to names one instead.";
+        }
+        if remedy == Remedy::Tunnel
+            && let Some(nodes) = self.nodes_that_stall_calico()
+        {
+            description += &format!(
+                " Its rollout cannot end while {nodes}, so delete its pods on the nodes with these \
+                 tunnels instead, one at a time; `-o wide` names the nodes."
+            );
+        }
+        if remedy == Remedy::CniConfiguration && self.postpone_calico_config().is_some() {
+            description += " Leave out calico-config for now.";
         }
         Some(step(description, commands))
     }

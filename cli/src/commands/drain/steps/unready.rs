@@ -1,0 +1,109 @@
+//! The rollouts that cannot end, because they wait for a pod on a node that is not ready.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use ipam_accounting::plural::quantity;
+
+use super::super::residents::{Remedy, WorkloadName, rolls};
+use super::{Plan, Step, step};
+
+/// Number of nodes that a step names.
+const NAMED: usize = 5;
+
+/// What lets a rollout go on.
+pub(super) const REPAIR: &str =
+    "Repair each such node, or delete its Node if the machine is switched off for good";
+
+/// The names of at least one node, shown as a clause that says that they are not ready.
+pub(super) struct UnreadyNodes<'a>(BTreeSet<&'a str>);
+
+impl fmt::Display for UnreadyNodes<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = Vec::from_iter(self.0.iter().copied().take(NAMED)).join(", ");
+        match self.0.len() {
+            1 => write!(f, "node {names} is not ready"),
+            count if count <= NAMED => write!(f, "the nodes {names} are not ready"),
+            count => {
+                let others = quantity(count - NAMED, "other", "others");
+                write!(f, "the nodes {names} and {others} are not ready")
+            }
+        }
+    }
+}
+
+impl<'a> Plan<'a> {
+    /// Returns the nodes that stall a rollout of calico-node. Their pods count as unavailable, so
+    /// even those of healthy nodes are not replaced.
+    pub(super) fn nodes_that_stall_calico(&self) -> Option<UnreadyNodes<'a>> {
+        let cache = &self.loaded.cache;
+        let stalling = cache.live_nodes().filter(|node| {
+            cache.node_facts(*node).is_some_and(|facts| {
+                let runs_calico_node = !facts.host.windows && !facts.host.is_virtual;
+                runs_calico_node && facts.host.is_not_ready
+            })
+        });
+        let names = BTreeSet::from_iter(stalling.map(|node| cache.node_text(node)));
+        (!names.is_empty()).then_some(UnreadyNodes(names))
+    }
+
+    /// Returns the step that ends the plan if calico-config names the pool, and a change would not
+    /// reach the nodes. It has no edit, which would hide the old configuration from the next check.
+    pub(super) fn postpone_calico_config(&self) -> Option<Step> {
+        let mut configs = self.residents_with(Remedy::CniConfiguration);
+        if !configs.any(|config| config.is_calico_config()) {
+            return None;
+        }
+        let nodes = self.nodes_that_stall_calico()?;
+        let mut description = format!(
+            "calico-config names the pool, and a change of it needs a rollout of calico-node, which \
+             cannot end while {nodes}: healthy nodes would keep the old configuration, too. \
+             {REPAIR}. Until then, leave calico-config as it is, and restart nothing."
+        );
+        let mut way_back = Vec::new();
+        if self.pool.is_closed {
+            description += " If new pods get no address meanwhile, take the way back.";
+            way_back.extend(self.reopen());
+        } else {
+            description += " Keep the pool enabled, or no new pod starts.";
+        }
+        Some(Step {
+            way_back,
+            ..step(description, [])
+        })
+    }
+
+    /// Returns a step for each workload whose pods a rollout would have to replace, but cannot.
+    pub(super) fn stalled_workloads(&self) -> Vec<Step> {
+        let needs_rollout = self.residents.all.iter().filter(|resident| {
+            let is_cured_by_rollout = matches!(
+                resident.remedy,
+                Remedy::PodAnnotation | Remedy::TemplateAnnotation | Remedy::Restart
+            );
+            is_cured_by_rollout && !resident.members.is_empty()
+        });
+        let names = BTreeSet::from_iter(needs_rollout.filter_map(|r| r.workload_name()));
+        let held = self.held_workloads();
+        let rolling = names.into_iter().filter(|name| rolls(name.workload));
+        let steps = rolling.filter_map(|name| {
+            let nodes = UnreadyNodes(self.residents.stalled.get(&name)?.clone());
+            Some(stalled_workload(name, &nodes, held.contains(&name)))
+        });
+        steps.collect()
+    }
+}
+
+fn stalled_workload(name: WorkloadName<'_>, nodes: &UnreadyNodes<'_>, is_held: bool) -> Step {
+    let mut description = format!(
+        "A rollout of {} {}/{} cannot end while {nodes}, because it has a pod there. {REPAIR}.",
+        name.workload.kind, name.namespace, name.workload.name
+    );
+    if name.workload.is("apps", "StatefulSet") {
+        description += " Do not delete its other pods until then: a StatefulSet may not create a \
+             pod again while another is not ready.";
+    } else if !is_held {
+        description += " Or delete its pods on the other nodes one at a time, and wait until each \
+             is replaced; `-o wide` names them.";
+    }
+    step(description, [])
+}
