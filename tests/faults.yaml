@@ -287,7 +287,7 @@
   noticed_by: {seed: BadBlock, operations: [AssignA, Collect]}
   changes:
     - file: ipam/src/audit/unclear.rs
-      old: 'missing: MissingKinds) -> Self { let of = |kind: &''static str| «bad».iter()'
+      old: 'missing: MissingKinds) -> Self { let of_kind = |kind: &''static str| «bad».iter()'
       new: '&bad[..0]'
     - file: ipam/src/audit/unclear.rs
       old: 'blocks: «bad».iter().filter_map(|b| b.block)'

@@ -40,10 +40,13 @@ use crate::store::Kind as _;
 /// Returns the findings of a snapshot, sorted and without duplicates. With `cluster`, also compares
 /// the allocations with the addresses that pods and nodes report.
 pub fn audit(snapshot: &AuditSnapshot, cluster: Option<&Inventory>, now: Time) -> Vec<Finding> {
-    findings(snapshot, cluster, false, now)
-        .0
-        .into_iter()
-        .collect()
+    let mut findings = row_findings(snapshot, now);
+    if let Some(cluster) = cluster {
+        let is_canal = false;
+        let scope = IpamScope::of(cluster, snapshot.missing, is_canal);
+        check_cluster(snapshot, cluster, &scope, &mut findings);
+    }
+    findings.into_iter().collect()
 }
 
 /// Returns the findings of [`audit`], and also the nodes and pools that can get or give no address
@@ -66,11 +69,18 @@ pub fn audit_all(
     installation: &Installation,
     now: Time,
 ) -> Vec<AnyFinding> {
-    let (mut basic, scope) = findings(snapshot, Some(cluster), installation.is_canal, now);
-    nodes::nodes(snapshot, cluster, &scope, installation, now, &mut basic);
+    let mut basic = row_findings(snapshot, now);
+    let scope = IpamScope::of(cluster, snapshot.missing, installation.is_canal);
+    check_cluster(snapshot, cluster, &scope, &mut basic);
+    nodes::check_nodes(snapshot, cluster, &scope, installation, now, &mut basic);
     let mut all: BTreeSet<AnyFinding> = basic.into_iter().map(AnyFinding::from).collect();
     let capacity = &snapshot.capacity;
-    all.extend(pools::pools(&snapshot.pools, capacity, cluster, &scope));
+    all.extend(pools::pool_findings(
+        &snapshot.pools,
+        capacity,
+        cluster,
+        &scope,
+    ));
     all.extend(services::used_cluster_ips(snapshot, cluster));
     all.into_iter().collect()
 }
@@ -78,40 +88,41 @@ pub fn audit_all(
 /// Returns the findings of [`audit_all`] about pools, for a cluster that has the pools, reservations
 /// and blocks of `planned`.
 pub fn audit_pools(planned: &Capacity, cluster: &Inventory, scope: &IpamScope) -> Vec<AnyFinding> {
-    pools::pools(planned.pool_rows(), planned, cluster, scope)
+    pools::pool_findings(planned.pool_rows(), planned, cluster, scope)
 }
 
-fn findings(
-    snapshot: &AuditSnapshot,
-    cluster: Option<&Inventory>,
-    is_canal: bool,
-    now: Time,
-) -> (BTreeSet<Finding>, IpamScope) {
+/// Returns the findings that need nothing but the rows of the store.
+fn row_findings(snapshot: &AuditSnapshot, now: Time) -> BTreeSet<Finding> {
     let mut findings: BTreeSet<Finding> = snapshot.findings.iter().cloned().collect();
-    for (cidr, entry, at) in &snapshot.released {
-        if let Some(message) = released_ahead(*entry, *at, now) {
+    for entry in &snapshot.released {
+        if let Some(message) = released_ahead(entry.index, entry.released_at, now) {
             findings.insert(Finding::new(
                 FindingKind::BlockInvalid,
-                ObjectName::of_block(*cidr),
+                ObjectName::of_block(entry.block),
                 message,
             ));
         }
     }
-    let Some(cluster) = cluster else {
-        return (findings, IpamScope::default());
-    };
-    let scope = IpamScope::of(cluster, snapshot.missing, is_canal);
-    findings.extend(scope.describe(cluster).map(|message| {
+    findings
+}
+
+/// Adds the findings that compare the allocations with pods and nodes.
+fn check_cluster(
+    snapshot: &AuditSnapshot,
+    cluster: &Inventory,
+    scope: &IpamScope,
+    findings: &mut BTreeSet<Finding>,
+) {
+    if let Some(message) = scope.describe(cluster) {
         let object = ObjectName::new(ClusterKind::NAME, "default");
-        Finding::new(FindingKind::OtherIpam, object, message)
-    }));
-    used::used(snapshot, cluster, &scope, &mut findings);
-    pods::pods(cluster, &mut findings);
-    (findings, scope)
+        findings.insert(Finding::new(FindingKind::OtherIpam, object, message));
+    }
+    used::check_used_addresses(snapshot, cluster, scope, findings);
+    pods::check_pods(cluster, findings);
 }
 
 /// Joins the first names with commas, and counts the others.
-fn some_names(names: &[String]) -> String {
+fn join_first_names(names: &[String]) -> String {
     const NAMED: usize = 3;
     match names.split_at_checked(NAMED) {
         Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
@@ -122,8 +133,8 @@ fn some_names(names: &[String]) -> String {
 /// Returns the number of findings of each kind.
 pub fn count(findings: &[Finding]) -> BTreeMap<&'static str, usize> {
     let mut counts = BTreeMap::new();
-    findings
-        .iter()
-        .for_each(|f| *counts.entry(f.kind.name()).or_default() += 1);
+    for finding in findings {
+        *counts.entry(finding.kind.name()).or_default() += 1;
+    }
     counts
 }

@@ -234,7 +234,7 @@ impl Capacity {
         most: usize,
         now: Time,
     ) -> Room {
-        if let Err(e) = self.turn_to(request, labels) {
+        if let Err(e) = self.select_node(request, labels) {
             return Room::refused(e);
         }
         let ipam = self.client(MemStore::new(), now);
@@ -251,9 +251,12 @@ impl Capacity {
     ///
     /// # Errors
     /// The error that ends every assignment before it looks at a pool.
-    fn turn_to(&mut self, request: &AutoAssign, labels: Labels) -> Result<(), Error> {
-        (self.snapshot.config.validate()).map_err(Error::InvalidConfig)?;
-        if let Some(object) = of_kind::<ReservationKind>(&self.bad).next() {
+    fn select_node(&mut self, request: &AutoAssign, labels: Labels) -> Result<(), Error> {
+        self.snapshot
+            .config
+            .validate()
+            .map_err(Error::InvalidConfig)?;
+        if let Some(object) = undecodable_of_kind::<ReservationKind>(&self.bad).next() {
             return Err(StoreError::Undecodable(object.into()).into());
         }
         let rows = self.affinities.get(&request.owner()).cloned();
@@ -288,7 +291,9 @@ impl Capacity {
     /// Returns a client on a copy of the objects in memory, with these nodes.
     pub fn trial(&self, nodes: Vec<Row<NodeKind>>, now: Time) -> Ipam<MemStore, TrialClock> {
         fn put<K: StoredKind>(store: &MemStore, rows: impl IntoIterator<Item = Row<K>>) {
-            rows.into_iter().for_each(|row| store.put(row, false));
+            for row in rows {
+                store.put(row, false);
+            }
         }
         let store = MemStore::new();
         let config: Row<ConfigKind> = Row {
@@ -304,13 +309,13 @@ impl Capacity {
         put(&store, self.affinities.values().flatten().cloned());
         put(&store, self.snapshot.pools.rows.clone());
         put(&store, self.reservations.clone());
-        for object in of_kind::<BlockKind>(&self.bad) {
+        for object in undecodable_of_kind::<BlockKind>(&self.bad) {
             store.put_undecodable::<BlockKind>(object.block, object);
         }
-        for object in of_kind::<PoolKind>(&self.bad) {
+        for object in undecodable_of_kind::<PoolKind>(&self.bad) {
             store.put_undecodable::<PoolKind>(None, object);
         }
-        for object in of_kind::<ReservationKind>(&self.bad) {
+        for object in undecodable_of_kind::<ReservationKind>(&self.bad) {
             store.put_undecodable::<ReservationKind>(None, object);
         }
         self.client(store, now)
@@ -324,12 +329,14 @@ impl Capacity {
     }
 }
 
-fn of_kind<K: Kind>(bad: &[UndecodableObject]) -> impl Iterator<Item = UndecodableObject> {
+fn undecodable_of_kind<K: Kind>(
+    bad: &[UndecodableObject],
+) -> impl Iterator<Item = UndecodableObject> {
     bad.iter().filter(|object| object.kind == K::NAME).cloned()
 }
 
 fn listing<K: Kind>(rows: Vec<Row<K>>, bad: &[UndecodableObject]) -> Listing<K> {
-    let undecodable = of_kind::<K>(bad).collect();
+    let undecodable = undecodable_of_kind::<K>(bad).collect();
     Listing { rows, undecodable }
 }
 

@@ -6,7 +6,9 @@
 //! equal findings: an allocation counts its handle before it writes its block, so a single audit
 //! may see a count that is too high although nothing is wrong.
 
-use crate::audit::confirm::{as_seen, contradicting_affinity, recounted, stale_affinity};
+use crate::audit::confirm::{
+    RecountedHandle, as_seen, contradicting_affinity, recounted, stale_affinity,
+};
 use crate::audit::{Finding, FindingKind, FindingSubject, SubjectRow};
 use crate::claim::{ClaimError, Owned};
 use crate::clock::Clock;
@@ -100,7 +102,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &[BlockCidr],
         seen: Option<&Revision>,
     ) -> Result<Repaired, Error> {
-        let Some((row, new)) = recounted(&self.store, handle, blocks, seen).await? else {
+        let Some(RecountedHandle { row, correct: new }) =
+            recounted(&self.store, handle, blocks, seen).await?
+        else {
             return Ok(Repaired::Stale);
         };
         match row {

@@ -15,6 +15,13 @@ pub(crate) fn as_seen<K: Kind>(row: Option<Row<K>>, seen: Option<&Revision>) -> 
     row.filter(|r| Some(&r.revision) == seen)
 }
 
+/// A handle whose row is wrong.
+pub(crate) struct RecountedHandle {
+    /// The stored row; `None` if it is missing.
+    pub(crate) row: Option<Row<HandleKind>>,
+    pub(crate) correct: Handle,
+}
+
 /// Returns the row of a handle and its correct value, with the addresses counted again in the
 /// blocks that the finding lists. Returns `None` if the row is correct or has changed since the
 /// finding. Other blocks need no count: an allocation there in the meantime has changed the row.
@@ -24,7 +31,7 @@ pub(crate) async fn recounted<S: Datastore>(
     handle: &HandleId,
     blocks: &[BlockCidr],
     seen: Option<&Revision>,
-) -> Result<Option<(Option<Row<HandleKind>>, Handle)>, StoreError> {
+) -> Result<Option<RecountedHandle>, StoreError> {
     // Ids that differ only in case share an object, so the row may belong to another handle.
     let row = Table::<HandleKind>::get(store, handle)
         .await?
@@ -32,37 +39,42 @@ pub(crate) async fn recounted<S: Datastore>(
     if row.as_ref().map(|r| &r.revision) != seen {
         return Ok(None);
     }
-    let mut new = row.as_ref().map_or_else(
-        || Handle {
+    let mut correct = match &row {
+        Some(row) => row.value.clone(),
+        None => Handle {
             id: String::new(),
             blocks: BTreeMap::new(),
         },
-        |r| r.value.clone(),
-    );
+    };
     for cidr in blocks {
         let block = Table::<BlockKind>::get(store, cidr).await?;
         let allocated = block.iter().flat_map(|b| b.value.allocated());
-        let of_it: Vec<&str> = allocated
+        let stored_ids: Vec<&str> = allocated
             .filter(|(_, a)| a.is_of(handle) && a.released_at.is_none())
             .filter_map(|(_, a)| a.handle.as_deref())
             .filter(|h| !is_windows_handle(h))
             .collect();
-        match of_it.first() {
-            None => drop(new.blocks.remove(cidr)),
-            Some(text) => {
-                if new.id.is_empty() {
-                    new.id = (*text).into();
-                }
-                new.blocks
-                    .insert(*cidr, i64::try_from(of_it.len()).unwrap_or(i64::MAX));
-            }
+        let Some(&id) = stored_ids.first() else {
+            correct.blocks.remove(cidr);
+            continue;
+        };
+        if correct.id.is_empty() {
+            correct.id = id.into();
         }
+        let count = i64::try_from(stored_ids.len()).unwrap_or(i64::MAX);
+        correct.blocks.insert(*cidr, count);
     }
-    let right = match &row {
-        Some(row) => !new.blocks.is_empty() && new == row.value,
-        None => new.blocks.is_empty(),
+    let is_correct = match &row {
+        Some(row) => !correct.blocks.is_empty() && correct == row.value,
+        None => correct.blocks.is_empty(),
     };
-    Ok((!right).then_some((row, new)))
+    Ok((!is_correct).then_some(RecountedHandle { row, correct }))
+}
+
+struct AffinityAndBlock {
+    affinity: Row<AffinityKind>,
+    /// `None` if the block does not exist or has another owner.
+    block: Option<Row<BlockKind>>,
 }
 
 /// Returns an affinity, and its block if that belongs to the same owner. Returns `None` if the
@@ -72,14 +84,17 @@ async fn affinity_and_block<S: Datastore>(
     owner: &Owner,
     cidr: BlockCidr,
     seen: Option<&Revision>,
-) -> Result<Option<(Row<AffinityKind>, Option<Row<BlockKind>>)>, StoreError> {
+) -> Result<Option<AffinityAndBlock>, StoreError> {
     let row = Table::<AffinityKind>::get(store, &(owner.clone(), cidr)).await?;
     let Some(row) = as_seen(row, seen) else {
         return Ok(None);
     };
     let block = Table::<BlockKind>::get(store, &cidr).await?;
     let owned = block.filter(|b| b.value.belongs_to(owner));
-    Ok(Some((row, owned)))
+    Ok(Some(AffinityAndBlock {
+        affinity: row,
+        block: owned,
+    }))
 }
 
 /// Returns an affinity whose block does not exist or has another owner; `None` if the affinity is
@@ -90,8 +105,10 @@ pub(crate) async fn stale_affinity<S: Datastore>(
     cidr: BlockCidr,
     seen: Option<&Revision>,
 ) -> Result<Option<Row<AffinityKind>>, StoreError> {
-    let read = affinity_and_block(store, owner, cidr, seen).await?;
-    Ok(read.and_then(|(row, block)| block.is_none().then_some(row)))
+    let Some(read) = affinity_and_block(store, owner, cidr, seen).await? else {
+        return Ok(None);
+    };
+    Ok(read.block.is_none().then_some(read.affinity))
 }
 
 /// Returns whether the state of an affinity contradicts the addresses in its block: nodes do not
@@ -108,11 +125,11 @@ pub(crate) async fn contradicting_affinity<S: Datastore>(
     cidr: BlockCidr,
     seen: Option<&Revision>,
 ) -> Result<Option<Row<AffinityKind>>, StoreError> {
-    let read = affinity_and_block(store, owner, cidr, seen).await?;
-    Ok(read.and_then(|(row, block)| {
-        let occupied = block.is_some_and(|b| !b.value.is_empty());
-        contradicts(row.value.state, occupied).then_some(row)
-    }))
+    let Some(read) = affinity_and_block(store, owner, cidr, seen).await? else {
+        return Ok(None);
+    };
+    let occupied = read.block.is_some_and(|b| !b.value.is_empty());
+    Ok(contradicts(read.affinity.value.state, occupied).then_some(read.affinity))
 }
 
 /// Returns whether a row is still half-deleted, at the revision that an audit saw.
@@ -158,12 +175,9 @@ pub(super) async fn still_holds<S: Datastore>(
         // Hosts that claim a block at the same time all have a pending affinity for a moment.
         SubjectRow::Block(cidr) if kind == FindingKind::DuplicateAffinity => {
             let all =
-                Table::<AffinityKind>::list(store, &AffinitySelection::All, Freshness::Latest);
-            let of_block = all
-                .await?
-                .rows
-                .into_iter()
-                .filter(|row| row.cidr() == *cidr);
+                Table::<AffinityKind>::list(store, &AffinitySelection::All, Freshness::Latest)
+                    .await?;
+            let of_block = all.rows.iter().filter(|row| row.cidr() == *cidr);
             Ok(of_block.count() > 1)
         }
         SubjectRow::Block(cidr) if kind == FindingKind::BlockUnownedEmpty => {

@@ -36,6 +36,13 @@ struct Uncounted {
     held: u32,
 }
 
+/// What a handle counts in a block, beside what the block has of the handle.
+struct Comparison {
+    cidr: BlockCidr,
+    counted: i64,
+    held: u32,
+}
+
 /// All handles. The rows of the handles must be added before the blocks.
 #[derive(Default)]
 pub(super) struct HandleTable {
@@ -50,13 +57,13 @@ pub(super) struct HandleTable {
 }
 
 /// Converts a length to a vector index of four bytes, which is enough for all handles of a store.
-fn index(len: usize) -> u32 {
+fn to_index(len: usize) -> u32 {
     u32::try_from(len).expect("a store has fewer than 2^32 handles and blocks")
 }
 
 impl HandleTable {
     /// Adds the row of a handle.
-    pub(super) fn row(&mut self, row: &Row<HandleKind>) {
+    pub(super) fn add_row(&mut self, row: &Row<HandleKind>) {
         let number = self.names.acquire(row.key.as_str());
         if number as usize != self.rows.len() {
             // A duplicate, which a store never returns: it has one row per key.
@@ -64,7 +71,7 @@ impl HandleTable {
         }
         let Handle { id: _, blocks } = &row.value;
         for (cidr, counted) in blocks {
-            let block = self.number(*cidr);
+            let block = self.block_number(*cidr);
             self.counts.push(Count {
                 block,
                 counted: *counted,
@@ -73,22 +80,22 @@ impl HandleTable {
         }
         self.revisions.push_str(&row.revision.0);
         self.rows.push(RowEnds {
-            revision: index(self.revisions.len()),
-            counts: index(self.counts.len()),
+            revision: to_index(self.revisions.len()),
+            counts: to_index(self.counts.len()),
         });
     }
 
-    fn number(&mut self, cidr: BlockCidr) -> u32 {
+    fn block_number(&mut self, cidr: BlockCidr) -> u32 {
         let blocks = &mut self.blocks;
         *self.numbers.entry(cidr).or_insert_with(|| {
             blocks.push(cidr);
-            index(blocks.len() - 1)
+            to_index(blocks.len() - 1)
         })
     }
 
     /// Adds the addresses of a block to the counts of their handles.
-    pub(super) fn block(&mut self, row: &Row<BlockKind>) {
-        let block = self.number(row.key);
+    pub(super) fn add_block(&mut self, row: &Row<BlockKind>) {
+        let block = self.block_number(row.key);
         let handles = row
             .value
             .allocated()
@@ -97,9 +104,9 @@ impl HandleTable {
             .filter(|h| !is_windows_handle(h));
         let mut held: Vec<u32> = handles.map(|h| self.names.acquire(sanitise(h))).collect();
         held.sort_unstable();
-        for of_one in held.chunk_by(|a, b| a == b) {
-            let handle = of_one[0];
-            let held = index(of_one.len());
+        for same_handle in held.chunk_by(|a, b| a == b) {
+            let handle = same_handle[0];
+            let held = to_index(same_handle.len());
             let counts = self.counts_of(handle as usize);
             match self.counts[counts].iter_mut().find(|c| c.block == block) {
                 Some(count) => count.held += held,
@@ -119,7 +126,7 @@ impl HandleTable {
     }
 
     fn counts_of(&self, handle: usize) -> std::ops::Range<usize> {
-        let end = |of: usize| self.rows.get(of).map_or(0, |r| r.counts as usize);
+        let end = |row: usize| self.rows.get(row).map_or(0, |r| r.counts as usize);
         if handle < self.rows.len() {
             handle.checked_sub(1).map_or(0, end)..end(handle)
         } else {
@@ -138,12 +145,13 @@ impl HandleTable {
         HandleId::new(self.names.text(handle))
     }
 
-    /// Compares every handle with the blocks. `half` holds the handles whose rows are half-deleted.
-    pub(super) fn findings(
+    /// Compares every handle with the blocks. `half_deleted` holds the handles whose rows are
+    /// half-deleted.
+    pub(super) fn report(
         mut self,
         blocks: &BlockTable,
         unclear: &Unclear,
-        half: &BTreeSet<HandleId>,
+        half_deleted: &BTreeSet<HandleId>,
         findings: &mut BTreeSet<Finding>,
     ) {
         self.uncounted.sort_unstable();
@@ -151,27 +159,27 @@ impl HandleTable {
             .uncounted
             .chunk_by(|a, b| a.handle == b.handle)
             .peekable();
-        for handle in 0..index(self.rows.len()) {
+        for handle in 0..to_index(self.rows.len()) {
             let more = uncounted
-                .next_if(|of_one| of_one[0].handle == handle)
+                .next_if(|same_handle| same_handle[0].handle == handle)
                 .unwrap_or_default();
-            self.with_row(handle, more, blocks, unclear, findings);
+            self.check_row(handle, more, blocks, unclear, findings);
         }
-        for of_one in uncounted {
-            let handle = self.id(of_one[0].handle);
+        for same_handle in uncounted {
+            let handle = self.id(same_handle[0].handle);
             if unclear.all_handles
                 || unclear.handles.contains(handle.as_str())
-                || half.contains(&handle)
+                || half_deleted.contains(&handle)
             {
                 continue;
             }
-            let blocks: BTreeSet<BlockCidr> = of_one
+            let blocks: BTreeSet<BlockCidr> = same_handle
                 .iter()
                 .map(|u| self.blocks[u.block as usize])
                 .collect();
             let message = format!(
                 "does not exist, although {} has addresses of this handle",
-                list(&blocks)
+                join_blocks(&blocks)
             );
             let finding = Finding::new(
                 FindingKind::HandleMissing,
@@ -185,7 +193,7 @@ impl HandleTable {
         }
     }
 
-    fn with_row(
+    fn check_row(
         &self,
         handle: u32,
         uncounted: &[Uncounted],
@@ -202,29 +210,21 @@ impl HandleTable {
             .iter()
             .map(|c| self.blocks[c.block as usize])
             .collect();
-        let counts = counts
-            .iter()
-            .map(|c| (self.blocks[c.block as usize], c.counted, c.held));
-        let uncounted = uncounted
-            .iter()
-            .map(|u| (self.blocks[u.block as usize], 0, u.held));
         // A block that cannot be decoded may have addresses of the handle.
-        let clear = |cidr: BlockCidr| {
+        let is_known = |cidr: BlockCidr| {
             !unclear.bad_blocks.contains(&cidr) && (!unclear.all_blocks || blocks.has(cidr))
         };
-        let known: Vec<(BlockCidr, i64, u32)> = counts
-            .chain(uncounted)
-            .filter(|(cidr, ..)| clear(*cidr))
-            .collect();
-        let cidrs: BTreeSet<BlockCidr> = known.iter().map(|(cidr, ..)| *cidr).collect();
+        let mut known = self.comparisons(counts, uncounted);
+        known.retain(|comparison| is_known(comparison.cidr));
+        let cidrs: BTreeSet<BlockCidr> = known.iter().map(|comparison| comparison.cidr).collect();
         let id = self.id(handle);
         let seen = self.revision(handle as usize);
         let name = ObjectName::of_handle(&id);
         let subject = || SubjectRow::Handle(id.clone(), cidrs.iter().copied().collect());
-        if !held && !unclear.all_blocks && named.iter().all(|c| clear(*c)) {
+        if !held && !unclear.all_blocks && named.iter().all(|c| is_known(*c)) {
             let message = format!(
                 "refers to {}, but no block has an address of this handle",
-                list(&named)
+                join_blocks(&named)
             );
             findings.insert(
                 Finding::new(FindingKind::HandleOrphan, name, message)
@@ -232,10 +232,15 @@ impl HandleTable {
             );
             return;
         }
-        for (cidr, counted, held) in known
-            .iter()
-            .filter(|(_, counted, held)| *counted != i64::from(*held))
+        for Comparison {
+            cidr,
+            counted,
+            held,
+        } in known
         {
+            if counted == i64::from(held) {
+                continue;
+            }
             let message = format!(
                 "counts {} in block {cidr}, but the block has {held}",
                 quantity(counted, "address", "addresses")
@@ -246,9 +251,24 @@ impl HandleTable {
             );
         }
     }
+
+    /// Returns the numbers of each block that a handle names, or that has addresses of it.
+    fn comparisons(&self, counts: &[Count], uncounted: &[Uncounted]) -> Vec<Comparison> {
+        let named = counts.iter().map(|count| Comparison {
+            cidr: self.blocks[count.block as usize],
+            counted: count.counted,
+            held: count.held,
+        });
+        let unnamed = uncounted.iter().map(|uncounted| Comparison {
+            cidr: self.blocks[uncounted.block as usize],
+            counted: 0,
+            held: uncounted.held,
+        });
+        named.chain(unnamed).collect()
+    }
 }
 
-fn list(blocks: &BTreeSet<BlockCidr>) -> String {
+fn join_blocks(blocks: &BTreeSet<BlockCidr>) -> String {
     blocks
         .iter()
         .map(ToString::to_string)

@@ -16,6 +16,7 @@ use crate::assign::AutoAssign;
 use crate::capacity::{Capacity, Shortage, pod_request, usual_families};
 use crate::clock::Time;
 use crate::model::{BlockKind, Config, NodeKind, PoolKind, ReservationKind};
+use crate::per_family::PerFamily;
 use crate::pools::{Enabled, Family, PoolError, Use, deselects, enabled};
 use crate::selector::Labels;
 use crate::store::Kind as _;
@@ -55,15 +56,17 @@ impl TunnelPools {
         labels: &Labels,
         wireguard: [bool; 2],
     ) -> Vec<IpNet> {
-        let Some((mode, family)) = TUNNELS.get(tunnel) else {
+        let Some(&Tunnel { mode, family }) = TUNNELS.get(tunnel) else {
             return Vec::new();
         };
+        let [v4, v6] = wireguard;
+        let wireguard = PerFamily { v4, v6 };
         let needs = |pool: &&Enabled| match mode {
             Mode::Ipip => self.ipip.contains(&pool.name),
             Mode::Vxlan => self.vxlan.contains(&pool.name),
-            Mode::Wireguard => wireguard[usize::from(*family == Family::V6)],
+            Mode::Wireguard => wireguard[family],
         };
-        let pools = pools.into_iter().filter(|p| Family::of(p.cidr) == *family);
+        let pools = pools.into_iter().filter(|p| Family::of(p.cidr) == family);
         let pools = pools.filter(needs).filter(|pool| !deselects(pool, labels));
         pools.map(|pool| pool.cidr).collect()
     }
@@ -76,17 +79,38 @@ enum Mode {
     Wireguard,
 }
 
+#[derive(Clone, Copy)]
+struct Tunnel {
+    mode: Mode,
+    family: Family,
+}
+
 /// Mode and family of each of the [`TUNNEL_TYPES`].
-const TUNNELS: [(Mode, Family); 5] = [
-    (Mode::Ipip, Family::V4),
-    (Mode::Vxlan, Family::V4),
-    (Mode::Vxlan, Family::V6),
-    (Mode::Wireguard, Family::V4),
-    (Mode::Wireguard, Family::V6),
+const TUNNELS: [Tunnel; 5] = [
+    Tunnel {
+        mode: Mode::Ipip,
+        family: Family::V4,
+    },
+    Tunnel {
+        mode: Mode::Vxlan,
+        family: Family::V4,
+    },
+    Tunnel {
+        mode: Mode::Vxlan,
+        family: Family::V6,
+    },
+    Tunnel {
+        mode: Mode::Wireguard,
+        family: Family::V4,
+    },
+    Tunnel {
+        mode: Mode::Wireguard,
+        family: Family::V6,
+    },
 ];
 
 /// Adds the findings about nodes.
-pub(super) fn nodes(
+pub(super) fn check_nodes(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
     scope: &IpamScope,
@@ -107,7 +131,10 @@ pub(super) fn nodes(
         capacity: capacity
             .with_config(installation.config.clone().unwrap_or_default())
             .with_take_over(installation.takes_over),
-        pools: [Family::V4, Family::V6].map(|family| enabled(&snapshot.pools, family)),
+        pools: PerFamily {
+            v4: enabled(&snapshot.pools, Family::V4),
+            v6: enabled(&snapshot.pools, Family::V6),
+        },
         now,
         findings,
     };
@@ -125,16 +152,18 @@ pub(super) fn nodes(
             labels,
         };
         if scope.of_cluster().is_none() && !snapshot.pools.is_empty() {
-            families
-                .iter()
-                .for_each(|family| check.pods(&node, *family));
+            for family in &families {
+                check.check_next_pod(&node, *family);
+            }
         }
         // A Windows node takes its tunnel address from the addresses that it keeps in its block.
         if let Some(modes) = &installation.tunnel_pools
             && !facts.host.windows
             && !facts.unclear
         {
-            (0..TUNNELS.len()).for_each(|tunnel| check.tunnel(&node, tunnel, modes));
+            for tunnel in 0..TUNNELS.len() {
+                check.check_tunnel(&node, tunnel, modes);
+            }
         }
     }
 }
@@ -150,41 +179,42 @@ struct NodeCheck<'a> {
     cluster: &'a Inventory,
     installation: &'a Installation,
     capacity: Capacity,
-    /// Enabled pools of IPv4, and of IPv6.
-    pools: [Vec<Enabled>; 2],
+    /// Enabled pools.
+    pools: PerFamily<Vec<Enabled>>,
     now: Time,
     findings: &'a mut BTreeSet<Finding>,
 }
 
 impl NodeCheck<'_> {
-    fn pools(&self, family: Family) -> &[Enabled] {
-        &self.pools[usize::from(family == Family::V6)]
-    }
-
     fn add(&mut self, kind: FindingKind, node: &Node<'_>, message: String) {
         let object = ObjectName::new(NodeKind::NAME, node.name);
         self.findings.insert(Finding::new(kind, object, message));
     }
 
-    fn shortage(&mut self, node: &Node<'_>, request: &AutoAssign, of: Family) -> Option<Shortage> {
+    fn shortage(
+        &mut self,
+        node: &Node<'_>,
+        request: &AutoAssign,
+        family: Family,
+    ) -> Option<Shortage> {
         let labels = node.labels.clone();
         self.capacity
-            .room(request, of, labels, 1, self.now)
+            .room(request, family, labels, 1, self.now)
             .shortage
     }
 
     /// Returns a shortage as text, with an empty block that this Calico does not take over.
-    fn reason(
+    fn describe_shortage(
         &mut self,
         node: &Node<'_>,
         request: &AutoAssign,
-        of: Family,
+        family: Family,
         why: &Shortage,
     ) -> String {
         let labels = node.labels.clone();
         match self
             .capacity
-            .withheld(request, of, labels, 1, self.now)
+            .withheld(request, family, labels, 1, self.now)
             .first()
         {
             Some(block) => {
@@ -195,7 +225,7 @@ impl NodeCheck<'_> {
     }
 
     /// Checks that the next pod on a node gets an address of a family.
-    fn pods(&mut self, node: &Node<'_>, family: Family) {
+    fn check_next_pod(&mut self, node: &Node<'_>, family: Family) {
         // An unknown configuration may have strict affinity.
         let windows = node.facts.host.windows && self.installation.config.is_some();
         let request = pod_request(node.name, windows);
@@ -209,9 +239,9 @@ impl NodeCheck<'_> {
             Some(Shortage::Refused(
                 Error::InvalidConfig(_) | Error::Pool(PoolError::BadSelector(..)),
             )) => {}
-            Some(Shortage::Refused(Error::Pool(_))) if self.names_pools(node, family) => {}
+            Some(Shortage::Refused(Error::Pool(_))) if self.has_pods_in_pools(node, family) => {}
             Some(why) => {
-                let why = self.reason(node, &request, family, &why);
+                let why = self.describe_shortage(node, &request, family, &why);
                 let message = format!("the next pod gets no IPv{} address: {why}", family.number());
                 self.add(FindingKind::NodeWithoutRoom, node, message);
             }
@@ -220,11 +250,11 @@ impl NodeCheck<'_> {
 
     /// Returns whether pods on a node that no pool selects have addresses of an enabled pool. They
     /// probably name the pool in an annotation, and need no other.
-    fn names_pools(&self, node: &Node<'_>, family: Family) -> bool {
+    fn has_pods_in_pools(&self, node: &Node<'_>, family: Family) -> bool {
         let slots = self.cluster.allocations_of(node.id);
         let mut blocks = slots.filter(|(_, _, slot)| is_workload(slot.class()));
         blocks.any(|(_, block, _)| {
-            let mut pools = self.pools(family).iter();
+            let mut pools = self.pools[family].iter();
             pools.any(|pool| pool.cidr.contains(&block.cidr))
         })
     }
@@ -232,15 +262,15 @@ impl NodeCheck<'_> {
     /// Returns the pools from which calico-node takes the address of a tunnel; none if the node
     /// does not need the tunnel.
     fn tunnel_pools(&self, node: &Node<'_>, tunnel: usize, modes: &TunnelPools) -> Vec<IpNet> {
-        let pools = self.pools.iter().flatten();
+        let pools = self.pools.v4.iter().chain(&self.pools.v6);
         modes.of_node(tunnel, pools, &node.labels, node.facts.host.wireguard)
     }
 
     /// Checks that a node has or can get the address of a tunnel that it needs, and has none of a
     /// tunnel that it does not need.
-    fn tunnel(&mut self, node: &Node<'_>, tunnel: usize, modes: &TunnelPools) {
+    fn check_tunnel(&mut self, node: &Node<'_>, tunnel: usize, modes: &TunnelPools) {
         let cluster = self.cluster;
-        let (mode, family) = TUNNELS[tunnel];
+        let Tunnel { mode, family } = TUNNELS[tunnel];
         let mut reported = node.facts.tunnels.iter();
         let is_reported = reported.any(|t| usize::from(t.tunnel) == tunnel);
         let pools = self.tunnel_pools(node, tunnel, modes);
@@ -268,7 +298,7 @@ impl NodeCheck<'_> {
                 // A node takes no tunnel address if no pool allows that use.
                 None | Some(Shortage::Refused(Error::InvalidConfig(_) | Error::Pool(_))) => {}
                 Some(why) => {
-                    let why = self.reason(node, &request, family, &why);
+                    let why = self.describe_shortage(node, &request, family, &why);
                     let message = format!("needs an address as {kind}, and gets none: {why}");
                     self.add(FindingKind::TunnelWithoutRoom, node, message);
                 }

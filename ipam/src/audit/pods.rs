@@ -11,7 +11,7 @@ use super::finding::{Finding, FindingKind, ObjectName};
 const MANY_SANDBOXES: usize = 3;
 
 /// Adds findings about pods whose sandboxes keep failing, and about misnamed nodes.
-pub(super) fn pods(cluster: &Inventory, findings: &mut BTreeSet<Finding>) {
+pub(super) fn check_pods(cluster: &Inventory, findings: &mut BTreeSet<Finding>) {
     let named = |pod: PodId| {
         let (namespace, name) = cluster.pod_name(pod);
         vec![(namespace.to_owned(), name.to_owned())]

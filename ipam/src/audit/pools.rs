@@ -7,8 +7,8 @@ use ipam_accounting::facts::NodeFacts;
 
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{FindingKind, ObjectName};
+use super::join_first_names;
 use super::scope::IpamScope;
-use super::some_names;
 use crate::capacity::Capacity;
 use crate::model::{Pool, PoolKind};
 use crate::order::BlockOrder;
@@ -17,7 +17,7 @@ use crate::selector::Selector;
 use crate::store::{Kind as _, Row};
 
 /// Returns the findings about pools. `capacity` has the reservations and blocks.
-pub(super) fn pools(
+pub(super) fn pool_findings(
     rows: &[Row<PoolKind>],
     capacity: &Capacity,
     cluster: &Inventory,
@@ -25,9 +25,14 @@ pub(super) fn pools(
 ) -> Vec<AnyFinding> {
     let mut findings = Vec::new();
     for row in rows {
-        let why = defect(&row.value).filter(|_| !row.value.disabled && !row.value.deleting);
-        let kind = AnyFindingKind::Basic(FindingKind::PoolUnusable);
-        findings.extend(why.map(|why| about_pool(kind, &row.key, why)));
+        let pool = &row.value;
+        if !pool.disabled
+            && !pool.deleting
+            && let Some(why) = why_unusable(pool)
+        {
+            let kind = AnyFindingKind::Basic(FindingKind::PoolUnusable);
+            findings.push(pool_finding(kind, &row.key, why));
+        }
     }
     if scope.of_cluster().is_some() {
         return findings;
@@ -44,14 +49,17 @@ pub(super) fn pools(
     };
     let pools = [Family::V4, Family::V6].map(|family| enabled(rows, family));
     for pool in pools.iter().flatten() {
-        let exposed = [others.exposed_nodes(pool), others.exposed_services(pool)];
-        let exposed = exposed.into_iter().flatten();
-        findings.extend(exposed.filter(|_| others.is_used(pool)));
+        let mut exposed = Vec::new();
+        exposed.extend(others.exposed_nodes(pool));
+        exposed.extend(others.exposed_services(pool));
+        if !exposed.is_empty() && others.is_used(pool) {
+            findings.extend(exposed);
+        }
     }
     findings
 }
 
-fn about_pool(kind: AnyFindingKind, pool: &str, message: String) -> AnyFinding {
+fn pool_finding(kind: AnyFindingKind, pool: &str, message: String) -> AnyFinding {
     AnyFinding::new(kind, ObjectName::new(PoolKind::NAME, pool), message)
 }
 
@@ -64,7 +72,12 @@ struct OtherAddresses<'a> {
 
 impl OtherAddresses<'_> {
     /// Describes an object with the first of its addresses that a pool can assign, if there is one.
-    fn exposed(&self, pool: &Enabled, name: &str, addresses: &[IpAddr]) -> Option<String> {
+    fn describe_if_assignable(
+        &self,
+        pool: &Enabled,
+        name: &str,
+        addresses: &[IpAddr],
+    ) -> Option<String> {
         // An allocation keeps an address from being assigned, and has its own finding if a pod or
         // tunnel uses it.
         let ip = addresses.iter().find(|ip| {
@@ -78,7 +91,9 @@ impl OtherAddresses<'_> {
     fn exposed_nodes(&self, pool: &Enabled) -> Option<AnyFinding> {
         let nodes = self.nodes.iter();
         let exposed: Vec<String> = nodes
-            .filter_map(|(name, facts)| self.exposed(pool, name, &facts.host.addresses))
+            .filter_map(|(name, facts)| {
+                self.describe_if_assignable(pool, name, &facts.host.addresses)
+            })
             .collect();
         let what = match exposed.len() {
             0 => return None,
@@ -86,14 +101,14 @@ impl OtherAddresses<'_> {
             _ => "the addresses of the nodes",
         };
         let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
-        let message = format!("can assign {what} {}", some_names(&exposed));
-        Some(about_pool(kind, &pool.name, message))
+        let message = format!("can assign {what} {}", join_first_names(&exposed));
+        Some(pool_finding(kind, &pool.name, message))
     }
 
     fn exposed_services(&self, pool: &Enabled) -> Option<AnyFinding> {
         let services = self.cluster.services().iter();
         let exposed: Vec<String> = services
-            .filter_map(|(name, facts)| self.exposed(pool, name, &facts.cluster_ips))
+            .filter_map(|(name, facts)| self.describe_if_assignable(pool, name, &facts.cluster_ips))
             .collect();
         let what = match exposed.len() {
             0 => return None,
@@ -101,8 +116,8 @@ impl OtherAddresses<'_> {
             _ => "the cluster IPs of the Services",
         };
         let kind = AnyFindingKind::PoolContainsServices;
-        let message = format!("can assign {what} {}", some_names(&exposed));
-        Some(about_pool(kind, &pool.name, message))
+        let message = format!("can assign {what} {}", join_first_names(&exposed));
+        Some(pool_finding(kind, &pool.name, message))
     }
 
     /// Returns whether addresses are assigned from a pool. A pool that selects no node may only
@@ -110,13 +125,13 @@ impl OtherAddresses<'_> {
     fn is_used(&self, pool: &Enabled) -> bool {
         let selects = |(_, node): &(&str, &NodeFacts)| !deselects(pool, &node.host.labels());
         let mut blocks = self.capacity.block_values();
-        !pool.pool.manual && self.nodes.iter().any(selects)
+        (!pool.pool.manual && self.nodes.iter().any(selects))
             || blocks.any(|block| pool.cidr.contains(&block.cidr.net()))
     }
 }
 
 /// Returns why a pool cannot assign addresses.
-fn defect(pool: &Pool) -> Option<String> {
+fn why_unusable(pool: &Pool) -> Option<String> {
     let (cidr, size) = match &pool.cidr {
         Ok(cidr) => (*cidr, pool.block_size),
         Err(text) => return Some(format!("its CIDR {text:?} cannot be parsed")),

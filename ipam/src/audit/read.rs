@@ -9,19 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipam_accounting::set::{AddrSet, Ranges};
 
 use super::again::WantedRows;
-use super::finding::{Finding, FindingKind, FindingSubject, ObjectName, SubjectRow};
+use super::finding::{Finding, FindingKind, ObjectName, SubjectRow};
 use super::handles::HandleTable;
-use super::rows::{AffinityTable, BlockTable};
+use super::rows::{AffinityTable, BlockTable, ReleasedEntry};
 use super::unclear::{MissingKinds, Unclear};
 use crate::capacity::{AssignmentRows, Capacity, without_owners};
-use crate::clock::Time;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::model::{AffinityKind, BlockKind, HandleKind, PoolKind, ReservationKind};
 use crate::store::Datastore;
 use crate::store::{Extra, Kind, Revision, Row, Scanned, StoreError, Table, UndecodableObject};
 
 /// Number of rows of a kind that are read again by name. More are listed.
-const FEW: usize = 100;
+const MAX_READS_BY_NAME: usize = 100;
 
 /// Data that an audit has read from a store, with the findings about the rows themselves.
 #[derive(Clone, Debug)]
@@ -30,7 +29,7 @@ pub struct AuditSnapshot {
     pub findings: Vec<Finding>,
     /// When each attribute entry of a block was released. Compared with the current time by
     /// [`audit`].
-    pub(super) released: Vec<(BlockCidr, u32, Time)>,
+    pub(super) released: Vec<ReleasedEntry>,
     /// All pools that can be decoded.
     pub pools: Vec<Row<PoolKind>>,
     /// Objects that cannot be decoded.
@@ -57,7 +56,7 @@ impl AuditSnapshot {
         missing: MissingKinds,
     ) -> Result<Self, StoreError> {
         let mut snapshot = read(store, bad, missing).await?;
-        check_again(store, &mut snapshot.findings).await;
+        retain_confirmed(store, &mut snapshot.findings).await;
         Ok(snapshot)
     }
 
@@ -76,8 +75,8 @@ impl AuditSnapshot {
 }
 
 /// Objects of a kind that are half-deleted or cannot be decoded.
-struct Rest<K: Kind> {
-    half: Vec<(K::Key, Revision)>,
+struct UnusableRows<K: Kind> {
+    half_deleted: Vec<(K::Key, Revision)>,
     bad: Vec<UndecodableObject>,
 }
 
@@ -88,25 +87,25 @@ async fn scan<K: Kind, T: Send>(
     into: &mut T,
     restart: impl Fn(&mut T) + Sync,
     row: impl Fn(&mut T, Row<K>) + Sync,
-) -> Result<Rest<K>, StoreError> {
-    let mut rest: Rest<K> = Rest {
-        half: Vec::new(),
+) -> Result<UnusableRows<K>, StoreError> {
+    let mut unusable: UnusableRows<K> = UnusableRows {
+        half_deleted: Vec::new(),
         bad: Vec::new(),
     };
     let each = &mut |scanned: Scanned<K>| match scanned {
         Scanned::Row(live) => row(into, live),
-        Scanned::HalfDeleted(half) => rest.half.push((half.key, half.revision)),
-        Scanned::Bad(bad) => rest.bad.push(bad),
+        Scanned::HalfDeleted(marked) => unusable.half_deleted.push((marked.key, marked.revision)),
+        Scanned::Bad(bad) => unusable.bad.push(bad),
         Scanned::Restart => {
-            rest = Rest {
-                half: Vec::new(),
+            unusable = UnusableRows {
+                half_deleted: Vec::new(),
                 bad: Vec::new(),
             };
             restart(into);
         }
     };
     store.scan(each).await?;
-    Ok(rest)
+    Ok(unusable)
 }
 
 /// Undecodable objects and findings so far.
@@ -117,34 +116,26 @@ struct Reading {
 }
 
 impl Reading {
-    fn bad(&mut self, bad: Vec<UndecodableObject>) {
+    fn add_undecodable(&mut self, bad: Vec<UndecodableObject>) {
         self.bad.extend(bad.into_iter().map(|b| (b.to_string(), b)));
     }
 
     /// Records half-deleted and undecodable objects. Returns the keys of the half-deleted ones.
-    fn rest<K: Kind>(
+    fn add_unusable<K: Kind>(
         &mut self,
-        rest: Rest<K>,
+        unusable: UnusableRows<K>,
         subject: impl Fn(&K::Key) -> (ObjectName, SubjectRow),
     ) -> BTreeSet<K::Key> {
-        self.bad(rest.bad);
-        let keys = rest.half.into_iter().map(|(key, revision)| {
+        self.add_undecodable(unusable.bad);
+        let mut keys = BTreeSet::new();
+        for (key, revision) in unusable.half_deleted {
             let (object, row) = subject(&key);
-            let finding = Finding::new(
-                FindingKind::HalfDeleted,
-                object,
-                "marked as deleted, but not removed",
-            );
-            self.findings.insert(Finding {
-                subject: Some(FindingSubject {
-                    row,
-                    seen: Some(revision),
-                }),
-                ..finding
-            });
-            key
-        });
-        keys.collect()
+            let message = "marked as deleted, but not removed";
+            let finding = Finding::new(FindingKind::HalfDeleted, object, message);
+            self.findings.insert(finding.about(row, Some(&revision)));
+            keys.insert(key);
+        }
+        keys
     }
 }
 
@@ -158,20 +149,20 @@ async fn read<S: Datastore>(
         bad: BTreeMap::new(),
         findings: BTreeSet::new(),
     };
-    reading.bad(bad);
+    reading.add_undecodable(bad);
 
     let mut rows = AssignmentRows::default();
-    let (affinities, half_affinities) = affinities(store, &mut reading, &mut rows).await?;
-    let handles = handles(store, &mut reading).await?;
+    let (affinities, half_affinities) = read_affinities(store, &mut reading, &mut rows).await?;
+    let handles = read_handles(store, &mut reading).await?;
     missing.handles |= handles.is_none();
     let (mut handles, half_handles) = handles.unwrap_or_default();
-    rows.reservations = reservations(store, &mut reading).await?;
+    rows.reservations = read_reservations(store, &mut reading).await?;
     let counted = (!missing.handles).then_some(&mut handles);
-    let mut blocks = blocks(store, &mut reading, &mut rows, counted).await?;
+    let mut blocks = read_blocks(store, &mut reading, &mut rows, counted).await?;
 
     let mut pools: Vec<Row<PoolKind>> = Vec::new();
-    let rest = scan(store, &mut pools, Vec::clear, Vec::push).await?;
-    reading.bad(rest.bad);
+    let unusable = scan(store, &mut pools, Vec::clear, Vec::push).await?;
+    reading.add_undecodable(unusable.bad);
 
     let Reading { bad, mut findings } = reading;
     let bad: Vec<UndecodableObject> = bad.into_values().collect();
@@ -180,12 +171,12 @@ async fn read<S: Datastore>(
             .map(|b| Finding::new(FindingKind::BadObject, b.into(), &b.message)),
     );
     let unclear = Unclear::new(&bad, missing);
-    blocks.findings(&unclear, &mut findings);
+    blocks.report(&unclear, &mut findings);
     if !missing.handles {
-        handles.findings(&blocks, &unclear, &half_handles, &mut findings);
+        handles.report(&blocks, &unclear, &half_handles, &mut findings);
     }
     if !missing.affinities {
-        affinities.findings(&blocks, &unclear, &half_affinities, &mut findings);
+        affinities.report(&blocks, &unclear, &half_affinities, &mut findings);
     }
     rows.pools.clone_from(&pools);
     Ok(AuditSnapshot {
@@ -199,7 +190,7 @@ async fn read<S: Datastore>(
 }
 
 /// Returns all affinities, and the keys of the half-deleted ones. Adds the former to `rows`.
-async fn affinities<S: Datastore>(
+async fn read_affinities<S: Datastore>(
     store: &S,
     reading: &mut Reading,
     rows: &mut AssignmentRows,
@@ -209,90 +200,108 @@ async fn affinities<S: Datastore>(
         let extra = Extra::NONE;
         all.push(Row { extra, ..row });
     };
-    let rest = scan(store, &mut rows.affinities, Vec::clear, keep).await?;
+    let unusable = scan(store, &mut rows.affinities, Vec::clear, keep).await?;
     for row in &rows.affinities {
-        affinities.row(row.clone());
+        affinities.add_row(row.clone());
     }
-    let half = reading.rest::<AffinityKind>(rest, |key| {
+    let half_deleted = reading.add_unusable::<AffinityKind>(unusable, |key| {
         let row = SubjectRow::Affinity(key.0.clone(), key.1);
         (ObjectName::of_affinity(key), row)
     });
-    Ok((affinities, half))
+    Ok((affinities, half_deleted))
 }
 
 /// Returns all handles, and the ids of the half-deleted ones; `None` if the store does not serve
 /// handles.
-async fn handles<S: Datastore>(
+async fn read_handles<S: Datastore>(
     store: &S,
     reading: &mut Reading,
 ) -> Result<Option<(HandleTable, BTreeSet<HandleId>)>, StoreError> {
     let mut handles = HandleTable::default();
     let restart = |all: &mut HandleTable| *all = HandleTable::default();
-    let row = |all: &mut HandleTable, row: Row<HandleKind>| all.row(&row);
-    let rest = match scan(store, &mut handles, restart, row).await {
+    let row = |all: &mut HandleTable, row: Row<HandleKind>| all.add_row(&row);
+    let unusable = match scan(store, &mut handles, restart, row).await {
         Err(StoreError::NotServed(_)) => return Ok(None),
-        rest => rest?,
+        unusable => unusable?,
     };
-    let half = reading.rest::<HandleKind>(rest, |key| {
+    let half_deleted = reading.add_unusable::<HandleKind>(unusable, |key| {
         let row = SubjectRow::Handle(key.clone(), Vec::new());
         (ObjectName::of_handle(key), row)
     });
-    Ok(Some((handles, half)))
+    Ok(Some((handles, half_deleted)))
 }
 
 /// Returns the reservations; none if the store does not serve them.
-async fn reservations<S: Datastore>(
+async fn read_reservations<S: Datastore>(
     store: &S,
     reading: &mut Reading,
 ) -> Result<Vec<Row<ReservationKind>>, StoreError> {
     let mut rows: Vec<Row<ReservationKind>> = Vec::new();
     match scan(store, &mut rows, Vec::clear, Vec::push).await {
-        Ok(rest) => reading.bad(rest.bad),
+        Ok(unusable) => reading.add_undecodable(unusable.bad),
         Err(StoreError::NotServed(_)) => {}
         Err(e) => return Err(e),
     }
     Ok(rows)
 }
 
+/// What the scan of the blocks fills.
+struct BlockScan<'a> {
+    table: BlockTable,
+    rows: Vec<Row<BlockKind>>,
+    handles: Option<&'a mut HandleTable>,
+}
+
+impl BlockScan<'_> {
+    fn add_row(&mut self, row: Row<BlockKind>, reserved: &Ranges) {
+        self.table.add_row(&row, reserved);
+        if let Some(handles) = &mut self.handles {
+            handles.add_block(&row);
+        }
+        self.rows.push(without_owners(row));
+    }
+
+    fn restart(&mut self) {
+        self.table = BlockTable::default();
+        self.rows.clear();
+        if let Some(handles) = &mut self.handles {
+            handles.forget_blocks();
+        }
+    }
+}
+
 /// Returns all blocks, adds them to `rows`, and counts their addresses in `handles`.
-async fn blocks<S: Datastore>(
+async fn read_blocks<S: Datastore>(
     store: &S,
     reading: &mut Reading,
     rows: &mut AssignmentRows,
     handles: Option<&mut HandleTable>,
 ) -> Result<BlockTable, StoreError> {
-    type Tables<'a> = (BlockTable, Vec<Row<BlockKind>>, Option<&'a mut HandleTable>);
     let sets: Vec<AddrSet> = rows.reservations.iter().map(|r| r.value.set()).collect();
     let reserved: Ranges = sets.iter().flat_map(AddrSet::nets).collect();
-    let mut tables = (BlockTable::default(), Vec::new(), handles);
-    let restart = |(blocks, kept, handles): &mut Tables<'_>| {
-        *blocks = BlockTable::default();
-        kept.clear();
-        if let Some(handles) = handles {
-            handles.forget_blocks();
-        }
+    let mut blocks = BlockScan {
+        table: BlockTable::default(),
+        rows: Vec::new(),
+        handles,
     };
-    let row = |(blocks, kept, handles): &mut Tables<'_>, row: Row<BlockKind>| {
-        blocks.row(&row, &reserved);
-        if let Some(handles) = handles {
-            handles.block(&row);
-        }
-        kept.push(without_owners(row));
-    };
-    let rest = scan(store, &mut tables, restart, row).await?;
-    reading.rest::<BlockKind>(rest, |key| {
+    let add_row = |blocks: &mut BlockScan<'_>, row: Row<BlockKind>| blocks.add_row(row, &reserved);
+    let restart = |blocks: &mut BlockScan<'_>| blocks.restart();
+    let unusable = scan(store, &mut blocks, restart, add_row).await?;
+    reading.add_unusable::<BlockKind>(unusable, |key| {
         (ObjectName::of_block(*key), SubjectRow::Block(*key))
     });
-    rows.blocks = tables.1;
-    Ok(tables.0)
+    rows.blocks = blocks.rows;
+    Ok(blocks.table)
 }
 
 /// Removes findings that no longer hold when their rows are read once more.
-async fn check_again<S: Datastore>(store: &S, findings: &mut Vec<Finding>) {
+async fn retain_confirmed<S: Datastore>(store: &S, findings: &mut Vec<Finding>) {
     let mut wanted = WantedRows::default();
-    findings.iter().for_each(|finding| wanted.finding(finding));
+    for finding in findings.iter() {
+        wanted.finding(finding);
+    }
     // If the store cannot be read now, the findings stay as they are.
-    if let Ok(mut rows) = wanted.read(store, FEW).await {
+    if let Ok(mut rows) = wanted.read(store, MAX_READS_BY_NAME).await {
         for finding in std::mem::take(findings) {
             if rows.confirms(&finding).await {
                 findings.push(finding);

@@ -21,18 +21,26 @@ pub(super) struct Block {
     revision: Revision,
 }
 
+/// An attribute entry of a block whose addresses were released.
+#[derive(Clone, Debug)]
+pub(super) struct ReleasedEntry {
+    pub(super) block: BlockCidr,
+    pub(super) index: u32,
+    pub(super) released_at: Time,
+}
+
 /// All blocks, with the findings about each block alone.
 #[derive(Default)]
 pub(super) struct BlockTable {
     blocks: BTreeMap<BlockCidr, Block>,
     /// When each attribute entry of a block was released.
-    pub(super) released: Vec<(BlockCidr, u32, Time)>,
+    pub(super) released: Vec<ReleasedEntry>,
     findings: Vec<Finding>,
 }
 
 impl BlockTable {
     /// Adds a block and checks it.
-    pub(super) fn row(&mut self, row: &Row<BlockKind>, reserved: &Ranges) {
+    pub(super) fn add_row(&mut self, row: &Row<BlockKind>, reserved: &Ranges) {
         let name = ObjectName::of_block(row.key);
         for defect in row.value.defects(Time::MAX_UTC) {
             let kind = if defect.bad {
@@ -43,9 +51,15 @@ impl BlockTable {
             self.findings
                 .push(Finding::new(kind, name.clone(), defect.message));
         }
-        let entries = (0u32..).zip(&row.value.attributes);
-        self.released
-            .extend(entries.filter_map(|(i, a)| Some((row.key, i, a.released_at?))));
+        for (index, entry) in (0u32..).zip(&row.value.attributes) {
+            if let Some(released_at) = entry.released_at {
+                self.released.push(ReleasedEntry {
+                    block: row.key,
+                    index,
+                    released_at,
+                });
+            }
+        }
         if row.value.affinity.is_none() && row.value.is_empty() {
             let finding = Finding::new(
                 FindingKind::BlockUnownedEmpty,
@@ -85,17 +99,13 @@ impl BlockTable {
 
     /// Reports the findings about single blocks, and blocks that overlap, including undecodable
     /// ones.
-    pub(super) fn findings(&mut self, unclear: &Unclear, findings: &mut BTreeSet<Finding>) {
+    pub(super) fn report(&mut self, unclear: &Unclear, findings: &mut BTreeSet<Finding>) {
         findings.extend(std::mem::take(&mut self.findings));
         // In CIDR order, a block that contains others comes immediately before them.
         let mut enclosing: Option<BlockCidr> = None;
-        for cidr in self
-            .blocks
-            .keys()
-            .copied()
-            .chain(unclear.bad_blocks.iter().copied())
-            .collect::<BTreeSet<_>>()
-        {
+        let mut all = unclear.bad_blocks.clone();
+        all.extend(self.blocks.keys());
+        for cidr in all {
             match enclosing {
                 Some(outer) if outer.net().contains(&cidr.net()) => {
                     findings.insert(Finding::new(
@@ -123,7 +133,7 @@ pub(super) struct AffinityTable(Vec<Affinity>);
 
 impl AffinityTable {
     /// Adds an affinity.
-    pub(super) fn row(&mut self, row: Row<AffinityKind>) {
+    pub(super) fn add_row(&mut self, row: Row<AffinityKind>) {
         self.0.push(Affinity {
             key: row.key,
             state: row.value.state,
@@ -133,7 +143,7 @@ impl AffinityTable {
 
     /// Compares the affinities with the blocks. `half_deleted` holds the affinities whose rows
     /// are half-deleted.
-    pub(super) fn findings(
+    pub(super) fn report(
         &self,
         BlockTable { blocks, .. }: &BlockTable,
         unclear: &Unclear,
@@ -161,13 +171,13 @@ impl AffinityTable {
                     "the block of the affinity does not exist".into(),
                 ),
                 Some(block) if block.owner.as_ref() != Some(owner) => {
-                    let of = block
+                    let actual_owner = block
                         .owner
                         .as_ref()
                         .map_or_else(|| "no owner".into(), ToString::to_string);
                     (
                         FindingKind::AffinityStale,
-                        format!("the block belongs to {of}"),
+                        format!("the block belongs to {actual_owner}"),
                     )
                 }
                 Some(block) if contradicts(*state, block.occupied) => (

@@ -11,7 +11,7 @@ use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::set::Ranges;
 
-use super::some_names;
+use super::join_first_names;
 use super::unclear::MissingKinds;
 
 /// What assigns the addresses of pods instead of Calico's IPAM.
@@ -66,7 +66,7 @@ pub(crate) fn is_workload(class: OwnerClass) -> bool {
 }
 
 /// Returns whether Calico's IPAM has given a pod one of its primary addresses.
-fn is_served(cluster: &Inventory, (pod, facts): (PodId, &PodFacts)) -> bool {
+fn is_served(cluster: &Inventory, pod: PodId, facts: &PodFacts) -> bool {
     let ips = primary(facts).iter();
     let mut slots = ips.flat_map(|ip| cluster.allocations_at(*ip));
     slots.any(|(_, _, slot)| match slot.class() {
@@ -105,15 +105,15 @@ impl IpamScope {
             pools: if is_lost { None } else { pools },
             is_lost,
         };
-        scope.other = scope.infer(cluster);
+        scope.other = scope.infer_other_ipam(cluster);
         scope
     }
 
     /// Returns what has given most pods their addresses, if no pod has one from Calico's IPAM.
-    fn infer(&self, cluster: &Inventory) -> Option<OtherIpam> {
+    fn infer_other_ipam(&self, cluster: &Inventory) -> Option<OtherIpam> {
         let running = || cluster.live_pods().filter(|(_, pod)| pod.vouches());
         let may_be_served = cluster.holds.all_blocks || !cluster.holds.blocks.is_empty();
-        if may_be_served || running().any(|pod| is_served(cluster, pod)) {
+        if may_be_served || running().any(|(pod, facts)| is_served(cluster, pod, facts)) {
             return None;
         }
         let mut all = 0;
@@ -124,25 +124,33 @@ impl IpamScope {
                 continue;
             };
             all += 1;
-            match self.source(cluster, pod.node, *ip) {
+            match self.other_source(cluster, pod.node, *ip) {
                 Some(OtherIpam::HostLocal) => host_local += 1,
                 Some(_) => plugin += 1,
                 None => {}
             }
         }
-        match all {
-            0 => self.is_canal.then_some(OtherIpam::HostLocal),
-            _ if 2 * (host_local + plugin) <= all => None,
-            _ if host_local >= plugin => Some(OtherIpam::HostLocal),
-            _ => Some(OtherIpam::Plugin),
+        if all == 0 {
+            self.is_canal.then_some(OtherIpam::HostLocal)
+        } else if 2 * (host_local + plugin) <= all {
+            None
+        } else if host_local >= plugin {
+            Some(OtherIpam::HostLocal)
+        } else {
+            Some(OtherIpam::Plugin)
         }
     }
 
     /// Returns the other source to which an address on a node points.
-    fn source(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> Option<OtherIpam> {
+    fn other_source(
+        &self,
+        cluster: &Inventory,
+        node: Option<NodeId>,
+        ip: IpAddr,
+    ) -> Option<OtherIpam> {
         let facts = node.and_then(|node| cluster.node_facts(node));
         let cidrs = facts.map_or(&[][..], |facts| &facts.host.pod_cidrs);
-        if cidrs.iter().any(|cidr| cidr.contains(&ip)) || cidrs.is_empty() && self.is_canal {
+        if cidrs.iter().any(|cidr| cidr.contains(&ip)) || (cidrs.is_empty() && self.is_canal) {
             return Some(OtherIpam::HostLocal);
         }
         let is_outside = self.pools.as_ref().is_some_and(|pools| !pools.contains(ip));
@@ -151,7 +159,7 @@ impl IpamScope {
 
     /// Returns whether an address on a node has come from the other source of the cluster.
     pub(super) fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
-        self.other.is_some() && self.source(cluster, node, ip).is_some()
+        self.other.is_some() && self.other_source(cluster, node, ip).is_some()
     }
 
     /// Returns whether a pod has its addresses without an allocation in any cluster: by an
@@ -172,8 +180,11 @@ impl IpamScope {
 
     /// Returns what assigns the addresses of the pods on a node, if Calico's IPAM does not.
     pub fn of_node(&self, node: NodeId) -> Option<OtherIpam> {
-        let is_virtual = self.is_virtual(node);
-        is_virtual.then_some(OtherIpam::VirtualNode).or(self.other)
+        if self.is_virtual(node) {
+            Some(OtherIpam::VirtualNode)
+        } else {
+            self.other
+        }
     }
 
     /// Returns one sentence that says which pods are outside the scope and what follows from that;
@@ -193,14 +204,15 @@ impl IpamScope {
         }
         let nodes = self.virtual_nodes.iter();
         let mut names: Vec<String> = nodes.map(|node| cluster.node_text(*node).into()).collect();
+        if names.is_empty() {
+            return None;
+        }
         names.sort_unstable();
         let noun = if names.len() == 1 { "node" } else { "nodes" };
-        (!names.is_empty()).then(|| {
-            format!(
-                "pods on the virtual {noun} {} get their addresses from a provider, not from \
-                 Calico's IPAM, so they are only checked for collisions",
-                some_names(&names)
-            )
-        })
+        Some(format!(
+            "pods on the virtual {noun} {} get their addresses from a provider, not from \
+             Calico's IPAM, so they are only checked for collisions",
+            join_first_names(&names)
+        ))
     }
 }

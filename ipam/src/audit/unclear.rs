@@ -38,14 +38,14 @@ pub(super) struct Unclear {
 
 impl Unclear {
     pub(super) fn new(bad: &[UndecodableObject], missing: MissingKinds) -> Self {
-        let of = |kind: &'static str| bad.iter().filter(move |b| b.kind == kind);
+        let of_kind = |kind: &'static str| bad.iter().filter(move |b| b.kind == kind);
         Self {
             blocks: bad.iter().filter_map(|b| b.block).collect(),
-            bad_blocks: of(BlockKind::NAME).filter_map(|b| b.block).collect(),
-            all_blocks: missing.blocks || of(BlockKind::NAME).any(|b| b.block.is_none()),
+            bad_blocks: of_kind(BlockKind::NAME).filter_map(|b| b.block).collect(),
+            all_blocks: missing.blocks || of_kind(BlockKind::NAME).any(|b| b.block.is_none()),
             handles: bad.iter().filter_map(|b| b.handle.clone()).collect(),
-            all_handles: of(HandleKind::NAME).any(|b| b.handle.is_none()),
-            all_affinities: of(AffinityKind::NAME).any(|b| b.block.is_none()),
+            all_handles: of_kind(HandleKind::NAME).any(|b| b.handle.is_none()),
+            all_affinities: of_kind(AffinityKind::NAME).any(|b| b.block.is_none()),
         }
     }
 }

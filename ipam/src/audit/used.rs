@@ -14,34 +14,34 @@ use super::read::AuditSnapshot;
 use super::scope::{IpamScope, bypasses_ipam, primary};
 use crate::ids::BlockCidr;
 use crate::model::{BlockKind, PoolKind};
-use crate::store::Kind as _;
+use crate::store::{Kind as _, Row};
 
 /// Prefix of the names of the pods in which KubeVirt runs VMs.
 const LAUNCHER: &str = "virt-launcher-";
 
 /// Adds findings about reported addresses that contradict the allocations.
-pub(super) fn used(
+pub(super) fn check_used_addresses(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
     scope: &IpamScope,
     findings: &mut BTreeSet<Finding>,
 ) {
-    let used = Used {
+    let check = UsageCheck {
         snapshot,
         cluster,
         scope,
-        space: Space::from_snapshot(snapshot),
+        space: AddressSpace::from_snapshot(snapshot),
     };
-    used.allocations(findings);
-    used.node_addresses(findings);
+    check.check_allocations(findings);
+    check.check_node_addresses(findings);
     for (ip, _) in cluster.reported() {
-        used.reported(ip, findings);
+        check.check_reported(ip, findings);
     }
     for (ip, _) in cluster
         .reported_by_nodes()
         .filter(|(ip, _)| cluster.reporters(*ip).next().is_none())
     {
-        used.reported(ip, findings);
+        check.check_reported(ip, findings);
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn reporting_pods(cluster: &Inventory, ip: IpAddr) -> Vec<(String, St
 }
 
 /// The address space of the cluster.
-struct Space {
+struct AddressSpace {
     /// Addresses of enabled pools.
     enabled: Ranges,
     /// Addresses of all pools.
@@ -71,21 +71,15 @@ struct Space {
     unclear_anywhere: bool,
 }
 
-impl Space {
+impl AddressSpace {
     fn from_snapshot(snapshot: &AuditSnapshot) -> Self {
         let bad = |kind: &'static str| snapshot.bad.iter().filter(move |b| b.kind == kind);
-        let ranges = |all: bool| {
-            snapshot
-                .pools
-                .iter()
-                .filter(|p| all || !p.value.disabled)
-                .filter_map(|p| p.value.cidr.clone().ok())
-                .collect()
-        };
+        let enabled = snapshot.pools.iter().filter(|p| !p.value.disabled);
+        let cidr = |pool: &Row<PoolKind>| pool.value.cidr.clone().ok();
         let readable = snapshot.pools.iter().all(|p| p.value.cidr.is_ok());
         Self {
-            enabled: ranges(false),
-            pools: ranges(true),
+            enabled: enabled.filter_map(cidr).collect(),
+            pools: snapshot.pools.iter().filter_map(cidr).collect(),
             complete: !snapshot.pools.is_empty()
                 && !snapshot.missing.pools
                 && readable
@@ -97,22 +91,22 @@ impl Space {
     }
 
     /// Returns whether `ip` may be allocated in a block that cannot be decoded.
-    fn unclear(&self, ip: IpAddr) -> bool {
+    fn is_unclear(&self, ip: IpAddr) -> bool {
         self.unclear_anywhere || self.unclear.iter().any(|b| b.ordinal(ip).is_some())
     }
 }
 
-struct Used<'a> {
+struct UsageCheck<'a> {
     snapshot: &'a AuditSnapshot,
     cluster: &'a Inventory,
     scope: &'a IpamScope,
-    space: Space,
+    space: AddressSpace,
 }
 
-impl Used<'_> {
+impl UsageCheck<'_> {
     /// Checks every allocation: whether another pod or node uses the address, and whether a tunnel
     /// address is the one that its node reports.
-    fn allocations(&self, findings: &mut BTreeSet<Finding>) {
+    fn check_allocations(&self, findings: &mut BTreeSet<Finding>) {
         for (_, block) in self.cluster.blocks() {
             for slot in &block.slots {
                 let allocation = self.cluster.allocation(block, slot);
@@ -124,8 +118,8 @@ impl Used<'_> {
                 // An address with several reporters has a finding of its own.
                 if foreign && let [reporter] = self.cluster.reporter_names(allocation.ip).as_slice()
                 {
-                    let owner = self.owner(slot);
-                    let hint = self.fixed_hint(allocation.ip);
+                    let owner = self.describe_owner(slot);
+                    let hint = self.fixed_address_hint(allocation.ip);
                     let message = format!("reported by {reporter}, allocated to {owner}{hint}");
                     findings.insert(
                         Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
@@ -135,15 +129,15 @@ impl Used<'_> {
                 if allocation.class == OwnerClass::Tunnel
                     && let Some(node) = allocation.node
                 {
-                    self.tunnel(allocation.ip, node, slot, findings);
+                    self.check_tunnel(allocation.ip, node, slot, findings);
                 }
-                findings.extend(self.load_balancer(allocation.ip, slot));
+                findings.extend(self.unused_by_service(allocation.ip, slot));
             }
         }
     }
 
     /// Reports an address whose Service is known not to use it.
-    fn load_balancer(&self, ip: IpAddr, slot: &Slot) -> Option<Finding> {
+    fn unused_by_service(&self, ip: IpAddr, slot: &Slot) -> Option<Finding> {
         let (service, state) = self.cluster.service_state(ip, slot)?;
         let is_unused = !state.is_in_use() && state != ServiceState::Unknown;
         is_unused.then(|| {
@@ -154,7 +148,7 @@ impl Used<'_> {
     }
 
     /// Reports the addresses of nodes that a pod, or the tunnel of another node, uses as well.
-    fn node_addresses(&self, findings: &mut BTreeSet<Finding>) {
+    fn check_node_addresses(&self, findings: &mut BTreeSet<Finding>) {
         let cluster = self.cluster;
         // A virtual node has the address of the pod that represents it.
         for node in cluster.live_nodes().filter(|n| !self.scope.is_virtual(*n)) {
@@ -176,7 +170,7 @@ impl Used<'_> {
     }
 
     /// Returns the facts of the pods that report an address.
-    fn users(&self, ip: IpAddr) -> impl Iterator<Item = (PodId, &PodFacts)> {
+    fn reporter_facts(&self, ip: IpAddr) -> impl Iterator<Item = (PodId, &PodFacts)> {
         let pods = self.cluster.reporters(ip);
         pods.filter_map(|pod| match self.cluster.pod(pod) {
             Lookup::Seen(facts) => Some((pod, facts)),
@@ -185,8 +179,10 @@ impl Used<'_> {
     }
 
     /// Returns the end of a message about a conflict that a restart of one of its pods cannot end.
-    fn fixed_hint(&self, ip: IpAddr) -> String {
-        let fixed = self.users(ip).filter(|(_, facts)| bypasses_ipam(facts));
+    fn fixed_address_hint(&self, ip: IpAddr) -> String {
+        let fixed = self
+            .reporter_facts(ip)
+            .filter(|(_, facts)| bypasses_ipam(facts));
         let fixed = fixed.map(|(pod, _)| self.cluster.pod_text(pod)).min();
         fixed.map_or_else(String::new, |pod| {
             format!(
@@ -196,11 +192,13 @@ impl Used<'_> {
         })
     }
 
-    /// Returns whether only pods report an address, as a primary one, and all of them pass a test.
-    fn all_pods(&self, ip: IpAddr, test: impl Fn(&PodFacts) -> bool) -> bool {
-        let passes = |(_, pod): &(PodId, &PodFacts)| primary(pod).contains(&ip) && test(pod);
+    /// Returns whether only pods that need no allocation report an address, as a primary one.
+    fn is_only_of_exempt_pods(&self, ip: IpAddr) -> bool {
+        let is_exempt =
+            |(_, pod): &(PodId, &PodFacts)| primary(pod).contains(&ip) && self.scope.is_exempt(pod);
         self.cluster.node_reporters(ip).is_empty()
-            && self.users(ip).filter(passes).count() == self.cluster.reporters(ip).count()
+            && self.reporter_facts(ip).filter(is_exempt).count()
+                == self.cluster.reporters(ip).count()
     }
 
     /// Returns whether an address needs no allocation, because another IPAM has assigned it. With
@@ -210,7 +208,7 @@ impl Used<'_> {
         let of_pod = |(_, pod): (PodId, &PodFacts)| primary(pod).contains(&ip) && foreign(pod.node);
         let mut nodes = self.cluster.node_reporters(ip).iter();
         self.scope.of_cluster().is_some()
-            && self.users(ip).all(of_pod)
+            && self.reporter_facts(ip).all(of_pod)
             && nodes.all(|node| foreign(Some(*node)))
     }
 
@@ -229,7 +227,13 @@ impl Used<'_> {
     }
 
     /// Reports a tunnel address whose node reports another address for the same tunnel.
-    fn tunnel(&self, ip: IpAddr, node: NodeId, slot: &Slot, findings: &mut BTreeSet<Finding>) {
+    fn check_tunnel(
+        &self,
+        ip: IpAddr,
+        node: NodeId,
+        slot: &Slot,
+        findings: &mut BTreeSet<Finding>,
+    ) {
         let (Some(facts), Some(tunnel)) = (self.cluster.node_facts(node), slot.tunnel()) else {
             return;
         };
@@ -255,10 +259,9 @@ impl Used<'_> {
     }
 
     /// Checks an address that a pod or node reports.
-    fn reported(&self, ip: IpAddr, findings: &mut BTreeSet<Finding>) {
+    fn check_reported(&self, ip: IpAddr, findings: &mut BTreeSet<Finding>) {
         let pods = self.cluster.reporters(ip).count();
         let nodes = self.cluster.node_reporters(ip).len();
-        let reporters = || Reporter::join(&self.cluster.reporter_names(ip), " and ");
         let allocated = self
             .cluster
             .allocations_at(ip)
@@ -274,68 +277,80 @@ impl Used<'_> {
             };
             let owner = allocated.map_or_else(
                 || "not allocated".into(),
-                |slot| format!("allocated to {}", self.owner(slot)),
+                |slot| format!("allocated to {}", self.describe_owner(slot)),
             );
             let message = format!(
                 "reported by {}, {owner}{}",
-                reporters(),
-                self.fixed_hint(ip)
+                self.join_reporters(ip),
+                self.fixed_address_hint(ip)
             );
             findings.insert(
                 Finding::of_address(kind, ip, message).with_pods(reporting_pods(self.cluster, ip)),
             );
         }
-        if !self.is_foreign(ip) {
-            self.placed(ip, allocated.is_some(), findings);
+        if self.is_foreign(ip) {
+            return;
+        }
+        if !self.space.enabled.contains(ip) {
+            findings.extend(self.outside_pools(ip));
+        } else if allocated.is_none() {
+            findings.extend(self.assignable_again(ip));
         }
     }
 
-    /// Checks that a reported address lies in an enabled pool, and cannot be assigned again.
-    fn placed(&self, ip: IpAddr, is_allocated: bool, findings: &mut BTreeSet<Finding>) {
-        let reporters = || Reporter::join(&self.cluster.reporter_names(ip), " and ");
-        let is_exempt = || self.all_pods(ip, |pod| self.scope.is_exempt(pod));
-        if self.space.enabled.contains(ip) {
-            if is_allocated || self.space.unclear(ip) || self.is_ending(ip) {
-                return;
-            }
-            let finding = if !is_exempt() {
-                let message = format!("reported by {}, not allocated", reporters());
-                Finding::of_address(FindingKind::UsedUnallocated, ip, message)
-            } else if self.snapshot.capacity.reserved().contains(ip) {
-                return;
-            } else {
-                let state = "which bypasses IPAM, and not reserved";
-                let message = format!("reported by {}, {state}", reporters());
-                Finding::of_address(FindingKind::UsedUnreserved, ip, message)
-            };
-            findings.insert(finding.with_pods(reporting_pods(self.cluster, ip)));
-        } else if (self.space.complete || self.scope.is_lost)
-            && !is_exempt()
-            && self
-                .cluster
-                .reporters(ip)
-                .any(|pod| self.is_primary(pod, ip))
-        {
-            let disabled = self
-                .snapshot
-                .pools
-                .iter()
-                .find(|p| p.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)));
-            let place = match disabled {
-                Some(pool) => format!("in pool {}, which is disabled", pool.key),
-                None if self.scope.is_lost => {
-                    "in no pool; nodes have tunnel addresses, so pools and blocks may have been \
-                     lost: restore them before you restart any pod"
-                        .into()
-                }
-                None => "in no pool".into(),
-            };
-            let message = format!("reported by {}, and {place}", reporters());
-            findings.insert(
-                Finding::of_address(FindingKind::OutsidePools, ip, message)
-                    .with_pods(reporting_pods(self.cluster, ip)),
-            );
+    /// Reports an unallocated address of an enabled pool, if it can be assigned again.
+    fn assignable_again(&self, ip: IpAddr) -> Option<Finding> {
+        if self.space.is_unclear(ip) || self.is_ending(ip) {
+            return None;
         }
+        let finding = if !self.is_only_of_exempt_pods(ip) {
+            let message = format!("reported by {}, not allocated", self.join_reporters(ip));
+            Finding::of_address(FindingKind::UsedUnallocated, ip, message)
+        } else if self.snapshot.capacity.reserved().contains(ip) {
+            return None;
+        } else {
+            let reporters = self.join_reporters(ip);
+            let message = format!("reported by {reporters}, which bypasses IPAM, and not reserved");
+            Finding::of_address(FindingKind::UsedUnreserved, ip, message)
+        };
+        Some(finding.with_pods(reporting_pods(self.cluster, ip)))
+    }
+
+    /// Reports an address that lies in no enabled pool, if a pod should have got it from one.
+    fn outside_pools(&self, ip: IpAddr) -> Option<Finding> {
+        let are_pools_known = self.space.complete || self.scope.is_lost;
+        if !are_pools_known || self.is_only_of_exempt_pods(ip) {
+            return None;
+        }
+        if !self
+            .cluster
+            .reporters(ip)
+            .any(|pod| self.is_primary(pod, ip))
+        {
+            return None;
+        }
+        let disabled = self
+            .snapshot
+            .pools
+            .iter()
+            .find(|p| p.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)));
+        let place = match disabled {
+            Some(pool) => format!("in pool {}, which is disabled", pool.key),
+            None if self.scope.is_lost => {
+                "in no pool; nodes have tunnel addresses, so pools and blocks may have been \
+                 lost: restore them before you restart any pod"
+                    .into()
+            }
+            None => "in no pool".into(),
+        };
+        let message = format!("reported by {}, and {place}", self.join_reporters(ip));
+        let finding = Finding::of_address(FindingKind::OutsidePools, ip, message);
+        Some(finding.with_pods(reporting_pods(self.cluster, ip)))
+    }
+
+    /// Names the pods and nodes that report an address.
+    fn join_reporters(&self, ip: IpAddr) -> String {
+        Reporter::join(&self.cluster.reporter_names(ip), " and ")
     }
 
     /// Returns whether an address is reported only by pods that run the VM to which the address is
@@ -372,21 +387,18 @@ impl Used<'_> {
     }
 
     /// Describes the owner of an allocation.
-    fn owner(&self, slot: &Slot) -> String {
+    fn describe_owner(&self, slot: &Slot) -> String {
         if let Some(service) = self.cluster.service_text(slot) {
             return format!("Service {service}");
+        }
+        if slot.class() == OwnerClass::Tunnel
+            && let Some(node) = slot.node()
+        {
+            return format!("node {}", self.cluster.node_text(node));
         }
         match slot.class() {
             OwnerClass::Pod(pod) => format!("pod {}", self.cluster.pod_text(pod)),
             OwnerClass::Vm(Some(vm)) => format!("VM {}", self.cluster.vm_text(vm)),
-            OwnerClass::Tunnel if slot.node().is_some() => {
-                format!(
-                    "node {}",
-                    slot.node()
-                        .map(|n| self.cluster.node_text(n))
-                        .unwrap_or_default()
-                )
-            }
             OwnerClass::Unowned => "an unnamed owner".into(),
             OwnerClass::Vm(None) | OwnerClass::Tunnel | OwnerClass::Windows | OwnerClass::Other => {
                 "another kind of owner".into()

@@ -25,7 +25,9 @@ impl RoomCache {
     /// Follows a change of a block.
     pub fn apply_block(&mut self, event: &RowEvent<BlockKind>) {
         match event {
-            RowEvent::Put(row) => self.blocks.put(bare(row.key, outline(&row.value))),
+            RowEvent::Put(row) => self
+                .blocks
+                .put(row_without_metadata(row.key, outline(&row.value))),
             RowEvent::Gone(cidr) => self.blocks.remove(*cidr),
             RowEvent::Synced => {}
         }
@@ -35,8 +37,8 @@ impl RoomCache {
     pub fn apply_reservation(&mut self, event: &RowEvent<ReservationKind>) {
         match event {
             RowEvent::Put(row) => {
-                let bare = bare(row.key.clone(), row.value.clone());
-                self.reservations.insert(row.key.clone(), bare);
+                let kept = row_without_metadata(row.key.clone(), row.value.clone());
+                self.reservations.insert(row.key.clone(), kept);
             }
             RowEvent::Gone(name) => drop(self.reservations.remove(name)),
             RowEvent::Synced => {}
@@ -60,7 +62,7 @@ impl RoomCache {
             cluster.rows(node).filter_map(move |(cidr, _)| {
                 let owner = Owner::Host(cluster.node_text(node).into());
                 let key = (owner, BlockCidr::new(cidr).ok()?);
-                Some(bare(key, Affinity { state, indexed }))
+                Some(row_without_metadata(key, Affinity { state, indexed }))
             })
         });
         let rows = AssignmentRows {
@@ -69,15 +71,7 @@ impl RoomCache {
             pools,
             reservations: self.reservations.values().cloned().collect(),
         };
-        let bad = cluster.holds.reservations.iter();
-        let bad = bad.map(|(name, message)| UndecodableObject {
-            kind: ReservationKind::NAME.into(),
-            name: name.clone(),
-            message: message.clone(),
-            block: None,
-            handle: None,
-        });
-        let mut capacity = Capacity::new(rows, bad.collect());
+        let mut capacity = Capacity::new(rows, undecodable_reservations(cluster));
         capacity.blocks = self.blocks.clone();
         let held = cluster.holds.blocks.iter();
         let undecodable = held.filter(|cidr| cluster.block_of(**cidr).is_none());
@@ -88,7 +82,22 @@ impl RoomCache {
     }
 }
 
-fn bare<K: Kind>(key: K::Key, value: K::Value) -> Row<K> {
+fn undecodable_reservations(cluster: &Inventory) -> Vec<UndecodableObject> {
+    cluster
+        .holds
+        .reservations
+        .iter()
+        .map(|(name, message)| UndecodableObject {
+            kind: ReservationKind::NAME.into(),
+            name: name.clone(),
+            message: message.clone(),
+            block: None,
+            handle: None,
+        })
+        .collect()
+}
+
+fn row_without_metadata<K: Kind>(key: K::Key, value: K::Value) -> Row<K> {
     Row {
         key,
         value,

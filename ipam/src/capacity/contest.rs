@@ -21,15 +21,20 @@ pub fn contests<'a>(
     rooms: impl IntoIterator<Item = &'a NodeRoom>,
     pools: &[PoolRoom],
 ) -> BTreeMap<Vec<String>, Contest> {
-    let left: BTreeMap<_, _> = pools.iter().map(|p| (&p.name, p.nodes())).collect();
-    let mut nodes = BTreeMap::<&Vec<String>, u128>::new();
+    let blocks_left: BTreeMap<_, _> = pools.iter().map(|p| (&p.name, p.nodes())).collect();
+    let mut nodes_by_pools = BTreeMap::<&Vec<String>, u128>::new();
     for room in rooms {
-        *nodes.entry(&room.pools).or_default() += 1;
+        *nodes_by_pools.entry(&room.pools).or_default() += 1;
     }
-    let contests = nodes.into_iter().filter_map(|(names, nodes)| {
-        let blocks = names.iter().filter_map(|name| left.get(name).copied());
-        let blocks = blocks.fold(0, u128::saturating_add);
-        (nodes > blocks).then(|| (names.clone(), Contest { nodes, blocks }))
-    });
-    contests.collect()
+    let mut contests = BTreeMap::new();
+    for (names, nodes) in nodes_by_pools {
+        let blocks = names
+            .iter()
+            .filter_map(|name| blocks_left.get(name).copied())
+            .fold(0, u128::saturating_add);
+        if nodes > blocks {
+            contests.insert(names.clone(), Contest { nodes, blocks });
+        }
+    }
+    contests
 }

@@ -13,13 +13,14 @@ use crate::audit::IpamScope;
 use crate::audit::scope::{bypasses_ipam, primary};
 use crate::clock::Time;
 use crate::model::PoolKind;
+use crate::per_family::PerFamily;
 use crate::pools::{Enabled, Family, PoolError, deselects, enabled};
 use crate::selector::Labels;
 use crate::store::Row;
 
 const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 /// Age in seconds from which a pod without an address no longer counts as just starting.
-const STARTING: u32 = 60;
+const STARTING_SECONDS: u32 = 60;
 /// The kubelet's default limit, assumed to be free on a node that reports none.
 const DEFAULT_MAX_PODS: u32 = 110;
 
@@ -39,36 +40,42 @@ pub struct NamespaceRequest {
 }
 
 /// Numbers of pods that have addresses: of any family, and of each.
-#[derive(Clone, Copy, Debug, Default)]
-struct Addressed {
+#[derive(Debug, Default)]
+struct AddressedPods {
     all: usize,
-    with: [usize; 2],
+    by_family: PerFamily<usize>,
 }
 
-impl Addressed {
+impl AddressedPods {
     fn add(&mut self, pod: &PodFacts) {
         let ips = if pod.vouches() { primary(pod) } else { &[] };
         self.all += usize::from(!ips.is_empty());
-        for (with, family) in self.with.iter_mut().zip(FAMILIES) {
-            *with += usize::from(ips.iter().any(|ip| Family::of_ip(*ip) == family));
+        for family in FAMILIES {
+            if ips.iter().any(|ip| Family::of_ip(*ip) == family) {
+                self.by_family[family] += 1;
+            }
         }
     }
 
     /// Returns the families that most of the pods have; `None` without pods.
-    fn usual(self) -> Option<Vec<Family>> {
-        let most = FAMILIES.into_iter().zip(self.with);
-        let most = most.filter(|(_, with)| 2 * with > self.all);
-        (self.all > 0).then(|| most.map(|(family, _)| family).collect())
+    fn majority_families(&self) -> Option<Vec<Family>> {
+        if self.all == 0 {
+            return None;
+        }
+        let has_majority = |family: &Family| 2 * self.by_family[*family] > self.all;
+        Some(FAMILIES.into_iter().filter(has_majority).collect())
     }
 }
 
 /// Returns the families that most pods have: a cluster may have pools of another one. Without pods,
 /// returns IPv6 if only that has pools.
-pub(crate) fn usual_families(cluster: &Inventory, [v4, v6]: &[Vec<Enabled>; 2]) -> Vec<Family> {
-    let mut pods = Addressed::default();
-    cluster.live_pods().for_each(|(_, pod)| pods.add(pod));
-    pods.usual().unwrap_or_else(|| {
-        if v4.is_empty() && !v6.is_empty() {
+pub(crate) fn usual_families(cluster: &Inventory, pools: &PerFamily<Vec<Enabled>>) -> Vec<Family> {
+    let mut pods = AddressedPods::default();
+    for (_, pod) in cluster.live_pods() {
+        pods.add(pod);
+    }
+    pods.majority_families().unwrap_or_else(|| {
+        if pools.v4.is_empty() && !pools.v6.is_empty() {
             vec![Family::V6]
         } else {
             vec![Family::V4]
@@ -80,9 +87,32 @@ pub(crate) fn usual_families(cluster: &Inventory, [v4, v6]: &[Vec<Enabled>; 2]) 
 struct NodePods<'a> {
     /// Pods that count towards the kubelet's limit.
     unfinished: u32,
-    addressed: Addressed,
-    /// Pods that need an address and have none, with their namespaces.
-    waiting: Vec<(&'a str, &'a PodFacts)>,
+    addressed: AddressedPods,
+    /// Pods that need an address and have none.
+    waiting: Vec<WaitingPod<'a>>,
+}
+
+#[derive(Debug)]
+struct WaitingPod<'a> {
+    namespace: &'a str,
+    created: Option<UnixSeconds>,
+}
+
+impl WaitingPod<'_> {
+    /// Returns whether the pod has waited longer than a start takes, or its age is unknown.
+    fn is_stuck(&self, now: Time) -> bool {
+        match (self.created, UnixSeconds::of(now)) {
+            (Some(created), Some(now)) => now.since(created) >= STARTING_SECONDS,
+            _ => true,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct EnabledPool {
+    pool: Enabled,
+    /// Whether no node gets its addresses unless a pod names the pool.
+    is_on_request: OnceCell<bool>,
 }
 
 /// The families and pools that the pods of each node use.
@@ -90,8 +120,7 @@ struct NodePods<'a> {
 pub struct Demand<'a> {
     cluster: &'a Inventory,
     scope: &'a IpamScope,
-    /// Enabled pools, each with whether no node gets its addresses unless a pod names the pool.
-    pools: Vec<(Enabled, OnceCell<bool>)>,
+    pools: Vec<EnabledPool>,
     families: Vec<Family>,
     /// By the id of the node.
     nodes: Vec<NodePods<'a>>,
@@ -102,29 +131,49 @@ impl<'a> Demand<'a> {
     pub fn of(cluster: &'a Inventory, scope: &'a IpamScope, pools: &[Row<PoolKind>]) -> Self {
         let mut nodes = Vec::<NodePods<'a>>::new();
         for (id, pod) in cluster.live_pods() {
-            let Some(node) = pod.node.filter(|_| pod.finished.is_none()) else {
+            let Some(node) = pod.node else {
                 continue;
             };
+            if pod.finished.is_some() {
+                continue;
+            }
             let at = node.0 as usize;
             nodes.resize_with(nodes.len().max(at + 1), NodePods::default);
             let pods = &mut nodes[at];
             pods.unfinished += 1;
             pods.addressed.add(pod);
             if pod.vouches() && pod.ips.is_empty() && !bypasses_ipam(pod) {
-                pods.waiting.push((cluster.pod_name(id).0, pod));
+                let (namespace, _) = cluster.pod_name(id);
+                pods.waiting.push(WaitingPod {
+                    namespace,
+                    created: pod.created,
+                });
             }
         }
-        let pools = FAMILIES.map(|family| enabled(pools, family));
+        let pools = PerFamily {
+            v4: enabled(pools, Family::V4),
+            v6: enabled(pools, Family::V6),
+        };
+        let families = usual_families(cluster, &pools);
+        let pools = pools
+            .v4
+            .into_iter()
+            .chain(pools.v6)
+            .map(|pool| EnabledPool {
+                pool,
+                is_on_request: OnceCell::new(),
+            })
+            .collect();
         Self {
             cluster,
             scope,
-            families: usual_families(cluster, &pools),
-            pools: Vec::from_iter(pools.into_iter().flatten().map(|p| (p, OnceCell::new()))),
+            pools,
+            families,
             nodes,
         }
     }
 
-    fn on(&self, node: NodeId) -> Option<&NodePods<'a>> {
+    fn pods_on(&self, node: NodeId) -> Option<&NodePods<'a>> {
         self.nodes.get(node.0 as usize)
     }
 
@@ -135,28 +184,28 @@ impl<'a> Demand<'a> {
 
     /// Returns the number of pods that count towards the limit of a node's kubelet.
     pub fn pods(&self, node: NodeId) -> u32 {
-        self.on(node).map_or(0, |pods| pods.unfinished)
+        self.pods_on(node).map_or(0, |pods| pods.unfinished)
     }
 
     /// Returns whether the addresses of a node end before its kubelet accepts no more pods.
     pub fn runs_out(&self, node: NodeId, room: &NodeRoom) -> bool {
-        room.total() < self.places(node)
+        room.total() < self.addresses_needed(node)
     }
 
     /// Returns whether a node that cannot borrow must claim a block to serve `pods` further pods, or
     /// as many of them as its kubelet accepts.
     pub fn needs_block(&self, node: NodeId, room: &NodeRoom, pods: u128) -> bool {
-        !room.may_borrow && room.new_blocks > 0 && room.own < pods.min(self.places(node))
+        !room.may_borrow && room.new_blocks > 0 && room.own < pods.min(self.addresses_needed(node))
     }
 
     /// Returns how many more addresses the pods of a node can need. Pods that wait for an address
     /// have their place already.
-    fn places(&self, node: NodeId) -> u128 {
+    fn addresses_needed(&self, node: NodeId) -> u128 {
         let most = self.cluster.node_facts(node).and_then(|f| f.host.max_pods);
         let places = most.map_or(DEFAULT_MAX_PODS, |most| {
             most.saturating_sub(self.pods(node))
         });
-        let waiting = self.on(node).map_or(0, |pods| pods.waiting.len());
+        let waiting = self.pods_on(node).map_or(0, |pods| pods.waiting.len());
         u128::from(places) + waiting as u128
     }
 
@@ -172,15 +221,27 @@ impl<'a> Demand<'a> {
         if self.scope.of_node(node).is_some() {
             return Vec::new();
         }
-        let own = self.on(node).map(|pods| pods.addressed);
-        let own = own.filter(|pods| pods.all > 0);
-        let needed = (namespace.families)
-            .or(own.map(|pods| pods.with.map(|with| with > 0)))
-            .unwrap_or_else(|| FAMILIES.map(|family| self.families.contains(&family)));
-        let families = FAMILIES.into_iter().zip(needed);
-        let families = families.filter_map(|(family, is_needed)| is_needed.then_some(family));
-        let room = |family| Some((family, self.room(survey, node, family, namespace)?));
-        families.filter_map(room).collect()
+        let mut rooms = Vec::new();
+        for family in FAMILIES {
+            if self.needs_family(node, family, namespace)
+                && let Some(room) = self.room(survey, node, family, namespace)
+            {
+                rooms.push((family, room));
+            }
+        }
+        rooms
+    }
+
+    /// Returns whether pods need a family. The annotation of the namespace decides that, or else
+    /// the pods on the node, or else those of the cluster.
+    fn needs_family(&self, node: NodeId, family: Family, namespace: &NamespaceRequest) -> bool {
+        if let Some([v4, v6]) = namespace.families {
+            return PerFamily { v4, v6 }[family];
+        }
+        match self.pods_on(node) {
+            Some(pods) if pods.addressed.all > 0 => pods.addressed.by_family[family] > 0,
+            _ => self.families.contains(&family),
+        }
     }
 
     fn room(
@@ -191,7 +252,8 @@ impl<'a> Demand<'a> {
         namespace: &NamespaceRequest,
     ) -> Option<NodeRoom> {
         let host = &self.cluster.node_facts(node)?.host;
-        let named = &namespace.pools[usize::from(family == Family::V6)];
+        let [v4, v6] = &namespace.pools;
+        let named = PerFamily { v4, v6 }[family];
         let request = pod_request(self.cluster.node_text(node), host.windows)
             .namespace(namespace.labels.clone())
             .pools(family, named);
@@ -208,31 +270,51 @@ impl<'a> Demand<'a> {
         let name = namespace.name.as_deref();
         let labels = host.labels();
         let used = self.blocks_used(node, family, name);
-        // Without a namespace, those that a pool selects count like those that name it.
-        let of_some_namespace = |pool: &Enabled| {
-            name.is_none() && !pool.pool.namespace_selector.is_empty() && !deselects(pool, &labels)
-        };
-        let requested = self.pools.iter().filter(|(pool, on_request)| {
-            used.iter().any(|block| pool.cidr.contains(block))
-                && (of_some_namespace(pool) || *on_request.get_or_init(|| self.is_on_request(pool)))
-        });
-        let requested: Vec<IpNet> = requested.map(|(pool, _)| pool.cidr).collect();
+        let requested = self.requested_pools(&used, name, &labels);
         if !requested.is_empty() {
             return Some(survey.node(&request.pools(family, &requested), family, labels));
         }
-        (!used.is_empty() || self.has_stuck_pod(node, name, survey.now())).then_some(room)
+        let needs_pool = !used.is_empty() || self.has_stuck_pod(node, name, survey.now());
+        needs_pool.then_some(room)
+    }
+
+    /// Returns the pools that pods must have asked for, to have addresses in `blocks`.
+    fn requested_pools(
+        &self,
+        blocks: &[IpNet],
+        namespace: Option<&str>,
+        labels: &Labels,
+    ) -> Vec<IpNet> {
+        let mut requested = Vec::new();
+        for EnabledPool {
+            pool,
+            is_on_request,
+        } in &self.pools
+        {
+            if !blocks.iter().any(|block| pool.cidr.contains(block)) {
+                continue;
+            }
+            // Without a namespace, those that a pool selects count like those that name it.
+            let serves_some_namespace = namespace.is_none()
+                && !pool.pool.namespace_selector.is_empty()
+                && !deselects(pool, labels);
+            if serves_some_namespace || *is_on_request.get_or_init(|| self.is_on_request(pool)) {
+                requested.push(pool.cidr);
+            }
+        }
+        requested
     }
 
     /// Returns the blocks in which the pods and VMs of a node have addresses.
     fn blocks_used(&self, node: NodeId, family: Family, namespace: Option<&str>) -> Vec<IpNet> {
         let cluster = self.cluster;
         let slots = cluster.allocations_of(node).filter(|(_, block, slot)| {
-            let of = match slot.class() {
-                OwnerClass::Pod(pod) => cluster.pod_name(pod).0,
-                OwnerClass::Vm(Some(vm)) => cluster.vm_name(vm).0,
+            let (owner_namespace, _) = match slot.class() {
+                OwnerClass::Pod(pod) => cluster.pod_name(pod),
+                OwnerClass::Vm(Some(vm)) => cluster.vm_name(vm),
                 _ => return false,
             };
-            Family::of(block.cidr) == family && namespace.is_none_or(|name| name == of)
+            Family::of(block.cidr) == family && namespace.is_none_or(|name| name == owner_namespace)
         });
         let mut blocks: Vec<IpNet> = slots.map(|(_, block, _)| block.cidr).collect();
         blocks.dedup();
@@ -246,10 +328,11 @@ impl<'a> Demand<'a> {
     }
 
     fn has_stuck_pod(&self, node: NodeId, namespace: Option<&str>, now: Time) -> bool {
-        let mut waiting = self.on(node).into_iter().flat_map(|n| &n.waiting);
-        waiting.any(|(of, pod)| {
-            let age = (pod.created.zip(UnixSeconds::of(now))).map(|(at, now)| now.since(at));
-            namespace.is_none_or(|name| name == *of) && age.is_none_or(|age| age >= STARTING)
-        })
+        let Some(pods) = self.pods_on(node) else {
+            return false;
+        };
+        pods.waiting
+            .iter()
+            .any(|pod| namespace.is_none_or(|name| name == pod.namespace) && pod.is_stuck(now))
     }
 }

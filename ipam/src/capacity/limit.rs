@@ -34,82 +34,90 @@ pub enum Limit {
     Undecodable,
 }
 
+/// What outputs say about a limit.
+struct LimitTexts {
+    name: &'static str,
+    reason: &'static str,
+    remedy: &'static str,
+}
+
 impl Limit {
-    /// Returns the name, the reason and the remedy.
-    fn texts(self) -> [&'static str; 3] {
+    fn texts(self) -> LimitTexts {
         match self {
-            Self::PoolFull => [
-                "pool-full",
-                "its pools have no more free addresses",
-                "run `ipamctl check --only leaked` to find addresses that can be released, or add \
-                 a pool",
-            ],
-            Self::NoFreeBlock => [
-                "no-free-block",
-                "its pools have no more blocks to claim",
-                "add a pool, or run `ipamctl top nodes` to see which nodes hold the free addresses",
-            ],
-            Self::BlockLimit => [
-                "block-limit",
-                "at its limit of blocks, a node neither claims nor borrows",
-                "run `ipamctl check --only leaked` to find addresses that can be released, move to \
-                 a pool with larger blocks, or raise the limit with `ipamctl configure \
-                 --max-blocks-per-host`, which requires strict affinity",
-            ],
-            Self::StrictAffinity => [
-                "strict-affinity",
-                "its pools have no more blocks to claim, and strict affinity forbids borrowing the \
-                 free addresses of others",
-                "add a pool, or run `ipamctl top nodes` to see which nodes have free addresses that \
-                 only they can use",
-            ],
-            Self::NoNewBlocks => [
-                "no-new-blocks",
-                "autoAllocateBlocks is false, so it claims no block",
-                "set autoAllocateBlocks to true in the IPAM configuration",
-            ],
-            Self::Selector => [
-                "selector",
-                "no other pool with free addresses selects the node and the namespace",
-                "add a pool that selects them, or compare their labels with the selectors of the \
-                 pools",
-            ],
-            Self::Reservation => [
-                "reservation",
-                "most of the addresses that its pools have left are reserved",
-                "add a pool, or shrink the IPReservations if nothing outside the cluster uses their \
-                 addresses",
-            ],
-            Self::NoPool => [
-                "no-pool",
-                "no enabled pool serves it",
-                "run `ipamctl show` to see which pools are enabled, and enable or add one",
-            ],
-            Self::Configuration => [
-                "configuration",
-                "the IPAM configuration refuses its requests",
-                "correct the IPAM configuration with `ipamctl configure`",
-            ],
-            Self::Undecodable => [
-                "undecodable",
-                "an object that cannot be decoded keeps it from claiming blocks",
-                "run `ipamctl check --only findings` to see which object is damaged",
-            ],
+            Self::PoolFull => LimitTexts {
+                name: "pool-full",
+                reason: "its pools have no more free addresses",
+                remedy: "run `ipamctl check --only leaked` to find addresses that can be \
+                         released, or add a pool",
+            },
+            Self::NoFreeBlock => LimitTexts {
+                name: "no-free-block",
+                reason: "its pools have no more blocks to claim",
+                remedy: "add a pool, or run `ipamctl top nodes` to see which nodes hold the free \
+                         addresses",
+            },
+            Self::BlockLimit => LimitTexts {
+                name: "block-limit",
+                reason: "at its limit of blocks, a node neither claims nor borrows",
+                remedy: "run `ipamctl check --only leaked` to find addresses that can be \
+                         released, move to a pool with larger blocks, or raise the limit with \
+                         `ipamctl configure --max-blocks-per-host`, which requires strict \
+                         affinity",
+            },
+            Self::StrictAffinity => LimitTexts {
+                name: "strict-affinity",
+                reason: "its pools have no more blocks to claim, and strict affinity forbids \
+                         borrowing the free addresses of others",
+                remedy: "add a pool, or run `ipamctl top nodes` to see which nodes have free \
+                         addresses that only they can use",
+            },
+            Self::NoNewBlocks => LimitTexts {
+                name: "no-new-blocks",
+                reason: "autoAllocateBlocks is false, so it claims no block",
+                remedy: "set autoAllocateBlocks to true in the IPAM configuration",
+            },
+            Self::Selector => LimitTexts {
+                name: "selector",
+                reason: "no other pool with free addresses selects the node and the namespace",
+                remedy: "add a pool that selects them, or compare their labels with the selectors \
+                         of the pools",
+            },
+            Self::Reservation => LimitTexts {
+                name: "reservation",
+                reason: "most of the addresses that its pools have left are reserved",
+                remedy: "add a pool, or shrink the IPReservations if nothing outside the cluster \
+                         uses their addresses",
+            },
+            Self::NoPool => LimitTexts {
+                name: "no-pool",
+                reason: "no enabled pool serves it",
+                remedy: "run `ipamctl show` to see which pools are enabled, and enable or add one",
+            },
+            Self::Configuration => LimitTexts {
+                name: "configuration",
+                reason: "the IPAM configuration refuses its requests",
+                remedy: "correct the IPAM configuration with `ipamctl configure`",
+            },
+            Self::Undecodable => LimitTexts {
+                name: "undecodable",
+                reason: "an object that cannot be decoded keeps it from claiming blocks",
+                remedy: "run `ipamctl check --only findings` to see which object is damaged",
+            },
         }
     }
 
     /// Returns the name of the limit in outputs, such as `pool-full`.
     pub fn as_str(self) -> &'static str {
-        self.texts()[0]
+        self.texts().name
     }
 
     /// Returns a clause about a node that explains the limit.
     pub fn reason(self) -> &'static str {
-        self.texts()[1]
+        self.texts().reason
     }
 
     /// Returns what gives the node more room, as a clause.
     pub fn remedy(self) -> &'static str {
-        self.texts()[2]
+        self.texts().remedy
     }
 }

@@ -77,7 +77,9 @@ impl Capacity {
         let name = format!("simulated {}", self.reservations.len());
         self.reservations.push(row(name, Reservation { entries }));
         let snapshot = Arc::make_mut(&mut self.snapshot);
-        nets.iter().for_each(|net| snapshot.reserved.insert(*net));
+        for net in nets {
+            snapshot.reserved.insert(*net);
+        }
         self.blocks.forget_room();
     }
 
@@ -109,7 +111,9 @@ impl Capacity {
     pub fn remove_blocks(&mut self, goes: impl Fn(&Block) -> bool) {
         let gone = self.block_values().filter(|block| goes(block));
         let gone: Vec<BlockCidr> = gone.map(|block| block.cidr).collect();
-        gone.iter().for_each(|cidr| self.blocks.remove(*cidr));
+        for cidr in &gone {
+            self.blocks.remove(*cidr);
+        }
         for rows in self.affinities.values_mut() {
             rows.retain(|row| gone.binary_search(&row.cidr()).is_err());
         }
@@ -119,8 +123,8 @@ impl Capacity {
     pub fn simulation(self, now: Time) -> Simulation {
         let ipam = self.trial(Vec::new(), now);
         Simulation {
-            block_changes: changes(ipam.store()),
-            affinity_changes: changes(ipam.store()),
+            block_changes: watch_changes(ipam.store()),
+            affinity_changes: watch_changes(ipam.store()),
             capacity: self,
             ipam,
         }
@@ -128,14 +132,14 @@ impl Capacity {
 }
 
 /// Returns the future changes of a kind.
-fn changes<K: StoredKind>(store: &MemStore) -> BoxStream<'static, RowEvent<K>> {
+fn watch_changes<K: StoredKind>(store: &MemStore) -> BoxStream<'static, RowEvent<K>> {
     let mut events = Watch::<K>::watch(store).boxed();
-    while next(&mut events).is_some() {}
+    while next_change(&mut events).is_some() {}
     events
 }
 
 /// Returns the next change that has already happened.
-fn next<K: Kind>(events: &mut BoxStream<'static, RowEvent<K>>) -> Option<RowEvent<K>> {
+fn next_change<K: Kind>(events: &mut BoxStream<'static, RowEvent<K>>) -> Option<RowEvent<K>> {
     events.next().now_or_never().flatten()
 }
 
@@ -198,7 +202,7 @@ impl Simulation {
         for row in changed.into_iter().filter_map(|cidr| blocks.get(cidr)) {
             self.ipam.store().put(row.clone(), false);
         }
-        self.follow();
+        self.apply_writes();
     }
 
     /// Returns the objects after all assignments.
@@ -209,11 +213,17 @@ impl Simulation {
     /// Returns a number of addresses that needs so few new blocks that the assignment does not list
     /// the blocks again.
     fn largest_request(&self, family: Family) -> usize {
-        let pools = self.capacity.pool_rows().iter().map(|row| &row.value);
-        let pools = pools.filter(|p| p.cidr.as_ref().is_ok_and(|c| Family::of(*c) == family));
-        let host_bits = pools.map(|p| family.bits().saturating_sub(p.block_size).min(16));
+        let smallest_host_bits = self
+            .capacity
+            .pool_rows()
+            .iter()
+            .map(|row| &row.value)
+            .filter(|pool| pool.cidr.as_ref().is_ok_and(|c| Family::of(*c) == family))
+            .map(|pool| family.bits().saturating_sub(pool.block_size).min(16))
+            .min()
+            .unwrap_or(0);
         let blocks = CREATED_PER_READING / 2;
-        (blocks << host_bits.min().unwrap_or(0)).min(MAX_ADDRESSES)
+        (blocks << smallest_host_bits).min(MAX_ADDRESSES)
     }
 
     /// Assigns at least one address of a request.
@@ -227,14 +237,16 @@ impl Simulation {
         let now = self.ipam.clock.now();
         // This also puts the labels and affinities of the node into the snapshot.
         let room = capacity.room(request, family, labels.clone(), 1, now);
-        room.shortage.map_or(Ok(()), Err)?;
+        if let Some(shortage) = room.shortage {
+            return Err(shortage);
+        }
         let snapshot = &capacity.snapshot;
         let blocks = &mut capacity.blocks;
         let assign = self
             .ipam
             .assign_with_known_blocks(request, family, snapshot, blocks);
         let assigned = assign.await.map_err(Shortage::Refused)?;
-        self.follow();
+        self.apply_writes();
         if assigned.ips.is_empty() {
             Err(assigned
                 .stopped
@@ -245,18 +257,18 @@ impl Simulation {
     }
 
     /// Applies what an assignment has written. It records only what it needs itself.
-    fn follow(&mut self) {
+    fn apply_writes(&mut self) {
         let Capacity {
             blocks, affinities, ..
         } = &mut self.capacity;
-        while let Some(event) = next(&mut self.block_changes) {
+        while let Some(event) = next_change(&mut self.block_changes) {
             match event {
                 RowEvent::Put(row) => blocks.put(row),
                 RowEvent::Gone(cidr) => blocks.remove(cidr),
                 RowEvent::Synced => {}
             }
         }
-        while let Some(event) = next(&mut self.affinity_changes) {
+        while let Some(event) = next_change(&mut self.affinity_changes) {
             let ((owner, cidr), row) = match event {
                 RowEvent::Put(row) => (row.key.clone(), Some(row)),
                 RowEvent::Gone(key) => (key, None),

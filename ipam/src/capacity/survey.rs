@@ -146,22 +146,28 @@ impl Survey {
 
     /// Returns the room for one family of a request, on a node with these labels.
     pub fn node(&mut self, request: &AutoAssign, family: Family, labels: Labels) -> NodeRoom {
-        let room = self.capacity.turn_to(request, labels).and_then(|()| {
-            let snapshot = &self.capacity.snapshot;
-            let blocks = &mut self.capacity.blocks;
-            (self.ipam).count_node((request, family), snapshot, blocks, &mut self.shared)
-        });
-        room.unwrap_or_else(NodeRoom::refused)
+        if let Err(e) = self.capacity.select_node(request, labels) {
+            return NodeRoom::refused(e);
+        }
+        let snapshot = &self.capacity.snapshot;
+        let blocks = &mut self.capacity.blocks;
+        self.ipam
+            .count_node(request, family, snapshot, blocks, &mut self.shared)
+            .unwrap_or_else(NodeRoom::refused)
     }
 
     /// Returns the room of the enabled pools: those of IPv4 first, and then by name.
     pub fn pools(&mut self) -> Vec<PoolRoom> {
         let request = pod_request("", false);
-        let is_valid = self.capacity.turn_to(&request, Labels::new()).is_ok();
+        let is_valid = self.capacity.select_node(&request, Labels::new()).is_ok();
         let snapshot = &self.capacity.snapshot;
         let blocks = &mut self.capacity.blocks;
-        let mut pools = (self.ipam).count_pools(&request, snapshot, blocks, &mut self.shared);
-        pools.iter_mut().for_each(|pool| pool.may_claim &= is_valid);
+        let mut pools = self
+            .ipam
+            .count_pools(&request, snapshot, blocks, &mut self.shared);
+        for pool in &mut pools {
+            pool.may_claim &= is_valid;
+        }
         pools
     }
 }

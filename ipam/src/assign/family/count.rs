@@ -126,7 +126,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Counts the room for a request. Reads nothing from the store, and leaves `blocks` as they are.
     pub(crate) fn count_node(
         &self,
-        (args, family): (&AutoAssign, Family),
+        args: &AutoAssign,
+        family: Family,
         snapshot: &Arc<AssignmentSnapshot>,
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
@@ -286,29 +287,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         } else {
             0
         };
-        let total = own + claimed.addresses + borrowable;
         let has_block = assignment.count_owned() > 0 || claimed.blocks > 0;
-        let ends_with_single_block = may_claim && has_block && assignment.has_single_block();
-        let limit = if !may_claim {
-            Limit::Undecodable
-        } else if ends_with_single_block {
-            // Further blocks in the pools would not help such a host.
-            Limit::BlockLimit
-        } else if has_more_blocks && matches!(allowed, Err(Error::AutoAllocateDisabled)) {
-            Limit::NoNewBlocks
-        } else if is_at_limit && (has_more_blocks || (may_borrow && others > 0)) {
-            Limit::BlockLimit
-        } else if is_mostly_reserved(assignment, supplies, total + others) {
-            Limit::Reservation
-        } else if others == 0 {
-            Limit::PoolFull
-        } else if !may_borrow && !assignment.args.windows {
-            Limit::StrictAffinity
-        } else if !may_borrow || claimed.blocks == 0 {
-            Limit::NoFreeBlock
-        } else {
-            Limit::PoolFull
+        let end = EndOfGrowth {
+            may_claim,
+            may_borrow,
+            is_at_limit,
+            has_more_blocks,
+            ends_with_single_block: may_claim && has_block && assignment.has_single_block(),
+            is_auto_allocate_disabled: matches!(allowed, Err(Error::AutoAllocateDisabled)),
+            claimed_blocks: claimed.blocks,
+            room: own + claimed.addresses + borrowable,
+            free_of_others: others,
         };
+        let pools = &assignment.pools.pools;
         NodeRoom {
             own,
             claimable: claimed.addresses,
@@ -317,15 +308,54 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             blocks: assignment.count_owned().saturating_sub(begun.len()),
             new_blocks: claimed.blocks,
             block_limit: assignment.max_blocks(),
-            pools: assignment
-                .pools
-                .pools
-                .iter()
-                .map(|p| p.name.clone())
-                .collect(),
-            limit,
+            pools: pools.iter().map(|pool| pool.name.clone()).collect(),
+            limit: end.limit(assignment, supplies),
             refusal: None,
-            ends_with_single_block,
+            ends_with_single_block: end.ends_with_single_block,
+        }
+    }
+}
+
+/// The state in which a host gets no further address.
+struct EndOfGrowth {
+    may_claim: bool,
+    may_borrow: bool,
+    /// Whether the host has claimed as many blocks as it may.
+    is_at_limit: bool,
+    /// Whether blocks are left that it may not claim any more.
+    has_more_blocks: bool,
+    ends_with_single_block: bool,
+    is_auto_allocate_disabled: bool,
+    claimed_blocks: u128,
+    /// Number of the addresses that it has got until then.
+    room: u128,
+    /// Free addresses in blocks from which it would have to borrow.
+    free_of_others: u128,
+}
+
+impl EndOfGrowth {
+    /// Returns what keeps the host from getting more.
+    fn limit(&self, assignment: &Assignment<'_>, supplies: &[Arc<Supply>]) -> Limit {
+        let could_borrow = self.may_borrow && self.free_of_others > 0;
+        if !self.may_claim {
+            Limit::Undecodable
+        } else if self.ends_with_single_block {
+            // Further blocks in the pools would not help such a host.
+            Limit::BlockLimit
+        } else if self.has_more_blocks && self.is_auto_allocate_disabled {
+            Limit::NoNewBlocks
+        } else if self.is_at_limit && (self.has_more_blocks || could_borrow) {
+            Limit::BlockLimit
+        } else if is_mostly_reserved(assignment, supplies, self.room + self.free_of_others) {
+            Limit::Reservation
+        } else if self.free_of_others == 0 {
+            Limit::PoolFull
+        } else if !self.may_borrow && !assignment.args.windows {
+            Limit::StrictAffinity
+        } else if !self.may_borrow || self.claimed_blocks == 0 {
+            Limit::NoFreeBlock
+        } else {
+            Limit::PoolFull
         }
     }
 }
