@@ -94,25 +94,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 return result_of_refusal(args, &row, e);
             }
             if let Some(handle) = args.handle.as_deref()
-                && counted.unallocated() == 0
+                && !self.count_address(args, handle, cidr, counted).await?
             {
-                match self
-                    .increment_handle(handle, cidr, 1, args.max_per_handle, counted)
-                    .await
+                tries_at_limit += 1;
+                if self
+                    .holds_address_at_limit(args, handle, tries_at_limit)
+                    .await?
                 {
-                    Ok(()) => {}
-                    Err(ModifyError::Own(CountError::Full)) => {
-                        tries_at_limit += 1;
-                        if self
-                            .holds_address_at_limit(args, handle, tries_at_limit)
-                            .await?
-                        {
-                            return Ok(());
-                        }
-                        continue;
-                    }
-                    Err(e) => return Err(Error::from_count_error(handle, e)),
+                    return Ok(());
                 }
+                continue;
             }
             block.seq = block.next_seq();
             let changed = Row {
@@ -129,6 +120,28 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             }
         }
         Err(Error::TooManyRetries)
+    }
+
+    /// Counts the address in the handle, unless an earlier try has done that. Returns false if the
+    /// handle would exceed its limit.
+    async fn count_address(
+        &self,
+        args: &AssignIp,
+        handle: &str,
+        cidr: BlockCidr,
+        counted: &mut Counted,
+    ) -> Result<bool, Error> {
+        if counted.unallocated() != 0 {
+            return Ok(true);
+        }
+        match self
+            .increment_handle(handle, cidr, 1, args.max_per_handle, counted)
+            .await
+        {
+            Ok(()) => Ok(true),
+            Err(ModifyError::Own(CountError::Full)) => Ok(false),
+            Err(e) => Err(Error::from_count_error(handle, e)),
+        }
     }
 
     /// Returns the block of the address, which is claimed if it does not exist. Returns `None` if

@@ -96,14 +96,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             let Some(current) = current else {
                 return Ok(BlockAttempt::Finished);
             };
-            // Another UID means that the block was deleted and created again; the count was for the
-            // old block.
-            let counted_uid = counted.block.replace(current.uid.clone());
-            if counted_uid.is_some_and(|uid| uid != current.uid)
-                && let Some(handle) = assignment.args.handle.as_deref()
-            {
-                self.undo_increment(handle, cidr, counted).await;
-            }
+            self.undo_count_if_recreated(assignment, cidr, &current, counted)
+                .await;
             if is_own && !current.value.belongs_to(&assignment.owner) {
                 return Ok(BlockAttempt::Finished);
             }
@@ -143,6 +137,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             }
         }
         Err(Error::TooManyRetries)
+    }
+
+    /// Records for which block the handle is counted. Another UID than before means that the block
+    /// was deleted and created again, so the count for the old block is undone.
+    async fn undo_count_if_recreated(
+        &self,
+        assignment: &Assignment<'_>,
+        cidr: BlockCidr,
+        block: &Row<BlockKind>,
+        counted: &mut Counted,
+    ) {
+        let counted_uid = counted.block.replace(block.uid.clone());
+        if counted_uid.is_some_and(|uid| uid != block.uid)
+            && let Some(handle) = assignment.args.handle.as_deref()
+        {
+            self.undo_increment(handle, cidr, counted).await;
+        }
     }
 
     /// Reads a block. One that cannot be decoded is reported in the result, and counts as missing.
