@@ -62,20 +62,30 @@ impl GracePeriods {
     /// Returns when the grace period of a leak first seen at `since` ends. Returns `None` if
     /// releases are disabled or depend on more than time.
     pub fn due(&self, wait: Wait, since: Time) -> Option<Time> {
-        let off = self.grace <= TimeDelta::zero();
+        let is_disabled = self.grace <= TimeDelta::zero();
         match wait {
             Wait::Now => Some(since),
             Wait::WithNode => None,
-            Wait::Grace | Wait::VmGrace if off => None,
+            Wait::Grace | Wait::VmGrace if is_disabled => None,
             Wait::Grace => since.checked_add_signed(self.grace),
             Wait::VmGrace => since.checked_add_signed(self.grace.max(self.vm_floor)),
         }
     }
 
+    /// Returns the later of `end` and the end of a member's grace period; `None` if one of them
+    /// never comes.
+    fn later_end(&self, end: Option<Time>, member: &Member) -> Option<Time> {
+        let end = end?;
+        let due = self.due(member.wait, member.since)?;
+        Some(end.max(due))
+    }
+
     /// Returns the state of a leak first seen at `since` that nothing holds back.
     pub fn leak_state(&self, wait: Wait, since: Time, now: Time) -> LeakState {
+        if wait == Wait::WithNode {
+            return LeakState::WithNode;
+        }
         match self.due(wait, since) {
-            _ if wait == Wait::WithNode => LeakState::WithNode,
             None => LeakState::GcOff,
             Some(due) if due > now => LeakState::Grace,
             Some(_) => LeakState::Due,
@@ -161,13 +171,14 @@ pub fn release_state(
     let mut held = None::<HeldBy>;
     let mut due = Some(Time::MIN_UTC);
     let mut with_node = false;
-    for m in members {
-        match m.verdict {
+    for member in members {
+        match member.verdict {
             Verdict::Leaked(_) => {
                 leaked = true;
-                with_node |= m.wait == Wait::WithNode;
-                if m.wait != Wait::WithNode {
-                    due = due.and_then(|d| limits.due(m.wait, m.since).map(|x| d.max(x)));
+                if member.wait == Wait::WithNode {
+                    with_node = true;
+                } else {
+                    due = limits.later_end(due, &member);
                 }
             }
             Verdict::InUse(_) => held = Some(HeldBy::InUse),
@@ -175,8 +186,10 @@ pub fn release_state(
             Verdict::Cooling => {}
         }
     }
+    if !leaked {
+        return ReleaseState::Quiet;
+    }
     match held {
-        _ if !leaked => ReleaseState::Quiet,
         Some(by) => ReleaseState::Held(by),
         None => ReleaseState::Open { due, with_node },
     }
@@ -220,16 +233,16 @@ pub fn departed(
     now: Time,
 ) -> NodeState {
     let mut last = Some(Time::MIN_UTC);
-    for m in members.into_iter().filter(|m| !m.host_reserved) {
-        match m.verdict {
+    for member in members.into_iter().filter(|member| !member.host_reserved) {
+        match member.verdict {
             Verdict::InUse(_) | Verdict::Unknown(_) => return NodeState::Occupied,
-            Verdict::Leaked(_) if m.wait != Wait::WithNode => {
-                last = last.and_then(|l| limits.due(m.wait, m.since).map(|d| l.max(d)));
+            Verdict::Leaked(_) if member.wait != Wait::WithNode => {
+                last = limits.later_end(last, &member);
             }
             Verdict::Leaked(_) | Verdict::Cooling => {}
         }
     }
-    if last.is_some_and(|l| l <= now) {
+    if last.is_some_and(|end| end <= now) {
         NodeState::Ready
     } else {
         NodeState::Waits(last)

@@ -32,33 +32,50 @@ impl Inventory {
             let slots = allocations.iter().filter_map(|at| self.slot(*at));
             slots.map(|(block, slot)| member(block, slot)).collect()
         };
-        let own = judged(members);
-        let beside = judged(&rivals);
-        let any = |test: &dyn Fn(&CachedBlock, &Slot) -> bool, allocations: &[AllocRef]| {
-            let mut slots = allocations.iter().filter_map(|at| self.slot(*at));
-            slots.any(|(block, slot)| test(block, slot))
-        };
-        let held = |_: &CachedBlock, slot: &Slot| self.is_held(slot.handle());
+        let judged_members = judged(members);
+        let judged_rivals = judged(&rivals);
+        let state = release_state_with_rivals(&judged_members, &judged_rivals, limits);
+        if !matches!(state, ReleaseState::Open { .. }) {
+            return state;
+        }
+        let is_quarantined = |_: &CachedBlock, slot: &Slot| self.is_held(slot.handle());
         // The address may also be allocated in a block that cannot be decoded.
-        let hidden = |block: &CachedBlock, slot: &Slot| {
+        let is_in_undecodable_block = |block: &CachedBlock, slot: &Slot| {
             self.undecodable_block_with(block.ip(slot)).is_some()
         };
-        let bad = || any(&held, members) || any(&held, &rivals) || any(&hidden, members);
-        match release_state_with_rivals(&own, &beside, limits) {
-            ReleaseState::Open { .. } if bad() => ReleaseState::Held(HeldBy::BadObject),
-            ReleaseState::Open { .. } if any(&opted_out, members) || any(&opted_out, &rivals) => {
-                ReleaseState::Held(HeldBy::OptedOut)
-            }
-            state => state,
+        if self.any_slot(members, is_quarantined)
+            || self.any_slot(&rivals, is_quarantined)
+            || self.any_slot(members, is_in_undecodable_block)
+        {
+            return ReleaseState::Held(HeldBy::BadObject);
         }
+        if self.any_slot(members, &opted_out) || self.any_slot(&rivals, &opted_out) {
+            return ReleaseState::Held(HeldBy::OptedOut);
+        }
+        state
+    }
+
+    /// Returns whether one of the allocations that still exist passes a test.
+    fn any_slot(
+        &self,
+        allocations: &[AllocRef],
+        test: impl Fn(&CachedBlock, &Slot) -> bool,
+    ) -> bool {
+        allocations
+            .iter()
+            .filter_map(|at| self.slot(*at))
+            .any(|(block, slot)| test(block, slot))
     }
 
     /// Returns whether a release in a block frees more than the released address. Without a
     /// cooldown, the same write frees all cooling addresses of the block, and a block without an
     /// owner is deleted with its last address.
     pub fn frees_more(&self, block: IpNet, cooldown: TimeDelta) -> bool {
-        let more = |b: &CachedBlock| b.cooling > 0 || b.owner == BlockOwner::Nobody;
-        cooldown <= TimeDelta::zero() && self.block_of(block).is_some_and(|(_, b)| more(b))
+        if cooldown > TimeDelta::zero() {
+            return false;
+        }
+        self.block_of(block)
+            .is_some_and(|(_, cached)| cached.cooling > 0 || cached.owner == BlockOwner::Nobody)
     }
 
     /// Returns whether a release in a block would also free an address that a pod or node reports.

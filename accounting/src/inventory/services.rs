@@ -69,10 +69,10 @@ impl Services {
             Trust::Namespace(only) => owner.split('/').next() == Some(only),
             Trust::Nothing => false,
         };
-        let of_family = |other: &IpAddr| other.is_ipv4() == ip.is_ipv4();
+        let is_same_family = |other: &IpAddr| other.is_ipv4() == ip.is_ipv4();
         match self.by_name.get(owner) {
             Some(facts) if !facts.is_load_balancer => ServiceState::OtherType,
-            Some(facts) if facts.ingress.iter().any(of_family) => ServiceState::OtherAddress,
+            Some(facts) if facts.ingress.iter().any(is_same_family) => ServiceState::OtherAddress,
             Some(_) => ServiceState::Pending,
             None if is_known => ServiceState::Missing,
             None => ServiceState::Unknown,
@@ -133,7 +133,10 @@ impl Inventory {
 
     /// Returns the Service, as `namespace/name`, to which an address is allocated.
     pub fn service_text(&self, slot: &Slot) -> Option<&str> {
-        let service = id(slot.subject).filter(|_| slot.tag == Tag::Other)?;
+        if slot.tag != Tag::Other {
+            return None;
+        }
+        let service = id(slot.subject)?;
         Some(self.service_names.text(service))
     }
 
