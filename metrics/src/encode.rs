@@ -18,77 +18,104 @@ use crate::{
 /// for every pool and node without a value.
 enum Values {
     Pairs {
-        of: fn(&UsageReport) -> &BTreeMap<PoolNode, u64>,
+        select: fn(&UsageReport) -> &BTreeMap<PoolNode, u64>,
         seeded: bool,
     },
     Nodes(fn(&UsageReport) -> &BTreeMap<String, u64>),
     Pools(fn(&PoolSize) -> f64),
 }
 
+/// A series, and where a report has its values.
+struct Entry {
+    series: Series,
+    /// Prometheus type.
+    kind: &'static str,
+    values: Values,
+}
+
 /// The series sorted by name, the order in which a `prometheus` registry gathers them.
-const ORDER: [(Series, &str, Values); 10] = [
-    (
-        BORROWED,
-        "gauge",
-        Values::Pairs {
-            of: |r| &r.borrowed,
+const ORDER: [Entry; 10] = [
+    Entry {
+        series: BORROWED,
+        kind: "gauge",
+        values: Values::Pairs {
+            select: |r| &r.borrowed,
             seeded: true,
         },
-    ),
-    (
-        BORROWED_PER_NODE,
-        "gauge",
-        Values::Nodes(|r| &r.borrowed_per_node),
-    ),
-    (
-        CANDIDATES,
-        "gauge",
-        Values::Pairs {
-            of: |r| &r.candidates,
+    },
+    Entry {
+        series: BORROWED_PER_NODE,
+        kind: "gauge",
+        values: Values::Nodes(|r| &r.borrowed_per_node),
+    },
+    Entry {
+        series: CANDIDATES,
+        kind: "gauge",
+        values: Values::Pairs {
+            select: |r| &r.candidates,
             seeded: true,
         },
-    ),
-    (
-        RECLAMATIONS,
-        "counter",
-        Values::Pairs {
-            of: |r| &r.reclamations,
+    },
+    Entry {
+        series: RECLAMATIONS,
+        kind: "counter",
+        values: Values::Pairs {
+            select: |r| &r.reclamations,
             seeded: false,
         },
-    ),
-    (
-        IN_USE,
-        "gauge",
-        Values::Pairs {
-            of: |r| &r.in_use,
+    },
+    Entry {
+        series: IN_USE,
+        kind: "gauge",
+        values: Values::Pairs {
+            select: |r| &r.in_use,
             seeded: true,
         },
-    ),
-    (PER_NODE, "gauge", Values::Nodes(|r| &r.per_node)),
-    (
-        BLOCKS,
-        "gauge",
-        Values::Pairs {
-            of: |r| &r.blocks,
+    },
+    Entry {
+        series: PER_NODE,
+        kind: "gauge",
+        values: Values::Nodes(|r| &r.per_node),
+    },
+    Entry {
+        series: BLOCKS,
+        kind: "gauge",
+        values: Values::Pairs {
+            select: |r| &r.blocks,
             seeded: false,
         },
-    ),
-    (
-        BLOCKS_PER_NODE,
-        "gauge",
-        Values::Nodes(|r| &r.blocks_per_node),
-    ),
-    (RESERVED, "gauge", Values::Pools(|s| s.reserved)),
-    (SIZE, "gauge", Values::Pools(|s| s.size)),
+    },
+    Entry {
+        series: BLOCKS_PER_NODE,
+        kind: "gauge",
+        values: Values::Nodes(|r| &r.blocks_per_node),
+    },
+    Entry {
+        series: RESERVED,
+        kind: "gauge",
+        values: Values::Pools(|s| s.reserved),
+    },
+    Entry {
+        series: SIZE,
+        kind: "gauge",
+        values: Values::Pools(|s| s.size),
+    },
 ];
+
+/// A node that gets an explicit 0.
+struct SeededNode {
+    name: String,
+    /// The end of its line with the value 0, which is the same in every series and pool.
+    zero_line_end: String,
+}
 
 /// Iterator over the chunks of a page. A chunk is a whole series or, for series by pool and node,
 /// the header or one pool. Series without samples are omitted.
 pub struct PageChunks {
     report: Arc<UsageReport>,
-    /// Nodes that get an explicit 0, each with the pre-formatted end of its line.
-    nodes: Vec<(String, String)>,
+    nodes: Vec<SeededNode>,
     zeros: bool,
+    /// Index of the next series in [`ORDER`].
     next: usize,
     /// Remaining pools of the current series, in reverse order.
     pools: Vec<String>,
@@ -99,7 +126,10 @@ impl PageChunks {
         let seeded = if zeros { &report.nodes[..] } else { &[] };
         let nodes = seeded
             .iter()
-            .map(|n| (n.clone(), format!("{}\"}} 0\n", escaped(n))))
+            .map(|name| SeededNode {
+                name: name.clone(),
+                zero_line_end: format!("{}\"}} 0\n", escaped(name)),
+            })
             .collect();
         Self {
             report,
@@ -124,7 +154,7 @@ impl PageChunks {
     fn write_pool(
         &self,
         out: &mut String,
-        series: Series,
+        (name, _, _): Series,
         pool: &str,
         values: &BTreeMap<PoolNode, u64>,
         seeded: bool,
@@ -134,59 +164,59 @@ impl PageChunks {
         } else {
             &[]
         };
-        let start = format!("{}{{ippool=\"{}\",node=\"", series.0, escaped(pool));
+        let start = format!("{name}{{ippool=\"{}\",node=\"", escaped(pool));
         out.reserve(seeds.len() * (start.len() + 48));
         let mut values = values
             .range((pool.to_owned(), String::new())..)
             .take_while(|((p, _), _)| p == pool)
+            .map(|((_, node), value)| (node, *value))
             .peekable();
-        let line = |out: &mut String, node: &str, n: u64| {
-            let _ = writeln!(out, "{start}{}\"}} {n}", escaped(node));
+        let write_line = |out: &mut String, node: &str, value: u64| {
+            let _ = writeln!(out, "{start}{}\"}} {value}", escaped(node));
         };
-        for (node, rest) in seeds {
-            while let Some(((_, n), value)) = values.next_if(|((_, n), _)| n < node) {
-                line(out, n, *value);
+        for seed in seeds {
+            while let Some((node, value)) = values.next_if(|(node, _)| **node < seed.name) {
+                write_line(out, node, value);
             }
-            match values.next_if(|((_, n), _)| n == node) {
-                Some((_, value)) => line(out, node, *value),
+            match values.next_if(|(node, _)| **node == seed.name) {
+                Some((node, value)) => write_line(out, node, value),
                 None => {
                     out.push_str(&start);
-                    out.push_str(rest);
+                    out.push_str(&seed.zero_line_end);
                 }
             }
         }
-        values.for_each(|((_, n), value)| line(out, n, *value));
+        for (node, value) in values {
+            write_line(out, node, value);
+        }
     }
 
     /// Returns a whole series, or only the header if the series is split by pool.
-    fn series(&mut self, (series, kind, values): &(Series, &str, Values)) -> String {
-        let mut out = String::new();
+    fn begin_series(&mut self, entry: &Entry) -> String {
+        let (name, help, _) = entry.series;
+        let mut out = format!("# HELP {name} {help}\n# TYPE {name} {}\n", entry.kind);
         let report = self.report.clone();
-        match values {
-            Values::Pairs { of, seeded } => {
-                self.pools = self.pools_of(of(&report), *seeded);
-                head(&mut out, *series, kind, self.pools.is_empty());
+        let has_samples = match entry.values {
+            Values::Pairs { select, seeded } => {
+                self.pools = self.pools_of(select(&report), seeded);
+                !self.pools.is_empty()
             }
-            Values::Nodes(of) => {
-                head(&mut out, *series, kind, of(&report).is_empty());
-                for (node, n) in of(&report) {
-                    let _ = writeln!(out, "{}{{node=\"{}\"}} {n}", series.0, escaped(node));
+            Values::Nodes(select) => {
+                let values = select(&report);
+                for (node, value) in values {
+                    let _ = writeln!(out, "{name}{{node=\"{}\"}} {value}", escaped(node));
                 }
+                !values.is_empty()
             }
-            Values::Pools(of) => {
-                head(&mut out, *series, kind, report.pools.is_empty());
+            Values::Pools(select) => {
                 for (pool, size) in &report.pools {
-                    let _ = writeln!(
-                        out,
-                        "{}{{ippool=\"{}\"}} {}",
-                        series.0,
-                        escaped(pool),
-                        of(size)
-                    );
+                    let value = select(size);
+                    let _ = writeln!(out, "{name}{{ippool=\"{}\"}} {value}", escaped(pool));
                 }
+                !report.pools.is_empty()
             }
-        }
-        out
+        };
+        if has_samples { out } else { String::new() }
     }
 }
 
@@ -195,16 +225,17 @@ impl Iterator for PageChunks {
 
     fn next(&mut self) -> Option<String> {
         if let Some(pool) = self.pools.pop() {
-            let (series, _, Values::Pairs { of, seeded }) = &ORDER[self.next - 1] else {
+            let entry = &ORDER[self.next - 1];
+            let Values::Pairs { select, seeded } = entry.values else {
                 return None;
             };
             let mut out = String::new();
-            self.write_pool(&mut out, *series, &pool, of(&self.report), *seeded);
+            self.write_pool(&mut out, entry.series, &pool, select(&self.report), seeded);
             return Some(out);
         }
         let entry = ORDER.get(self.next)?;
         self.next += 1;
-        Some(self.series(entry))
+        Some(self.begin_series(entry))
     }
 }
 
@@ -214,10 +245,4 @@ pub(crate) fn escaped(value: &str) -> String {
         .replace('\\', "\\\\")
         .replace('\n', "\\n")
         .replace('"', "\\\"")
-}
-
-fn head(out: &mut String, (name, help, _): Series, kind: &str, empty: bool) {
-    if !empty {
-        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    }
 }

@@ -180,15 +180,32 @@ series! {
 #[derive(Clone, Debug, PartialEq)]
 enum Value {
     Number(f64),
-    /// Cumulative counts with the upper bounds of their buckets, the total count, and the sum.
-    Histogram(Vec<(f64, u64)>, u64, f64),
+    Histogram(Histogram),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Histogram {
+    buckets: Vec<Bucket>,
+    count: u64,
+    sum: f64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Bucket {
+    upper_bound: f64,
+    cumulative_count: u64,
+}
+
+/// The samples of one metric.
+#[derive(Clone, Debug, PartialEq)]
+struct SeriesSamples {
+    series: &'static SeriesDefinition,
+    by_labels: BTreeMap<Vec<String>, Value>,
 }
 
 /// Samples of the metrics in this module.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Samples(
-    BTreeMap<&'static str, (&'static SeriesDefinition, BTreeMap<Vec<String>, Value>)>,
-);
+pub struct Samples(BTreeMap<&'static str, SeriesSamples>);
 
 impl Samples {
     #[expect(
@@ -198,11 +215,19 @@ impl Samples {
     fn put(&mut self, series: &'static SeriesDefinition, labels: &[&str], value: Value) {
         debug_assert_eq!(labels.len(), series.labels.len(), "{}", series.name);
         let labels = labels.iter().map(|l| (*l).to_owned()).collect();
-        self.0
-            .entry(series.name)
-            .or_insert_with(|| (series, BTreeMap::new()))
-            .1
-            .insert(labels, value);
+        self.values_mut(series).insert(labels, value);
+    }
+
+    /// Returns the values of a metric by their labels, and adds the metric if it is missing.
+    fn values_mut(
+        &mut self,
+        series: &'static SeriesDefinition,
+    ) -> &mut BTreeMap<Vec<String>, Value> {
+        let samples = self.0.entry(series.name).or_insert_with(|| SeriesSamples {
+            series,
+            by_labels: BTreeMap::new(),
+        });
+        &mut samples.by_labels
     }
 
     /// Sets a sample to a number.
@@ -218,14 +243,9 @@ impl Samples {
     /// Adds to a sample, which starts at 0.
     pub fn add(&mut self, series: &'static SeriesDefinition, labels: &[&str], n: f64) {
         let key: Vec<String> = labels.iter().map(|l| (*l).to_owned()).collect();
-        let before = self
-            .0
-            .get(series.name)
-            .and_then(|(_, values)| values.get(&key));
-        let before = if let Some(Value::Number(before)) = before {
-            *before
-        } else {
-            0.0
+        let before = match self.values_mut(series).get(&key) {
+            Some(Value::Number(before)) => *before,
+            _ => 0.0,
         };
         self.set(series, labels, before + n);
     }
@@ -241,23 +261,27 @@ impl Samples {
         count: u64,
         sum: f64,
     ) {
-        let mut so_far = 0;
-        let buckets = bounds.iter().zip(counts).map(|(bound, n)| {
-            so_far += n;
-            (*bound, so_far)
-        });
-        let buckets = buckets.collect();
-        self.put(series, labels, Value::Histogram(buckets, count, sum));
+        let mut buckets = Vec::new();
+        let mut cumulative_count = 0;
+        for (&upper_bound, in_bucket) in bounds.iter().zip(counts) {
+            cumulative_count += in_bucket;
+            buckets.push(Bucket {
+                upper_bound,
+                cumulative_count,
+            });
+        }
+        let histogram = Histogram {
+            buckets,
+            count,
+            sum,
+        };
+        self.put(series, labels, Value::Histogram(histogram));
     }
 
     /// Adds other samples, which replace existing ones with the same labels.
     pub fn extend(&mut self, others: Samples) {
-        for (name, (series, values)) in others.0 {
-            self.0
-                .entry(name)
-                .or_insert_with(|| (series, BTreeMap::new()))
-                .1
-                .extend(values);
+        for samples in others.0.into_values() {
+            self.values_mut(samples.series).extend(samples.by_labels);
         }
     }
 
@@ -269,10 +293,10 @@ impl Samples {
         label: &str,
         rename: impl Fn(&str) -> &str,
     ) {
-        let Some((_, samples)) = self.0.remove(series.name) else {
+        let Some(samples) = self.0.remove(series.name) else {
             return;
         };
-        for (values, sample) in samples {
+        for (values, sample) in samples.by_labels {
             let pairs = series.labels.iter().zip(&values);
             let labels: Vec<&str> = pairs
                 .map(|(name, value)| if *name == label { rename(value) } else { value })
@@ -290,8 +314,8 @@ impl Samples {
         Self(
             self.0
                 .iter()
-                .filter(|(_, (series, _))| series.shown != Visibility::Active)
-                .map(|(n, v)| (*n, v.clone()))
+                .filter(|(_, samples)| samples.series.shown != Visibility::Active)
+                .map(|(name, samples)| (*name, samples.clone()))
                 .collect(),
         )
     }
@@ -299,14 +323,14 @@ impl Samples {
     /// Encodes the samples in the Prometheus text format, sorted by name.
     pub fn text(&self) -> String {
         let mut out = String::new();
-        for (name, (series, values)) in &self.0 {
+        for (name, SeriesSamples { series, by_labels }) in &self.0 {
             let kind = match series.kind {
                 SeriesKind::Gauge => "gauge",
                 SeriesKind::Counter => "counter",
                 SeriesKind::Histogram => "histogram",
             };
             let _ = writeln!(out, "# HELP {name} {}\n# TYPE {name} {kind}", series.help);
-            for (labels, value) in values {
+            for (labels, value) in by_labels {
                 let pairs: Vec<String> = series
                     .labels
                     .iter()
@@ -314,26 +338,9 @@ impl Samples {
                     .map(|(l, v)| format!("{l}=\"{}\"", escaped(v)))
                     .collect();
                 match value {
-                    Value::Number(n) => line(&mut out, name, &pairs, *n),
-                    Value::Histogram(buckets, count, sum) => {
-                        let with =
-                            |bound: String| [&pairs[..], &[format!("le=\"{bound}\"")]].concat();
-                        for (bound, n) in buckets {
-                            line(
-                                &mut out,
-                                &format!("{name}_bucket"),
-                                &with(bound.to_string()),
-                                *n as f64,
-                            );
-                        }
-                        line(
-                            &mut out,
-                            &format!("{name}_bucket"),
-                            &with("+Inf".into()),
-                            *count as f64,
-                        );
-                        line(&mut out, &format!("{name}_sum"), &pairs, *sum);
-                        line(&mut out, &format!("{name}_count"), &pairs, *count as f64);
+                    Value::Number(n) => write_line(&mut out, name, &pairs, *n),
+                    Value::Histogram(histogram) => {
+                        write_histogram(&mut out, name, &pairs, histogram)
                     }
                 }
             }
@@ -342,7 +349,20 @@ impl Samples {
     }
 }
 
-fn line(out: &mut String, name: &str, pairs: &[String], value: f64) {
+fn write_histogram(out: &mut String, name: &str, pairs: &[String], histogram: &Histogram) {
+    let bucket_name = format!("{name}_bucket");
+    let with_bound = |bound: &str| [pairs, &[format!("le=\"{bound}\"")]].concat();
+    for bucket in &histogram.buckets {
+        let pairs = with_bound(&bucket.upper_bound.to_string());
+        write_line(out, &bucket_name, &pairs, bucket.cumulative_count as f64);
+    }
+    let count = histogram.count as f64;
+    write_line(out, &bucket_name, &with_bound("+Inf"), count);
+    write_line(out, &format!("{name}_sum"), pairs, histogram.sum);
+    write_line(out, &format!("{name}_count"), pairs, count);
+}
+
+fn write_line(out: &mut String, name: &str, pairs: &[String], value: f64) {
     let labels = if pairs.is_empty() {
         String::new()
     } else {

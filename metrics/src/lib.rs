@@ -177,7 +177,7 @@ pub struct MetricsPage {
 impl MetricsPage {
     /// Replaces the report.
     pub fn publish(&self, report: UsageReport) {
-        swap(&self.latest, Some(Arc::new(report)));
+        replace_locked(&self.latest, Some(Arc::new(report)));
     }
 
     /// Returns the latest report.
@@ -203,7 +203,7 @@ impl MetricsPage {
 
     /// Replaces the samples of the additional metrics.
     pub fn publish_further(&self, samples: Samples) {
-        swap(&self.further, Arc::new(samples));
+        replace_locked(&self.further, Arc::new(samples));
     }
 
     /// Sets whether metrics by pool and node contain an explicit 0 for pairs without a value.
@@ -215,7 +215,7 @@ impl MetricsPage {
     /// remain.
     pub fn withdraw(&self) {
         if let Some(report) = self.latest() {
-            swap(&self.latest, Some(counters(&report)));
+            replace_locked(&self.latest, Some(only_counters(&report)));
         }
     }
 
@@ -234,16 +234,15 @@ impl MetricsPage {
             };
             all.extend(samples);
             further = Arc::new(all);
-            report = if passive {
-                report.map(|r| counters(&r))
-            } else {
-                report
-            };
+            if passive {
+                report = report.map(|report| only_counters(&report));
+            }
         }
-        let ten = report
+        let calico_chunks = report
             .into_iter()
             .flat_map(move |report| PageChunks::new(report, zeros));
-        ten.chain(std::iter::once_with(move || further.text()))
+        calico_chunks
+            .chain(std::iter::once_with(move || further.text()))
             .filter(|piece| !piece.is_empty())
     }
 
@@ -255,7 +254,7 @@ impl MetricsPage {
 
 /// Replaces a value, and drops the old one only after the lock is released: dropping a large report
 /// takes long enough to delay a scrape.
-fn swap<T>(place: &Mutex<T>, new: T) {
+fn replace_locked<T>(place: &Mutex<T>, new: T) {
     let old = std::mem::replace(
         &mut *place.lock().unwrap_or_else(PoisonError::into_inner),
         new,
@@ -271,40 +270,51 @@ impl Collector for MetricsPage {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let Some(r) = self.latest() else {
+        let Some(report) = self.latest() else {
             return Vec::new();
         };
-        let sizes = |of: fn(&PoolSize) -> f64| {
-            r.pools
+        let sizes = |select: fn(&PoolSize) -> f64| {
+            report
+                .pools
                 .iter()
-                .map(move |(pool, size)| (vec![pool.as_str()], of(size)))
+                .map(move |(pool, size)| (vec![pool.as_str()], select(size)))
         };
         let families = [
-            pairs(IN_USE, MetricType::GAUGE, &r.in_use, Some(&r)),
-            pairs(BORROWED, MetricType::GAUGE, &r.borrowed, Some(&r)),
-            pairs(BLOCKS, MetricType::GAUGE, &r.blocks, None),
-            pairs(CANDIDATES, MetricType::GAUGE, &r.candidates, Some(&r)),
-            pairs(RECLAMATIONS, MetricType::COUNTER, &r.reclamations, None),
-            family(SIZE, MetricType::GAUGE, sizes(|s| s.size)),
-            family(RESERVED, MetricType::GAUGE, sizes(|s| s.reserved)),
-            nodes(PER_NODE, &r.per_node),
-            nodes(BORROWED_PER_NODE, &r.borrowed_per_node),
-            nodes(BLOCKS_PER_NODE, &r.blocks_per_node),
+            by_pool_and_node(IN_USE, MetricType::GAUGE, &report.in_use, Some(&report)),
+            by_pool_and_node(BORROWED, MetricType::GAUGE, &report.borrowed, Some(&report)),
+            by_pool_and_node(BLOCKS, MetricType::GAUGE, &report.blocks, None),
+            by_pool_and_node(
+                CANDIDATES,
+                MetricType::GAUGE,
+                &report.candidates,
+                Some(&report),
+            ),
+            by_pool_and_node(
+                RECLAMATIONS,
+                MetricType::COUNTER,
+                &report.reclamations,
+                None,
+            ),
+            metric_family(SIZE, MetricType::GAUGE, sizes(|s| s.size)),
+            metric_family(RESERVED, MetricType::GAUGE, sizes(|s| s.reserved)),
+            by_node(PER_NODE, &report.per_node),
+            by_node(BORROWED_PER_NODE, &report.borrowed_per_node),
+            by_node(BLOCKS_PER_NODE, &report.blocks_per_node),
         ];
         families.into_iter().flatten().collect()
     }
 }
 
 /// Returns a copy of a report that contains only its counters.
-fn counters(report: &UsageReport) -> Arc<UsageReport> {
+fn only_counters(report: &UsageReport) -> Arc<UsageReport> {
     Arc::new(UsageReport {
         reclamations: report.reclamations.clone(),
         ..UsageReport::default()
     })
 }
 
-fn nodes(series: Series, values: &BTreeMap<String, u64>) -> Option<MetricFamily> {
-    family(
+fn by_node(series: Series, values: &BTreeMap<String, u64>) -> Option<MetricFamily> {
+    metric_family(
         series,
         MetricType::GAUGE,
         values
@@ -314,7 +324,7 @@ fn nodes(series: Series, values: &BTreeMap<String, u64>) -> Option<MetricFamily>
 }
 
 /// Returns a metric by pool and node, with an explicit 0 for every pool and node of `seeds`.
-fn pairs(
+fn by_pool_and_node(
     series: Series,
     kind: MetricType,
     values: &BTreeMap<PoolNode, u64>,
@@ -322,20 +332,16 @@ fn pairs(
 ) -> Option<MetricFamily> {
     let mut all: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     if let Some(report) = seeds {
-        let zeros = report.pools.keys().flat_map(|p| {
-            report
-                .nodes
-                .iter()
-                .map(move |n| ((p.as_str(), n.as_str()), 0))
-        });
-        all.extend(zeros);
+        for pool in report.pools.keys() {
+            for node in &report.nodes {
+                all.insert((pool, node), 0);
+            }
+        }
     }
-    all.extend(
-        values
-            .iter()
-            .map(|((pool, node), n)| ((pool.as_str(), node.as_str()), *n)),
-    );
-    family(
+    for ((pool, node), value) in values {
+        all.insert((pool, node), *value);
+    }
+    metric_family(
         series,
         kind,
         all.into_iter()
@@ -343,7 +349,7 @@ fn pairs(
     )
 }
 
-fn family<'a>(
+fn metric_family<'a>(
     (name, help, labels): Series,
     kind: MetricType,
     samples: impl Iterator<Item = (Vec<&'a str>, f64)>,
