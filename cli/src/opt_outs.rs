@@ -30,9 +30,10 @@ pub(crate) struct OptOutProblems {
     warnings: Vec<String>,
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
+    /// Whether an operator without pods would not have been found.
     may_be_stopped: bool,
     /// Whether an operator may exist whose configuration could not be looked for.
-    is_unseen: bool,
+    may_miss_operator: bool,
 }
 
 /// The opt-outs of `--config` and of the installed operators.
@@ -41,6 +42,7 @@ struct Configured {
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
     leases: BTreeSet<LeaseName>,
+    /// Whether an operator without pods would not have been found.
     may_be_stopped: bool,
 }
 
@@ -73,7 +75,7 @@ impl OptOutArgs {
             warnings: corrections.collect(),
             gaps: configured.gaps.clone(),
             may_be_stopped: configured.may_be_stopped,
-            is_unseen: self.config.is_none()
+            may_miss_operator: self.config.is_none()
                 && (loaded.cluster.is_none() || configured.may_be_stopped),
         };
         if is_whole {
@@ -106,7 +108,10 @@ impl OptOutArgs {
     }
 
     fn read(&self, cluster: Option<&ClusterClient>) -> Result<Configured, Error> {
-        let mut files = Vec::from_iter(self.config.as_deref().map(read_file).transpose()?);
+        let mut files = Vec::new();
+        if let Some(path) = &self.config {
+            files.push(read_file(path)?);
+        }
         let installed = cluster.map(find_operators).unwrap_or_default();
         let mut gaps = Vec::new();
         for (place, text) in installed.configs.files {
@@ -119,10 +124,10 @@ impl OptOutArgs {
                 Err(why) => gaps.push(format!("cannot be read: {place}: {why}")),
             }
         }
-        let gap = |gap| format!("the opt-outs of the installed operator {gap}");
+        let with_subject = |gap| format!("the opt-outs of the installed operator {gap}");
         Ok(Configured {
             files,
-            gaps: gaps.into_iter().map(gap).collect(),
+            gaps: gaps.into_iter().map(with_subject).collect(),
             leases: installed.leases,
             may_be_stopped: installed.configs.may_be_stopped,
         })
@@ -133,9 +138,9 @@ fn read_file(path: &Path) -> Result<OptOutSettings, Error> {
     let name = path.display().to_string();
     let text = config_file::read(path).map_err(|e| Error::File(name.clone(), e))?;
     let refused = |why: String| Error::Refused(format!("{name}: {why}"));
-    if config_file::parse(&text)
-        .is_ok_and(|file| file.get("kind").is_some_and(|k| k == "CalicoAPIConfig"))
-    {
+    let is_for_calicoctl = config_file::parse(&text)
+        .is_ok_and(|file| file.get("kind").is_some_and(|k| k == "CalicoAPIConfig"));
+    if is_for_calicoctl {
         let why = "this is a configuration of calicoctl, but --config names that of the \
                    operator: name the cluster with --kubeconfig and --context";
         return Err(refused(why.into()));
@@ -157,14 +162,14 @@ fn find_operators(cluster: &ClusterClient) -> InstalledOperators {
 
 /// Gives the excluded pools that no longer exist the CIDRs that the operator remembers.
 fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut OptOutProblems) {
-    let mut lost = configured.pools();
+    let mut deleted = configured.pools();
     for (name, _) in loaded.active_opt_outs().configured_pools() {
-        lost.remove(name.as_str());
+        deleted.remove(name.as_str());
     }
-    if lost.is_empty() {
+    if deleted.is_empty() {
         return;
     }
-    let names = Vec::from_iter(lost.iter().copied()).join(", ");
+    let names = Vec::from_iter(deleted.iter().copied()).join(", ");
     let Some(cluster) = &loaded.cluster else {
         problems.notes.push(format!(
             "files lack the CIDRs that the operator remembers for excluded pools that were \
@@ -183,7 +188,7 @@ fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut Opt
         }
     };
     for (name, cidrs) in remembered {
-        if !lost.contains(name.as_str()) {
+        if !deleted.contains(name.as_str()) {
             continue;
         }
         match Vec::from_iter(cidrs).as_slice() {
@@ -209,7 +214,7 @@ impl OptOutProblems {
 
     /// Says if a report may list addresses as unused that an operator excludes.
     pub(crate) fn note_for_report(&self) {
-        if self.is_unseen {
+        if self.may_miss_operator {
             note(
                 "note: if an operator has configured opt-outs, name its configuration with --config, \
                  or the report lists their leaks as unused",

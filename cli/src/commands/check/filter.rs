@@ -49,14 +49,14 @@ struct UnknownKind;
 /// Checks the name of a verdict, rule or finding: a misspelled one would find no problem.
 fn parse_kind(text: &str) -> Result<String, UnknownKind> {
     let text = text.trim().to_lowercase();
-    let is = |name: &str| name == text;
-    let known = Verdict::all().any(|v| is(v.kind().as_str()) || is(v.rule()))
-        || AnyFindingKind::all().any(|kind| is(kind.name()));
+    let is_named = |name: &str| name == text;
+    let known = Verdict::all().any(|v| is_named(v.kind().as_str()) || is_named(v.rule()))
+        || AnyFindingKind::all().any(|kind| is_named(kind.name()));
     if known { Ok(text) } else { Err(UnknownKind) }
 }
 
 /// Returns whether a value is the wanted one, if any is wanted.
-fn fits(wanted: &Option<String>, value: Option<&str>) -> bool {
+fn is_wanted(wanted: &Option<String>, value: Option<&str>) -> bool {
     wanted.as_deref().is_none_or(|wanted| value == Some(wanted))
 }
 
@@ -88,53 +88,74 @@ impl FilterArgs {
         Ok(())
     }
 
-    fn kind(&self, kinds: &[&str]) -> bool {
+    fn selects_any_kind(&self, kinds: &[&str]) -> bool {
         self.kind.is_empty() || self.kind.iter().any(|k| kinds.contains(&k.as_str()))
     }
 
     /// Returns whether an address is selected.
     pub(crate) fn selects(&self, loaded: &Loaded, a: &CheckedAllocation) -> bool {
-        let block = || a.block.parse().ok().and_then(|cidr| owner(loaded, cidr));
+        let block_owner = || {
+            a.block
+                .parse()
+                .ok()
+                .and_then(|cidr| owning_node(loaded, cidr))
+        };
         let on_node = self.node.is_none()
-            || fits(&self.node, a.node.as_deref())
-            || fits(&self.node, block().as_deref());
+            || is_wanted(&self.node, a.node.as_deref())
+            || is_wanted(&self.node, block_owner().as_deref());
         self.only != Some(Part::Findings)
             && (self.only != Some(Part::Leaked) || a.verdict == VerdictKind::Leaked)
             && on_node
-            && fits(&self.pool, a.pool.as_deref())
+            && is_wanted(&self.pool, a.pool.as_deref())
             && self
                 .scope
                 .selects(a.attributes.get("namespace").map(String::as_str))
-            && self.kind(&[a.verdict.as_str(), a.rule])
+            && self.selects_any_kind(&[a.verdict.as_str(), a.rule])
     }
 
     /// Returns whether a finding is selected.
     pub(super) fn selects_finding(&self, loaded: &Loaded, finding: &AnyFinding) -> bool {
-        if self.only == Some(Part::Leaked) || !self.kind(&[finding.kind.name()]) {
+        if self.only == Some(Part::Leaked) || !self.selects_any_kind(&[finding.kind.name()]) {
             return false;
         }
-        let blocks = blocks(loaded, finding);
-        let any = |wanted: &Option<String>, of: &dyn Fn(IpNet) -> Option<String>| {
-            wanted.is_none() || blocks.iter().any(|cidr| fits(wanted, of(*cidr).as_deref()))
-        };
+        let blocks = concerned_blocks(loaded, finding);
+        self.selects_namespace_of(finding)
+            && self.selects_node_of(loaded, finding, &blocks)
+            && self.selects_pool_of(loaded, finding, &blocks)
+    }
+
+    fn selects_namespace_of(&self, finding: &AnyFinding) -> bool {
         let mut namespaces = finding.pods.iter().map(|(namespace, _)| namespace.as_str());
-        let namespace =
-            self.scope.selects(None) || namespaces.any(|name| self.scope.selects(Some(name)));
-        let affinity = match finding.subject.as_ref().map(|subject| &subject.row) {
-            Some(SubjectRow::Affinity(owner, _)) => fits(&self.node, Some(owner.name())),
+        self.scope.selects(None) || namespaces.any(|name| self.scope.selects(Some(name)))
+    }
+
+    /// Returns whether a finding is about the selected node, or one of its affinities or blocks.
+    fn selects_node_of(&self, loaded: &Loaded, finding: &AnyFinding, blocks: &[IpNet]) -> bool {
+        let Some(node) = self.node.as_deref() else {
+            return true;
+        };
+        let is_its_affinity = match finding.subject.as_ref().map(|subject| &subject.row) {
+            Some(SubjectRow::Affinity(owner, _)) => owner.name() == node,
             _ => false,
         };
-        let object = &finding.object;
-        let is = |kind: &str, wanted| object.kind == kind && fits(wanted, Some(&object.name));
-        let pool = |cidr| Some(loaded.cache.pool_text(cidr).into());
-        namespace
-            && (affinity || is("Node", &self.node) || any(&self.node, &|cidr| owner(loaded, cidr)))
-            && (is("IPPool", &self.pool) || any(&self.pool, &pool))
+        let is_the_node = finding.object.kind == "Node" && finding.object.name == node;
+        let is_its_block = |cidr: &IpNet| owning_node(loaded, *cidr).as_deref() == Some(node);
+        is_its_affinity || is_the_node || blocks.iter().any(is_its_block)
+    }
+
+    /// Returns whether a finding is about the selected pool, or one of its blocks.
+    fn selects_pool_of(&self, loaded: &Loaded, finding: &AnyFinding, blocks: &[IpNet]) -> bool {
+        let Some(pool) = self.pool.as_deref() else {
+            return true;
+        };
+        let is_the_pool = finding.object.kind == "IPPool" && finding.object.name == pool;
+        let is_its_block = |cidr: &IpNet| loaded.cache.pool_text(*cidr) == pool;
+        is_the_pool || blocks.iter().any(is_its_block)
     }
 }
 
 /// Returns the node that owns a block.
-fn owner(loaded: &Loaded, cidr: IpNet) -> Option<String> {
+fn owning_node(loaded: &Loaded, cidr: IpNet) -> Option<String> {
     match loaded.cache.block_of(cidr)?.1.owner {
         BlockOwner::Host(node) => Some(loaded.cache.node_text(node).into()),
         BlockOwner::Virtual | BlockOwner::Nobody => None,
@@ -142,7 +163,7 @@ fn owner(loaded: &Loaded, cidr: IpNet) -> Option<String> {
 }
 
 /// Returns the blocks that a finding concerns.
-fn blocks(loaded: &Loaded, finding: &AnyFinding) -> Vec<IpNet> {
+fn concerned_blocks(loaded: &Loaded, finding: &AnyFinding) -> Vec<IpNet> {
     match finding.subject.as_ref().map(|subject| &subject.row) {
         Some(SubjectRow::Block(cidr) | SubjectRow::Affinity(_, cidr)) => return vec![cidr.net()],
         Some(SubjectRow::Handle(_, blocks)) => return blocks.iter().map(|b| b.net()).collect(),

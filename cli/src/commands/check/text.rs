@@ -32,10 +32,11 @@ pub(super) fn text(
     if !summary.verdicts.is_empty() {
         parts.push(totals(summary, screen));
     }
-    let formatted: [fn(&[Problem], &Screen) -> String; 4] =
-        [reasons, addresses, remedies, findings];
-    let formatted = formatted.map(|part| part(problems, screen));
-    parts.extend(formatted.into_iter().filter(|part| !part.is_empty()));
+    parts.push(reasons(problems, screen));
+    parts.push(addresses(problems, screen));
+    parts.push(remedies(problems, screen));
+    parts.push(findings(problems, screen));
+    parts.retain(|part| !part.is_empty());
     let found = quantity(count(problems), "problem", "problems");
     parts.push(match not_judged.sentence() {
         None => format!("Check complete; found {found}.\n"),
@@ -45,7 +46,7 @@ pub(super) fn text(
 }
 
 fn totals(summary: &CheckSummary, screen: &Screen) -> String {
-    let of = |verdict: VerdictKind| {
+    let total = |verdict: VerdictKind| {
         summary
             .verdicts
             .get(verdict.as_str())
@@ -63,17 +64,23 @@ fn totals(summary: &CheckSummary, screen: &Screen) -> String {
     let all: u64 = summary.verdicts.values().sum();
     table.row([
         all.to_string(),
-        of(VerdictKind::InUse),
-        of(VerdictKind::Leaked),
-        of(VerdictKind::Cooling),
-        of(VerdictKind::Unknown),
+        total(VerdictKind::InUse),
+        total(VerdictKind::Leaked),
+        total(VerdictKind::Cooling),
+        total(VerdictKind::Unknown),
     ]);
     table.render(screen)
 }
 
+struct ReasonCount<'a> {
+    reason: &'a str,
+    meaning: &'a str,
+    count: usize,
+}
+
 /// Formats the number of problems by reason, the largest first.
 fn reasons(problems: &[Problem], screen: &Screen) -> String {
-    let mut counts: Vec<(usize, &str, &str)> = Vec::new();
+    let mut counts: Vec<ReasonCount<'_>> = Vec::new();
     for problem in problems {
         let (reason, meaning) = match &problem.allocation {
             // After the meaning of the rule, the reason may describe the single address.
@@ -84,22 +91,26 @@ fn reasons(problems: &[Problem], screen: &Screen) -> String {
             Some(_) => continue,
             None => (problem.kind, problem.advice),
         };
-        match counts.iter_mut().find(|(_, known, _)| *known == reason) {
-            Some((n, _, _)) => *n += 1,
-            None => counts.push((1, reason, meaning)),
+        match counts.iter_mut().find(|known| known.reason == reason) {
+            Some(known) => known.count += 1,
+            None => counts.push(ReasonCount {
+                reason,
+                meaning,
+                count: 1,
+            }),
         }
     }
     if counts.is_empty() {
         return String::new();
     }
-    counts.sort_by_key(|(n, reason, _)| (std::cmp::Reverse(*n), *reason));
+    counts.sort_by_key(|row| (std::cmp::Reverse(row.count), row.reason));
     let mut table = TextTable::new([
         number("COUNT", 0),
         column("REASON", 0),
         folded("MEANING OR REMEDY", 1),
     ]);
-    for (n, reason, meaning) in counts {
-        table.row([n.to_string(), reason.into(), meaning.into()]);
+    for row in counts {
+        table.row([row.count.to_string(), row.reason.into(), row.meaning.into()]);
     }
     table.render(screen)
 }
@@ -152,7 +163,7 @@ fn attributes(a: &CheckedAllocation) -> String {
 }
 
 /// Maximum number of addresses that are named beside their remedy.
-const NAMED: usize = 3;
+const MAX_NAMED: usize = 3;
 
 /// Formats what can be done about the shown addresses, the most frequent remedy first.
 fn remedies(problems: &[Problem], screen: &Screen) -> String {
@@ -167,7 +178,7 @@ fn remedies(problems: &[Problem], screen: &Screen) -> String {
     let mut remedies: Vec<(&str, Vec<IpAddr>)> = remedies.into_iter().collect();
     remedies.sort_by_key(|(_, ips)| std::cmp::Reverse(ips.len()));
     let line = |(advice, ips): (&str, Vec<IpAddr>)| {
-        let which = if ips.len() <= NAMED {
+        let which = if ips.len() <= MAX_NAMED {
             let ips: Vec<String> = ips.iter().map(ToString::to_string).collect();
             ips.join(", ")
         } else {

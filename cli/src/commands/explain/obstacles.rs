@@ -17,42 +17,43 @@ pub(super) fn obstacles(loaded: &Loaded, ip: IpAddr) -> Vec<String> {
             found.push(format!("IPReservation {} reserves the address", row.key));
         }
     }
+    found.extend(pool_obstacles(loaded, ip));
+    found.extend(block_obstacle(loaded, ip));
+    found
+}
+
+/// Returns why no pool assigns an address automatically; empty if one does.
+fn pool_obstacles(loaded: &Loaded, ip: IpAddr) -> Vec<String> {
     let pools = loaded.pools();
     let containing: Vec<&Row<PoolKind>> = pools
         .iter()
         .filter(|row| row.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)))
         .collect();
     if containing.is_empty() {
-        found.push("no pool contains the address".into());
+        return vec!["no pool contains the address".into()];
     }
     let usable = enabled(&pools, Family::of_ip(ip));
     let nodes = loaded.dump.store.rows::<NodeKind>();
-    let reasons: Vec<Option<String>> = containing
-        .iter()
-        .map(|row| {
-            let name = &row.key;
-            let Some(pool) = usable.iter().find(|pool| pool.name == *name) else {
-                return Some(format!(
-                    "pool {name} is {}",
-                    PoolState::of(&pools, name).as_str()
-                ));
-            };
-            if pool.pool.manual {
-                return Some(format!(
-                    "pool {name} assigns addresses only on request (assignmentMode: Manual)"
-                ));
-            }
-            let selected =
-                nodes.is_empty() || nodes.iter().any(|n| !deselects(pool, &n.value.labels));
-            (!selected).then(|| format!("the node selector of pool {name} selects no node"))
-        })
-        .collect();
-    // One pool that can be used is enough.
-    if reasons.iter().all(Option::is_some) {
-        found.extend(reasons.into_iter().flatten());
+    let mut reasons = Vec::new();
+    for row in containing {
+        let name = &row.key;
+        let Some(pool) = usable.iter().find(|pool| pool.name == *name) else {
+            let state = PoolState::of(&pools, name).as_str();
+            reasons.push(format!("pool {name} is {state}"));
+            continue;
+        };
+        if pool.pool.manual {
+            reasons.push(format!(
+                "pool {name} assigns addresses only on request (assignmentMode: Manual)"
+            ));
+        } else if !nodes.is_empty() && nodes.iter().all(|n| deselects(pool, &n.value.labels)) {
+            reasons.push(format!("the node selector of pool {name} selects no node"));
+        } else {
+            // One pool that can be used is enough.
+            return Vec::new();
+        }
     }
-    found.extend(block_obstacle(loaded, ip));
-    found
+    reasons
 }
 
 /// Returns why the block of an address, or the lack of one, prevents an assignment.

@@ -15,7 +15,7 @@ use crate::snapshot::Loaded;
 
 /// Number of claimable blocks at which counting ends. The limit may be as high as the number of
 /// blocks in an IPv6 pool.
-const MOST_COUNTED: usize = 4096;
+const MAX_COUNTED_BLOCKS: usize = 4096;
 
 /// Blocks of a node, and how many more the node can claim.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -62,47 +62,68 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBl
     if !exists && blocks.is_empty() {
         return Err(Error::NotFound(format!("node {name}")));
     }
-    let [v4, v6] = rooms(loaded, name, now)?;
+    let Rooms { v4, v6 } = rooms(loaded, name, now)?;
     let facts = loaded
         .cache
         .node_id(name)
         .and_then(|id| loaded.cache.node_facts(id));
     let is_windows = facts.is_some_and(|facts| facts.host.windows);
-    let limit = match loaded.config().max_blocks_per_host {
-        _ if is_windows && v4.blocks.max(v6.blocks) <= 1 => 1,
-        0 => DEFAULT_MAX_BLOCKS,
-        limit => limit,
+    let configured_limit = loaded.config().max_blocks_per_host;
+    let limit = if is_windows && v4.blocks.max(v6.blocks) <= 1 {
+        1
+    } else if configured_limit == 0 {
+        DEFAULT_MAX_BLOCKS
+    } else {
+        configured_limit
     };
     let usual = loaded.dump.requests.default_families();
-    let shortages = [(4, &v4), (6, &v6)].into_iter();
-    let shortages = shortages
-        .zip(usual.unwrap_or([true, false]))
-        .filter(|(_, is_usual)| *is_usual)
-        .filter_map(|((n, room), _)| {
-            Some(format!("no IPv{n} address: {}", room.shortage.as_ref()?))
-        });
+    let [needs_v4, needs_v6] = usual.unwrap_or([true, false]);
+    let mut shortages = Vec::new();
+    if needs_v4 && let Some(shortage) = &v4.shortage {
+        shortages.push(format!("no IPv4 address: {shortage}"));
+    }
+    if needs_v6 && let Some(shortage) = &v6.shortage {
+        shortages.push(format!("no IPv6 address: {shortage}"));
+    }
     Ok(NodeBlocks {
         node: name.into(),
         exists,
         limit,
         claimable_v4: v4.claimable.len() as u32,
         claimable_v6: v6.claimable.len() as u32,
-        shortages: shortages.collect(),
+        shortages,
         blocks,
     })
 }
 
+#[derive(Default)]
+struct Rooms {
+    v4: Room,
+    v6: Room,
+}
+
 /// Returns the room of a node for IPv4 and for IPv6; none if Calico's IPAM does not serve the node.
-fn rooms(loaded: &Loaded, name: &str, now: Time) -> Result<[Room; 2], Error> {
+fn rooms(loaded: &Loaded, name: &str, now: Time) -> Result<Rooms, Error> {
     let node = loaded.cache.node_id(name);
     let node = node.filter(|node| loaded.scope().of_node(*node).is_none());
     let Some(facts) = node.and_then(|node| loaded.cache.node_facts(node)) else {
-        return Ok(Default::default());
+        return Ok(Rooms::default());
     };
     let mut capacity = loaded.capacity()?.for_any_namespace();
     let request = pod_request(name, facts.host.windows);
-    let room = |family| capacity.room(&request, family, facts.host.labels(), MOST_COUNTED, now);
-    Ok([Family::V4, Family::V6].map(room))
+    let mut room = |family| {
+        capacity.room(
+            &request,
+            family,
+            facts.host.labels(),
+            MAX_COUNTED_BLOCKS,
+            now,
+        )
+    };
+    Ok(Rooms {
+        v4: room(Family::V4),
+        v6: room(Family::V6),
+    })
 }
 
 /// Formats the blocks of a node.
@@ -116,16 +137,16 @@ pub(super) fn text(node: &NodeBlocks, now: Time, screen: &Screen) -> String {
         column("AFFINITY", 3),
         column("AGE", 4),
     ]);
-    for b in &node.blocks {
-        let c = &b.counts;
+    for block in &node.blocks {
+        let counts = &block.counts;
         table.row([
-            b.cidr.clone(),
-            c.capacity.to_string(),
-            share(c.in_use, c.capacity),
-            share(c.leaked, c.capacity),
-            share(c.available, c.capacity),
-            b.affinity.into(),
-            age(b.claimed(), now),
+            block.cidr.clone(),
+            counts.capacity.to_string(),
+            share(counts.in_use, counts.capacity),
+            share(counts.leaked, counts.capacity),
+            share(counts.available, counts.capacity),
+            block.affinity.into(),
+            age(block.claimed(), now),
         ]);
     }
     let state = if node.exists {

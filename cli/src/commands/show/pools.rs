@@ -153,42 +153,38 @@ pub fn utilization(loaded: &Loaded) -> Vec<PoolRow> {
         .into_iter()
         .map(|row| ((row.key.0, row.key.1.net()), row.value))
         .collect();
-    let mut blocks: Vec<(String, Option<PoolId>, BlockRow)> = tracker
-        .blocks()
-        .map(|(cidr, pool)| (cidr_name(cidr), pool, block_row(loaded, &affinities, cidr)))
-        .collect();
-    blocks.sort_by(|a, b| a.0.cmp(&b.0));
-    let of = |pool: Option<PoolId>| {
-        let mine = blocks.iter().filter(|(_, of, _)| *of == pool);
-        let rows: Vec<BlockRow> = mine.map(|(_, _, row)| row.clone()).collect();
-        (!rows.is_empty()).then_some(rows)
-    };
-    let sum = |blocks: &Option<Vec<BlockRow>>| {
-        let leaked = blocks.iter().flatten().map(|b| b.counts.leaked);
-        leaked.sum::<u128>()
+    let mut blocks: Vec<(IpNet, Option<PoolId>)> = tracker.blocks().collect();
+    blocks.sort_by_cached_key(|(cidr, _)| cidr_name(*cidr));
+    let rows_in = |pool: Option<PoolId>| -> Vec<BlockRow> {
+        blocks
+            .iter()
+            .filter(|(_, block_pool)| *block_pool == pool)
+            .map(|(cidr, _)| block_row(loaded, &affinities, *cidr))
+            .collect()
     };
     let pools = loaded.pools();
-    let mut rows: Vec<PoolRow> = tracker
-        .pools()
-        .map(|(name, id, cidr)| {
-            let blocks = of(Some(id));
-            PoolRow {
-                name: name.into(),
-                cidr: cidr.map_or_else(|| "?".into(), |c| c.to_string()),
-                state: PoolState::of(&pools, name).as_str(),
-                counts: AddressCounts::new(tracker.pool_counts(id), sum(&blocks)),
-                blocks,
-            }
-        })
-        .collect();
-    let orphans = of(None);
-    rows.extend(orphans.is_some().then(|| PoolRow {
-        name: ORPHANS.into(),
-        cidr: String::new(),
-        state: "",
-        counts: AddressCounts::default(),
-        blocks: orphans,
-    }));
+    let mut rows = Vec::new();
+    for (name, id, cidr) in tracker.pools() {
+        let blocks = rows_in(Some(id));
+        let leaked = blocks.iter().map(|block| block.counts.leaked).sum();
+        rows.push(PoolRow {
+            name: name.into(),
+            cidr: cidr.map_or_else(|| "?".into(), |c| c.to_string()),
+            state: PoolState::of(&pools, name).as_str(),
+            counts: AddressCounts::new(tracker.pool_counts(id), leaked),
+            blocks: (!blocks.is_empty()).then_some(blocks),
+        });
+    }
+    let orphans = rows_in(None);
+    if !orphans.is_empty() {
+        rows.push(PoolRow {
+            name: ORPHANS.into(),
+            cidr: String::new(),
+            state: "",
+            counts: AddressCounts::default(),
+            blocks: Some(orphans),
+        });
+    }
     rows
 }
 
