@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ipam::StoreError;
+use ipam::error::chain;
 use ipam::store::Freshness;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -20,6 +21,27 @@ use crate::store::{KubeStore, escaped};
 
 /// Time after which an admin port counts as not responding.
 const LIMIT: Duration = Duration::from_secs(10);
+
+/// Why an admin port cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum AdminError {
+    #[error("the API server refused: {0}")]
+    Refused(String),
+    #[error("{}", chain(.0.as_ref()))]
+    Forward(Box<kube::Error>),
+    #[error("port {0} was not forwarded")]
+    NotForwarded(u16),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("no response within {} s", LIMIT.as_secs())]
+    Timeout,
+    #[error("the response is not HTTP")]
+    NotHttp,
+    #[error("HTTP status {0}")]
+    Status(String),
+    #[error("the response is not JSON: {0}")]
+    NotJson(serde_json::Error),
+}
 
 /// A pod of the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,17 +100,25 @@ pub async fn read_admin_port(
     port: u16,
     path: &str,
 ) -> Result<Value, String> {
+    let read = read_forwarded(connection, pod, port, path).await;
+    read.map_err(|e| e.to_string())
+}
+
+async fn read_forwarded(
+    connection: &Connection,
+    pod: &OperatorPod,
+    port: u16,
+    path: &str,
+) -> Result<Value, AdminError> {
     let pods: Api<Pod> = Api::namespaced(connection.client(), &pod.namespace);
-    let mut forwarder = pods
-        .portforward(&pod.name, &[port])
-        .await
-        .map_err(|e| match e {
-            kube::Error::Api(status) => format!("the API server refused: {}", status.message),
-            e => ipam::error::chain(&e),
-        })?;
+    let mut forwarder = match pods.portforward(&pod.name, &[port]).await {
+        Ok(forwarder) => forwarder,
+        Err(kube::Error::Api(status)) => return Err(AdminError::Refused(status.message)),
+        Err(e) => return Err(AdminError::Forward(Box::new(e))),
+    };
     let stream = forwarder
         .take_stream(port)
-        .ok_or_else(|| format!("port {port} was not forwarded"))?;
+        .ok_or(AdminError::NotForwarded(port))?;
     within_limit(get(stream, path)).await
 }
 
@@ -98,37 +128,37 @@ pub async fn read_admin_port(
 /// # Errors
 /// A message, if the port cannot be reached or the response is not JSON.
 pub async fn read_admin_address(address: &str, path: &str) -> Result<Value, String> {
-    within_limit(async {
-        let stream = TcpStream::connect(address)
-            .await
-            .map_err(|e| e.to_string())?;
+    let read = within_limit(async {
+        let stream = TcpStream::connect(address).await?;
         get(stream, path).await
-    })
-    .await
+    });
+    read.await.map_err(|e| e.to_string())
 }
 
 /// Ends an attempt to read from an admin port that does not respond.
-async fn within_limit<T>(attempt: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+async fn within_limit<T>(
+    attempt: impl Future<Output = Result<T, AdminError>>,
+) -> Result<T, AdminError> {
     let ended = timeout(LIMIT, attempt).await;
-    ended.unwrap_or_else(|_| Err(format!("no response within {} s", LIMIT.as_secs())))
+    ended.unwrap_or(Err(AdminError::Timeout))
 }
 
 /// Sends one GET request. The server closes the connection after the response.
-async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str) -> Result<Value, String> {
-    let failed = |e: std::io::Error| e.to_string();
+async fn get(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    path: &str,
+) -> Result<Value, AdminError> {
     let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
-    stream.read_to_end(&mut response).await.map_err(failed)?;
+    stream.read_to_end(&mut response).await?;
     let text = String::from_utf8_lossy(&response);
-    let (head, body) = text
-        .split_once("\r\n\r\n")
-        .ok_or("the response is not HTTP")?;
+    let (head, body) = text.split_once("\r\n\r\n").ok_or(AdminError::NotHttp)?;
     let status = head.split_whitespace().nth(1).unwrap_or_default();
     if status != "200" {
-        return Err(format!("HTTP status {status}"));
+        return Err(AdminError::Status(status.into()));
     }
-    serde_json::from_str(body).map_err(|e| format!("the response is not JSON: {e}"))
+    serde_json::from_str(body).map_err(AdminError::NotJson)
 }
 
 #[cfg(test)]

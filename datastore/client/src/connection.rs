@@ -85,6 +85,27 @@ impl ConnectError {
     }
 }
 
+/// Why a request has no complete response.
+#[derive(Debug, thiserror::Error)]
+enum SendError {
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    #[error("{}", chain(.0.as_ref()))]
+    Transport(Box<kube::Error>),
+}
+
+impl From<kube::Error> for SendError {
+    fn from(e: kube::Error) -> Self {
+        Self::Transport(Box::new(e))
+    }
+}
+
+impl From<SendError> for ApiResponse {
+    fn from(e: SendError) -> Self {
+        Self::Nothing(e.to_string())
+    }
+}
+
 /// Receiver for a client that is being created.
 type PendingClient = oneshot::Receiver<NewClient>;
 
@@ -116,7 +137,8 @@ impl Renewal {
                 after_seconds = limit.as_secs(),
                 "no credentials received, retrying"
             );
-            (self.pending, self.hung) = (None, self.hung.saturating_add(1));
+            self.pending = None;
+            self.hung = self.hung.saturating_add(1);
         }
     }
 }
@@ -151,14 +173,14 @@ async fn first_client(access: &Access) -> NewClient {
         ))
     };
     let pending = on_own_thread(client(access.clone(), Reuse::UntilExpiry))?;
-    made(
+    client_or_panic_error(
         timeout(FIRST_CLIENT_TIMEOUT, pending)
             .await
             .map_err(|_| late())?,
     )
 }
 
-fn made(answer: Result<NewClient, oneshot::error::RecvError>) -> NewClient {
+fn client_or_panic_error(answer: Result<NewClient, oneshot::error::RecvError>) -> NewClient {
     answer.unwrap_or_else(|_| Err(ConnectError::new("the creation of the client panicked")))
 }
 
@@ -332,7 +354,7 @@ impl Connection {
 
     async fn read_for(
         &self,
-        of: Dependency,
+        dependency: Dependency,
         purpose: Purpose,
         kind: &'static str,
         path: Target<'_>,
@@ -346,7 +368,7 @@ impl Connection {
             };
             let answer = self
                 .timed(
-                    of,
+                    dependency,
                     purpose,
                     kind,
                     self.send(Method::GET, path, Vec::new(), limit),
@@ -411,16 +433,16 @@ impl Connection {
     /// dependency; a missing response prolongs it.
     async fn timed(
         &self,
-        of: Dependency,
+        dependency: Dependency,
         purpose: Purpose,
         kind: &'static str,
         send: impl Future<Output = ApiResponse>,
     ) -> ApiResponse {
         let start = self.clock.elapsed();
-        self.liveness.expect(of);
+        self.liveness.expect(dependency);
         let answer = send.await;
         if answer.code().is_some() {
-            self.liveness.answered(of);
+            self.liveness.answered(dependency);
         }
         if purpose == Purpose::List {
             let until = answer.pause().map_or(Duration::ZERO, |pause| {
@@ -450,8 +472,8 @@ impl Connection {
             let answer = self.begin(method, path, body).await?;
             let code = answer.status();
             let after = answer.headers().get(header::RETRY_AFTER).cloned();
-            let body = answer.into_body().collect().await.map_err(|e| chain(&e))?;
-            Ok::<_, String>(ApiResponse::from_http(
+            let body = answer.into_body().collect().await?;
+            Ok::<_, SendError>(ApiResponse::from_http(
                 code,
                 after.as_ref(),
                 body.to_bytes().into(),
@@ -459,31 +481,30 @@ impl Connection {
         };
         match timeout(limit, whole).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(why)) => ApiResponse::Nothing(why),
+            Ok(Err(e)) => e.into(),
             Err(_) => ApiResponse::Nothing(format!("no response within {} s", limit.as_secs())),
         }
     }
 
     /// Sends a request and returns as soon as the response headers are received. The `Date` header
     /// of every response is recorded to measure the clock skew.
-    pub(crate) async fn begin(
+    async fn begin(
         &self,
         method: Method,
         Target { path, accept }: Target<'_>,
         body: Vec<u8>,
-    ) -> Result<Response<Body>, String> {
+    ) -> Result<Response<Body>, SendError> {
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(header::ACCEPT, accept.unwrap_or("application/json"))
             .header(header::CONTENT_TYPE, "application/json");
-        let request = request.body(Body::from(body)).map_err(|e| e.to_string())?;
+        let request = request.body(Body::from(body))?;
         let answer = match self.client().send(request).await {
             Ok(answer) => answer,
             Err(e) => {
-                let why = chain(&e);
-                self.renew_if_untrusted(&why).await;
-                return Err(why);
+                self.renew_if_untrusted(&chain(&e)).await;
+                return Err(e.into());
             }
         };
         if let Some(date) = answer
@@ -545,8 +566,9 @@ impl Connection {
         let Some((_, pending)) = &mut renewal.pending else {
             return false;
         };
-        let made = made(pending.await);
-        (renewal.pending, renewal.last) = (None, Some(self.clock.elapsed()));
+        let made = client_or_panic_error(pending.await);
+        renewal.pending = None;
+        renewal.last = Some(self.clock.elapsed());
         match made {
             Ok((new, _)) => {
                 renewal.hung = 0;

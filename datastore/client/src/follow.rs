@@ -317,9 +317,9 @@ async fn reread(
         events.extend(object.map(|object| FeedEvent::Put(object.name, object.content)));
     };
     // A single object is selected by its name, so that it does not cost a complete list for ever.
-    let selector = match names.first().filter(|_| names.len() == 1) {
-        Some(name) => format!("&fieldSelector=metadata.name%3D{}", name.1),
-        None => String::new(),
+    let selector = match names.first() {
+        Some((_, name)) if names.len() == 1 => format!("&fieldSelector=metadata.name%3D{name}"),
+        _ => String::new(),
     };
     let list =
         ObjectReader::new(store).each_text(kind, &path, &selector, Freshness::Latest, &mut take);

@@ -12,7 +12,7 @@ use ipam_objects::resources::place;
 use ipam_objects::update::{
     ControllerSettings, ResourceKind, SyncState, Update, stray_keys_update,
 };
-use ipam_objects::wire::{FieldError, Wire, decode_item};
+use ipam_objects::wire::{FieldError, Wire, decode_item, field_error};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -135,11 +135,7 @@ impl Decoder {
                 self.objects.gone(&name, None, &mut updates);
                 updates.extend(self.opt_out(&name, None));
                 updates.extend(self.stray_keys(&name, Vec::new()));
-                updates
-                    .into_iter()
-                    .map(DecodedEvent::Update)
-                    .chain(self.good(name))
-                    .collect()
+                self.end_quarantine(name, updates)
             }
             FeedEvent::Synced => {
                 if !self.bad.is_empty() {
@@ -164,49 +160,57 @@ impl Decoder {
         }
     }
 
-    /// Converts an added or changed object. The quarantine of an object that cannot be decoded is
-    /// reported before its removal, and the end of the quarantine after its return.
+    /// Converts an added or changed object.
     fn put(&mut self, name: Name, content: Content) -> Vec<DecodedEvent> {
+        match content {
+            Content::Core(core) => self.put_core(name, &core),
+            Content::Row(object, text) => self.put_row(name, object, &text),
+            Content::Unclear(object, why) => {
+                let error = field_error("object", why);
+                self.quarantine(name, object, &error, Vec::new())
+            }
+        }
+    }
+
+    fn put_core(&mut self, name: Name, core: &CoreObject) -> Vec<DecodedEvent> {
         let mut updates = Vec::new();
-        let (object, error) = match content {
-            Content::Core(core) => {
-                updates.extend(self.opt_out(&name, core.opt_out()));
-                self.objects.put_core(&name, &core, &mut updates);
-                let can_opt_out =
-                    matches!(self.watched, ResourceKind::Node | ResourceKind::Namespace);
-                updates.extend(self.stray_keys(&name, stray_keys_of_object(&core, can_opt_out)));
-                return updates
-                    .into_iter()
-                    .map(DecodedEvent::Update)
-                    .chain(self.good(name))
-                    .collect();
-            }
-            Content::Row(map, text) => {
-                self.note_completeness(&name, &map);
-                let opt_out = OptOut::read(&map);
-                if self.watched == ResourceKind::Pool {
-                    updates.extend(self.stray_keys(&name, stray_keys_of_pool(&map)));
-                }
-                match self.objects.put(&name, map, &mut updates) {
-                    Ok(()) => {
-                        updates.extend(self.opt_out(&name, opt_out));
-                        return updates
-                            .into_iter()
-                            .map(DecodedEvent::Update)
-                            .chain(self.good(name))
-                            .collect();
-                    }
-                    Err(e) => (decode_again(&text), e),
-                }
-            }
-            Content::Unclear(map, why) => (
-                map,
-                FieldError {
-                    field: "object".into(),
-                    why,
-                },
-            ),
-        };
+        updates.extend(self.opt_out(&name, core.opt_out()));
+        self.objects.put_core(&name, core, &mut updates);
+        let can_opt_out = matches!(self.watched, ResourceKind::Node | ResourceKind::Namespace);
+        updates.extend(self.stray_keys(&name, stray_keys_of_object(core, can_opt_out)));
+        self.end_quarantine(name, updates)
+    }
+
+    fn put_row(
+        &mut self,
+        name: Name,
+        object: Map<String, Value>,
+        text: &RawValue,
+    ) -> Vec<DecodedEvent> {
+        let mut updates = Vec::new();
+        self.note_completeness(&name, &object);
+        let opt_out = OptOut::read(&object);
+        if self.watched == ResourceKind::Pool {
+            updates.extend(self.stray_keys(&name, stray_keys_of_pool(&object)));
+        }
+        if let Err(error) = self.objects.put(&name, object, &mut updates) {
+            // The attempt has consumed the fields, which came from this text.
+            let object = fields(text).unwrap_or_default();
+            return self.quarantine(name, object, &error, updates);
+        }
+        updates.extend(self.opt_out(&name, opt_out));
+        self.end_quarantine(name, updates)
+    }
+
+    /// Returns the quarantine of an object that cannot be decoded, and only then the `updates` so
+    /// far and its removal.
+    fn quarantine(
+        &mut self,
+        name: Name,
+        object: Map<String, Value>,
+        error: &FieldError,
+        mut updates: Vec<Update>,
+    ) -> Vec<DecodedEvent> {
         if self.bad.len() < LOGGED_OBJECTS && !self.bad.contains(&name) {
             tracing::warn!(target: LOG_TARGET, kind = self.kind, name = %name.1, error = %error,
                 "object cannot be decoded");
@@ -215,20 +219,25 @@ impl Decoder {
         if let Some(opt_out) = OptOut::read(&object).filter(OptOut::holds) {
             updates.extend(self.opt_out(&name, Some(opt_out)));
         }
-        self.objects.gone(&name, Some(&error), &mut updates);
+        self.objects.gone(&name, Some(error), &mut updates);
         self.bad.insert(name.clone());
-        let bad = DecodedEvent::Bad(
+        let quarantined = QuarantinedObject::new(self.kind, &Value::Object(object), error);
+        let mut events = vec![DecodedEvent::Bad(
             self.watched,
             name,
-            Some(Box::new(QuarantinedObject::new(
-                self.kind,
-                &Value::Object(object),
-                &error,
-            ))),
-        );
-        std::iter::once(bad)
-            .chain(updates.into_iter().map(DecodedEvent::Update))
-            .collect()
+            Some(Box::new(quarantined)),
+        )];
+        events.extend(updates.into_iter().map(DecodedEvent::Update));
+        events
+    }
+
+    /// Returns the `updates` of an object, and only then the end of its quarantine, if it had one.
+    fn end_quarantine(&mut self, name: Name, updates: Vec<Update>) -> Vec<DecodedEvent> {
+        let mut events: Vec<_> = updates.into_iter().map(DecodedEvent::Update).collect();
+        if self.bad.remove(&name) {
+            events.push(DecodedEvent::Bad(self.watched, name, None));
+        }
+        events
     }
 
     fn note_completeness(&mut self, name: &Name, object: &Map<String, Value>) {
@@ -269,12 +278,6 @@ impl Decoder {
         }
         Some(stray_keys_update(self.watched, &name.0, &name.1, keys))
     }
-
-    fn good(&mut self, name: Name) -> Option<DecodedEvent> {
-        self.bad
-            .remove(&name)
-            .then_some(DecodedEvent::Bad(self.watched, name, None))
-    }
 }
 
 /// Returns a field of `spec` that hardly any object lacks, for the kinds that can be decoded without
@@ -287,11 +290,6 @@ fn main_field(kind: ResourceKind) -> Option<&'static str> {
         ResourceKind::Reservation => Some("reservedCIDRs"),
         _ => None,
     }
-}
-
-/// Decodes the fields of an object that was already decoded successfully once.
-fn decode_again(text: &RawValue) -> Map<String, Value> {
-    fields(text).unwrap_or_default()
 }
 
 /// Converts rows. Their keys are remembered by object name to report deletions.
@@ -338,6 +336,7 @@ impl<K: Wire> Objects for Rows<K> {
 /// Converts the object of a singleton kind.
 struct Single<K: Wire> {
     group: ApiGroup,
+    /// A variant of [`Update`], which has an error as its text.
     update: fn(Result<RowEvent<K>, String>) -> Update,
 }
 

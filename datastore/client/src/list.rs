@@ -107,7 +107,7 @@ impl ListReader {
             path: request.path.into(),
             selector: request.selector.into(),
             limit: request.limit,
-            schema: Schema::at(request.path).filter(|_| request.shape == Shape::Core),
+            schema: Schema::at(request.path, request.shape),
             position: Position::Start,
             page_size: 0,
             json: false,
@@ -138,7 +138,7 @@ impl ListReader {
     }
 
     fn schema(&self) -> Option<Schema> {
-        self.schema.filter(|_| !self.json)
+        if self.json { None } else { self.schema }
     }
 
     fn target<'a>(&self, path: &'a str) -> Target<'a> {

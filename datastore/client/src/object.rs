@@ -127,8 +127,8 @@ pub fn read_object(text: &RawValue, shape: Shape) -> Result<ListedObject, Malfor
 ///
 /// # Errors
 /// The text is not an object.
-pub fn fields(text: &RawValue) -> Result<Map<String, Value>, String> {
-    serde_json::from_str(text.get()).map_err(|e| e.to_string())
+pub fn fields(text: &RawValue) -> serde_json::Result<Map<String, Value>> {
+    serde_json::from_str(text.get())
 }
 
 /// Decodes a block or handle without its further metadata, which is most of a handle. Returns `None`

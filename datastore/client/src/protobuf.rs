@@ -9,6 +9,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::item::Item;
 use crate::malformed::Malformed;
+use crate::object::Shape;
 use crate::page::{PageEnd, Progress};
 use crate::watch::RawEvent;
 
@@ -27,8 +28,12 @@ pub(crate) enum Schema {
 }
 
 impl Schema {
-    /// Returns the schema of the kind at an API path.
-    pub fn at(path: &str) -> Option<Self> {
+    /// Returns the schema of the kind at an API path. A schema lacks the fields that are not read,
+    /// so there is none for objects that are wanted whole.
+    pub fn at(path: &str, shape: Shape) -> Option<Self> {
+        if shape != Shape::Core {
+            return None;
+        }
         match path {
             "/api/v1/pods" => Some(Self::Pod),
             "/api/v1/nodes" => Some(Self::Node),

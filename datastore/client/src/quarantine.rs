@@ -260,9 +260,9 @@ async fn listed(store: &KubeStore, question: &Question) -> Result<Answer, StoreE
     let kind = HandleKind::kind(store.group());
     let group = store.group();
     let mut take = |text: &RawValue| {
-        let read = fields(text).map_err(|why| FieldError {
+        let read = fields(text).map_err(|e| FieldError {
             field: "object".into(),
-            why,
+            why: e.to_string(),
         });
         match read.and_then(|object| decode_item::<HandleKind>(object, group)) {
             Ok(decoded)

@@ -126,7 +126,7 @@ impl Events {
         loop {
             // A frame of protobuf begins with its length, whose first byte is no character of JSON.
             let is_frame = *self.buffer.get(self.start)? < b'\t';
-            if let Some(schema) = self.schema.filter(|_| is_frame) {
+            if is_frame && let Some(schema) = self.schema {
                 return Some(protobuf::event(schema, self.frame()?));
             }
             let line = self.line()?;

@@ -45,6 +45,10 @@ struct Instance {
     namespace: String,
     container: Value,
     source: Option<Source>,
+    /// Path of the configuration file in the container, if it is known.
+    path: Option<PathBuf>,
+    /// Whether this program may be running in the same pod.
+    is_own: bool,
 }
 
 impl Instance {
@@ -74,10 +78,118 @@ impl Instance {
 /// Where an operator gets its configuration file from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
-    /// A key of a ConfigMap, as namespace, name and key.
-    ConfigMap(String, String, String),
-    /// Another place, as namespace and description.
-    Other(String, String),
+    /// A key of a ConfigMap.
+    ConfigMap {
+        namespace: String,
+        name: String,
+        key: String,
+    },
+    /// Another place, which `what` describes.
+    Other { namespace: String, what: String },
+}
+
+impl Source {
+    fn describe(&self) -> String {
+        match self {
+            Self::ConfigMap {
+                namespace,
+                name,
+                key,
+            } => format!("{key} of ConfigMap {namespace}/{name}"),
+            Self::Other { namespace, what } => format!("{what} in namespace {namespace}"),
+        }
+    }
+
+    /// Reads the text of the file from the API server.
+    async fn read(&self, store: &KubeStore) -> Result<String, ConfigError> {
+        let Self::ConfigMap {
+            namespace,
+            name,
+            key,
+        } = self
+        else {
+            return Err(ConfigError::NoConfigMap);
+        };
+        let path = format!(
+            "/api/v1/namespaces/{}/configmaps/{}",
+            escaped(namespace),
+            escaped(name)
+        );
+        let body = ObjectReader::new(store).get("ConfigMap", &path).await?;
+        let object: Value = serde_json::from_slice(&body)?;
+        let text = object["data"][key].as_str().ok_or(ConfigError::NoKey)?;
+        Ok(text.to_owned())
+    }
+
+    /// Reads the text of the file from the API server, or else from the `local` path.
+    async fn read_or_open(
+        &self,
+        store: &KubeStore,
+        local: Option<&Path>,
+    ) -> Result<String, ConfigError> {
+        match (self.read(store).await, local) {
+            (Err(remote), Some(path)) => config_file::read(path).map_err(|local| {
+                let remote = Box::new(remote);
+                ConfigError::NeitherPlace { remote, local }
+            }),
+            (read, _) => read,
+        }
+    }
+}
+
+/// Why the configuration file of an operator cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum ConfigError {
+    #[error("the file does not come from a ConfigMap volume")]
+    NoConfigMap,
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the key does not exist")]
+    NoKey,
+    #[error("{remote}; {local}")]
+    NeitherPlace {
+        remote: Box<ConfigError>,
+        local: std::io::Error,
+    },
+}
+
+/// A list that may have objects with a container of the operator.
+struct Search {
+    kind: &'static str,
+    path: &'static str,
+    /// Further parameters, each with a leading `&`.
+    selector: String,
+}
+
+impl Search {
+    /// Returns the lists of all Deployments, of the operator's pods, and of the `own` pod.
+    fn all(own: Option<(&str, &str)>) -> Vec<Self> {
+        let deployments = Self {
+            kind: "Deployment",
+            path: "/apis/apps/v1/deployments",
+            selector: String::new(),
+        };
+        let mut searches = vec![
+            deployments,
+            Self::pods("labelSelector", OPERATOR),
+            Self::pods("labelSelector", OF_THE_CHART),
+        ];
+        if let Some((namespace, name)) = own {
+            let fields = format!("metadata.namespace={namespace},metadata.name={name}");
+            searches.push(Self::pods("fieldSelector", &fields));
+        }
+        searches
+    }
+
+    fn pods(parameter: &str, selector: &str) -> Self {
+        Self {
+            kind: "Pod",
+            path: "/api/v1/pods",
+            selector: format!("&{parameter}={}", escaped(selector)),
+        }
+    }
 }
 
 /// Reads the configuration file of every operator that has a Deployment or a pod. `own` is the
@@ -92,100 +204,83 @@ pub async fn installed_operators(
     store: &KubeStore,
     own: Option<(&str, &str)>,
 ) -> InstalledOperators {
-    let mut lists = vec![("Deployment", "/apis/apps/v1/deployments", String::new())];
-    let pods = |by, selector| {
-        (
-            "Pod",
-            "/api/v1/pods",
-            format!("&{by}={}", escaped(selector)),
-        )
-    };
-    lists.extend([OPERATOR, OF_THE_CHART].map(|labels| pods("labelSelector", labels)));
-    let own_fields = own.map(|(ns, name)| format!("metadata.namespace={ns},metadata.name={name}"));
-    lists.extend(own_fields.iter().map(|own| pods("fieldSelector", own)));
-
-    let mut sources = BTreeMap::<Source, Option<PathBuf>>::new();
-    let mut installed = InstalledConfigs::default();
+    let mut configs = InstalledConfigs::default();
     let mut instances = Vec::new();
-    for (kind, path, selector) in lists {
-        let mut take = |object: Value| {
-            let metadata = &object["metadata"];
-            let spec = &object["spec"];
-            let namespace = text(&metadata["namespace"]);
-            let name = text(&metadata["name"]);
-            let pod = spec.pointer("/template/spec").unwrap_or(spec);
-            let has_ended = matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed");
-            for container in items(&pod["containers"]).filter(|c| !has_ended && is_operator(c)) {
-                let found = config_source(namespace, pod, container);
-                instances.push(Instance {
-                    namespace: namespace.into(),
-                    container: container.clone(),
-                    source: found.as_ref().map(|(source, _)| source.clone()),
-                });
-                let Some((source, file)) = found else {
-                    continue;
-                };
-                let local = sources.entry(source).or_default();
-                if kind == "Pod" && own == Some((namespace, name)) {
-                    *local = file;
-                }
-            }
-        };
+    for Search {
+        kind,
+        path,
+        selector,
+    } in Search::all(own)
+    {
+        let mut take = |object: Value| instances.extend(instances_in(kind, &object, own));
         let list =
             ObjectReader::new(store).each(kind, path, &selector, Freshness::Latest, &mut take);
         match list.await {
             Ok(_) => {}
-            Err(StoreError::Forbidden(_)) if kind == "Deployment" => {
-                installed.may_be_stopped = true
-            }
+            Err(StoreError::Forbidden(_)) if kind == "Deployment" => configs.may_be_stopped = true,
             Err(e) => {
                 let place = format!("the list of {kind}s");
-                installed.files.insert(place, Err(e.to_string()));
+                configs.files.insert(place, Err(e.to_string()));
             }
         }
     }
-    installed.may_be_stopped &= instances.is_empty();
+    configs.may_be_stopped &= instances.is_empty();
+
     let mut texts = BTreeMap::new();
-    for (source, local) in sources {
-        let (place, read) = read_config_text(store, source.clone()).await;
-        let read = read.or_else(|why| match local {
-            Some(file) => config_file::read(&file).map_err(|e| format!("{why}; {e}")),
-            None => Err(why),
-        });
+    for (source, local) in sources_with_local_paths(&instances) {
+        let read = source.read_or_open(store, local).await;
+        let read = read.map_err(|e| e.to_string());
         texts.insert(source, read.clone().unwrap_or_default());
-        installed.files.insert(place, read);
+        configs.files.insert(source.describe(), read);
     }
-    let lease = |instance: &Instance| {
+
+    let mut leases = BTreeSet::new();
+    for instance in &instances {
         let file = instance
             .source
             .as_ref()
             .and_then(|source| texts.get(source));
-        instance.lease(file.map_or("", String::as_str))
-    };
-    InstalledOperators {
-        configs: installed,
-        leases: instances.iter().map(lease).collect(),
+        leases.insert(instance.lease(file.map_or("", String::as_str)));
     }
+    InstalledOperators { configs, leases }
 }
 
-/// Returns the description of a source, and its text.
-async fn read_config_text(store: &KubeStore, source: Source) -> (String, Result<String, String>) {
-    let (namespace, name, key) = match source {
-        Source::ConfigMap(namespace, name, key) => (namespace, name, key),
-        Source::Other(namespace, what) => {
-            let why = "the file does not come from a ConfigMap volume".into();
-            return (format!("{what} in namespace {namespace}"), Err(why));
+/// Returns the containers of a Deployment or pod that run the operator.
+fn instances_in(kind: &str, object: &Value, own: Option<(&str, &str)>) -> Vec<Instance> {
+    if matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed") {
+        return Vec::new();
+    }
+    let namespace = text(&object["metadata"]["namespace"]);
+    let name = text(&object["metadata"]["name"]);
+    let spec = &object["spec"];
+    let pod = spec.pointer("/template/spec").unwrap_or(spec);
+    let mut instances = Vec::new();
+    for container in items(&pod["containers"]).filter(|c| is_operator(c)) {
+        let (source, path) = config_source(namespace, pod, container).unzip();
+        instances.push(Instance {
+            namespace: namespace.into(),
+            container: container.clone(),
+            source,
+            path: path.flatten(),
+            is_own: kind == "Pod" && own == Some((namespace, name)),
+        });
+    }
+    instances
+}
+
+/// Returns each source once, with the path at which this program may find the file itself.
+fn sources_with_local_paths(instances: &[Instance]) -> BTreeMap<&Source, Option<&Path>> {
+    let mut sources = BTreeMap::new();
+    for instance in instances {
+        let Some(source) = &instance.source else {
+            continue;
+        };
+        let local = sources.entry(source).or_default();
+        if instance.is_own {
+            *local = instance.path.as_deref();
         }
-    };
-    let path = [&namespace, &name].map(|part| escaped(part));
-    let path = format!("/api/v1/namespaces/{}", path.join("/configmaps/"));
-    let body = ObjectReader::new(store).get("ConfigMap", &path).await;
-    let read = body.map_err(|e| e.to_string()).and_then(|body| {
-        let object: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-        let text = object["data"][&key].as_str().map(str::to_owned);
-        text.ok_or_else(|| "the key does not exist".into())
-    });
-    (format!("{key} of ConfigMap {namespace}/{name}"), read)
+    }
+    sources
 }
 
 fn text(value: &Value) -> &str {
@@ -238,7 +333,10 @@ fn config_source(
     container: &Value,
 ) -> Option<(Source, Option<PathBuf>)> {
     const VARIABLE: &str = "IPAM_OPERATOR_CONFIG";
-    let other = |what: String| Source::Other(namespace.into(), what);
+    let other = |what: String| Source::Other {
+        namespace: namespace.into(),
+        what,
+    };
     let variable = items(&container["env"]).rfind(|variable| variable["name"] == VARIABLE);
     let file = match (option_value(container, "config"), variable) {
         (Some(file), _) => file,
@@ -255,7 +353,11 @@ fn config_source(
     // The working directory of the image is the root.
     let path = Path::new("/").join(file);
     let source = match mounted_config_map(pod, container, &path) {
-        Some((name, key)) => Source::ConfigMap(namespace.into(), name, key),
+        Some((name, key)) => Source::ConfigMap {
+            namespace: namespace.into(),
+            name,
+            key,
+        },
         None => other(format!("the file {file}")),
     };
     Some((source, Some(path)))
@@ -319,7 +421,7 @@ mod tests {
         ] {
             container["volumeMounts"] = mounts.clone();
             let found = match config_source("ns", &pod, &container) {
-                Some((Source::ConfigMap(_, name, key), _)) => format!("{name} {key}"),
+                Some((Source::ConfigMap { name, key, .. }, _)) => format!("{name} {key}"),
                 Some(_) => "unreadable".into(),
                 None => "none".into(),
             };
@@ -345,6 +447,8 @@ mod tests {
                 namespace: "ns".into(),
                 container,
                 source: None,
+                path: None,
+                is_own: false,
             };
             assert_eq!(instance.lease(file).to_string(), want);
         }

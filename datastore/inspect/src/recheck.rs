@@ -185,6 +185,34 @@ pub struct LiveEvidence<'a> {
     vmis: BTreeMap<VmId, Lookup<VmiFacts>>,
 }
 
+/// The objects that a recheck reads.
+#[derive(Default)]
+struct Involved {
+    pods: BTreeSet<PodId>,
+    nodes: BTreeSet<NodeId>,
+    vms: BTreeSet<VmId>,
+}
+
+impl Involved {
+    /// Returns the owners and nodes of allocations, and of those of the same addresses in other
+    /// blocks.
+    fn in_allocations(cache: &Inventory, allocations: impl Iterator<Item = AllocRef>) -> Self {
+        let mut involved = Self::default();
+        for at in allocations.flat_map(|at| cache.rivals(&[at]).into_iter().chain([at])) {
+            let Some((_, slot)) = cache.slot(at) else {
+                continue;
+            };
+            involved.nodes.extend(slot.node());
+            match slot.class() {
+                OwnerClass::Pod(pod) => drop(involved.pods.insert(pod)),
+                OwnerClass::Vm(Some(vm)) => drop(involved.vms.insert(vm)),
+                _ => {}
+            }
+        }
+        involved
+    }
+}
+
 /// Stands for a node that is not in the cache, and therefore is not the node of any allocation.
 const UNKNOWN_NODE_ID: NodeId = NodeId(u32::MAX);
 
@@ -210,20 +238,7 @@ impl<'a> LiveEvidence<'a> {
         recheck: &impl Recheck,
         allocations: impl Iterator<Item = AllocRef>,
     ) -> Self {
-        let mut pods = BTreeSet::new();
-        let mut nodes = BTreeSet::new();
-        let mut vms = BTreeSet::new();
-        for at in allocations.flat_map(|at| cache.rivals(&[at]).into_iter().chain([at])) {
-            let Some((_, slot)) = cache.slot(at) else {
-                continue;
-            };
-            nodes.extend(slot.node());
-            match slot.class() {
-                OwnerClass::Pod(pod) => drop(pods.insert(pod)),
-                OwnerClass::Vm(Some(vm)) => drop(vms.insert(vm)),
-                _ => {}
-            }
-        }
+        let Involved { pods, nodes, vms } = Involved::in_allocations(cache, allocations);
         let pods = read_concurrently(pods, recheck, |pod| async move {
             let (namespace, name) = cache.pod_name(pod);
             let answer = recheck.pod(namespace, name).await?;
@@ -244,38 +259,40 @@ impl<'a> LiveEvidence<'a> {
         });
         // All kinds are read concurrently, so that the answers are from about the same time.
         let (nodes, pods, vms, vmis) = futures::join!(nodes, pods, vms, vmis);
-        let mut opted_out = BTreeSet::new();
-        let mut tunnels = BTreeMap::new();
-        for (node, live) in &nodes {
-            if let Lookup::Seen(live) = live {
-                opted_out.extend(live.opted_out.then_some(*node));
-                tunnels.extend(live.tunnels.iter().map(|ip| (*ip, *node)));
-            }
-        }
-        let mut reporters = BTreeMap::new();
-        for (pod, live) in &pods {
-            if let Lookup::Seen(live) = live
-                && live.vouches()
-            {
-                for ip in &live.ips {
-                    reporters.entry(*ip).or_insert(*pod);
-                }
-            }
-        }
-        let nodes = nodes
-            .into_iter()
-            .map(|(node, n)| (node, n.map(|_| ())))
-            .collect();
-        Self {
-            cache,
-            pods,
-            nodes,
-            reporters,
-            tunnels,
-            opted_out,
+        let mut evidence = Self {
             vms,
             vmis,
+            ..Self::cached(cache)
+        };
+        for (node, live) in nodes {
+            evidence.add_node(node, live);
         }
+        for (pod, live) in pods {
+            evidence.add_pod(pod, live);
+        }
+        evidence
+    }
+
+    fn add_node(&mut self, node: NodeId, live: Lookup<LiveNode>) {
+        if let Lookup::Seen(live) = &live {
+            if live.opted_out {
+                self.opted_out.insert(node);
+            }
+            self.tunnels
+                .extend(live.tunnels.iter().map(|ip| (*ip, node)));
+        }
+        self.nodes.insert(node, live.map(|_| ()));
+    }
+
+    fn add_pod(&mut self, pod: PodId, live: Lookup<PodFacts>) {
+        if let Lookup::Seen(facts) = &live
+            && facts.vouches()
+        {
+            for ip in &facts.ips {
+                self.reporters.entry(*ip).or_insert(pod);
+            }
+        }
+        self.pods.insert(pod, live);
     }
 
     /// Returns why the allocation at `at` must be kept, or `None` if its release is confirmed.

@@ -79,7 +79,8 @@ pub(crate) fn lists(group: ApiGroup) -> Vec<KindList> {
         is_required: !is_optional,
     };
     use ResourceKind::{Namespace, Node, Pod, Vm, Vmi};
-    let owners = [Namespace, Pod, Node, Vm, Vmi].map(|of| core(place(of, group), of.optional()));
+    let owners =
+        [Namespace, Pod, Node, Vm, Vmi].map(|kind| core(place(kind, group), kind.optional()));
     let services = core((services::KIND, services::PATH.into()), false);
     rows.into_iter().chain(owners).chain([services]).collect()
 }
@@ -263,6 +264,15 @@ impl<'sink> Reader<'_, 'sink> {
     }
 }
 
+/// Why an item of a list cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+enum ItemError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("{}", .0.why)]
+    Row(DumpError),
+}
+
 /// The objects that have arrived.
 struct Objects<'sink> {
     loader: Loader<'sink>,
@@ -271,7 +281,7 @@ struct Objects<'sink> {
 }
 
 impl Objects<'_> {
-    fn take(&mut self, list: &KindList, group: ApiGroup, item: &RawValue) -> Result<(), String> {
+    fn take(&mut self, list: &KindList, group: ApiGroup, item: &RawValue) -> Result<(), ItemError> {
         let kind = list.kind;
         let loader = &mut self.loader;
         if let Some(packed) = &mut self.packed {
@@ -292,9 +302,9 @@ impl Objects<'_> {
             let mut object = fields(item)?;
             object.insert("apiVersion".into(), list.version.into());
             object.insert("kind".into(), kind.into());
-            return loader.row(kind, group, object).map_err(|e| e.why);
+            return loader.row(kind, group, object).map_err(ItemError::Row);
         }
-        let whole = || serde_json::from_str(item.get()).map_err(|e| e.to_string());
+        let whole = || serde_json::from_str(item.get());
         if kind == services::KIND {
             loader.service(&whole()?);
             return Ok(());

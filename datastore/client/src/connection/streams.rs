@@ -63,16 +63,16 @@ impl Connection {
             }
             ApiResponse::Http(StatusCode::OK, Vec::new())
         };
-        let of = Dependency::List(kind);
-        let answer = self.timed(of, Purpose::List, kind, send).await;
+        let dependency = Dependency::List(kind);
+        let answer = self.timed(dependency, Purpose::List, kind, send).await;
         body.ok_or(answer)
     }
 
     /// Sends a GET request once, without a deadline, and returns its body as soon as the headers
     /// are received.
     pub(crate) async fn open(&self, target: Target<'_>) -> Result<Body, ApiResponse> {
-        let answer = self.begin(Method::GET, target, Vec::new()).await;
-        let (head, body) = answer.map_err(ApiResponse::Nothing)?.into_parts();
+        let answer = self.begin(Method::GET, target, Vec::new()).await?;
+        let (head, body) = answer.into_parts();
         if head.status.is_success() {
             return Ok(body);
         }

@@ -16,7 +16,7 @@ use tower::service_fn;
 use super::layers::{Call, Cause, Failure, Link, Reply, Stack};
 use crate::connection::Target;
 use crate::list::{ListReader, ListRequest, Part};
-use crate::object::{Name, Shape, path_of};
+use crate::object::{Name, path_of};
 use crate::page::PageParser;
 use crate::protobuf::Schema;
 use crate::reader::small_page;
@@ -108,7 +108,7 @@ pub(super) async fn watch(
     revision: &str,
     seconds: u32,
 ) -> Result<BoxStream<'static, Result<Event, Failure>>, Failure> {
-    let schema = Schema::at(&link.path).filter(|_| link.shape == Shape::Core);
+    let schema = Schema::at(&link.path, link.shape);
     let selector = only.map(field_selector).unwrap_or_default();
     let path = &format!(
         "{}?{selector}timeoutSeconds={seconds}&watch=1&allowWatchBookmarks=true&resourceVersion={}",

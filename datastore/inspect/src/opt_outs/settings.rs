@@ -19,6 +19,17 @@ pub struct OptOutSettings {
     pub mistakes: Vec<String>,
 }
 
+/// What an entry is not, although its kind requires it.
+#[derive(Debug, thiserror::Error)]
+enum InvalidEntry {
+    #[error("is not an address or CIDR")]
+    Cidr,
+    #[error("is not the name of a namespace (lower-case letters, digits and '-')")]
+    Namespace,
+    #[error("is not the name of a {} (lower-case letters, digits, '-' and '.')", .0.as_str())]
+    Name(OptOutKind),
+}
+
 impl OptOutKind {
     /// Returns the configuration key that lists the opt-outs of this kind.
     pub fn key(self) -> &'static str {
@@ -30,23 +41,19 @@ impl OptOutKind {
         }
     }
 
-    /// Checks that an entry can match something. Returns what entries must be otherwise.
-    fn check(self, entry: &str) -> Result<(), String> {
+    /// Checks that an entry can match something.
+    fn check(self, entry: &str) -> Result<(), InvalidEntry> {
         let is_label = |label: &str| {
             let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
             !label.is_empty() && label.trim_matches('-') == label && label.chars().all(allowed)
         };
-        let name = |marks| {
-            let kind = self.as_str();
-            format!("the name of a {kind} (lower-case letters, digits{marks})")
-        };
         match self {
             Self::Cidr if network(entry).is_some() => Ok(()),
-            Self::Cidr => Err("an address or CIDR".into()),
+            Self::Cidr => Err(InvalidEntry::Cidr),
             Self::Namespace if entry.len() <= 63 && is_label(entry) => Ok(()),
-            Self::Namespace => Err(name(" and '-'")),
+            Self::Namespace => Err(InvalidEntry::Namespace),
             _ if entry.len() <= 253 && entry.split('.').all(is_label) => Ok(()),
-            _ => Err(name(", '-' and '.'")),
+            _ => Err(InvalidEntry::Name(self)),
         }
     }
 }
@@ -142,8 +149,8 @@ impl OptOutSettings {
                 continue;
             };
             let trimmed = text.trim();
-            if let Err(allowed) = kind.check(trimmed) {
-                let mistake = format!("{key}: {entry} is not {allowed}");
+            if let Err(invalid) = kind.check(trimmed) {
+                let mistake = format!("{key}: {entry} {invalid}");
                 self.mistakes.push(mistake);
                 continue;
             }
