@@ -16,8 +16,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::connection::Connection;
+use crate::object::escaped;
 use crate::reader::ObjectReader;
-use crate::store::{KubeStore, escaped};
+use crate::store::KubeStore;
 
 /// Time after which an admin port counts as not responding.
 const LIMIT: Duration = Duration::from_secs(10);

@@ -16,11 +16,10 @@ use tokio::time::timeout;
 use crate::connection::{Connection, Target};
 use crate::item::Item;
 use crate::malformed::Malformed;
-use crate::object::Shape;
+use crate::object::{Shape, escaped};
 use crate::page::{Page, PageParser};
 use crate::protobuf::Schema;
-use crate::response::Purpose;
-use crate::store::{escaped, unreadable};
+use crate::response::{Purpose, unreadable};
 
 const LOG_TARGET: &str = "ipam_datastore::live::list";
 
@@ -56,6 +55,24 @@ pub struct ListRequest<'a> {
     pub limit: Option<usize>,
     /// With [`Shape::Core`], items may lack the fields that are not read.
     pub shape: Shape,
+}
+
+impl<'a> ListRequest<'a> {
+    /// Returns a request for objects with all their fields.
+    pub(crate) fn whole_objects(
+        kind: &'static str,
+        path: &'a str,
+        selector: &'a str,
+        limit: Option<usize>,
+    ) -> Self {
+        Self {
+            kind,
+            path,
+            selector,
+            limit,
+            shape: Shape::Row,
+        }
+    }
 }
 
 /// Some items of a list.

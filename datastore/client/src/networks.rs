@@ -6,7 +6,8 @@ use ipam_objects::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONF
 use serde_json::{Map, Value};
 
 use crate::reader::ObjectReader;
-use crate::store::{KubeStore, unreadable};
+use crate::response::unreadable;
+use crate::store::KubeStore;
 
 /// Reads the ConfigMap of Calico's manifests, and the NetworkAttachmentDefinitions.
 ///

@@ -9,10 +9,14 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::malformed::Malformed;
-use crate::store::escaped;
 
 /// Namespace (empty for cluster-scoped kinds) and name.
 pub type Name = (String, String);
+
+/// Escapes a text for use in a URL.
+pub fn escaped(text: &str) -> String {
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
+}
 
 /// Returns the API path of an object of the kind at `all`, such as `/api/v1/pods`.
 pub(crate) fn path_of(all: &str, (namespace, name): &Name) -> String {

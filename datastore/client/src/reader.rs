@@ -11,8 +11,8 @@ use serde_json::value::RawValue;
 use crate::connection::Connection;
 use crate::list::{ListReader, ListRequest};
 use crate::object::{Shape, name_of};
-use crate::response::Purpose;
-use crate::store::{KubeStore, unreadable};
+use crate::response::{Purpose, unreadable};
+use crate::store::KubeStore;
 
 /// Number of objects per page of a list.
 pub(crate) const PAGE: usize = 500;
@@ -34,22 +34,6 @@ pub fn small_page(kind: &str) -> usize {
         SMALL_PAGE_OF_BLOCKS
     } else {
         PAGE
-    }
-}
-
-/// Returns a request for objects with all their fields.
-pub(crate) fn request<'a>(
-    kind: &'static str,
-    path: &'a str,
-    selector: &'a str,
-    limit: Option<usize>,
-) -> ListRequest<'a> {
-    ListRequest {
-        kind,
-        path,
-        selector,
-        limit,
-        shape: Shape::Row,
     }
 }
 
@@ -151,8 +135,11 @@ impl<'a> ObjectReader<'a> {
         fresh: Freshness,
         f: &mut (dyn FnMut(T) + Send),
     ) -> Result<String, StoreError> {
-        self.each_decoded(request(kind, path, selector, limit(fresh)), f)
-            .await
+        self.each_decoded(
+            ListRequest::whole_objects(kind, path, selector, limit(fresh)),
+            f,
+        )
+        .await
     }
 
     /// Does the same as [`Self::each`] for a consistent list of all objects. Pods and nodes may
@@ -166,7 +153,7 @@ impl<'a> ObjectReader<'a> {
     ) -> Result<String, StoreError> {
         let request = ListRequest {
             shape: Shape::Core,
-            ..request(kind, path, "", Some(PAGE))
+            ..ListRequest::whole_objects(kind, path, "", Some(PAGE))
         };
         self.each_decoded(request, f).await
     }
@@ -180,7 +167,7 @@ impl<'a> ObjectReader<'a> {
     ) -> Result<String, StoreError> {
         let request = ListRequest {
             shape: Shape::Core,
-            ..request(kind, path, "", Some(small_page(kind)))
+            ..ListRequest::whole_objects(kind, path, "", Some(small_page(kind)))
         };
         self.each_once(request, f).await
     }
@@ -194,7 +181,10 @@ impl<'a> ObjectReader<'a> {
         fresh: Freshness,
         f: &mut (dyn FnMut(&RawValue) + Send),
     ) -> Result<String, StoreError> {
-        self.each_once(request(kind, path, selector, limit(fresh)), f)
-            .await
+        self.each_once(
+            ListRequest::whole_objects(kind, path, selector, limit(fresh)),
+            f,
+        )
+        .await
     }
 }

@@ -185,6 +185,11 @@ pub(crate) fn deleted(body: &[u8]) -> Result<(), StoreError> {
     }
 }
 
+/// Returns the error for a response that cannot be decoded.
+pub fn unreadable(kind: &str, e: &dyn std::fmt::Display) -> StoreError {
+    StoreError::Invalid(format!("{kind} cannot be decoded: {e}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,7 +16,9 @@ use serde_json::{Map, Value, json};
 use self::table::KubeTable;
 use crate::connection::Connection;
 use crate::direct_reads;
-use crate::reader::{ObjectReader, limit, request, small_page};
+use crate::list::ListRequest;
+use crate::object::escaped;
+use crate::reader::{ObjectReader, limit, small_page};
 use crate::response::{ApiResponse, Purpose, deleted};
 use crate::strict;
 
@@ -28,16 +30,6 @@ const LOG_TARGET: &str = "ipam_datastore::live::store";
 pub struct KubeStore {
     connection: Connection,
     group: ApiGroup,
-}
-
-/// Returns the error for a response that cannot be decoded.
-pub fn unreadable(kind: &str, e: &dyn std::fmt::Display) -> StoreError {
-    StoreError::Invalid(format!("{kind} cannot be decoded: {e}"))
-}
-
-/// Escapes a text for use in a URL.
-pub fn escaped(text: &str) -> String {
-    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
 impl KubeStore {
@@ -96,7 +88,7 @@ impl KubeStore {
         let selector =
             selector.map_or(String::new(), |s| format!("&labelSelector={}", escaped(&s)));
         let path = self.path::<K>(None);
-        let request = request(K::NAME, &path, &selector, limit);
+        let request = ListRequest::whole_objects(K::NAME, &path, &selector, limit);
         ObjectReader::new(self).items(request, each).await.map(drop)
     }
 

@@ -7,8 +7,8 @@ use ipam_objects::update::ResourceKind;
 use serde_json::Value;
 
 use crate::connection::Connection;
+use crate::object::escaped;
 use crate::response::Purpose;
-use crate::store::escaped;
 
 /// Times of a pod or node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

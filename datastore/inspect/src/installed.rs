@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use ipam::StoreError;
 use ipam::store::Freshness;
 use ipam_client::admin::OPERATOR;
+use ipam_client::object::escaped;
 use ipam_client::reader::ObjectReader;
-use ipam_client::store::{KubeStore, escaped};
+use ipam_client::store::KubeStore;
 use ipam_dump::config_file;
 use serde_json::Value;
 

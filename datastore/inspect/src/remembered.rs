@@ -6,8 +6,9 @@ use std::fmt;
 
 use ipam::StoreError;
 use ipam::store::Freshness;
+use ipam_client::object::escaped;
 use ipam_client::reader::ObjectReader;
-use ipam_client::store::{KubeStore, escaped};
+use ipam_client::store::KubeStore;
 use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::Value;

@@ -16,12 +16,11 @@ use tower::service_fn;
 use super::layers::{Call, Cause, Failure, Link, Reply, Stack};
 use crate::connection::Target;
 use crate::list::{ListReader, ListRequest, Part};
-use crate::object::{Name, path_of};
+use crate::object::{Name, escaped, path_of};
 use crate::page::PageParser;
 use crate::protobuf::Schema;
 use crate::reader::small_page;
-use crate::response::{ApiResponse, Purpose};
-use crate::store::{escaped, unreadable};
+use crate::response::{ApiResponse, Purpose, unreadable};
 use crate::watch::{Broken, Event, Events};
 
 const EXPIRED: &str = "the resource version has expired";

@@ -9,12 +9,12 @@ use ipam_objects::facts::CoreObject;
 use ipam_objects::wire::{FieldError, NodeClass};
 use serde_json::value::RawValue;
 
+use super::KubeStore;
 use super::table::KubeTable;
-use super::{KubeStore, unreadable};
 use crate::list::ListRequest;
 use crate::object::Shape;
-use crate::reader::{ObjectReader, PAGE, limit, request};
-use crate::response::Purpose;
+use crate::reader::{ObjectReader, PAGE, limit};
+use crate::response::{Purpose, unreadable};
 
 /// API path of the nodes.
 const NODES: &str = "/api/v1/nodes";
@@ -34,7 +34,7 @@ async fn scan_nodes(
     };
     let request = ListRequest {
         shape: Shape::Core,
-        ..request(NodeKind::NAME, NODES, "", limit)
+        ..ListRequest::whole_objects(NodeKind::NAME, NODES, "", limit)
     };
     ObjectReader::new(store)
         .items(request, each)
