@@ -170,7 +170,7 @@ pub struct Screen {
 }
 
 /// Returns the value of an environment variable that is not empty.
-fn variable(name: &str) -> Option<String> {
+fn non_empty_variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -184,12 +184,12 @@ impl Screen {
                 .is_terminal()
                 .then(|| usize::from(Term::stdout().size().1))
         };
-        let width = variable("COLUMNS")
+        let width = non_empty_variable("COLUMNS")
             .and_then(|n| n.parse().ok())
             .or_else(terminal);
         Self {
             width: width.filter(|width| !wide && *width > 0),
-            colour: console::colors_enabled() && variable("NO_COLOR").is_none(),
+            colour: console::colors_enabled() && non_empty_variable("NO_COLOR").is_none(),
             headers: !args.no_headers,
             wide,
         }
@@ -206,7 +206,7 @@ impl Screen {
         let room = self
             .width
             .map_or(usize::MAX, |w| w.saturating_sub(indent).max(20));
-        let lines = broken(text, room).into_iter();
+        let lines = break_lines(text, room).into_iter();
         lines
             .map(|line| format!("{}{line}\n", " ".repeat(indent)))
             .collect()
@@ -215,7 +215,7 @@ impl Screen {
 
 /// Breaks a text between words into lines of at most `room` columns. A longer word has a line of
 /// its own.
-fn broken(text: &str, room: usize) -> Vec<String> {
+fn break_lines(text: &str, room: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut line = String::new();
     for word in text.split_whitespace().map(one_line) {
@@ -329,11 +329,12 @@ impl<const N: usize> TextTable<N> {
             out += &self.line(&headers, &widths, false);
         }
         for cells in &self.rows {
-            match self.folded(cells, &widths) {
-                Some(lines) => lines
-                    .iter()
-                    .for_each(|cells| out += &self.line(cells, &widths, screen.colour)),
-                None => out += &self.line(cells, &widths, screen.colour),
+            let Some(lines) = self.fold_row(cells, &widths) else {
+                out += &self.line(cells, &widths, screen.colour);
+                continue;
+            };
+            for line in &lines {
+                out += &self.line(line, &widths, screen.colour);
             }
         }
         out
@@ -362,7 +363,11 @@ impl<const N: usize> TextTable<N> {
     }
 
     /// Breaks a row into several lines, if a cell that may be broken is too long.
-    fn folded(&self, cells: &[String; N], widths: &[Option<usize>; N]) -> Option<Vec<[String; N]>> {
+    fn fold_row(
+        &self,
+        cells: &[String; N],
+        widths: &[Option<usize>; N],
+    ) -> Option<Vec<[String; N]>> {
         let too_long = |i: &usize| {
             self.columns[*i].folds
                 && widths[*i].is_some_and(|width| measure_text_width(&cells[*i]) > width)
@@ -370,7 +375,7 @@ impl<const N: usize> TextTable<N> {
         (0..N).find(too_long)?;
         let mut lines = vec![cells.clone()];
         for i in (0..N).filter(too_long) {
-            for (n, part) in broken(&cells[i], widths[i]?).into_iter().enumerate() {
+            for (n, part) in break_lines(&cells[i], widths[i]?).into_iter().enumerate() {
                 if n == lines.len() {
                     lines.push(std::array::from_fn(|_| String::new()));
                 }
@@ -397,39 +402,52 @@ impl<const N: usize> TextTable<N> {
     /// Leaves out columns until the table fits, the least important first. If the most important
     /// columns alone are too wide, shortens the widest column of text.
     fn fit(&self, widths: &mut [Option<usize>; N], room: usize) {
-        let minimum = |i: usize, width: usize| {
-            if self.columns[i].folds {
-                width.min(FOLDED)
-            } else {
-                width
-            }
-        };
-        let total = |widths: &[Option<usize>; N]| {
-            let shown = (0..N).filter_map(|i| Some(minimum(i, widths[i]?) + GAP));
-            shown.sum::<usize>().saturating_sub(GAP)
-        };
-        while total(widths) > room {
-            let shown = |i: &usize| widths[*i].is_some();
-            let least = (0..N).filter(shown).max_by_key(|i| self.columns[*i].rank);
-            match least.filter(|i| self.columns[*i].rank > 0) {
-                Some(least) => widths[least] = None,
-                None => break,
+        while self.needed_width(widths) > room {
+            let shown = (0..N).filter(|i| widths[*i].is_some());
+            match shown.max_by_key(|i| self.columns[*i].rank) {
+                Some(least_important) if self.columns[least_important].rank > 0 => {
+                    widths[least_important] = None;
+                }
+                _ => break,
             }
         }
-        let needed = total(widths);
-        let excess = needed.saturating_sub(room);
-        let mut spare = room.saturating_sub(needed);
-        for i in (0..N).filter(|i| self.columns[*i].folds) {
-            if let Some(width) = &mut widths[i] {
-                let more = (*width - minimum(i, *width)).min(spare);
-                *width = minimum(i, *width) + more;
+        let needed = self.needed_width(widths);
+        self.narrow_folded_columns(widths, room.saturating_sub(needed));
+        self.narrow_widest_text(widths, needed.saturating_sub(room));
+    }
+
+    /// Returns the width of the table if the columns that fold are as narrow as they may be.
+    fn needed_width(&self, widths: &[Option<usize>; N]) -> usize {
+        let mut total = 0;
+        for (column, width) in self.columns.iter().zip(widths) {
+            match *width {
+                Some(width) if column.folds => total += width.min(FOLDED) + GAP,
+                Some(width) => total += width + GAP,
+                None => {}
+            }
+        }
+        total.saturating_sub(GAP)
+    }
+
+    /// Narrows the columns that fold to their minimum, and gives them the `spare` room from left to
+    /// right.
+    fn narrow_folded_columns(&self, widths: &mut [Option<usize>; N], mut spare: usize) {
+        for (column, width) in self.columns.iter().zip(widths) {
+            if column.folds
+                && let Some(width) = width
+            {
+                let minimum = (*width).min(FOLDED);
+                let more = (*width - minimum).min(spare);
+                *width = minimum + more;
                 spare -= more;
             }
         }
+    }
+
+    fn narrow_widest_text(&self, widths: &mut [Option<usize>; N], excess: usize) {
         let texts = (0..N).filter(|i| !self.columns[*i].right);
-        if let Some(width) = texts
-            .max_by_key(|i| widths[*i])
-            .and_then(|i| widths[i].as_mut())
+        if let Some(widest) = texts.max_by_key(|i| widths[*i])
+            && let Some(width) = &mut widths[widest]
         {
             *width = width.saturating_sub(excess).max(1);
         }

@@ -187,12 +187,20 @@ impl Placement {
         placed
     }
 
-    fn record(&mut self, host: &Host, purpose: Use, family: Family, n: usize, got: &Placed) {
-        self.shortfalls
-            .extend(got.shortage.as_ref().map(|why| Shortfall {
+    fn record_shortage(
+        &mut self,
+        host: &Host,
+        purpose: Use,
+        family: Family,
+        n: usize,
+        got: &Placed,
+    ) {
+        if let Some(why) = &got.shortage {
+            self.shortfalls.push(Shortfall {
                 missing: n - got.ips.len(),
                 ..Shortfall::new(host, purpose, family, n, why.to_string())
-            }));
+            });
+        }
     }
 
     /// Assigns `n` addresses from the pools that are `named`, or else from any.
@@ -206,7 +214,7 @@ impl Placement {
     ) {
         let request = host.request(purpose).pools(family, named);
         let placed = self.assign(host, &request, family, n);
-        self.record(host, purpose, family, n, &placed);
+        self.record_shortage(host, purpose, family, n, &placed);
     }
 
     /// Assigns the addresses of `n` pods, and returns them.
@@ -236,13 +244,15 @@ impl Placement {
             Err(name) => {
                 let why = format!("an annotation names pool {name}, which does not exist");
                 let shortfall = Shortfall::new(host, Use::Workload, family, n, why);
-                self.shortfalls.extend((n > 0).then_some(shortfall));
+                if n > 0 {
+                    self.shortfalls.push(shortfall);
+                }
                 return Vec::new();
             }
         };
         let request = host.request(Use::Workload).pools(family, &named);
         let placed = self.assign(host, &request.namespace(pods.namespace.clone()), family, n);
-        self.record(host, Use::Workload, family, n, &placed);
+        self.record_shortage(host, Use::Workload, family, n, &placed);
         placed.ips
     }
 
@@ -265,7 +275,7 @@ impl Placement {
             Some(Shortage::Refused(ipam::Error::Pool(_)))
         );
         if has_pool {
-            self.record(host, Use::Tunnel, family, 1, &placed);
+            self.record_shortage(host, Use::Tunnel, family, 1, &placed);
         }
         has_pool
     }
@@ -278,10 +288,21 @@ impl Placement {
         self.shortfalls.push(shortfall);
     }
 
-    /// Returns the objects after all assignments, and what is missing.
-    pub fn finish(self) -> (Capacity, Vec<Shortfall>) {
-        (self.simulation.finish(), self.shortfalls)
+    /// Ends the assignments.
+    pub fn finish(self) -> PlacementResult {
+        PlacementResult {
+            capacity: self.simulation.finish(),
+            shortfalls: self.shortfalls,
+        }
     }
+}
+
+/// What a [`Placement`] leaves behind.
+pub(crate) struct PlacementResult {
+    /// The objects after all assignments.
+    pub capacity: Capacity,
+    /// What is missing, in the order of the requests.
+    pub shortfalls: Vec<Shortfall>,
 }
 
 /// Parses the name or the CIDR of a pool.

@@ -237,6 +237,12 @@ fn partition_decisions(decisions: Vec<Decision>) -> (Vec<Candidate>, Vec<Release
     (release, kept)
 }
 
+/// What the user asks to release, before it is judged.
+struct Wanted {
+    addresses: Vec<Expected>,
+    handles: Vec<LeakedHandle>,
+}
+
 /// Runs the command.
 ///
 /// # Errors
@@ -249,33 +255,34 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let read_at = MonotonicClock::start();
     args.opt_outs.apply(&mut loaded)?.accept(args.force)?;
     let mut results = Vec::new();
-    let (wanted, handles) = if args.from_report.is_empty() {
-        let wanted = named.into_iter().map(Expected::any).collect();
-        (wanted, Vec::new())
+    let wanted = if args.from_report.is_empty() {
+        Wanted {
+            addresses: named.into_iter().map(Expected::any).collect(),
+            handles: Vec::new(),
+        }
     } else {
-        reports::merged(&loaded, &args.from_report, args.force, &mut results)?
+        reports::leaked_in_all(&loaded, &args.from_report, args.force, &mut results)?
     };
     let services = evidence::services(&loaded, args.unowned)?;
     let decisions = decide(
         &loaded,
         &LiveEvidence::cached(&loaded.cache),
-        &wanted,
+        &wanted.addresses,
         services.as_ref(),
     );
     let (candidates, kept) = partition_decisions(decisions);
     results.extend(kept);
-    let handles = reports::not_opted_out(&loaded, handles, &mut results);
+    let handles = reports::not_opted_out(&loaded, wanted.handles, &mut results);
     if args.write.dry_run {
-        results.extend(
-            candidates
-                .iter()
-                .map(|c| ReleaseResult::for_candidate(c, ReleaseStatus::WouldRelease, &c.why)),
-        );
-        results.extend(
-            handles
-                .iter()
-                .map(|handle| handle.result(ReleaseStatus::WouldRelease, "")),
-        );
+        let status = ReleaseStatus::WouldRelease;
+        for candidate in &candidates {
+            results.push(ReleaseResult::for_candidate(
+                candidate,
+                status,
+                &candidate.why,
+            ));
+        }
+        results.extend(handles.iter().map(|handle| handle.result(status, "")));
         return render_results(args, results);
     }
     let has_work = !candidates.is_empty() || !handles.is_empty();
@@ -336,13 +343,14 @@ fn release_all(
     results: &mut Vec<ReleaseResult>,
 ) -> Result<(), Error> {
     for batch in candidates.chunks(BATCH) {
-        if !std::mem::take(&mut is_recent) {
+        if !is_recent {
             loaded = read_again(loaded, !args.from_report.is_empty())?;
             let problems = args.opt_outs.apply(&mut loaded)?;
             problems.require_complete(args.force)?;
             services = evidence::services(&loaded, args.unowned)?;
         }
-        results.extend(release(&loaded, batch, services.as_ref())?);
+        is_recent = false;
+        results.extend(release_batch(&loaded, batch, services.as_ref())?);
     }
     results.extend(reports::release_handles(&loaded, handles)?);
     Ok(())
@@ -391,7 +399,7 @@ fn render_results(
 
 /// Reads the owners of these allocations again, judges them again, and releases exactly those that
 /// are still leaked.
-fn release(
+fn release_batch(
     loaded: &Loaded,
     batch: &[Candidate],
     services: Option<&evidence::Services>,

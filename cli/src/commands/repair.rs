@@ -133,6 +133,12 @@ fn result(finding: &Finding, result: RepairStatus, message: impl Into<String>) -
     }
 }
 
+/// Returns a result with the same status for each finding.
+fn with_status(findings: &[Finding], status: RepairStatus) -> Vec<RepairResult> {
+    let row = |finding: &Finding| result(finding, status, &finding.message);
+    findings.iter().map(row).collect()
+}
+
 /// Returns the findings that can be repaired and whose objects are not opted out.
 fn repairable(loaded: &Loaded) -> Result<Vec<Finding>, Error> {
     let opt_outs = loaded.active_opt_outs();
@@ -203,44 +209,46 @@ pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, E
     problems.accept(args.force || args.write.dry_run || found.is_empty())?;
     // Blocks come first, so that they share a reading of the pods.
     found.sort_by_key(|finding| finding.deleted_block().is_none());
-    let of =
-        |word| -> Vec<RepairResult> { found.iter().map(|f| result(f, word, &f.message)).collect() };
     if args.write.dry_run || found.is_empty() {
-        let result = finish(args, &of(RepairStatus::WouldRepair))?;
+        let result = render_results(args, &with_status(&found, RepairStatus::WouldRepair))?;
         let not_judged = loaded.not_judged(crate::snapshot::NotJudged::AUDITED);
         return Ok(not_judged.append_to(result, &args.output));
     }
     let basis = Basis::new(&loaded, args)?;
     let wait = basis.wait(args)?;
-    if !args.write.yes {
-        note_lines(&list(
-            &of(RepairStatus::Inconsistent),
-            &Screen::of(&args.output),
-        ));
-        if !confirmed(&format!(
-            "Repair {}?",
-            quantity(found.len(), "object", "objects")
-        ))? {
-            return Ok(CommandResult::done("Nothing was repaired.\n"));
-        }
+    if !args.write.yes && !ask_to_repair(args, &found)? {
+        return Ok(CommandResult::done("Nothing was repaired.\n"));
     }
     timer.pause(cluster_of(&loaded)?, wait);
     let loaded = basis.read_again(loaded, args)?;
     // A finding is equal only if its object has not changed.
-    let still: BTreeSet<Finding> = repairable(&loaded)?.into_iter().collect();
+    let second = repairable(&loaded)?.into_iter().collect();
+    let audits = Audits {
+        first: &found,
+        second,
+    };
     let mut results = Vec::new();
-    if let Err(e) = repair_all(
-        args,
-        timer,
-        (&basis, loaded),
-        (&found, &still),
-        &mut results,
-    ) {
+    if let Err(e) = repair_all(args, timer, &basis, loaded, &audits, &mut results) {
         let why = format!("not attempted: {}", chain(&e));
         let rest = found[results.len()..].iter();
         results.extend(rest.map(|finding| result(finding, RepairStatus::Failed, &why)));
     }
-    finish(args, &results)
+    render_results(args, &results)
+}
+
+/// Shows what is to be repaired, and returns whether the user agrees.
+fn ask_to_repair(args: &RepairArgs, found: &[Finding]) -> Result<bool, Error> {
+    let rows = with_status(found, RepairStatus::Inconsistent);
+    note_lines(&list(&rows, &Screen::of(&args.output)));
+    let objects = quantity(found.len(), "object", "objects");
+    confirmed(&format!("Repair {objects}?"))
+}
+
+/// The repairable findings before and after the wait.
+struct Audits<'a> {
+    /// In the order of the repairs.
+    first: &'a [Finding],
+    second: BTreeSet<Finding>,
 }
 
 fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
@@ -252,18 +260,19 @@ fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
 fn repair_all(
     args: &RepairArgs,
     timer: &dyn Timer,
-    (basis, mut loaded): (&Basis, Loaded),
-    (found, still): (&[Finding], &BTreeSet<Finding>),
+    basis: &Basis,
+    mut loaded: Loaded,
+    audits: &Audits<'_>,
     results: &mut Vec<RepairResult>,
 ) -> Result<(), Error> {
     let audited = timer.elapsed();
     // The pods of the second audit are older than the audit, which can take minutes.
     let mut read_at = None;
-    for finding in found {
+    for finding in audits.first {
         let changed = |why| result(finding, RepairStatus::Changed, why);
-        let is_stale = "the object has changed or is correct now";
-        if !still.contains(finding) {
-            results.push(changed(is_stale));
+        let why_stale = "the object has changed or is correct now";
+        if !audits.second.contains(finding) {
+            results.push(changed(why_stale));
             continue;
         }
         let age = |since| timer.elapsed().saturating_sub(since);
@@ -283,14 +292,14 @@ fn repair_all(
         let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
         results.push(match cluster.wait(ipam.repair(finding)) {
             Ok(Repaired::Done) => result(finding, RepairStatus::Repaired, &finding.message),
-            Ok(Repaired::Stale | Repaired::NoRule) => changed(is_stale),
+            Ok(Repaired::Stale | Repaired::NoRule) => changed(why_stale),
             Err(e) => result(finding, RepairStatus::Failed, chain(&e)),
         });
     }
     Ok(())
 }
 
-fn finish(args: &RepairArgs, results: &[RepairResult]) -> Result<CommandResult, Error> {
+fn render_results(args: &RepairArgs, results: &[RepairResult]) -> Result<CommandResult, Error> {
     Ok(CommandResult {
         text: args
             .output

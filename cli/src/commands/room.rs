@@ -167,7 +167,7 @@ pub struct RoomSummary {
 }
 
 /// Returns the selected nodes.
-fn nodes(loaded: &Loaded, only: Option<&str>) -> Result<Vec<NodeId>, Error> {
+fn selected_nodes(loaded: &Loaded, only: Option<&str>) -> Result<Vec<NodeId>, Error> {
     let cache = &loaded.cache;
     let Some(name) = only else {
         return Ok(cache.live_nodes().collect());
@@ -185,7 +185,7 @@ fn nodes(loaded: &Loaded, only: Option<&str>) -> Result<Vec<NodeId>, Error> {
 }
 
 /// Returns what a namespace asks for its pods.
-fn request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Error> {
+fn namespace_request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Error> {
     let mut request = NamespaceRequest::default();
     let Some(labels) = loaded.dump.namespaces.get(name) else {
         return Err(Error::NotFound(match loaded.cluster {
@@ -195,7 +195,8 @@ fn request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Error> {
             }
         }));
     };
-    (request.name, request.labels) = (Some(name.into()), labels.clone());
+    request.name = Some(name.into());
+    request.labels = labels.clone();
     let refused = |why: String| Error::Refused(format!("no pod of namespace {name} starts: {why}"));
     let asked = loaded.dump.requests.of(name, "");
     if let PodRequest::Any { pools, families } = asked.map_err(|e| refused(e.to_string()))? {
@@ -262,23 +263,28 @@ fn row(
     }
 }
 
+/// The result of the command.
+struct Counted {
+    rows: Vec<RoomOfNode>,
+    summary: RoomSummary,
+}
+
 /// Counts the room of the selected nodes, the tightest first.
-fn count(
-    loaded: &Loaded,
-    args: &RoomArgs,
-    now: Time,
-) -> Result<(Vec<RoomOfNode>, RoomSummary), Error> {
+fn count(loaded: &Loaded, args: &RoomArgs, now: Time) -> Result<Counted, Error> {
     let scope = loaded.scope();
     let mut rows = Vec::new();
     let mut summary = RoomSummary::default();
     if scope.of_cluster().is_none() {
         check_input(loaded)?;
     }
-    let nodes = nodes(loaded, args.node.as_deref())?;
+    let nodes = selected_nodes(loaded, args.node.as_deref())?;
     if scope.of_cluster().is_some() {
-        return Ok((rows, summary));
+        return Ok(Counted { rows, summary });
     }
-    let namespace = args.namespace.as_deref().map(|name| request(loaded, name));
+    let namespace = args
+        .namespace
+        .as_deref()
+        .map(|name| namespace_request(loaded, name));
     let namespace = namespace.transpose()?.unwrap_or_default();
     let demand = Demand::of(&loaded.cache, &scope, &loaded.pools());
     let mut survey = loaded.capacity()?.survey(now);
@@ -292,7 +298,9 @@ fn count(
         }
         summary.without_room += usize::from(rooms.iter().any(|(_, room)| room.total() == 0));
         for (family, room) in rooms {
-            needy.extend(demand.needs_block(id, &room, FEW).then(|| room.clone()));
+            if demand.needs_block(id, &room, FEW) {
+                needy.push(room.clone());
+            }
             rows.push(row(loaded, &demand, id, family, room));
         }
     }
@@ -303,14 +311,7 @@ fn count(
     for row in &mut rows {
         row.contested &= contests.contains_key(&row.pools);
     }
-    let takes_over = loaded.capabilities().known(Feature::EmptyBlockTakeOver);
-    let is_crowded = |pool: &PoolRoom| pool.empty > 0 && pool.unclaimed == 0;
-    if takes_over.is_none() && pools.iter().any(is_crowded) {
-        let since = Feature::EmptyBlockTakeOver.since();
-        note(format_args!(
-            "note: the version of Calico is unknown; before {since}, no empty block is taken over"
-        ));
-    }
+    note_unknown_take_over(loaded, &pools);
     if args.node.is_some() || args.namespace.is_some() {
         pools.retain(|pool| rows.iter().any(|row| row.pools.contains(&pool.name)));
     }
@@ -321,7 +322,19 @@ fn count(
         None => &["Pod", "Node", "IPAMBlock", "IPPool"],
     };
     summary.not_judged = loaded.not_judged_with_config(kinds).0;
-    Ok((rows, summary))
+    Ok(Counted { rows, summary })
+}
+
+/// Notes if the count relies on taking over empty blocks, which Calico may be too old for.
+fn note_unknown_take_over(loaded: &Loaded, pools: &[PoolRoom]) {
+    let takes_over = loaded.capabilities().known(Feature::EmptyBlockTakeOver);
+    let is_crowded = |pool: &PoolRoom| pool.empty > 0 && pool.unclaimed == 0;
+    if takes_over.is_none() && pools.iter().any(is_crowded) {
+        let since = Feature::EmptyBlockTakeOver.since();
+        note(format_args!(
+            "note: the version of Calico is unknown; before {since}, no empty block is taken over"
+        ));
+    }
 }
 
 /// Returns whether other nodes decide what the pods of a node need: the families if it has no pod
@@ -329,8 +342,10 @@ fn count(
 fn depends_on_others(loaded: &Loaded, name: &str) -> bool {
     let cache = &loaded.cache;
     let pools = loaded.pools();
-    let node = cache.node_id(name);
-    let Some((id, facts)) = node.and_then(|id| Some((id, cache.node_facts(id)?))) else {
+    let Some(id) = cache.node_id(name) else {
+        return false;
+    };
+    let Some(facts) = cache.node_facts(id) else {
         return false;
     };
     let mut pods = cache.live_pods().map(|(_, pod)| pod);
@@ -343,7 +358,10 @@ fn depends_on_others(loaded: &Loaded, name: &str) -> bool {
         .iter()
         .flatten()
         .filter(|pool| deselects(pool, &labels));
-    foreign.any(|pool| (cache.allocations_of(id)).any(|(_, b, _)| pool.cidr.contains(&b.cidr)))
+    foreign.any(|pool| {
+        let mut allocations = cache.allocations_of(id);
+        allocations.any(|(_, block, _)| pool.cidr.contains(&block.cidr))
+    })
 }
 
 /// Runs the command.
@@ -376,7 +394,7 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
         loaded.cache.set_time(Some(args.judging.now()));
         loaded.note_scope();
-        let (mut rows, summary) = count(&loaded, args, args.judging.now())?;
+        let Counted { mut rows, summary } = count(&loaded, args, args.judging.now())?;
         if args.output.output == OutputFormat::Name {
             let mut named = BTreeSet::new();
             rows.retain(|row| named.insert(row.node.clone()));

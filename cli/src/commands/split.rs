@@ -99,15 +99,36 @@ const FINALIZER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_FINALIZER_CHECKS: u32 = 240;
 
 /// Maximum length of the name of an object.
-const NAME: usize = 253;
+const MAX_NAME_LENGTH: usize = 253;
 
 fn refused<T>(why: impl Into<String>) -> Result<T, Error> {
     Err(Error::Refused(why.into()))
 }
 
+/// The positional arguments, checked.
+struct Request {
+    /// Name of the pool; `None` if its CIDR is given.
+    name: Option<String>,
+    /// Number of parts.
+    number: u32,
+}
+
+/// A pool that is to replace a part of another one.
+struct PlannedPart {
+    name: String,
+    cidr: IpNet,
+}
+
+/// What a split has yet to create.
+struct Remaining {
+    /// The parts that do not exist yet.
+    pools: Vec<Row<PoolKind>>,
+    /// Whether the parts are disabled.
+    disabled: bool,
+}
+
 impl SplitArgs {
-    /// Returns the name of the pool, if it is given, and the number of parts.
-    fn parsed(&self) -> Result<(Option<String>, u32), Error> {
+    fn request(&self) -> Result<Request, Error> {
         let (pool, number) = match self.pool_and_number.as_slice() {
             [number] => (self.name.as_deref(), number),
             [pool, number] if self.name.is_none() && self.cidr.is_none() => {
@@ -120,7 +141,10 @@ impl SplitArgs {
             return refused("no pool is given: add its name, or --cidr");
         }
         match integer::<u32>(number) {
-            Ok(parts) if parts >= 2 && parts.is_power_of_two() => Ok((pool, parts)),
+            Ok(parts) if parts >= 2 && parts.is_power_of_two() => Ok(Request {
+                name: pool,
+                number: parts,
+            }),
             _ => refused(format!(
                 "{number:?} is not a power of two of at least 2, such as 4"
             )),
@@ -133,6 +157,11 @@ impl SplitArgs {
 /// # Errors
 /// The parts would be smaller than a block.
 pub fn parts(name: &str, pool: &Pool, number: u32) -> Result<Vec<(String, IpNet)>, Error> {
+    let parts = plan_parts(name, pool, number)?.into_iter();
+    Ok(parts.map(|part| (part.name, part.cidr)).collect())
+}
+
+fn plan_parts(name: &str, pool: &Pool, number: u32) -> Result<Vec<PlannedPart>, Error> {
     let Ok(cidr) = &pool.cidr else {
         return refused(format!("the CIDR of pool {name} is invalid"));
     };
@@ -148,7 +177,7 @@ pub fn parts(name: &str, pool: &Pool, number: u32) -> Result<Vec<(String, IpNet)
         ));
     };
     let digits = (number - 1).to_string().len();
-    let mut kept = name.len().min(NAME - "split--".len() - digits);
+    let mut kept = name.len().min(MAX_NAME_LENGTH - "split--".len() - digits);
     while !name.is_char_boundary(kept) {
         kept -= 1;
     }
@@ -157,11 +186,18 @@ pub fn parts(name: &str, pool: &Pool, number: u32) -> Result<Vec<(String, IpNet)
         .map_err(|e| Error::Refused(e.to_string()))?;
     Ok((0..number)
         .zip(subnets)
-        .map(|(i, part)| (format!("split-{}-{i}", &name[..kept]), part))
+        .map(|(i, cidr)| PlannedPart {
+            name: format!("split-{}-{i}", &name[..kept]),
+            cidr,
+        })
         .collect())
 }
 
-fn find(pools: &[Row<PoolKind>], name: Option<&str>, cidr: Option<IpNet>) -> Option<Row<PoolKind>> {
+fn find_by_name_or_cidr(
+    pools: &[Row<PoolKind>],
+    name: Option<&str>,
+    cidr: Option<IpNet>,
+) -> Option<Row<PoolKind>> {
     let is_wanted = |row: &&Row<PoolKind>| match name {
         Some(name) => row.key == name,
         None => row.value.cidr.as_ref().ok() == cidr.map(|cidr| cidr.trunc()).as_ref(),
@@ -174,19 +210,19 @@ fn find(pools: &[Row<PoolKind>], name: Option<&str>, cidr: Option<IpNet>) -> Opt
 /// # Errors
 /// An argument is invalid, the datastore is not locked, or a pool cannot be written.
 pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
-    let (name, number) = args.parsed()?;
+    let Request { name, number } = args.request()?;
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
     run_on(&cluster, args, name.as_deref(), number).map_err(|e| {
         if args.dry_run {
             e
         } else {
-            with_reminder(&cluster, e)
+            with_lock_reminder(&cluster, e)
         }
     })
 }
 
 /// Adds to an error that the datastore is still locked, if it is.
-fn with_reminder(cluster: &ClusterClient, e: Error) -> Error {
+fn with_lock_reminder(cluster: &ClusterClient, e: Error) -> Error {
     let advice = match information(cluster) {
         Ok(row) if is_our_lock(&row) => " until you run `ipamctl unlock`",
         Ok(row) if row.value.ready == Some(false) => "",
@@ -203,7 +239,7 @@ fn run_on(
 ) -> Result<CommandResult, Error> {
     let list = Table::<PoolKind>::list(&cluster.store, &(), Freshness::Latest);
     let pools = cluster.wait(list)?.rows;
-    let Some(pool) = find(&pools, name, args.cidr) else {
+    let Some(pool) = find_by_name_or_cidr(&pools, name, args.cidr) else {
         let wanted = name.map_or_else(
             || args.cidr.map_or_else(String::new, |cidr| cidr.to_string()),
             str::to_owned,
@@ -217,8 +253,8 @@ fn run_on(
             pool.key
         ));
     }
-    let parts = parts(&pool.key, &pool.value, number)?;
-    let (missing, disabled) = missing(&pools, &pool, &parts)?;
+    let parts = plan_parts(&pool.key, &pool.value, number)?;
+    let remaining = remaining_parts(&pools, &pool, &parts)?;
     if args.opt_outs.excludes_pool(cluster, &pool.key)? {
         note(opt_out_warning(&pool.key, &parts));
     }
@@ -227,12 +263,12 @@ fn run_on(
         if information(cluster)?.value.ready != Some(false) {
             return refused("the datastore is not locked: run `ipamctl lock` first");
         }
-        cluster.wait(split(&cluster.store, &pool, &missing))?;
+        cluster.wait(split(&cluster.store, &pool, &remaining.pools))?;
     }
-    let parts = parts.into_iter().map(|(name, cidr)| PoolPart {
-        name,
-        cidr: cidr.to_string(),
-        disabled,
+    let parts = parts.into_iter().map(|part| PoolPart {
+        name: part.name,
+        cidr: part.cidr.to_string(),
+        disabled: remaining.disabled,
         created: !args.dry_run,
     });
     let parts: Vec<PoolPart> = parts.collect();
@@ -241,8 +277,8 @@ fn run_on(
 }
 
 /// Returns the warning for a pool that the configuration of an operator excludes by its name.
-fn opt_out_warning(pool: &str, parts: &[(String, IpNet)]) -> String {
-    let names: Vec<&str> = parts.iter().map(|(name, _)| name.as_str()).collect();
+fn opt_out_warning(pool: &str, parts: &[PlannedPart]) -> String {
+    let names: Vec<&str> = parts.iter().map(|part| part.name.as_str()).collect();
     format!(
         "warning: optOut.pools of the operator names pool {pool}, which the split deletes: to keep \
          its addresses excluded from releases, add the new pools there before you remove the \
@@ -279,14 +315,14 @@ fn text(pool: &str, parts: &[PoolPart]) -> String {
 ///
 /// # Errors
 /// Another pool has the name of a part.
-fn missing(
+fn remaining_parts(
     pools: &[Row<PoolKind>],
     pool: &Row<PoolKind>,
-    parts: &[(String, IpNet)],
-) -> Result<(Vec<Row<PoolKind>>, bool), Error> {
+    parts: &[PlannedPart],
+) -> Result<Remaining, Error> {
     let mut disabled = pool.value.disabled;
     let mut missing = Vec::new();
-    for (name, cidr) in parts {
+    for PlannedPart { name, cidr } in parts {
         let Some(there) = pools.iter().find(|row| row.key == *name) else {
             missing.push(part_of_pool(pool, name, *cidr));
             continue;
@@ -303,7 +339,10 @@ fn missing(
     }
     let missing = missing.into_iter();
     let missing = missing.map(|part| with_disabled(part, disabled));
-    Ok((missing.collect(), disabled))
+    Ok(Remaining {
+        pools: missing.collect(),
+        disabled,
+    })
 }
 
 /// Creates the parts of a pool, then deletes the pool. Until all parts exist, the pool stays as it
@@ -317,12 +356,12 @@ async fn split(
     let mut created = Vec::new();
     for part in missing {
         let name = &part.key;
-        match created_surely(store, part).await {
+        match create_pool(store, part).await {
             Ok(row) if is_as_sent(part, &row) => created.push(row),
             Ok(row) => {
                 created.push(row);
                 let why = format!("the API server has changed the settings of pool {name}");
-                return undone(store, &created, &why).await;
+                return undo_and_fail(store, &created, &why).await;
             }
             Err(StoreError::Unavailable(why)) => {
                 return refused(format!(
@@ -332,11 +371,11 @@ async fn split(
             }
             Err(e) => {
                 let why = format!("failed to create pool {name}: {}", chain(&e));
-                return undone(store, &created, &why).await;
+                return undo_and_fail(store, &created, &why).await;
             }
         }
     }
-    removed_surely(store, pool).await.or_else(|e| {
+    disable_and_delete(store, pool).await.or_else(|e| {
         refused(format!(
             "the new pools exist, but pool {} could not be deleted: {}; run the command again to \
              finish the split",
@@ -357,10 +396,7 @@ fn is_as_sent(sent: &Row<PoolKind>, stored: &Row<PoolKind>) -> bool {
 }
 
 /// Creates a pool. If the answer is lost, reads whether the pool was created.
-async fn created_surely(
-    store: &KubeStore,
-    part: &Row<PoolKind>,
-) -> Result<Row<PoolKind>, StoreError> {
+async fn create_pool(store: &KubeStore, part: &Row<PoolKind>) -> Result<Row<PoolKind>, StoreError> {
     match store.create_row(part).await {
         Err(StoreError::Unavailable(why)) => {
             let row = Table::<PoolKind>::get(store, &part.key).await?;
@@ -376,7 +412,10 @@ async fn created_surely(
 ///
 /// Calico removes its finalizer from a disabled pool. A deletion before that would make Calico
 /// release the affinities of all blocks, so the deletion names a revision without the finalizer.
-async fn removed_surely(store: &impl Table<PoolKind>, pool: &Row<PoolKind>) -> Result<(), Error> {
+async fn disable_and_delete(
+    store: &impl Table<PoolKind>,
+    pool: &Row<PoolKind>,
+) -> Result<(), Error> {
     let mut failed = StoreError::Conflict;
     let mut steps = 0;
     let mut checks = 0;
@@ -424,9 +463,13 @@ fn with_disabled(pool: Row<PoolKind>, disabled: bool) -> Row<PoolKind> {
 }
 
 /// Removes the pools that were created, and returns an error with `why` and the resulting state.
-async fn undone(store: &KubeStore, created: &[Row<PoolKind>], why: &str) -> Result<(), Error> {
+async fn undo_and_fail(
+    store: &KubeStore,
+    created: &[Row<PoolKind>],
+    why: &str,
+) -> Result<(), Error> {
     for row in created {
-        if let Err(e) = removed_surely(store, row).await {
+        if let Err(e) = disable_and_delete(store, row).await {
             return refused(format!(
                 "{why}; the changes could not be undone ({}); run the command again to finish the \
                  split",
@@ -477,7 +520,9 @@ mod tests {
             let rows = store.rows::<PoolKind>().into_iter();
             rows.map(|row| (row.key, row.value.disabled)).collect()
         };
-        let error = removed_surely(&store, &old).await.expect_err("gives up");
+        let error = disable_and_delete(&store, &old)
+            .await
+            .expect_err("gives up");
         assert!(error.to_string().contains("finalizer"), "{error}");
         assert_eq!(pools(), [("old".into(), true), ("other".into(), false)]);
 
@@ -490,7 +535,7 @@ mod tests {
             assert_eq!(pools().len(), 2);
             store.put(row, false);
         };
-        let (removed, ()) = futures::join!(removed_surely(&store, &old), calico);
+        let (removed, ()) = futures::join!(disable_and_delete(&store, &old), calico);
         removed.expect("removed");
         assert_eq!(pools(), [("other".into(), false)]);
     }

@@ -184,7 +184,7 @@ pub fn waiting<'a>(
 }
 
 /// Maximum number of pods that are named for an address.
-const NAMED: usize = 10;
+const MAX_NAMED_PODS: usize = 10;
 
 /// Returns pods for which IPAM has no address, and that could receive this one if it were free.
 ///
@@ -226,15 +226,16 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
             BlockOwner::Virtual => false,
             BlockOwner::Nobody => true,
         };
-        qualify(&pools, &request)
-            .is_ok_and(|found| found.pools.iter().any(|pool| pool.cidr.contains(&ip)))
-            && loaded
-                .cache
-                .blocks_with(ip)
-                .all(|(_, block)| may_use(block.owner))
+        let is_in_its_pools = qualify(&pools, &request)
+            .is_ok_and(|found| found.pools.iter().any(|pool| pool.cidr.contains(&ip)));
+        let mut blocks = loaded.cache.blocks_with(ip);
+        is_in_its_pools && blocks.all(|(_, block)| may_use(block.owner))
     };
     let pods = waiting(loaded, now, could_receive)?.filter(|pod| pod.shortage);
-    Ok(pods.take(NAMED).map(|pod| pod.full_name()).collect())
+    Ok(pods
+        .take(MAX_NAMED_PODS)
+        .map(|pod| pod.full_name())
+        .collect())
 }
 
 /// Returns which pods may wait without being listed. The reason of a listed pod names its own doubts.
@@ -296,15 +297,11 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
         Some(cluster) => cluster.wait(sandbox_failures(&cluster.store))?,
         None => Vec::new(),
     };
-    let mut events: BTreeMap<String, String> = failures
-        .into_iter()
-        .map(|failure| {
-            (
-                format!("{}/{}", failure.namespace, failure.pod),
-                failure.message,
-            )
-        })
-        .collect();
+    let mut events = BTreeMap::new();
+    for failure in failures {
+        let pod = format!("{}/{}", failure.namespace, failure.pod);
+        events.insert(pod, failure.message);
+    }
     loaded.note_unknown(&args.scope);
     loaded.note_scope();
     let pods: Vec<StuckPod> = waiting(&loaded, now, |_, _, _| true)?

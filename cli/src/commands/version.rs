@@ -90,7 +90,7 @@ pub fn run(args: &VersionArgs) -> Result<CommandResult, Error> {
     }];
     if !args.client {
         versions.extend(match ClusterClient::connect(&args.cluster) {
-            Ok(cluster) => of_cluster(&cluster),
+            Ok(cluster) => cluster_versions(&cluster),
             Err(e) => vec![Version::new("API server", unknown(&e))],
         });
     }
@@ -104,7 +104,7 @@ fn unknown(e: &dyn std::error::Error) -> String {
     format!("unknown: {}", chain(e))
 }
 
-fn of_cluster(cluster: &ClusterClient) -> Vec<Version> {
+fn cluster_versions(cluster: &ClusterClient) -> Vec<Version> {
     let store = &cluster.store;
     let operator = match cluster.wait(operator_pods(store, None, OPERATOR)) {
         Ok(pods) if pods.is_empty() => "not installed".into(),
@@ -121,36 +121,32 @@ fn of_cluster(cluster: &ClusterClient) -> Vec<Version> {
         Err(e) => unknown(e),
     };
     let server = cluster.wait(server_version(store.connection()));
-    let versions = [
-        ("ipam-operator", operator),
-        ("Calico", detail(|d| &d.calico_version)),
-        ("API server", server.unwrap_or_else(|e| unknown(&e))),
-        ("API group", store.group().to_string()),
-        ("cluster type", detail(|d| &d.cluster_type)),
+    let mut versions = vec![
+        Version::new("ipam-operator", operator),
+        Version::new("Calico", detail(|d| &d.calico_version)),
+        Version::new("API server", server.unwrap_or_else(|e| unknown(&e))),
+        Version::new("API group", store.group().to_string()),
+        Version::new("cluster type", detail(|d| &d.cluster_type)),
     ];
+    versions.extend(features(&cluster.capabilities()));
     versions
-        .into_iter()
-        .chain(features(&cluster.capabilities()))
-        .map(|(component, version)| Version::new(component, version))
-        .collect()
 }
 
 /// Returns what Calico can do.
-fn features(calico: &Capabilities) -> Vec<(&'static str, String)> {
-    let row = |feature: &Feature| {
-        let answer = match (calico.known(*feature), calico.requirement(*feature)) {
+fn features(calico: &Capabilities) -> Vec<Version> {
+    let mut rows = Vec::new();
+    for &feature in Feature::ALL.iter() {
+        let answer = match (calico.known(feature), calico.requirement(feature)) {
             (None, _) => "unknown".into(),
             (_, None) => "yes".into(),
             (_, Some(needs)) => format!("no: {needs}"),
         };
-        (feature.name(), answer)
-    };
+        rows.push(Version::new(feature.name(), answer));
+    }
     let controllers = match calico.known(Feature::LoadBalancerIpam) {
         Some(_) => calico.controllers().join(","),
         None => "unknown".into(),
     };
-    let features = Feature::ALL.iter().map(row);
-    features
-        .chain([("IPAM controllers", controllers)])
-        .collect()
+    rows.push(Version::new("IPAM controllers", controllers));
+    rows
 }

@@ -218,9 +218,9 @@ pub(super) fn elsewhere(
         moves.load_balancers,
     );
 
-    let (after, shortfalls) = placement.finish();
-    room.findings = harmful_pools(loaded, pool, moves, &for_tunnels, &room, &after);
-    room.shortfalls = shortfalls;
+    let placed = placement.finish();
+    room.findings = harmful_pools(loaded, pool, moves, &for_tunnels, &room, &placed.capacity);
+    room.shortfalls = placed.shortfalls;
     let mut named: BTreeSet<String> = room.shortfalls.iter().map(|s| s.node.clone()).collect();
     room.shortfalls.extend(
         dependent

@@ -6,16 +6,16 @@ use std::path::PathBuf;
 
 use ipam::audit::{Finding, FindingKind, ObjectName};
 use ipam::error::chain;
-use ipam::model::HandleKind;
+use ipam::model::{ClusterKind, HandleKind};
 use ipam::repair::Repaired;
-use ipam::{Clock as _, HandleId, Ipam};
+use ipam::{Clock as _, HandleId, Ipam, Row};
 use ipam_accounting::plural::quantity;
 use ipam_objects::names::calico_uid;
 use ipam_objects::text::ip;
 use ipam_objects::wire::ClusterDetails;
 
 use super::candidates::{Expected, Identity};
-use super::{ReleaseResult, ReleaseStatus};
+use super::{ReleaseResult, ReleaseStatus, Wanted};
 use crate::Error;
 use crate::commands::check::{LeakedHandle, Report, read_report, version};
 use crate::output::note;
@@ -35,64 +35,82 @@ impl LeakedHandle {
 
 /// Checks that the reports belong to the current state of the cluster, and returns the addresses and
 /// handles that all of them list as leaked. Adds a result for each entry that cannot be used.
-pub(super) fn merged(
+pub(super) fn leaked_in_all(
     loaded: &Loaded,
     files: &[PathBuf],
     force: bool,
     results: &mut Vec<ReleaseResult>,
-) -> Result<(Vec<Expected>, Vec<LeakedHandle>), Error> {
+) -> Result<Wanted, Error> {
     let reports = files
         .iter()
         .map(|file| read_report(file))
         .collect::<Result<Vec<_>, _>>()?;
     let information = loaded.information().ok_or(Error::NoClusterInformation)?;
-    let refused = |why: String| Err(Error::Refused(why));
-    let accepted = |why: String| {
-        if force {
-            note(format_args!("warning: {why}"));
-            Ok(())
-        } else {
-            Err(Error::Refused(format!("{why} (--force accepts this)")))
-        }
-    };
-    let ours = version(&ClusterDetails::of(&information));
+    require_current(&reports, files, &information, force)?;
+    let is_locked = information.value.ready == Some(false);
+    if !is_locked {
+        refuse_unless_forced(
+            "the datastore is not locked: run `ipamctl lock` first",
+            force,
+        )?;
+    }
+    let addresses = common_addresses(&reports, is_locked, results);
+    let handles = common_handles(&reports, results);
+    if addresses.is_empty() && handles.is_empty() && results.is_empty() {
+        note("note: nothing is listed as leaked by every report");
+    }
+    Ok(Wanted { addresses, handles })
+}
+
+/// Requires that all reports are of this cluster and its version of Calico, and that one was written
+/// in the current state of the datastore.
+fn require_current(
+    reports: &[Report],
+    files: &[PathBuf],
+    information: &Row<ClusterKind>,
+    force: bool,
+) -> Result<(), Error> {
+    let ours = version(&ClusterDetails::of(information));
     for (report, file) in reports.iter().zip(files) {
         let file = file.display();
         if report.cluster_guid != information.value.guid {
-            return refused(format!("report {file} belongs to another cluster"));
+            return Err(Error::Refused(format!(
+                "report {file} belongs to another cluster"
+            )));
         }
         if report.version != ours {
             let theirs = &report.version;
-            accepted(format!(
+            let why = format!(
                 "report {file} was written for Calico {theirs}, but the cluster runs {ours}"
-            ))?;
+            );
+            refuse_unless_forced(&why, force)?;
         }
     }
-    let revision = &information.revision.0;
-    if !reports
-        .iter()
-        .any(|report| report.cluster_information_revision == *revision)
-    {
-        return refused(
+    let is_current =
+        |report: &Report| report.cluster_information_revision == information.revision.0;
+    if !reports.iter().any(is_current) {
+        return Err(Error::Refused(
             "all reports are stale: the datastore was locked or unlocked, or Calico was changed, \
              after they were written"
                 .into(),
-        );
+        ));
     }
-    let is_locked = information.value.ready == Some(false);
-    if !is_locked {
-        accepted("the datastore is not locked: run `ipamctl lock` first".into())?;
+    Ok(())
+}
+
+fn refuse_unless_forced(why: &str, force: bool) -> Result<(), Error> {
+    if !force {
+        return Err(Error::Refused(format!("{why} (--force accepts this)")));
     }
-    let addresses = addresses(&reports, is_locked, results);
-    let wanted = (addresses, handles(&reports, results));
-    if wanted.0.is_empty() && wanted.1.is_empty() && results.is_empty() {
-        note("note: nothing is listed as leaked by every report");
-    }
-    Ok(wanted)
+    note(format_args!("warning: {why}"));
+    Ok(())
 }
 
 /// Returns the allocations that a report lists as leaked.
-fn leaked(report: &Report, results: &mut Vec<ReleaseResult>) -> BTreeMap<IpAddr, Vec<Identity>> {
+fn leaked_allocations(
+    report: &Report,
+    results: &mut Vec<ReleaseResult>,
+) -> BTreeMap<IpAddr, Vec<Identity>> {
     let mut leaked = BTreeMap::<IpAddr, Vec<Identity>>::new();
     for (key, all) in &report.allocations {
         for a in all.iter().filter(|a| !a.in_use && !a.cooling_down) {
@@ -117,12 +135,15 @@ fn leaked(report: &Report, results: &mut Vec<ReleaseResult>) -> BTreeMap<IpAddr,
 }
 
 /// Returns the allocations that every report lists as leaked.
-fn addresses(
+fn common_addresses(
     reports: &[Report],
     is_locked: bool,
     results: &mut Vec<ReleaseResult>,
 ) -> Vec<Expected> {
-    let lists: Vec<_> = reports.iter().map(|r| leaked(r, results)).collect();
+    let lists: Vec<_> = reports
+        .iter()
+        .map(|r| leaked_allocations(r, results))
+        .collect();
     let listed: BTreeSet<IpAddr> = lists.iter().flat_map(BTreeMap::keys).copied().collect();
     let in_both = |a: &Identity, b: &Identity| {
         let same = a.handle == b.handle && a.seq.zip(b.seq).is_none_or(|(a, b)| a == b);
@@ -132,10 +153,10 @@ fn addresses(
         })
     };
     let expected = |ip: &IpAddr| {
-        let of = lists
+        let per_report = lists
             .iter()
             .map(|list| list.get(ip).cloned().unwrap_or_default());
-        let common = of.reduce(|ours, theirs| {
+        let common = per_report.reduce(|ours, theirs| {
             let shared = |a| theirs.iter().find_map(|b| in_both(a, b));
             ours.iter().filter_map(shared).collect()
         });
@@ -163,7 +184,7 @@ fn addresses(
 }
 
 /// Returns the handles that every report lists as leaked.
-fn handles(reports: &[Report], results: &mut Vec<ReleaseResult>) -> Vec<LeakedHandle> {
+fn common_handles(reports: &[Report], results: &mut Vec<ReleaseResult>) -> Vec<LeakedHandle> {
     fn by_id(report: &Report) -> BTreeMap<&str, &LeakedHandle> {
         let handles = report.leaked_handles.iter();
         handles.map(|handle| (handle.id.as_str(), handle)).collect()

@@ -134,6 +134,11 @@ enum InvalidValue {
     Selector(<Selector as std::str::FromStr>::Err),
     #[error("expected a pool and its selector, such as \"new-pool=zone == 'a'\"")]
     PoolSelector,
+    #[error("expected a prefix length from 20 to 32 for IPv4, or from 116 to 128 for IPv6")]
+    BlockSize,
+    /// The message of the parser of a pool's name, an address or a CIDR.
+    #[error("{0}")]
+    Syntax(String),
 }
 
 fn count<const LEAST: usize, const MOST: usize>(text: &str) -> Result<usize, InvalidValue> {
@@ -159,16 +164,20 @@ fn selector(text: &str) -> Result<Selector, InvalidValue> {
 }
 
 /// Splits `[POOL=]VALUE`.
-fn split_pool(text: &str) -> Result<(Option<String>, &str), String> {
+fn split_pool(text: &str) -> Result<(Option<String>, &str), InvalidValue> {
     match text.split_once('=') {
-        Some((pool, value)) => Ok((Some(pool_or_cidr(pool)?), value)),
+        Some((pool, value)) => {
+            let pool = pool_or_cidr(pool).map_err(InvalidValue::Syntax)?;
+            Ok((Some(pool), value))
+        }
         None => Ok((None, text)),
     }
 }
 
-fn new_pool(text: &str) -> Result<(Option<String>, IpNet), String> {
+fn new_pool(text: &str) -> Result<(Option<String>, IpNet), InvalidValue> {
     let (name, value) = split_pool(text)?;
-    Ok((name, cidr(value)?.trunc()))
+    let net = cidr(value).map_err(InvalidValue::Syntax)?;
+    Ok((name, net.trunc()))
 }
 
 fn pool_selector(text: &str) -> Result<(String, String), InvalidValue> {
@@ -181,19 +190,17 @@ fn pool_selector(text: &str) -> Result<(String, String), InvalidValue> {
     }
 }
 
-fn block_size(text: &str) -> Result<(Option<String>, u8), String> {
+fn block_size(text: &str) -> Result<(Option<String>, u8), InvalidValue> {
     let (pool, value) = split_pool(text)?;
     match integer::<u8>(value.trim().trim_start_matches('/')) {
         Ok(size @ (20..=32 | 116..=128)) => Ok((pool, size)),
-        _ => Err(
-            "expected a prefix length from 20 to 32 for IPv4, or from 116 to 128 for IPv6".into(),
-        ),
+        _ => Err(InvalidValue::BlockSize),
     }
 }
 
-fn reserved(text: &str) -> Result<IpNet, String> {
+fn reserved(text: &str) -> Result<IpNet, InvalidValue> {
     let net = ip(text).map(IpNet::from).or_else(|_| cidr(text));
-    net.map(|net| net.trunc())
+    net.map(|net| net.trunc()).map_err(InvalidValue::Syntax)
 }
 
 /// Returns the family of the pools that can have a block size.

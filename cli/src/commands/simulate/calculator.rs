@@ -1,5 +1,6 @@
 //! Compares block sizes for a pool that does not exist yet.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use futures::executor::block_on;
@@ -19,7 +20,7 @@ use super::figures::{PoolFigures, figures};
 use super::refused;
 use crate::Error;
 use crate::output::{CommandResult, Item, Screen, TextTable, number};
-use crate::placement::{Host, Placement, Shortfall};
+use crate::placement::{Host, Placement, PlacementResult, Shortfall};
 
 /// The kubelet's default limit of pods.
 const PODS_PER_NODE: usize = 110;
@@ -71,11 +72,13 @@ impl Plan {
             let checked = |size| check_block_size(self.cidr, size).map(|()| size);
             return args.block_size.iter().map(|(_, n)| checked(*n)).collect();
         }
-        let bits = self.cidr.max_prefix_len();
-        let needed = self.pods.div_ceil(self.nodes);
-        let whole = (needed + self.tunnels).next_power_of_two().ilog2() as u8;
-        let most = whole.clamp(8, 12).min(bits - self.cidr.prefix_len());
-        Ok((most.min(3)..=most).map(|host| bits - host).collect())
+        let address_bits = self.cidr.max_prefix_len();
+        let pool_bits = address_bits - self.cidr.prefix_len();
+        let per_node = self.pods.div_ceil(self.nodes) + self.tunnels;
+        let node_bits = per_node.next_power_of_two().ilog2() as u8;
+        let most_bits = node_bits.clamp(8, 12).min(pool_bits);
+        let host_bits = most_bits.min(3)..=most_bits;
+        Ok(host_bits.map(|bits| address_bits - bits).collect())
     }
 
     fn try_block_size(&self, empty: &Capacity, size: u8, now: Time) -> BlockSizePlan {
@@ -96,17 +99,20 @@ impl Plan {
             let pods = share(self.pods, self.nodes, index);
             placement.addresses(&host, Use::Workload, family, &[], pods);
         }
-        let (capacity, shortfalls) = placement.finish();
+        let PlacementResult {
+            capacity,
+            shortfalls,
+        } = placement.finish();
         // The first node has the most pods, and finds nothing to borrow.
         let first = Some(Owner::Host(name(0)));
-        let of_first = capacity.block_values().filter(|b| b.owner() == first);
+        let blocks_of_first = capacity.block_values().filter(|b| b.owner() == first);
         let fits = shortfalls.first().is_none_or(|s| s.node != name(0));
-        let max_nodes = blocks.checked_div(of_first.count() as u128);
-        let of_pods = shortfalls.iter().filter(|s| s.is_of_pods());
+        let max_nodes = blocks.checked_div(blocks_of_first.count() as u128);
+        let pod_shortfalls = shortfalls.iter().filter(|s| s.is_of_pods());
         BlockSizePlan {
             addresses_per_block: 1 << (family.bits() - size),
             max_nodes: if fits { max_nodes.unwrap_or(0) } else { 0 },
-            pods_without_address: of_pods.map(|s| s.missing).sum(),
+            pods_without_address: pod_shortfalls.map(|s| s.missing).sum(),
             pool: pool_figures(&capacity),
             first_failure: shortfalls.into_iter().next(),
         }
@@ -163,31 +169,36 @@ impl Plan {
 /// Names the block sizes that serve all pods with the fewest routes, and for the most nodes.
 fn advice(rows: &[BlockSizePlan]) -> String {
     let serving = || rows.iter().filter(|row| row.first_failure.is_none());
-    let fewest = serving().min_by_key(|row| (row.pool.routes, u128::MAX - row.max_nodes));
-    let most = serving().min_by_key(|row| (u128::MAX - row.max_nodes, row.pool.routes));
-    match fewest
-        .zip(most)
-        .map(|(a, b)| [a, b].map(|r| r.pool.block_size))
-    {
-        None => "No block size gives every pod an address.".into(),
-        Some([only, _]) if serving().count() == 1 => {
-            format!("Block size {only} gives every pod an address.")
-        }
-        Some([fewest, most]) if fewest == most => format!(
+    let fewest_routes = serving().min_by_key(|row| (row.pool.routes, Reverse(row.max_nodes)));
+    let most_nodes = serving().min_by_key(|row| (Reverse(row.max_nodes), row.pool.routes));
+    let (Some(fewest_routes), Some(most_nodes)) = (fewest_routes, most_nodes) else {
+        return "No block size gives every pod an address.".into();
+    };
+    let fewest = fewest_routes.pool.block_size;
+    let most = most_nodes.pool.block_size;
+    if serving().count() == 1 {
+        format!("Block size {fewest} gives every pod an address.")
+    } else if fewest == most {
+        format!(
             "Of the sizes that give every pod an address, {fewest} needs the fewest routes and \
              fits the most nodes."
-        ),
-        Some([fewest, most]) => format!(
+        )
+    } else {
+        format!(
             "Of the sizes that give every pod an address, {fewest} needs the fewest routes, and \
              {most} fits the most nodes."
-        ),
+        )
     }
 }
 
 /// Runs the command without a cluster.
 pub(super) fn run(args: &SimulateArgs, cidr: IpNet) -> Result<CommandResult, Error> {
     let nodes = args.add_nodes.unwrap_or(1);
-    let usual = args.add_pods.map_or(PODS_PER_NODE, |_| 0);
+    let usual = if args.add_pods.is_some() {
+        0
+    } else {
+        PODS_PER_NODE
+    };
     let plan = Plan {
         cidr,
         nodes,
@@ -205,8 +216,8 @@ pub(super) fn run(args: &SimulateArgs, cidr: IpNet) -> Result<CommandResult, Err
     let empty = block_on(Capacity::read(&MemStore::new(), Vec::new()))?;
     let mut empty = empty.with_config(plan.config.clone());
     reserve(&mut empty, &args.reserve, &[cidr])?;
-    let with = |size| plan.try_block_size(&empty, size, args.judging.now());
-    let rows: Vec<BlockSizePlan> = sizes.into_iter().map(with).collect();
+    let try_size = |size| plan.try_block_size(&empty, size, args.judging.now());
+    let rows: Vec<BlockSizePlan> = sizes.into_iter().map(try_size).collect();
     Ok(CommandResult {
         text: args
             .output

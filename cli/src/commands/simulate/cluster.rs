@@ -380,7 +380,9 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let mut placement = Placement::new(changed.capacity, changed.tunnels, now);
     allocations.place(&loaded, &mut placement);
     all.place(args, &mut placement)?;
-    let (after, shortfalls) = placement.finish();
+    let placed = placement.finish();
+    let after = placed.capacity;
+    let shortfalls = placed.shortfalls;
 
     let findings = audit_pools(&after, &loaded.cache, &scope);
     let known = audit_pools(&before, &loaded.cache, &scope);

@@ -33,6 +33,12 @@ pub struct PoolFigures {
 }
 
 impl PoolFigures {
+    /// Counts borrowed addresses, each of which needs a route of its own.
+    fn add_borrowed(&mut self, addresses: usize) {
+        self.borrowed += addresses;
+        self.routes += addresses;
+    }
+
     /// Returns the fill as text.
     pub(super) fn fill_text(&self) -> String {
         self.fill.map_or_else(|| "-".into(), |n| format!("{n}%"))
@@ -59,20 +65,22 @@ pub(super) fn figures(capacity: &Capacity, borrowed: &[IpNet]) -> BTreeMap<Strin
         };
         by_id.insert(id, figures);
     }
-    let blocks = capacity.block_values().map(|block| {
-        let is_routed = matches!(block.owner(), Some(Owner::Host(_)));
-        let is_virtual = matches!(block.owner(), Some(Owner::Virtual(_)));
-        let lent = if is_virtual {
-            0
-        } else {
-            block.held_by_others().len()
+    for block in capacity.block_values() {
+        let id = tracker.pool_of(block.cidr.net());
+        let Some(pool) = id.and_then(|id| by_id.get_mut(&id)) else {
+            continue;
         };
-        (block.cidr.net(), usize::from(is_routed), lent)
-    });
-    for (block, routes, lent) in blocks.chain(borrowed.iter().map(|block| (*block, 0, 1))) {
-        if let Some(pool) = tracker.pool_of(block).and_then(|id| by_id.get_mut(&id)) {
-            pool.borrowed += lent;
-            pool.routes += routes + lent;
+        let owner = block.owner();
+        if matches!(owner, Some(Owner::Host(_))) {
+            pool.routes += 1;
+        }
+        if !matches!(owner, Some(Owner::Virtual(_))) {
+            pool.add_borrowed(block.held_by_others().len());
+        }
+    }
+    for block in borrowed {
+        if let Some(pool) = tracker.pool_of(*block).and_then(|id| by_id.get_mut(&id)) {
+            pool.add_borrowed(1);
         }
     }
     let named = by_id.into_iter();
