@@ -38,7 +38,7 @@ pub struct VersionArgs {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Version {
     /// `ipamctl`, `ipam-operator`, `Calico`, `API server`, `API group`, `cluster type`, `IPAM
-    /// controllers`, or a feature that only some releases of Calico have.
+    /// controllers`, or a feature that only some versions of Calico have.
     pub component: &'static str,
     /// Version, whether Calico has the feature, or the reason why that is unknown.
     pub version: String,

@@ -62,8 +62,8 @@ pub(super) fn leaked_in_all(
     Ok(Wanted { addresses, handles })
 }
 
-/// Requires that all reports are of this cluster and its version of Calico, and that one was written
-/// in the current state of the datastore.
+/// Requires that all reports are of this cluster and its version of Calico, and that one was
+/// written in the current state of the datastore.
 fn require_current(
     reports: &[Report],
     files: &[PathBuf],
