@@ -11,7 +11,7 @@ use ipam_objects::program::version_and_revision;
 use ipam_objects::text::time;
 
 use crate::config::Overrides;
-use crate::config::keys::{KEYS, ValueKind};
+use crate::config::keys::{KEYS, Key, ValueKind};
 
 /// Releases leaked IP addresses and empty blocks of Calico IPAM, and frees addresses
 /// whose cooldown has ended.
@@ -175,35 +175,38 @@ pub struct RunArgs {
 #[derive(Clone, Debug, Default)]
 pub struct Flags(BTreeMap<&'static str, String>);
 
+/// Returns the flag of a configuration key, if the key has one.
+fn flag_argument(key: &Key) -> Option<Arg> {
+    let flag = key.flag?;
+    let variable = key.variable().unwrap_or_default();
+    let default = if key.default == "null" {
+        String::new()
+    } else {
+        format!(" Default: {}.", key.default)
+    };
+    let help = format!(
+        "{} ({}){default} [key: {}] [env: {variable}]",
+        key.help,
+        key.kind.allowed(),
+        key.path
+    );
+    let arg = Arg::new(key.path)
+        .long(flag)
+        .help(help)
+        .help_heading("Configuration");
+    Some(match key.kind {
+        ValueKind::Flag => arg
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .value_name("true|false"),
+        _ => arg.value_name("VALUE"),
+    })
+}
+
 impl Args for Flags {
     fn augment_args(command: clap::Command) -> clap::Command {
-        KEYS.iter().fold(command, |command, key| {
-            let Some(flag) = key.flag else { return command };
-            let variable = key.variable().unwrap_or_default();
-            let default = if key.default == "null" {
-                String::new()
-            } else {
-                format!(" Default: {}.", key.default)
-            };
-            let help = format!(
-                "{} ({}){default} [key: {}] [env: {variable}]",
-                key.help,
-                key.kind.allowed(),
-                key.path
-            );
-            let arg = Arg::new(key.path)
-                .long(flag)
-                .help(help)
-                .help_heading("Configuration");
-            command.arg(match key.kind {
-                ValueKind::Flag => arg
-                    .num_args(0..=1)
-                    .require_equals(true)
-                    .default_missing_value("true")
-                    .value_name("true|false"),
-                _ => arg.value_name("VALUE"),
-            })
-        })
+        command.args(KEYS.iter().filter_map(flag_argument))
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
@@ -213,13 +216,15 @@ impl Args for Flags {
 
 impl FromArgMatches for Flags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let argument = |path: &'static str| Some((path, matches.get_one::<String>(path)?.clone()));
-        Ok(Self(
-            KEYS.iter()
-                .filter(|k| k.flag.is_some())
-                .filter_map(|k| argument(k.path))
-                .collect(),
-        ))
+        let mut flags = BTreeMap::new();
+        for key in KEYS {
+            if key.flag.is_some()
+                && let Some(text) = matches.get_one::<String>(key.path)
+            {
+                flags.insert(key.path, text.clone());
+            }
+        }
+        Ok(Self(flags))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -25,7 +25,7 @@ use ipam_operator::args::{
 };
 use ipam_operator::clocks::RealClocks;
 use ipam_operator::config::file::FollowedConfig;
-use ipam_operator::config::{OperatorConfig, show};
+use ipam_operator::config::{LeaseSettings, OperatorConfig, show};
 use ipam_operator::http::healthcheck::healthcheck;
 use ipam_operator::http::serve::while_served;
 use ipam_operator::leadership::{Leadership, holder_identity};
@@ -45,7 +45,7 @@ use tracing_subscriber::{EnvFilter, fmt, reload};
 
 fn main() -> ExitCode {
     ipam_objects::program::set_revision(ipam_revision::revision!());
-    let what = match Cli::try_parse() {
+    let command = match Cli::try_parse() {
         Ok(cli) => cli.command,
         Err(e) => {
             drop(e.print());
@@ -56,9 +56,9 @@ fn main() -> ExitCode {
             };
         }
     };
-    let done = match what {
+    let done = match command {
         Command::Run(run) => operate(&run),
-        Command::Config(show) => configuration(&show),
+        Command::Config(show) => show_configuration(&show),
         Command::Healthcheck(args) => run_healthcheck(&args),
     };
     match done {
@@ -105,13 +105,13 @@ fn start_log(config: &OperatorConfig) -> anyhow::Result<SetLog> {
 /// Returns the number of worker threads, which read and decode the responses of the API server.
 /// There are at least two, even on a single processor, so that one object that is slow to decode
 /// does not delay every other response, and at most four.
-fn workers() -> usize {
+fn worker_count() -> usize {
     std::thread::available_parallelism().map_or(2, |n| n.get().clamp(2, 4))
 }
 
 fn runtime() -> anyhow::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers())
+        .worker_threads(worker_count())
         .enable_all()
         .build()
         .context("failed to start the async runtime")
@@ -138,7 +138,7 @@ fn run_healthcheck(args: &HealthcheckArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn configuration(show: &ConfigArgs) -> anyhow::Result<()> {
+fn show_configuration(show: &ConfigArgs) -> anyhow::Result<()> {
     if show.schema {
         println!("{:#}", show::schema());
         return Ok(());
@@ -183,182 +183,175 @@ fn require_safe(configured: &FollowedConfig) -> anyhow::Result<()> {
     }
 }
 
+/// The configuration with which a run starts.
+struct Setup {
+    config_file: FollowedConfig,
+    config: OperatorConfig,
+    set_log: SetLog,
+}
+
 fn operate(run: &RunArgs) -> anyhow::Result<()> {
-    let (configured, config) =
+    let (config_file, config) =
         FollowedConfig::first(run.sources.given(), run.sources.file(), SystemClock.now())?;
     let set_log = start_log(&config)?;
-    for (key, note) in &configured.values.notes {
+    for (key, note) in &config_file.values.notes {
         tracing::warn!(key, %note, "configuration warning");
     }
     for note in run.sources.given().unknown_variables() {
         tracing::warn!(%note, "configuration warning");
     }
     if run.fast_forward {
-        require_safe(&configured)?;
+        require_safe(&config_file)?;
     }
+    let setup = Setup {
+        config_file,
+        config,
+        set_log,
+    };
     if run.load.is_empty() {
-        on_a_cluster(run, configured, config, set_log)
+        run_on_cluster(run, setup)
     } else {
-        on_dumps(run, configured, config, set_log)
+        run_on_dumps(run, setup)
     }
 }
 
-fn on_a_cluster(
-    run: &RunArgs,
-    configured: FollowedConfig,
-    mut config: OperatorConfig,
-    set_log: SetLog,
-) -> anyhow::Result<()> {
+fn run_on_cluster(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     let identity = Identity::from_variables(|name| std::env::var(name).ok());
-    if let Some(lease) = &mut config.lease
-        && lease.namespace.is_empty()
-    {
-        lease.namespace.clone_from(&identity.namespace);
-        anyhow::ensure!(
-            !lease.namespace.is_empty(),
-            "leaderElection.leaseNamespace: must be set if the environment variable POD_NAMESPACE is not set; \
-             to run a single replica without a Lease, use --leader-elect=false"
-        );
+    if let Some(lease) = &mut setup.config.lease {
+        complete_lease_namespace(lease, &identity)?;
     }
     lasting_runtime()?.block_on(async {
         let connection = Connection::new(access(&run.cluster)).await?;
-        let clocks = RealClocks::starting_at(None);
-        let lease = config.lease.clone();
-        let leadership = lease.as_ref().map_or_else(
-            || Leadership::alone(clocks),
-            |lease| Leadership::of(lease, clocks),
-        );
-        let (events, queue) = mpsc::channel(64);
-        let me = identity.is_pod().then(|| OwnPod {
-            namespace: identity.namespace.clone(),
-            name: identity.name.clone(),
-        });
-        let group = Arc::new(Mutex::new(config.api_group.unwrap_or(ApiGroup::V3)));
-        let cluster = Cluster {
-            connection: connection.clone(),
-            discovery: DISCOVERY_INTERVAL,
-            me,
-            group: group.clone(),
-        };
-        let mut context = RunContext::new(
-            clocks,
-            (configured, config),
-            leadership.clone(),
-            events,
-            false,
-            set_log,
-        );
-        context.observer.depend_on(Dependencies::of(&connection));
-        let status = &mut context.observer.status;
-        status.cluster.set_endpoint(connection.endpoint());
-        let unsent = context.observer.unsent.clone();
-        let names = lease
-            .as_ref()
-            .map_or(("", ""), |l| (l.namespace.as_str(), l.name.as_str()));
-        let holder = holder_identity(&identity.name);
-        let (end_election, ended) = oneshot::channel();
-        let elector = lease
-            .clone()
-            .map(|lease| elect(connection.clone(), lease, holder, leadership, ended))
-            .transpose()?;
-        let work = async {
-            let mut elector = elector;
-            let work = while_served(context, cluster, stopped()?, async |cluster, context| {
-                cluster.operate(context).await
-            });
-            let done = tokio::select! {
-                done = work => done.map(drop),
-                ended = elected(&mut elector) =>
-                    return ended.and_then(|()| anyhow::bail!("leader election ended unexpectedly")),
-            };
-            // The Lease is released last, after all writes have ended.
-            drop(end_election);
-            if elector.is_some() {
-                elected(&mut elector).await?;
-            }
-            anyhow::Ok(done?)
-        };
-        // Sending ends with the main loop, which owns the sender of the channel. The Lease is
-        // released only after that, so this future must not complete.
-        let events = async {
-            send(&connection, &group, &identity, names, queue, &unsent).await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            done = work => done,
-            never = events => never,
-        }
+        operate_and_send_events(&connection, &identity, setup).await
     })
 }
 
+/// Puts the Lease into the namespace of the operator's pod, unless the configuration names one.
+fn complete_lease_namespace(lease: &mut LeaseSettings, identity: &Identity) -> anyhow::Result<()> {
+    if lease.namespace.is_empty() {
+        lease.namespace.clone_from(&identity.namespace);
+    }
+    anyhow::ensure!(
+        !lease.namespace.is_empty(),
+        "leaderElection.leaseNamespace: must be set if the environment variable POD_NAMESPACE is not set; \
+         to run a single replica without a Lease, use --leader-elect=false"
+    );
+    Ok(())
+}
+
+/// Runs leader election, the main loop and the sender of events, until the main loop ends.
+async fn operate_and_send_events(
+    connection: &Connection,
+    identity: &Identity,
+    setup: Setup,
+) -> anyhow::Result<()> {
+    let clocks = RealClocks::starting_at(None);
+    let lease = setup.config.lease.clone();
+    let leadership = match &lease {
+        Some(lease) => Leadership::of(lease, clocks),
+        None => Leadership::alone(clocks),
+    };
+    let (events, queue) = mpsc::channel(64);
+    let group = Arc::new(Mutex::new(setup.config.api_group.unwrap_or(ApiGroup::V3)));
+    let cluster = Cluster {
+        connection: connection.clone(),
+        discovery: DISCOVERY_INTERVAL,
+        me: own_pod(identity),
+        group: group.clone(),
+    };
+    let mut context = RunContext::new(
+        clocks,
+        (setup.config_file, setup.config),
+        leadership.clone(),
+        events,
+        false,
+        setup.set_log,
+    );
+    let observer = &mut context.observer;
+    observer.depend_on(Dependencies::of(connection));
+    observer.status.cluster.set_endpoint(connection.endpoint());
+    let unsent = observer.unsent.clone();
+
+    let holder = holder_identity(&identity.name);
+    let (end_election, ended) = oneshot::channel();
+    let election = lease
+        .clone()
+        .map(|lease| elect(connection.clone(), lease, holder, leadership, ended))
+        .transpose()?;
+    // Sending ends with the main loop, which owns the sender of the channel. The Lease is
+    // released only after that, so this future must not complete.
+    let send_events = async {
+        let lease_name = match &lease {
+            Some(lease) => (lease.namespace.as_str(), lease.name.as_str()),
+            None => ("", ""),
+        };
+        send(connection, &group, identity, lease_name, queue, &unsent).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        done = operate_then_end_election(context, cluster, end_election, election) => done,
+        never = send_events => never,
+    }
+}
+
+fn own_pod(identity: &Identity) -> Option<OwnPod> {
+    identity.is_pod().then(|| OwnPod {
+        namespace: identity.namespace.clone(),
+        name: identity.name.clone(),
+    })
+}
+
+/// Runs the main loop until a signal stops it. Fails if leader election ends before that.
+async fn operate_then_end_election(
+    context: RunContext,
+    cluster: Cluster,
+    end_election: oneshot::Sender<()>,
+    mut election: Option<Election>,
+) -> anyhow::Result<()> {
+    let work = while_served(
+        context,
+        cluster,
+        stop_signal()?,
+        async |cluster, context| cluster.operate(context).await,
+    );
+    let done = tokio::select! {
+        done = work => done.map(drop),
+        ended = election_ended(&mut election) => {
+            ended?;
+            anyhow::bail!("leader election ended unexpectedly");
+        }
+    };
+    // The Lease is released last, after all writes have ended.
+    drop(end_election);
+    if election.is_some() {
+        election_ended(&mut election).await?;
+    }
+    Ok(done?)
+}
+
 /// Waits until leader election ends. Never completes if leader election is disabled.
-async fn elected(elector: &mut Option<Election>) -> anyhow::Result<()> {
-    match elector {
-        Some(elector) => Ok(elector.await??),
+async fn election_ended(election: &mut Option<Election>) -> anyhow::Result<()> {
+    match election {
+        Some(election) => Ok(election.await??),
         None => std::future::pending().await,
     }
 }
 
-fn on_dumps(
-    run: &RunArgs,
-    configured: FollowedConfig,
-    mut config: OperatorConfig,
-    set_log: SetLog,
-) -> anyhow::Result<()> {
-    config.lease = None;
+fn run_on_dumps(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
+    setup.config.lease = None;
     if let Some(path) = &run.save {
-        let inputs = [run.load.clone(), Vec::from_iter(run.sources.file())].concat();
+        let mut inputs = run.load.clone();
+        inputs.extend(run.sources.file());
         refuse_input(path, &inputs).with_context(|| path.display().to_string())?;
     }
-    let mut session = Session::load(&run.load, &run.complete, &config, &mut |_| {})?;
-    session
-        .dump
-        .notes
-        .iter()
-        .for_each(|note| eprintln!("note: {}", escape_controls(note)));
-    let source = run
-        .load
-        .iter()
-        .map(|f| f.display().to_string())
-        .collect::<Vec<_>>()
-        .join(", ");
+    let mut session = Session::load(&run.load, &run.complete, &setup.config, &mut |_| {})?;
+    for note in &session.dump.notes {
+        eprintln!("note: {}", escape_controls(note));
+    }
     if run.fast_forward {
-        // Stored timestamps have whole seconds.
-        let start = run
-            .now
-            .unwrap_or_else(|| SystemClock.now().trunc_subsecs(0));
-        let document = session.fast_forward(start);
-        let view = &session.operator.view;
-        let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &config.opt_outs);
-        let effects = OptOutEffects::judge(&view.review, &opt_outs);
-        effects.warnings().for_each(warn);
-        effects.notes().for_each(|text| eprintln!("note: {text}"));
-        match run.output {
-            TimelineFormat::Text => print!("{}", document.text(&source, start)),
-            TimelineFormat::Json => println!("{}", escape_json(&serde_json::to_string(&document)?)),
-        }
+        fast_forward_and_print(run, &setup.config, &mut session)?;
     } else {
-        eprintln!("Simulation on {source}: no cluster is changed. Press Ctrl-C to stop.");
-        let ended = lasting_runtime()?.block_on(async {
-            let clocks = RealClocks::starting_at(run.now);
-            let (events, _queue) = mpsc::channel(1);
-            let mut context = RunContext::new(
-                clocks,
-                (configured, config),
-                Leadership::alone(clocks),
-                events,
-                true,
-                set_log,
-            );
-            context.observer.status.cluster.source = source;
-            anyhow::Ok(
-                while_served(context, session, stopped()?, async |session, context| {
-                    session.real_time(context).await
-                })
-                .await?,
-            )
-        })?;
-        session = ended.context("the simulation did not stop in time, and nothing was saved")?;
+        session = simulate_in_real_time(run, setup, session)?;
     }
     if let Some(path) = &run.save {
         save(&session.dump, path)?;
@@ -366,8 +359,68 @@ fn on_dumps(
     Ok(())
 }
 
+/// Returns the paths of the dumps as one text.
+fn dump_names(run: &RunArgs) -> String {
+    let names: Vec<String> = run
+        .load
+        .iter()
+        .map(|path| path.display().to_string())
+        .collect();
+    names.join(", ")
+}
+
+/// Simulates until nothing is due, and prints the timeline.
+fn fast_forward_and_print(
+    run: &RunArgs,
+    config: &OperatorConfig,
+    session: &mut Session,
+) -> anyhow::Result<()> {
+    // Stored timestamps have whole seconds.
+    let start = run
+        .now
+        .unwrap_or_else(|| SystemClock.now().trunc_subsecs(0));
+    let document = session.fast_forward(start);
+    let view = &session.operator.view;
+    let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &config.opt_outs);
+    let effects = OptOutEffects::judge(&view.review, &opt_outs);
+    effects.warnings().for_each(warn);
+    effects.notes().for_each(|text| eprintln!("note: {text}"));
+    match run.output {
+        TimelineFormat::Text => print!("{}", document.text(&dump_names(run), start)),
+        TimelineFormat::Json => println!("{}", escape_json(&serde_json::to_string(&document)?)),
+    }
+    Ok(())
+}
+
+/// Simulates and serves the ports until a signal arrives. Returns the session as it is then.
+fn simulate_in_real_time(run: &RunArgs, setup: Setup, session: Session) -> anyhow::Result<Session> {
+    let source = dump_names(run);
+    eprintln!("Simulation on {source}: no cluster is changed. Press Ctrl-C to stop.");
+    lasting_runtime()?.block_on(async {
+        let clocks = RealClocks::starting_at(run.now);
+        let (events, _queue) = mpsc::channel(1);
+        let mut context = RunContext::new(
+            clocks,
+            (setup.config_file, setup.config),
+            Leadership::alone(clocks),
+            events,
+            true,
+            setup.set_log,
+        );
+        context.observer.status.cluster.source = source;
+        let ended = while_served(
+            context,
+            session,
+            stop_signal()?,
+            async |session, context| session.real_time(context).await,
+        )
+        .await?;
+        ended.context("the simulation did not stop in time, and nothing was saved")
+    })
+}
+
 /// Returns a future that completes on SIGTERM or SIGINT.
-fn stopped() -> anyhow::Result<impl Future<Output = ()>> {
+fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate()).context("failed to listen for signals")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("failed to listen for signals")?;
     Ok(async move {
