@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ipam::error::chain;
+use ipam::model::Config;
 use ipam::{Clock, Datastore, Ipam};
 use ipam_accounting::inventory::UNKNOWN_NODE;
 use ipnet::IpNet;
@@ -18,7 +19,7 @@ use crate::execute::report::{Failure, PassReport};
 use crate::execute::{ActionOutcome, ActionResult, Executor};
 use crate::operator::history;
 use crate::plan::brake::is_counted_by_brake;
-use crate::plan::{Action, Leaked, Observed, advance, next_due};
+use crate::plan::{Action, Leaked, Observed, Plan, advance, next_due};
 use crate::state::ledger::{Ledger, PreviewedAction, Target, TimerKey};
 use crate::state::policy::{Mode, Policy};
 use crate::state::view::View;
@@ -59,81 +60,90 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         report
     }
 
-    async fn plan_and_execute(self, policy: &Policy, now: Now) -> PassReport {
-        let Pass {
-            view,
-            ledger,
-            ipam,
-            recheck,
-            guard,
-        } = self;
+    async fn plan_and_execute(mut self, policy: &Policy, now: Now) -> PassReport {
         if policy.active {
-            history::remember_pools(view, ledger, policy);
+            history::remember_pools(self.view, self.ledger, policy);
         }
-        let config = match view.gate() {
+        let config = match self.view.gate() {
             Ok(config) => config,
             Err(why) => {
-                ledger.interrupted = true;
+                self.ledger.interrupted = true;
                 return PassReport {
                     not_ready: Some(why),
                     ..PassReport::default()
                 };
             }
         };
-        guard.step("planning");
-        let started = guard.seconds();
-        ledger
-            .cleaned
-            .retain(|node| view.cache.concerns(*node) && view.cache.node_facts(*node).is_none());
-        view.cache.set_time(policy.server_time(now));
-        history::recall(view, ledger, policy, now);
-        if ledger.interrupted {
-            view.cache.mark_all();
-        }
-        let dirty = view.take_dirty();
-        let (mut plan, remembered) =
-            advance(view, std::mem::take(ledger), dirty, now, policy, &config);
-        *ledger = remembered;
-        let planned = guard.seconds();
+        self.guard.step("planning");
+        let started_at = self.guard.seconds();
+        let plan = self.plan_changes(policy, &config, now);
+        let planned_at = self.guard.seconds();
+        let planning_time = planned_at - started_at;
         let mut report = PassReport {
             waiting: plan.waiting,
-            took: (planned - started, None),
+            next_due: plan.next_due,
+            took: (planning_time, None),
             ..PassReport::default()
         };
         if policy.writes() {
-            history::record(view, ledger, &plan.actions, policy, now);
+            history::record(self.view, self.ledger, &plan.actions, policy, now);
             if !plan.actions.is_empty() {
-                // A successor must know of these releases, whenever this process ends.
-                ledger.journal.flush().await;
-                Arc::make_mut(&mut ledger.handles)
-                    .expect(plan.soon.iter().map(Leaked::release).collect());
-                let ipam = &ipam.with_cooldown_collection(policy.in_step);
-                guard.step("executing");
-                let execution = Executor {
-                    view,
-                    ipam,
-                    recheck,
-                    config: &config,
-                    guard,
-                };
-                let results = execution
-                    .run(&plan.actions, Arc::make_mut(&mut ledger.handles))
-                    .await;
-                record_results(results, view, ledger, now, &mut report);
-                history::record(view, ledger, &[], policy, now);
-                plan.next_due = next_due(view, ledger, now, policy);
-                report.took.1 = Some(guard.seconds() - planned);
+                let results = self.execute(&plan, policy, &config).await;
+                record_results(results, self.view, self.ledger, now, &mut report);
+                history::record(self.view, self.ledger, &[], policy, now);
+                report.next_due = next_due(self.view, self.ledger, now, policy);
+                let execution_time = self.guard.seconds() - planned_at;
+                report.took = (planning_time, Some(execution_time));
             }
         } else if policy.mode == Mode::Audit && policy.active && !policy.paused {
-            history::forget_pools(view, ledger, policy);
-            report_preview(&plan.actions, view, ledger, now, &mut report);
-            report
-                .events
-                .iter_mut()
-                .for_each(|event| event.preview = true);
+            history::forget_pools(self.view, self.ledger, policy);
+            report_preview(&plan.actions, self.view, self.ledger, now, &mut report);
+            for event in &mut report.events {
+                event.preview = true;
+            }
         }
-        report.next_due = plan.next_due;
         report
+    }
+
+    /// Plans for what has changed or become due since the last pass, and updates the ledger.
+    fn plan_changes(&mut self, policy: &Policy, config: &Config, now: Now) -> Plan {
+        let cache = &mut self.view.cache;
+        self.ledger
+            .cleaned
+            .retain(|node| cache.concerns(*node) && cache.node_facts(*node).is_none());
+        cache.set_time(policy.server_time(now));
+        history::recall(self.view, self.ledger, policy, now);
+        if self.ledger.interrupted {
+            self.view.cache.mark_all();
+        }
+        let dirty = self.view.take_dirty();
+        let ledger = std::mem::take(self.ledger);
+        let (plan, next_ledger) = advance(self.view, ledger, dirty, now, policy, config);
+        *self.ledger = next_ledger;
+        plan
+    }
+
+    /// Writes the journal, and then executes the actions of a plan.
+    async fn execute(
+        &mut self,
+        plan: &Plan,
+        policy: &Policy,
+        config: &Config,
+    ) -> Vec<ActionResult> {
+        // A successor must know of these releases, whenever this process ends.
+        self.ledger.journal.flush().await;
+        let handles = Arc::make_mut(&mut self.ledger.handles);
+        handles.expect(plan.soon.iter().map(Leaked::release).collect());
+        let ipam = &self.ipam.with_cooldown_collection(policy.in_step);
+        self.guard.step("executing");
+        let executor = Executor {
+            view: self.view,
+            ipam,
+            recheck: self.recheck,
+            config,
+            guard: self.guard,
+        };
+        executor.run(&plan.actions, handles).await
     }
 }
 
@@ -170,19 +180,12 @@ fn report_preview(
         match action {
             Action::Release(members) => {
                 for leak in members {
-                    if ledger.show(
-                        leak.block.net(),
-                        PreviewedAction::Address(leak.at.ordinal),
-                        leak.seq,
-                    ) {
+                    let previewed = PreviewedAction::Address(leak.at.ordinal);
+                    if ledger.show(leak.block.net(), previewed, leak.seq) {
                         let event = ActionEvent::of(now.wall, &Action::Release(vec![leak.clone()]));
-                        report.events.push(event.with(release_details(
-                            view,
-                            ledger,
-                            now,
-                            leak,
-                            "not rechecked in audit mode".into(),
-                        )));
+                        let evidence = "not rechecked in audit mode".into();
+                        let details = release_details(view, ledger, now, leak, evidence);
+                        report.events.push(event.with(details));
                     }
                 }
             }
@@ -198,11 +201,8 @@ fn report_preview(
                 observed,
                 ..
             } => {
-                if ledger.show(
-                    block.net(),
-                    PreviewedAction::Block(node.clone()),
-                    observed.seq(),
-                ) {
+                let previewed = PreviewedAction::Block(node.clone());
+                if ledger.show(block.net(), previewed, observed.seq()) {
                     report.events.push(ActionEvent::of(now.wall, action));
                 }
             }
@@ -242,28 +242,16 @@ fn record_results(
                 observed: Observed::RowOnly { revision },
                 ..
             } => {
-                record_action_for_node(
-                    node,
-                    Target::Row(node.as_str().into(), block.net()),
-                    revision,
-                    progress,
-                    view,
-                    ledger,
-                    now,
-                );
+                let target = Target::Row(node.as_str().into(), block.net());
+                record_action_for_node(node, target, revision, progress, view, ledger, now);
             }
             Action::CollectCold(block) | Action::ReleaseBlock { block, .. } => {
                 keep_worst_progress(&mut blocks, block.net(), progress)
             }
-            Action::ReleaseHost(node) => record_action_for_node(
-                node,
-                Target::Host(node.as_str().into()),
-                "",
-                progress,
-                view,
-                ledger,
-                now,
-            ),
+            Action::ReleaseHost(node) => {
+                let target = Target::Host(node.as_str().into());
+                record_action_for_node(node, target, "", progress, view, ledger, now);
+            }
         }
         report_result(result, view, ledger, now, report);
     }

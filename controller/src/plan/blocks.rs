@@ -5,29 +5,57 @@ use ipam::assign::MIN_CLAIM_AGE;
 use ipam::ids::BlockCidr;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
-use ipam_accounting::inventory::{BlockId, RowState};
+use ipam_accounting::inventory::{BlockId, CachedBlock, RowState};
 use ipnet::IpNet;
 
 use super::{Action, Observed, Planner};
 use crate::state::ledger::{EmptyBlock, PreviewedAction};
+use crate::state::view::View;
+
+/// A block of a node, with what decides whether the node needs it.
+struct OwnedBlock {
+    cidr: IpNet,
+    id: BlockId,
+    /// Whether its affinity is confirmed, or the affinities are not known completely.
+    is_confirmed: bool,
+    /// Whether its release was started and interrupted.
+    is_interrupted: bool,
+    /// Whether the node cannot use it: its release was started, or it is outside every pool.
+    is_useless: bool,
+}
+
+impl OwnedBlock {
+    fn new(view: &View, node: NodeId, cidr: IpNet, id: BlockId) -> Self {
+        let affinity = if view.cache.completeness().affinities {
+            view.cache.row_state(node, cidr)
+        } else {
+            Some(RowState::Confirmed)
+        };
+        let is_interrupted = affinity == Some(RowState::PendingDeletion);
+        Self {
+            cidr,
+            id,
+            is_confirmed: affinity == Some(RowState::Confirmed),
+            is_interrupted,
+            is_useless: is_interrupted || view.is_outside_pools(cidr),
+        }
+    }
+}
 
 impl Planner<'_> {
     /// Plans to collect the addresses of blocks in which at least one cooldown is over.
     pub(super) fn collect_cooled(&mut self, blocks: &[BlockId]) {
+        let cache = &self.view.cache;
         for id in blocks {
-            let Some((cidr, since, seq)) = self
-                .view
-                .cache
-                .block(*id)
-                .and_then(|b| Some((b.cidr, b.cold_since?, b.seq)))
-            else {
+            let Some(block) = cache.block(*id) else {
                 continue;
             };
-            let cache = &self.view.cache;
-            let kept = cache
-                .block(*id)
-                .is_some_and(|b| self.opt_outs().block(b) || cache.reports_unallocated(b));
-            if kept || !self.policy.collects(self.config) || self.view.cache.holds.block(cidr) {
+            let Some(since) = block.cold_since else {
+                continue;
+            };
+            let cidr = block.cidr;
+            let is_kept = self.opt_outs().block(block) || cache.reports_unallocated(block);
+            if is_kept || !self.policy.collects(self.config) || cache.holds.block(cidr) {
                 continue;
             }
             let due = since
@@ -40,7 +68,7 @@ impl Planner<'_> {
             let shown = self.is_audit()
                 && self
                     .ledger
-                    .was_shown(cidr, &PreviewedAction::Collection, seq);
+                    .was_shown(cidr, &PreviewedAction::Collection, block.seq);
             if shown || self.defer_if_settling(*id) {
                 continue;
             }
@@ -56,79 +84,95 @@ impl Planner<'_> {
     /// every pool is of no use to the node, so it is always spare and never counts as the last.
     pub(super) fn release_empty_blocks(&mut self, name: &str, node: NodeId) {
         let view = self.view;
-        let owned: Vec<(IpNet, BlockId)> = view.cache.owned_blocks(node).collect();
+        let owned: Vec<OwnedBlock> = view
+            .cache
+            .owned_blocks(node)
+            .map(|(cidr, id)| OwnedBlock::new(view, node, cidr, id))
+            .collect();
         // A node whose object could not be decoded, or that is being migrated, keeps all blocks.
-        let steady = view.cache.node_facts(node).is_some_and(|f| !f.migrating);
-        let state = |cidr: IpNet| {
-            if view.cache.completeness().affinities {
-                view.cache.row_state(node, cidr)
-            } else {
-                Some(RowState::Confirmed)
-            }
-        };
-        let confirmed = |cidr: IpNet| state(cidr) == Some(RowState::Confirmed);
-        let interrupted = |cidr: IpNet| state(cidr) == Some(RowState::PendingDeletion);
-        let useless = |cidr: IpNet| interrupted(cidr) || view.is_outside_pools(cidr);
-        let spare = owned.len() > 1 || owned.iter().any(|(cidr, _)| useless(*cidr));
-        if !spare || !steady {
-            for (cidr, _) in &owned {
-                self.ledger.empties.remove(cidr);
+        let is_steady = view.cache.node_facts(node).is_some_and(|f| !f.migrating);
+        let has_spare = owned.len() > 1 || owned.iter().any(|block| block.is_useless);
+        if !has_spare || !is_steady {
+            for block in &owned {
+                self.ledger.empties.remove(&block.cidr);
             }
             return;
         }
-        let mut kept = 0;
-        for (cidr, id) in &owned {
-            // A block that was released may still be in the cache for a while, but no longer
-            // counts.
-            let going =
-                view.cache.block(*id).is_some_and(|b| b.is_empty()) && self.defer_if_settling(*id);
-            kept += usize::from(confirmed(*cidr) && !useless(*cidr) && !going);
-        }
-        for (cidr, id) in owned {
-            let Some(block) = view.cache.block(id) else {
+        let mut usable = self.count_usable_blocks(&owned);
+        for block in &owned {
+            let Some(cached) = view.cache.block(block.id) else {
                 continue;
             };
-            let used = !block.is_empty() || view.cache.needs_block(block);
-            if used
-                || view.cache.holds.block(cidr)
-                || !(confirmed(cidr) || interrupted(cidr))
-                || self.opt_outs().block(block)
-            {
-                self.ledger.empties.remove(&cidr);
+            if self.must_keep_block(block, cached) {
+                self.ledger.empties.remove(&block.cidr);
                 continue;
             }
-            let known = self
-                .ledger
-                .empties
-                .get(&cidr)
-                .copied()
-                .filter(|e| e.seq == block.seq);
-            let seen = known.unwrap_or(EmptyBlock {
-                since: self.now,
-                seq: block.seq,
-            });
-            self.ledger.empties.insert(cidr, seen);
-            let Some(due) = self.due(seen, block.claim_time) else {
+            let empty = self.record_empty_block(block.cidr, cached.seq);
+            let Some(due) = self.empty_block_due(empty, cached.claim_time) else {
                 continue;
             };
+            let is_spare = usable > 1 || block.is_useless;
             if due > self.now {
-                self.wake_block(cidr, due);
-            } else if (kept > 1 || useless(cidr)) && !self.defer_if_settling(id) {
-                kept -= usize::from(!useless(cidr));
-                self.release_block(name, cidr, Observed::EmptyBlock { seq: block.seq }, false);
+                self.wake_block(block.cidr, due);
+            } else if is_spare && !self.defer_if_settling(block.id) {
+                if !block.is_useless {
+                    usable -= 1;
+                }
+                let observed = Observed::EmptyBlock { seq: cached.seq };
+                self.release_block(name, block.cidr, observed, false);
             }
         }
     }
 
-    fn due(&self, seen: EmptyBlock, claimed: Option<Time>) -> Option<Time> {
+    /// Returns the number of blocks from which their node can still get addresses.
+    fn count_usable_blocks(&mut self, owned: &[OwnedBlock]) -> usize {
+        let mut usable = 0;
+        for block in owned {
+            // A block that was released may still be in the cache for a while, but no longer
+            // counts.
+            let is_empty = self
+                .view
+                .cache
+                .block(block.id)
+                .is_some_and(|b| b.is_empty());
+            let is_going = is_empty && self.defer_if_settling(block.id);
+            if block.is_confirmed && !block.is_useless && !is_going {
+                usable += 1;
+            }
+        }
+        usable
+    }
+
+    /// Returns whether a block stays with its node, however many others the node has.
+    fn must_keep_block(&self, block: &OwnedBlock, cached: &CachedBlock) -> bool {
+        let cache = &self.view.cache;
+        let is_used = !cached.is_empty() || cache.needs_block(cached);
+        is_used
+            || cache.holds.block(block.cidr)
+            || !(block.is_confirmed || block.is_interrupted)
+            || self.opt_outs().block(cached)
+    }
+
+    /// Records that a block is empty. Its wait starts again if the sequence number has changed.
+    fn record_empty_block(&mut self, cidr: IpNet, seq: i64) -> EmptyBlock {
+        let empty = match self.ledger.empties.get(&cidr) {
+            Some(known) if known.seq == seq => *known,
+            _ => EmptyBlock {
+                since: self.now,
+                seq,
+            },
+        };
+        self.ledger.empties.insert(cidr, empty);
+        empty
+    }
+
+    /// Returns when an empty block may be released; never without a grace period.
+    fn empty_block_due(&self, empty: EmptyBlock, claimed: Option<Time>) -> Option<Time> {
         if self.policy.limits.grace <= TimeDelta::zero() {
             return None;
         }
-        Some(
-            seen.since
-                .checked_add_signed(self.policy.limits.grace)?
-                .max(self.old_enough(claimed)),
-        )
+        let grace_ends = empty.since.checked_add_signed(self.policy.limits.grace)?;
+        Some(grace_ends.max(self.old_enough(claimed)))
     }
 
     /// Returns the monotonic time at which a block that was claimed at `claimed` may be released.
