@@ -8,7 +8,7 @@ use ipam_dump::config_file;
 use ipam_inspect::opt_outs::{OptOutKind, OptOutSettings};
 use serde_json::{Map, Value};
 
-use super::keys::{KEYS, key};
+use super::keys::{KEYS, Key, key};
 use crate::compat::lease_grace_warning;
 
 /// Source of a configuration value.
@@ -85,7 +85,7 @@ pub struct Overrides {
 
 impl Overrides {
     /// Returns the text that a flag, or else a variable, gives for a key.
-    fn text_for(&self, key: &super::keys::Key) -> Option<(&str, ValueSource)> {
+    fn text_for(&self, key: &Key) -> Option<(&str, ValueSource)> {
         if let Some(text) = self.flags.get(key.path) {
             return Some((text, ValueSource::Flag(key.flag?)));
         }
@@ -96,6 +96,17 @@ impl Overrides {
     /// Returns the value of a variable that is not empty.
     fn variable(&self, name: &str) -> Option<&str> {
         Some(self.variables.get(name)?.trim()).filter(|text| !text.is_empty())
+    }
+
+    /// Adds to `wrong` if Calico's own variable names a datastore other than Kubernetes.
+    fn check_datastore_type(&self, wrong: &mut Vec<String>) {
+        if let Some(datastore) = self.variable("DATASTORE_TYPE")
+            && !datastore.eq_ignore_ascii_case("kubernetes")
+        {
+            wrong.push(format!(
+                "DATASTORE_TYPE: {datastore:?} is not supported; the datastore must be kubernetes"
+            ));
+        }
     }
 
     /// Gives the key `datastore.apiGroup` the value of Calico's own variable, unless it names a
@@ -128,16 +139,18 @@ impl Values {
     /// Returns all problems of the sources.
     pub fn gather(given: &Overrides, file: Option<(&str, &str)>) -> Result<Self, ConfigError> {
         let mut wrong = Vec::new();
-        let mut values = BTreeMap::new();
-        let mut notes = BTreeMap::new();
-        let mut opt_outs = OptOutSettings::default();
-        let mut entries = BTreeMap::new();
+        let mut merged = Self {
+            values: BTreeMap::new(),
+            notes: BTreeMap::new(),
+            opt_outs: OptOutSettings::default(),
+        };
+        let mut in_file = BTreeMap::new();
         if let Some((path, text)) = file {
             match parse_file(text) {
                 Ok(parsed) => {
-                    opt_outs = parsed.opt_outs;
+                    merged.opt_outs = parsed.opt_outs;
                     for (key, value) in parsed.values {
-                        entries.insert(key, (value, ValueSource::File(path.into())));
+                        in_file.insert(key, (value, ValueSource::File(path.into())));
                     }
                 }
                 Err(ConfigError(errors)) => {
@@ -146,49 +159,66 @@ impl Values {
             }
         }
         for key in KEYS {
-            let in_file = entries.get(key.path).cloned();
-            let in_file = in_file.filter(|(value, _)| !value.is_null() || !key.may_be_blank());
-            let (value, source) = match given.text_for(key) {
-                Some((text, source)) => {
-                    if in_file.is_some() {
-                        notes.insert(key.path, Remark::Overridden(source.clone()));
-                    }
-                    (text.into(), source)
-                }
-                None => in_file.unwrap_or_else(|| (key.default_value(), ValueSource::Default)),
-            };
-            let value = key.kind.read(&value).unwrap_or_else(|| {
-                let path = key.path;
-                let expected = key.kind.expected();
-                wrong.push(format!("{path} ({source}): {value} is not {expected}"));
-                Value::Null
-            });
-            if let Some(warning) = key.kind.warning(&value) {
-                notes.entry(key.path).or_insert(Remark::Unwise(warning));
-            }
-            values.insert(key.path, (value, source));
+            let (value, source) = merged.choose_value(key, given, in_file.remove(key.path));
+            merged.insert_checked(key, &value, source, &mut wrong);
         }
-        let (lease_duration, _) = &values["leaderElection.leaseDuration"];
-        let (lease_grace, _) = &values["leaderElection.grace"];
-        if let Some(why) = lease_grace_warning(lease_duration, lease_grace) {
-            notes.insert("leaderElection.grace", Remark::Unwise(why));
-        }
-        notes.extend(corrections(&opt_outs));
-        given.apply_calico_group(&mut values, &mut wrong);
-        let datastore = given.variable("DATASTORE_TYPE");
-        if let Some(other) = datastore.filter(|t| !t.eq_ignore_ascii_case("kubernetes")) {
-            wrong.push(format!(
-                "DATASTORE_TYPE: {other:?} is not supported; the datastore must be kubernetes"
-            ));
-        }
+        merged.note_lease_grace();
+        merged.notes.extend(corrections(&merged.opt_outs));
+        given.apply_calico_group(&mut merged.values, &mut wrong);
+        given.check_datastore_type(&mut wrong);
         if wrong.is_empty() {
-            Ok(Self {
-                values,
-                notes,
-                opt_outs,
-            })
+            Ok(merged)
         } else {
             Err(ConfigError(wrong))
+        }
+    }
+
+    /// Returns the value of a key from the source that takes precedence, and notes if that
+    /// overrides the file.
+    fn choose_value(
+        &mut self,
+        key: &Key,
+        given: &Overrides,
+        in_file: Option<(Value, ValueSource)>,
+    ) -> (Value, ValueSource) {
+        let in_file = in_file.filter(|(value, _)| !value.is_null() || !key.may_be_blank());
+        let Some((text, source)) = given.text_for(key) else {
+            return in_file.unwrap_or_else(|| (key.default_value(), ValueSource::Default));
+        };
+        if in_file.is_some() {
+            self.notes
+                .insert(key.path, Remark::Overridden(source.clone()));
+        }
+        (text.into(), source)
+    }
+
+    /// Stores the value of a key. An invalid value is added to `wrong`, and stored as null.
+    fn insert_checked(
+        &mut self,
+        key: &Key,
+        value: &Value,
+        source: ValueSource,
+        wrong: &mut Vec<String>,
+    ) {
+        let path = key.path;
+        let value = key.kind.read(value).unwrap_or_else(|| {
+            let expected = key.kind.expected();
+            wrong.push(format!("{path} ({source}): {value} is not {expected}"));
+            Value::Null
+        });
+        if let Some(warning) = key.kind.warning(&value) {
+            self.notes.entry(path).or_insert(Remark::Unwise(warning));
+        }
+        self.values.insert(path, (value, source));
+    }
+
+    /// Adds a remark if the grace of the Lease does not fit its duration.
+    fn note_lease_grace(&mut self) {
+        let (duration, _) = &self.values["leaderElection.leaseDuration"];
+        let (grace, _) = &self.values["leaderElection.grace"];
+        if let Some(why) = lease_grace_warning(duration, grace) {
+            self.notes
+                .insert("leaderElection.grace", Remark::Unwise(why));
         }
     }
 
@@ -229,7 +259,10 @@ impl Values {
 /// Returns a remark for each list of opt-outs with corrected entries.
 fn corrections(opt_outs: &OptOutSettings) -> impl Iterator<Item = (&'static str, Remark)> {
     OptOutKind::ALL.into_iter().filter_map(|kind| {
-        let own = opt_outs.corrections.iter().filter(|(of, _)| *of == kind);
+        let own = opt_outs
+            .corrections
+            .iter()
+            .filter(|(list, _)| *list == kind);
         let texts: Vec<&str> = own.map(|(_, text)| text.as_str()).collect();
         (!texts.is_empty()).then(|| (kind.key(), Remark::Unwise(texts.join("; "))))
     })
@@ -282,7 +315,7 @@ fn collect_values(
         if !is_section {
             wrong.push(format!(
                 "{path}: unknown key; did you mean {}?",
-                nearest(&path)
+                most_similar_key(&path)
             ));
             continue;
         }
@@ -298,7 +331,7 @@ fn collect_values(
 }
 
 /// Returns the most similar key or group of keys, as a suggestion for a misspelt one.
-fn nearest(path: &str) -> String {
+fn most_similar_key(path: &str) -> String {
     let groups = KEYS
         .iter()
         .flat_map(|k| k.path.match_indices('.').map(|(at, _)| &k.path[..at]))

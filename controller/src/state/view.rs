@@ -124,7 +124,7 @@ pub(crate) fn content<K: Kind>(
 }
 
 /// Kinds that a store in memory delivers. All other kinds of a dump are loaded at the start.
-const OF_A_STORE: [ResourceKind; 6] = [
+const STORE_KINDS: [ResourceKind; 6] = [
     ResourceKind::Block,
     ResourceKind::Affinity,
     ResourceKind::Pool,
@@ -309,7 +309,7 @@ impl View {
         if self.live {
             &ResourceKind::ALL
         } else {
-            &OF_A_STORE
+            &STORE_KINDS
         }
     }
 
@@ -376,11 +376,8 @@ impl View {
 
     /// Returns the GUID of the cluster, if known.
     pub fn guid(&self) -> Option<&str> {
-        self.cluster
-            .as_ref()?
-            .as_ref()
-            .ok()
-            .map(|c| c.guid.as_str())
+        let cluster = self.cluster.as_ref()?.as_ref().ok()?;
+        Some(&cluster.guid)
     }
 
     fn mark_synced(&mut self, watched: ResourceKind) {
@@ -439,21 +436,13 @@ impl View {
     /// The reason why the gate is closed.
     pub fn at(&self, gate: Gate) -> Result<(), NotReady> {
         match gate {
-            Gate::ApiGroupStable => self
-                .other_group
-                .map_or(Ok(()), |group| Err(NotReady::OtherGroup(group))),
+            Gate::ApiGroupStable => match self.other_group {
+                Some(group) => Err(NotReady::OtherGroup(group)),
+                None => Ok(()),
+            },
             Gate::Synced => self.check_synced(),
             Gate::ClusterMatches => self.check_guid(),
-            Gate::DatastoreReady => match &self.cluster {
-                Some(Err(e)) => Err(NotReady::ClusterUnclear(e.clone())),
-                None if self.live => Err(NotReady::NoClusterInformation),
-                // A datastore counts as ready if the field is not set. A dump needs no cluster
-                // information.
-                Some(Ok(ClusterInfo {
-                    ready: Some(false), ..
-                })) => Err(NotReady::DatastoreLocked),
-                _ => Ok(()),
-            },
+            Gate::DatastoreReady => self.check_unlocked(),
             Gate::IpamConfigValid => self.ipam_config().map(drop),
             Gate::SelfCheck => self
                 .self_check()
@@ -479,6 +468,17 @@ impl View {
             Ok(())
         } else {
             Err(NotReady::NotSynced(lacking.join(", ")))
+        }
+    }
+
+    fn check_unlocked(&self) -> Result<(), NotReady> {
+        match &self.cluster {
+            Some(Err(e)) => Err(NotReady::ClusterUnclear(e.clone())),
+            None if self.live => Err(NotReady::NoClusterInformation),
+            Some(Ok(cluster)) if cluster.ready == Some(false) => Err(NotReady::DatastoreLocked),
+            // A datastore counts as ready if the field is not set. A dump needs no cluster
+            // information.
+            _ => Ok(()),
         }
     }
 
