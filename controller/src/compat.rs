@@ -15,6 +15,7 @@ use serde_json::Value;
 pub(crate) use self::lease::{LeaseWriter, lease_grace, lease_grace_warning};
 use crate::config::Values;
 use crate::execute::event::ActionKind;
+use crate::state::policy::Mode;
 
 /// Names that version 0d8f45f exported with a feature for its tests. They have no effect.
 pub mod fault_injection {
@@ -32,7 +33,7 @@ pub mod fault_injection {
 pub(crate) enum Compatibility {
     #[default]
     Current,
-    Release251a9ad,
+    Version251a9ad,
 }
 
 /// Labels whose values had other names in version 251a9ad.
@@ -74,14 +75,14 @@ fn old_value<'a>(label: &str, value: &'a str) -> &'a str {
 impl Compatibility {
     pub(crate) fn from_values(values: &Values) -> Self {
         match values.get("compatibility").0.as_str() {
-            Some("251a9ad") => Self::Release251a9ad,
+            Some("251a9ad") => Self::Version251a9ad,
             _ => Self::Current,
         }
     }
 
     /// Gives samples the label values of the version.
     pub(crate) fn relabel(self, samples: &mut Samples) {
-        if self == Self::Release251a9ad {
+        if self == Self::Version251a9ad {
             for (series, label) in RENAMED_LABELS {
                 samples.relabel(series, label, |value| old_value(label, value));
             }
@@ -95,7 +96,7 @@ impl Compatibility {
         ip: IpAddr,
         mut out: Value,
     ) -> Value {
-        if self == Self::Release251a9ad {
+        if self == Self::Version251a9ad {
             ipam_inspect::restore_251a9ad(&Explanation::of(cache, ip), &mut out);
             if let Some(Value::String(state)) = out.get_mut("state") {
                 *state = old_value("state", state).to_owned();
@@ -110,17 +111,17 @@ pub(crate) fn role_line(leader: bool) -> &'static str {
     if leader { "active\n" } else { "passive\n" }
 }
 
-/// Returns the message with which version 251a9ad logged an action. `audit`: the mode is audit.
-pub(crate) fn legacy_message(action: ActionKind, audit: bool) -> &'static str {
-    match (action, audit) {
-        (ActionKind::ReleaseAddress, false) => "address released",
-        (ActionKind::ReleaseAddress, true) => "address would be released",
-        (ActionKind::CollectCold, false) => "cooled addresses freed",
-        (ActionKind::CollectCold, true) => "cooled addresses would be freed",
-        (ActionKind::ReleaseBlock, false) => "block given back",
-        (ActionKind::ReleaseBlock, true) => "block would be given back",
-        (_, false) => "departed node cleaned up",
-        (_, true) => "departed node would be cleaned up",
+/// Returns the message with which version 251a9ad logged an action.
+pub(crate) fn legacy_message(action: ActionKind, mode: Mode) -> &'static str {
+    match (action, mode) {
+        (ActionKind::ReleaseAddress, Mode::Enforce) => "address released",
+        (ActionKind::ReleaseAddress, Mode::Audit) => "address would be released",
+        (ActionKind::CollectCold, Mode::Enforce) => "cooled addresses freed",
+        (ActionKind::CollectCold, Mode::Audit) => "cooled addresses would be freed",
+        (ActionKind::ReleaseBlock, Mode::Enforce) => "block given back",
+        (ActionKind::ReleaseBlock, Mode::Audit) => "block would be given back",
+        (_, Mode::Enforce) => "departed node cleaned up",
+        (_, Mode::Audit) => "departed node would be cleaned up",
     }
 }
 
@@ -147,7 +148,7 @@ mod tests {
         let before = samples.clone();
         Compatibility::Current.relabel(&mut samples);
         assert_eq!(samples, before);
-        Compatibility::Release251a9ad.relabel(&mut samples);
+        Compatibility::Version251a9ad.relabel(&mut samples);
         let text = samples.text();
         let lines: Vec<&str> = text.lines().filter(|l| !l.starts_with('#')).collect();
         assert_eq!(

@@ -53,6 +53,15 @@ use crate::state::sources::UpdateSource;
 /// Interval at which the expensive gauges of the cluster are computed.
 const GAUGE_INTERVAL: TimeDelta = TimeDelta::seconds(5);
 
+/// A period in which at least one gate is closed.
+#[derive(Clone, Copy)]
+struct ClosedGate {
+    /// Start of the period, by the steady clock.
+    since: Time,
+    /// Whether an event was sent for it.
+    is_reported: bool,
+}
+
 /// Reports the results of passes and audits.
 pub struct Observer {
     clocks: RealClocks,
@@ -74,8 +83,8 @@ pub struct Observer {
     /// Gauges of the cluster from the last pass with open gates.
     cluster: Samples,
     totals: Totals,
-    /// When a gate closed, and whether an event was sent for it; `None` while all gates are open.
-    closed: Option<(Time, bool)>,
+    /// `None` while all gates are open.
+    closed: Option<ClosedGate>,
     /// Kind of the last logged reason for a closed gate.
     closed_by: Option<std::mem::Discriminant<crate::state::view::NotReady>>,
     /// Whether all gates have been open before.
@@ -232,9 +241,9 @@ impl Observer {
     ) {
         let policy = state.policy;
         let now = state.now;
-        pass.events
-            .iter()
-            .for_each(|e| log::action(e, self.simulated));
+        for event in &pass.events {
+            log::action(event, self.simulated);
+        }
         log::failures(&pass.failures);
         log::refusals(&pass.refusals);
         self.counters.pass(pass, now.wall);
@@ -246,7 +255,7 @@ impl Observer {
         }
         self.set_conditions(state, pass, config_file, became_active);
         self.opt_outs
-            .suspension(config_file.suspension(), &mut self.events);
+            .report_suspension(config_file.suspension(), &mut self.events);
         self.events.add_pass(pass, policy.mode);
         if !policy.active {
             self.page.withdraw();
@@ -278,7 +287,7 @@ impl Observer {
         let nearly_full = self.event_settings.nearly_full;
         self.transitions
             .report(&gauges, &ipam_config, nearly_full, &mut self.events);
-        self.opt_outs.warnings(state, &mut self.events);
+        self.opt_outs.report_effects(state, &mut self.events);
         self.cluster.extend(audits::findings(state.index_repair));
         if let Some(rooms) = Rooms::count(state) {
             self.cluster.extend(rooms.samples());
@@ -289,23 +298,20 @@ impl Observer {
     fn set_active(&mut self, active: bool) {
         self.counters.was_active |= active;
         if self.was_active.is_some_and(|before| before != active) {
-            let (reason, text) = if active {
-                (
-                    EventReason::BecameLeader,
-                    "This replica has acquired leadership",
-                )
-            } else {
-                (
-                    EventReason::StoppedLeading,
-                    "This replica has lost leadership",
-                )
-            };
             self.events.clear();
-            if active && let Some((_, sent)) = &mut self.closed {
+            if active && let Some(closed) = &mut self.closed {
                 // The new leader sends the events about a closed gate that a standby does not send.
-                *sent = false;
+                closed.is_reported = false;
             }
-            self.events.say(Regarding::Lease, reason, false, text);
+            if active {
+                let text = "This replica has acquired leadership";
+                self.events
+                    .say(Regarding::Lease, EventReason::BecameLeader, false, text);
+            } else {
+                let text = "This replica has lost leadership";
+                self.events
+                    .say(Regarding::Lease, EventReason::StoppedLeading, false, text);
+            }
         }
         self.was_active = Some(active);
     }

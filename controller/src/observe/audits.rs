@@ -46,7 +46,7 @@ impl Observer {
             .filter(|k| *k != FindingKind::OtherIpam)
         {
             let found: Vec<&Finding> = index_repair.findings().filter(|f| f.kind == kind).collect();
-            self.conflicts(kind, &found);
+            self.announce_conflicts(kind, &found);
             counts.push(format!("{} {}", found.len(), kind.name()));
         }
         if !counts.is_empty() {
@@ -58,7 +58,7 @@ impl Observer {
 
     /// Sends events about pods that report an address which is not allocated to them. At most as
     /// many events are created as the event budget allows.
-    fn conflicts(&mut self, kind: FindingKind, found: &[&Finding]) {
+    fn announce_conflicts(&mut self, kind: FindingKind, found: &[&Finding]) {
         let reason = match kind {
             FindingKind::UsedByOther | FindingKind::UsedTwice | FindingKind::NodeAddressUsed => {
                 EventReason::AddressConflict
@@ -95,9 +95,10 @@ impl Observer {
         if !repairs.done.is_empty() {
             self.counters.forbidden.remove(&ActionKind::Repair);
         }
-        failures
-            .iter()
-            .for_each(|f| self.counters.failure(f.action, f.class, &f.text));
+        for failure in &failures {
+            self.counters
+                .failure(failure.action, failure.class, &failure.text);
+        }
         for f in &repairs.done {
             tracing::info!(
                 action = ActionKind::Repair.as_str(),

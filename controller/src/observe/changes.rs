@@ -5,7 +5,7 @@ use ipam_accounting::inventory::EmptyKinds;
 use ipam_accounting::plural::quantity;
 use ipam_objects::text::to_rfc3339;
 
-use super::Observer;
+use super::{ClosedGate, Observer};
 use crate::clocks::Now;
 use crate::config::file::FollowedConfig;
 use crate::execute::report::PassReport;
@@ -33,8 +33,16 @@ const RECLAIMING_DISABLED: &str = "leaked addresses are released only on deleted
     set gc.leakGracePeriod in the operator's configuration to 15m to release the others too, or \
     to 0s to keep them";
 
+/// The status that a condition is to have, and its message.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Assessment {
+    pub(crate) status: bool,
+    pub(crate) message: String,
+}
+
 impl Observer {
-    /// Sets all conditions, and reports those that change.
+    /// Sets all conditions, and reports those that change. A standby sends no events about the
+    /// cluster, so a replica that has just become the leader also reports what holds already.
     pub(super) fn set_conditions(
         &mut self,
         state: &StateSnapshot<'_>,
@@ -46,28 +54,21 @@ impl Observer {
         let mut set =
             |name, status, message: String| self.conditions.set(name, status, message, now.wall);
         for gate in Gate::ALL {
-            let at = state.view.at(gate);
-            set(
-                gate.into(),
-                at.is_ok(),
-                at.err().map(|e| e.to_string()).unwrap_or_default(),
-            );
+            match state.view.at(gate) {
+                Ok(()) => set(gate.into(), true, String::new()),
+                Err(why) => set(gate.into(), false, why.to_string()),
+            };
         }
-        let settings = state.view.settings();
-        let unclear = settings.is_some_and(|s| s.unclear).then_some(
-            "leakGracePeriod in KubeControllersConfiguration is not a valid duration, \
-                 and counts as 0s unless gc.leakGracePeriod is set",
-        );
-        let rejected = config_problem(config_file).or_else(|| unclear.map(Into::into));
+        let rejected = config_problem(config_file).or_else(|| inherited_config_problem(state));
         set(
             ConditionType::ConfigAccepted,
             rejected.is_none(),
             rejected.unwrap_or_default(),
         );
-        let (clocks_agree, clocks) = clock_skew(state.policy.in_step, state.skew);
-        set(ConditionType::ClockInStep, clocks_agree, clocks);
-        let (empty, kinds) = empty_kinds(state.view.cache.empty_kinds());
-        set(ConditionType::EmptyKind, empty, kinds);
+        let clocks = clock_skew(state.policy.in_step, state.skew);
+        set(ConditionType::ClockInStep, clocks.status, clocks.message);
+        let empty = empty_kinds(state.view.cache.empty_kinds());
+        set(ConditionType::EmptyKind, empty.status, empty.message);
         let forbidden: Vec<String> = self.counters.forbidden.values().cloned().collect();
         set(
             ConditionType::WritesPermitted,
@@ -91,7 +92,9 @@ impl Observer {
             ConditionType::DependenciesResponding,
             self.status.dependencies.condition(now.wall),
         );
-        self.report_dangers(state, pass, became_active);
+        self.report_brake(state, pass);
+        self.report_mass_departure(state, became_active);
+        self.report_other_collector(state, became_active);
         self.report_zero_grace(state, became_active);
         self.report_gate(pass, now);
     }
@@ -116,17 +119,8 @@ impl Observer {
         }
     }
 
-    /// Conditions that hold releases back or make them unsafe. An event is sent when such a
-    /// condition begins.
-    fn report_dangers(
-        &mut self,
-        state: &StateSnapshot<'_>,
-        pass: &PassReport,
-        became_active: bool,
-    ) {
-        let mut set = |name, status, message: String| {
-            self.conditions.set(name, status, message, state.now.wall)
-        };
+    /// Sets the conditions of the circuit breaker, and reports a change of its state.
+    fn report_brake(&mut self, state: &StateSnapshot<'_>, pass: &PassReport) {
         let counted = state.ledger.brake.counted;
         let text = format!(
             "of {} of pods and VMs, {} due for release; \
@@ -137,39 +131,33 @@ impl Observer {
             state.policy.brake.share
         );
         let brake = state.ledger.brake.state();
-        let engaged = set(
+        let engaged_changed = self.conditions.set(
             ConditionType::BrakeEngaged,
             brake == BrakeState::Engaged,
             format!("releases of leaked addresses are stopped: {text}"),
+            state.now.wall,
         );
-        let allowed = set(
+        let allowed_changed = self.conditions.set(
             ConditionType::BrakeAllowed,
             matches!(brake, BrakeState::Allowed(_)),
             format!("brake.allow permits some releases: {text}"),
+            state.now.wall,
         );
-        let mass = set(
+        if (engaged_changed || allowed_changed) && pass.not_ready.is_none() {
+            self.announce_brake(brake, &text);
+        }
+    }
+
+    /// Sets the condition `MassDeparture`, and sends an event when it begins.
+    fn report_mass_departure(&mut self, state: &StateSnapshot<'_>, became_active: bool) {
+        let is_mass_departure = state.ledger.departures.many();
+        let has_changed = self.conditions.set(
             ConditionType::MassDeparture,
-            state.ledger.departures.many(),
-            "many nodes disappeared at once: their addresses wait for the leak grace period".into(),
+            is_mass_departure,
+            "many nodes disappeared at once: their addresses wait for the leak grace period",
+            state.now.wall,
         );
-        let other = state.view.settings().is_some_and(|s| s.other_collector);
-        let both = set(
-            ConditionType::OtherCollectorActive,
-            other,
-            "Calico's kube-controllers is configured to release leaked addresses as well, \
-             with less strict rules; to switch this off, see docs/migration.md"
-                .into(),
-        );
-        if state.view.settings().is_some_and(|s| s.has_no_grace()) {
-            self.conditions
-                .explain(ConditionType::OtherCollectorActive, CLEANS_UP_NODES);
-        }
-        if (engaged || allowed) && pass.not_ready.is_none() {
-            self.report_brake(brake, &text);
-        }
-        // A standby sends no events about the cluster, so a new leader sends those of what holds
-        // already.
-        if (mass || became_active) && state.ledger.departures.many() {
+        if is_mass_departure && (has_changed || became_active) {
             self.events.say(
                 Regarding::Own,
                 EventReason::MassDeparture,
@@ -177,7 +165,24 @@ impl Observer {
                 "Many nodes disappeared at once: their addresses wait for the leak grace period",
             );
         }
-        if (both || became_active) && other {
+    }
+
+    /// Sets the condition `OtherCollectorActive`, and sends an event when it begins.
+    fn report_other_collector(&mut self, state: &StateSnapshot<'_>, became_active: bool) {
+        let settings = state.view.settings();
+        let is_collecting = settings.is_some_and(|s| s.other_collector);
+        let has_changed = self.conditions.set(
+            ConditionType::OtherCollectorActive,
+            is_collecting,
+            "Calico's kube-controllers is configured to release leaked addresses as well, \
+             with less strict rules; to switch this off, see docs/migration.md",
+            state.now.wall,
+        );
+        if settings.is_some_and(|s| s.has_no_grace()) {
+            self.conditions
+                .explain(ConditionType::OtherCollectorActive, CLEANS_UP_NODES);
+        }
+        if is_collecting && (has_changed || became_active) {
             self.events.say(
                 Regarding::Controllers,
                 EventReason::OtherCollectorActive,
@@ -188,7 +193,8 @@ impl Observer {
         }
     }
 
-    fn report_brake(&mut self, brake: BrakeState, text: &str) {
+    /// Logs a new state of the circuit breaker, and sends its event.
+    fn announce_brake(&mut self, brake: BrakeState, text: &str) {
         match brake {
             BrakeState::Engaged => {
                 tracing::warn!(
@@ -245,51 +251,52 @@ impl Observer {
 
     /// Logs a closed gate at once, and sends an event only if the gate stays closed.
     fn report_gate(&mut self, pass: &PassReport, now: Now) {
-        let changed = self.log_gate(pass.not_ready.as_ref());
-        match (&pass.not_ready, self.closed) {
-            (None, closed) => {
-                if closed.is_some() || !self.was_ready {
-                    tracing::info!("became ready");
-                }
-                if closed.is_some_and(|(_, told)| told) {
-                    self.events.say(
-                        Regarding::Own,
-                        EventReason::GateOpened,
-                        false,
-                        "The operator is ready again",
-                    );
-                }
-                self.closed = None;
-                self.was_ready = true;
+        let reason_changed = self.log_gate(pass.not_ready.as_ref());
+        match &pass.not_ready {
+            Some(why) => self.report_closed_gate(why, reason_changed, now),
+            None => self.report_open_gates(),
+        }
+    }
+
+    fn report_open_gates(&mut self) {
+        let closed = self.closed.take();
+        if closed.is_some() || !self.was_ready {
+            tracing::info!("became ready");
+        }
+        if closed.is_some_and(|closed| closed.is_reported) {
+            let text = "The operator is ready again";
+            self.events
+                .say(Regarding::Own, EventReason::GateOpened, false, text);
+        }
+        self.was_ready = true;
+    }
+
+    fn report_closed_gate(&mut self, why: &NotReady, reason_changed: bool, now: Now) {
+        let Some(closed) = &mut self.closed else {
+            self.closed = Some(ClosedGate {
+                since: now.steady,
+                is_reported: false,
+            });
+            return;
+        };
+        let was_reported = closed.is_reported;
+        let is_news = reason_changed || !was_reported;
+        if !is_news || now.steady - closed.since < CLOSED_GATE_EVENT {
+            return;
+        }
+        closed.is_reported = true;
+        let since = to_rfc3339(now.wall(closed.since));
+        let text = format!("Not ready since {since}, nothing is released: {why}");
+        let mut warn = |regarding, reason| self.events.say(regarding, reason, true, &text);
+        if !was_reported {
+            warn(Regarding::Own, EventReason::GateClosed);
+        }
+        match why {
+            NotReady::DatastoreLocked => warn(Regarding::Cluster, EventReason::DatastoreLocked),
+            NotReady::ConfigInvalid(_) => {
+                warn(Regarding::IpamConfig, EventReason::IPAMConfigInvalid)
             }
-            (Some(_), None) => self.closed = Some((now.steady, false)),
-            (Some(why), Some((since, told)))
-                if (changed || !told) && now.steady - since >= CLOSED_GATE_EVENT =>
-            {
-                self.closed = Some((since, true));
-                let since = to_rfc3339(now.wall(since));
-                let text = format!("Not ready since {since}, nothing is released: {why}");
-                if !told {
-                    self.events
-                        .say(Regarding::Own, EventReason::GateClosed, true, text.clone());
-                }
-                match why {
-                    NotReady::DatastoreLocked => self.events.say(
-                        Regarding::Cluster,
-                        EventReason::DatastoreLocked,
-                        true,
-                        text,
-                    ),
-                    NotReady::ConfigInvalid(_) => self.events.say(
-                        Regarding::IpamConfig,
-                        EventReason::IPAMConfigInvalid,
-                        true,
-                        text,
-                    ),
-                    _ => {}
-                }
-            }
-            (Some(_), Some(_)) => {}
+            _ => {}
         }
     }
 }
@@ -311,25 +318,35 @@ fn config_problem(config_file: &FollowedConfig) -> Option<String> {
     all.reduce(|first, second| format!("{first}; {second}"))
 }
 
+/// Returns what is wrong with the settings that the operator inherits from Calico.
+fn inherited_config_problem(state: &StateSnapshot<'_>) -> Option<String> {
+    let problem = "leakGracePeriod in KubeControllersConfiguration is not a valid duration, \
+        and counts as 0s unless gc.leakGracePeriod is set";
+    state.view.settings()?.unclear.then(|| problem.into())
+}
+
 /// Returns whether the list of a kind is empty although allocations refer to objects of that kind,
 /// and a message that explains the consequence.
-pub(super) fn empty_kinds(empty: EmptyKinds) -> (bool, String) {
+pub(super) fn empty_kinds(empty: EmptyKinds) -> Assessment {
     let which = match (empty.pods, empty.nodes) {
-        (false, false) => return (false, String::new()),
+        (false, false) => return Assessment::default(),
         (true, false) => "pods",
         (false, true) => "nodes",
         (true, true) => "pods and nodes",
     };
-    let text = format!(
+    let message = format!(
         "the list of {which} is empty although addresses are allocated to {which}: \
          these addresses are kept until the list has an entry"
     );
-    (true, text)
+    Assessment {
+        status: true,
+        message,
+    }
 }
 
 /// Returns whether the clocks agree, and a message that explains the result.
-pub(crate) fn clock_skew(clocks_agree: bool, skew: Option<TimeDelta>) -> (bool, String) {
-    let text = match skew {
+pub(crate) fn clock_skew(clocks_agree: bool, skew: Option<TimeDelta>) -> Assessment {
+    let message = match skew {
         Some(skew) => {
             let by = skew.as_seconds_f64();
             let what = if clocks_agree { "" } else { NOT_FREED };
@@ -338,5 +355,8 @@ pub(crate) fn clock_skew(clocks_agree: bool, skew: Option<TimeDelta>) -> (bool, 
         None if clocks_agree => String::new(),
         None => format!("the API server's time is not known yet{NOT_FREED}"),
     };
-    (clocks_agree, text)
+    Assessment {
+        status: clocks_agree,
+        message,
+    }
 }

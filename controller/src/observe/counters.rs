@@ -69,18 +69,20 @@ impl ProcessMetrics {
 
     /// Records the results of a pass.
     pub fn pass(&mut self, done: &PassReport, wall: Time) {
-        let result = match (&done.not_ready, done.failures.is_empty()) {
-            (Some(_), _) => PassResult::NotReady,
-            (None, true) => PassResult::Ok,
-            (None, false) => PassResult::Failed,
+        let result = if done.not_ready.is_some() {
+            PassResult::NotReady
+        } else if done.failures.is_empty() {
+            PassResult::Ok
+        } else {
+            PassResult::Failed
         };
         *self.passes.entry(result).or_default() += 1;
         if done.not_ready.is_none() {
             let (plan, execute) = done.took;
-            self.took("plan", plan);
-            execute
-                .into_iter()
-                .for_each(|seconds| self.took("execute", seconds));
+            self.record_duration("plan", plan);
+            if let Some(seconds) = execute {
+                self.record_duration("execute", seconds);
+            }
         }
         if result == PassResult::Ok {
             self.last_ok = Some(wall);
@@ -105,7 +107,7 @@ impl ProcessMetrics {
     }
 
     /// Records the duration of a phase of a pass.
-    fn took(&mut self, phase: &'static str, seconds: f64) {
+    fn record_duration(&mut self, phase: &'static str, seconds: f64) {
         self.durations.entry(phase).or_default().add(seconds);
     }
 
@@ -132,9 +134,14 @@ impl ProcessMetrics {
         if active && let Some(at) = self.last_ok {
             out.set(&series::LAST_PASS, &[], at.timestamp() as f64);
         }
-        if !self.was_active {
-            return out;
+        if self.was_active {
+            self.count_actions(totals, &mut out);
         }
+        out
+    }
+
+    /// Adds the counters of refused, failed and completed actions.
+    fn count_actions(&self, totals: &Totals, out: &mut Samples) {
         for refusal in Refusal::ALL {
             out.count(
                 &series::REFUSALS,
@@ -168,6 +175,5 @@ impl ProcessMetrics {
                 self.repairs.get(kind).copied().unwrap_or(0),
             );
         }
-        out
     }
 }

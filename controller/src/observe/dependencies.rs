@@ -71,7 +71,7 @@ impl Dependencies {
             )
         };
         let message = silent.iter().map(text).collect::<Vec<_>>().join("; ");
-        let since = self.tell(&silent, now);
+        let since = self.log_changes(&silent, now);
         Condition {
             status: silent.is_empty(),
             message,
@@ -79,7 +79,9 @@ impl Dependencies {
         }
     }
 
-    fn tell(&self, silent: &[(Dependency, Duration)], now: Time) -> Time {
+    /// Logs the dependencies that have fallen silent or respond again. Returns since when the
+    /// condition has had its status.
+    fn log_changes(&self, silent: &[(Dependency, Duration)], now: Time) -> Time {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let now_silent: BTreeSet<Dependency> = silent.iter().map(|(d, _)| *d).collect();
         for (dependency, silence) in silent.iter().filter(|(d, _)| !logged.silent.contains(d)) {

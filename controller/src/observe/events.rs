@@ -11,13 +11,13 @@ use crate::execute::report::PassReport;
 use crate::state::policy::Mode;
 
 /// Maximum length of an event note in bytes: the limit of the Kubernetes API.
-const NOTE: usize = 1024;
+const LONGEST_NOTE: usize = 1024;
 /// Maximum number of addresses or blocks that an event names.
-const NAMED: usize = 5;
+const MOST_NAMED: usize = 5;
 /// Maximum burst of events.
 pub(crate) const AT_ONCE: usize = 50;
-/// Rate limit: events per second, and burst.
-const BUDGET: (f64, f64) = (5.0, AT_ONCE as f64);
+/// Number of events per second that may follow a burst.
+const PER_SECOND: f64 = 5.0;
 
 macro_rules! reasons {
     ($($reason:ident $about:literal $meaning:literal;)*) => {
@@ -202,13 +202,15 @@ struct AggregatedEvent {
     text: Option<String>,
 }
 
-/// Aggregates occurrences into events and releases the events at a limited rate.
+/// Aggregates occurrences into events and emits the events at a limited rate.
 #[derive(Debug)]
 pub struct EventAggregator {
     interval: TimeDelta,
-    piles: BTreeMap<(Regarding, EventReason), AggregatedEvent>,
+    pending: BTreeMap<(Regarding, EventReason), AggregatedEvent>,
     sent: BTreeMap<(Regarding, EventReason), Time>,
-    tokens: (f64, Option<Time>),
+    /// Number of events that the rate limit still allowed at `refilled_at`.
+    tokens: f64,
+    refilled_at: Option<Time>,
     /// Number of events that were discarded because of the rate limit.
     pub dropped: u64,
 }
@@ -218,9 +220,10 @@ impl EventAggregator {
     pub fn new(interval: TimeDelta) -> Self {
         Self {
             interval,
-            piles: BTreeMap::new(),
+            pending: BTreeMap::new(),
             sent: BTreeMap::new(),
-            tokens: (BUDGET.1, None),
+            tokens: AT_ONCE as f64,
+            refilled_at: None,
             dropped: 0,
         }
     }
@@ -239,11 +242,11 @@ impl EventAggregator {
         what: &str,
         named: String,
     ) {
-        let pile = self.piles.entry((regarding, reason)).or_default();
-        pile.action = Some(action);
-        *pile.counts.entry(what.into()).or_default() += 1;
-        if pile.named.len() < NAMED {
-            pile.named.push(named);
+        let aggregate = self.pending.entry((regarding, reason)).or_default();
+        aggregate.action = Some(action);
+        *aggregate.counts.entry(what.into()).or_default() += 1;
+        if aggregate.named.len() < MOST_NAMED {
+            aggregate.named.push(named);
         }
     }
 
@@ -256,51 +259,59 @@ impl EventAggregator {
         warning: bool,
         text: impl Into<String>,
     ) {
-        let pile = self.piles.entry((regarding, reason)).or_default();
-        pile.warning = warning;
-        pile.action = None;
-        pile.text = Some(text.into());
+        let aggregate = self.pending.entry((regarding, reason)).or_default();
+        aggregate.warning = warning;
+        aggregate.action = None;
+        aggregate.text = Some(text.into());
     }
 
     /// Returns the events that may be sent now.
     pub fn take(&mut self, now: Time) -> Vec<PendingEvent> {
-        let (tokens, at) = self.tokens;
-        let gained = at.map_or(0.0, |at| (now - at).as_seconds_f64().max(0.0) * BUDGET.0);
-        let mut tokens = (tokens + gained).min(BUDGET.1);
+        self.refill_tokens(now);
         self.sent.retain(|_, at| now - *at < self.interval);
         let due: Vec<(Regarding, EventReason)> = self
-            .piles
+            .pending
             .keys()
             .filter(|key| !self.sent.contains_key(key))
             .cloned()
             .collect();
         let mut events = Vec::new();
         for key in due {
-            let Some(pile) = self.piles.remove(&key) else {
+            let Some(aggregate) = self.pending.remove(&key) else {
                 continue;
             };
             self.sent.insert(key.clone(), now);
-            if tokens < 1.0 {
+            if self.tokens < 1.0 {
                 self.dropped += 1;
                 continue;
             }
-            tokens -= 1.0;
-            let text = pile.text.clone().unwrap_or_else(|| sentence(key.1, &pile));
+            self.tokens -= 1.0;
+            let (regarding, reason) = key;
+            let text = aggregate
+                .text
+                .clone()
+                .unwrap_or_else(|| summarise(reason, &aggregate));
             events.push(PendingEvent {
-                regarding: key.0,
-                reason: key.1,
-                warning: pile.warning,
-                action: pile.action,
-                text: cut(text),
+                regarding,
+                reason,
+                warning: aggregate.warning,
+                action: aggregate.action,
+                text: truncate_note(text),
             });
         }
-        self.tokens = (tokens, Some(now));
         events
+    }
+
+    fn refill_tokens(&mut self, now: Time) {
+        if let Some(before) = self.refilled_at.replace(now) {
+            let gained = (now - before).as_seconds_f64().max(0.0) * PER_SECOND;
+            self.tokens = (self.tokens + gained).min(AT_ONCE as f64);
+        }
     }
 
     /// Returns the time at which the next pending event may be sent.
     pub fn next(&self) -> Option<Time> {
-        self.piles
+        self.pending
             .keys()
             .filter_map(|key| self.sent.get(key))
             .map(|at| *at + self.interval)
@@ -310,7 +321,7 @@ impl EventAggregator {
     /// Discards pending events about the cluster, and the intervals since earlier events, because
     /// leadership has changed: a standby collects events about the cluster without sending them.
     pub fn clear(&mut self) {
-        self.piles
+        self.pending
             .retain(|(_, reason), _| reason.is_of_any_replica());
         self.sent.clear();
     }
@@ -345,16 +356,15 @@ impl EventAggregator {
     }
 }
 
-fn sentence(reason: EventReason, pile: &AggregatedEvent) -> String {
-    let all: u64 = pile.counts.values().sum();
-    let more = all - pile.named.len() as u64;
-    let named = pile.named.join(", ")
-        + &if more > 0 {
-            format!(" and {more} more")
-        } else {
-            String::new()
-        };
-    let counts: Vec<String> = pile
+/// Returns the note of an event that counts occurrences.
+fn summarise(reason: EventReason, aggregate: &AggregatedEvent) -> String {
+    let all: u64 = aggregate.counts.values().sum();
+    let more = all - aggregate.named.len() as u64;
+    let mut named = aggregate.named.join(", ");
+    if more > 0 {
+        named += &format!(" and {more} more");
+    }
+    let counts: Vec<String> = aggregate
         .counts
         .iter()
         .map(|(what, n)| format!("{n} {what}"))
@@ -386,12 +396,12 @@ fn sentence(reason: EventReason, pile: &AggregatedEvent) -> String {
 }
 
 /// Truncates a text to the maximum length of a note, at a word boundary.
-fn cut(text: String) -> String {
-    if text.len() <= NOTE {
+fn truncate_note(text: String) -> String {
+    if text.len() <= LONGEST_NOTE {
         return text;
     }
     const END: &str = " …";
-    let mut at = NOTE - END.len();
+    let mut at = LONGEST_NOTE - END.len();
     while !text.is_char_boundary(at) {
         at -= 1;
     }
@@ -477,7 +487,7 @@ mod tests {
         );
         let text = &aggregator.take(at(0))[0].text;
         assert!(
-            text.len() <= NOTE && text.ends_with(" …"),
+            text.len() <= LONGEST_NOTE && text.ends_with(" …"),
             "{} {text}",
             text.len()
         );

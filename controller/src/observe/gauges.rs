@@ -146,19 +146,19 @@ impl<'a> Gauges<'a> {
     /// Returns the samples of all gauges.
     pub fn samples(&self, config: &Config) -> Samples {
         let mut out = Samples::default();
-        self.pools(config, &mut out);
-        self.leaks(&mut out);
-        self.departed_nodes(&mut out);
+        self.add_pools(config, &mut out);
+        self.add_leaks(&mut out);
+        self.add_departed_nodes(&mut out);
         out.set(
             &series::GRACE,
             &[],
             self.policy.limits.grace.as_seconds_f64(),
         );
-        for because in OptOutKind::ALL {
+        for kind in OptOutKind::ALL {
             out.count(
                 &series::OPT_OUTS,
-                &[because.as_str()],
-                self.opt_outs().count(because),
+                &[kind.as_str()],
+                self.opt_outs().count(kind),
             );
         }
         out.set(&series::BRAKE_SHARE, &[], self.brake_share());
@@ -179,7 +179,7 @@ impl<'a> Gauges<'a> {
         counted.share()
     }
 
-    fn pools(&self, config: &Config, out: &mut Samples) {
+    fn add_pools(&self, config: &Config, out: &mut Samples) {
         let tracker = &self.view.cache.tracker;
         let rows: Vec<Row<ipam::model::PoolKind>> = self.view.pools().cloned().collect();
         let open: Vec<_> = [Family::V4, Family::V6]
@@ -192,11 +192,10 @@ impl<'a> Gauges<'a> {
                 continue;
             };
             let blocks = in_blocks.get(name).copied().unwrap_or_default();
+            let labels = pool_info_labels(name, pool);
             out.set(
                 &series::POOL_INFO,
-                &info(name, pool, pool.cidr.as_ref().ok().copied())
-                    .each_ref()
-                    .map(String::as_str),
+                &labels.each_ref().map(String::as_str),
                 1.0,
             );
             out.count(
@@ -234,12 +233,12 @@ impl<'a> Gauges<'a> {
     /// each with its number of blocks.
     pub fn at_limit(&self, config: &Config, family: Family) -> Vec<(NodeId, u64)> {
         let rows: Vec<Row<ipam::model::PoolKind>> = self.view.pools().cloned().collect();
-        let plain = |e: &ipam::pools::Enabled| {
+        let serves_workloads = |e: &ipam::pools::Enabled| {
             !e.pool.manual && e.pool.allowed_uses.iter().any(|u| u == "Workload")
         };
         let open: BTreeSet<String> = enabled(&rows, family)
             .into_iter()
-            .filter(plain)
+            .filter(serves_workloads)
             .map(|e| e.name)
             .collect();
         let usable = |block: IpNet| {
@@ -264,14 +263,14 @@ impl<'a> Gauges<'a> {
             .collect()
     }
 
-    fn leaks(&self, out: &mut Samples) {
+    fn add_leaks(&self, out: &mut Samples) {
         let cache = &self.view.cache;
         let mut oldest: BTreeMap<&str, Time> = BTreeMap::new();
         let mut held: BTreeMap<&str, BTreeSet<u32>> = BTreeMap::new();
         for (pool, _, _) in cache.tracker.pools() {
-            LeakState::ALL
-                .into_iter()
-                .for_each(|state| out.set(&series::LEAKS, &[pool, state.as_str()], 0.0));
+            for state in LeakState::ALL {
+                out.set(&series::LEAKS, &[pool, state.as_str()], 0.0);
+            }
             out.set(&series::OLDEST, &[pool], 0.0);
         }
         for (cidr, ordinal, entry) in self.ledger.leaks() {
@@ -309,10 +308,10 @@ impl<'a> Gauges<'a> {
         }
     }
 
-    fn departed_nodes(&self, out: &mut Samples) {
-        DepartedState::ALL
-            .into_iter()
-            .for_each(|state| out.set(&series::DEPARTED, &[state.as_str()], 0.0));
+    fn add_departed_nodes(&self, out: &mut Samples) {
+        for state in DepartedState::ALL {
+            out.set(&series::DEPARTED, &[state.as_str()], 0.0);
+        }
         for (_, state) in self.departed() {
             out.add(&series::DEPARTED, &[state.as_str()], 1.0);
         }
@@ -381,7 +380,9 @@ fn held_label(by: HeldBy) -> &'static str {
     }
 }
 
-fn info(name: &str, pool: &Pool, cidr: Option<IpNet>) -> [String; 6] {
+/// Returns the label values of the series that describes a pool.
+fn pool_info_labels(name: &str, pool: &Pool) -> [String; 6] {
+    let cidr = pool.cidr.as_ref().ok().copied();
     let mut uses = pool.allowed_uses.clone();
     uses.sort();
     let version = match cidr {

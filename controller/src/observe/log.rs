@@ -10,6 +10,7 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use crate::execute::event::ActionEvent;
 use crate::execute::guard::Refusal;
 use crate::execute::report::Failure;
+use crate::state::policy::Mode;
 
 /// Formats the fields of the text log with escaped control characters. Errors and names may quote
 /// any text of an object, which could otherwise forge log lines or control a terminal.
@@ -56,21 +57,22 @@ pub fn escape_controls(text: &str) -> String {
 /// Writes the audit trail: one log line per event, with all details that explain the action.
 /// `simulated` is true on a dump, where no cluster is changed.
 pub fn action(e: &ActionEvent, simulated: bool) {
-    let would = e.preview;
+    let audit = e.preview;
     let ip = e.ip.map(|ip| ip.to_string());
     let block = e.block.as_deref();
     let handle = e.handle.as_deref();
     let node = e.node.as_deref();
     let owner = e.owner.as_deref();
     let action = e.action.as_str();
-    let message = e.action.sentence(would || simulated);
-    let legacy_message = crate::compat::legacy_message(e.action, would);
+    let message = e.action.sentence(audit || simulated);
+    let mode = if audit { Mode::Audit } else { Mode::Enforce };
+    let legacy_message = crate::compat::legacy_message(e.action, mode);
     let Some(trail) = &e.trail else {
         let ips: Vec<String> = e.ips.iter().map(ToString::to_string).collect();
         let ips = (!ips.is_empty()).then(|| ips.join(","));
         tracing::info!(
             action,
-            audit = would,
+            audit,
             simulated,
             block,
             node,
@@ -87,7 +89,7 @@ pub fn action(e: &ActionEvent, simulated: bool) {
     let since = trail.since.map(to_rfc3339);
     tracing::info!(
         action,
-        audit = would,
+        audit,
         simulated,
         ip,
         handle,
@@ -108,18 +110,21 @@ pub fn action(e: &ActionEvent, simulated: bool) {
 /// Maximum number of objects that an aggregated log line names.
 const EXAMPLES: usize = 5;
 
-/// Groups items for logging. Each group has its number of members and some examples, so that the
-/// size of the log does not grow with the cluster.
-fn grouped<'a, K: Ord, T: 'a>(
-    all: &'a [T],
-    of: impl Fn(&'a T) -> (K, &'a str),
-) -> BTreeMap<K, (usize, Vec<&'a str>)> {
-    let mut groups: BTreeMap<K, (usize, Vec<&str>)> = BTreeMap::new();
-    for (key, text) in all.iter().map(of) {
-        let (n, examples) = groups.entry(key).or_default();
-        *n += 1;
-        if examples.len() < EXAMPLES {
-            examples.push(text);
+/// Items that share a log line, so that the size of the log does not grow with the cluster.
+#[derive(Default)]
+struct Group<'a> {
+    count: usize,
+    examples: Vec<&'a str>,
+}
+
+/// Groups texts by their keys.
+fn group_by_key<'a, K: Ord>(texts: impl Iterator<Item = (K, &'a str)>) -> BTreeMap<K, Group<'a>> {
+    let mut groups: BTreeMap<K, Group<'a>> = BTreeMap::new();
+    for (key, text) in texts {
+        let group = groups.entry(key).or_default();
+        group.count += 1;
+        if group.examples.len() < EXAMPLES {
+            group.examples.push(text);
         }
     }
     groups
@@ -127,16 +132,20 @@ fn grouped<'a, K: Ord, T: 'a>(
 
 /// Logs refused releases, grouped by reason.
 pub fn refusals(refusals: &[(Refusal, String)]) {
-    for (reason, (count, examples)) in grouped(refusals, |(refusal, text)| (*refusal, text)) {
+    let texts = refusals
+        .iter()
+        .map(|(reason, text)| (*reason, text.as_str()));
+    for (reason, Group { count, examples }) in group_by_key(texts) {
         tracing::info!(reason = reason.as_str(), count, ?examples, "action refused");
     }
 }
 
 /// Logs failed actions, grouped by action and error class.
 pub fn failures(failures: &[Failure]) {
-    for ((action, class), (count, examples)) in
-        grouped(failures, |f| ((f.action, f.class), f.text.as_str()))
-    {
+    let texts = failures
+        .iter()
+        .map(|f| ((f.action, f.class), f.text.as_str()));
+    for ((action, class), Group { count, examples }) in group_by_key(texts) {
         tracing::warn!(
             action = action.as_str(),
             class = class.as_str(),

@@ -18,8 +18,10 @@ pub(super) struct OptOutReporter {
 
 impl OptOutReporter {
     /// Reports why the configuration file suspends all writes, if the reason is new.
-    pub(super) fn suspension(&mut self, why: Option<String>, events: &mut EventAggregator) {
-        if let Some(why) = why.as_ref().filter(|_| why != self.suspension) {
+    pub(super) fn report_suspension(&mut self, why: Option<String>, events: &mut EventAggregator) {
+        if why != self.suspension
+            && let Some(why) = &why
+        {
             tracing::error!(%why, "opt-outs may be incomplete, suspending releases and repairs");
             let text = format!("Nothing is released until the configuration is corrected: {why}");
             events.say(Regarding::Own, EventReason::ConfigUnsafe, true, text);
@@ -28,7 +30,11 @@ impl OptOutReporter {
     }
 
     /// Reports what opt-outs that match no object do, if that is new. All kinds must be synced.
-    pub(super) fn warnings(&mut self, state: &StateSnapshot<'_>, events: &mut EventAggregator) {
+    pub(super) fn report_effects(
+        &mut self,
+        state: &StateSnapshot<'_>,
+        events: &mut EventAggregator,
+    ) {
         let view = state.view;
         let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &state.policy.opt_outs);
         let effects = OptOutEffects::judge(&view.review, &opt_outs);

@@ -54,38 +54,14 @@ impl Observer {
             out.count(&series::MODE, &[mode.as_str()], state.policy.mode == mode);
         }
         for condition in ConditionType::ALL {
-            out.count(
-                &series::CONDITION,
-                &[condition.as_str()],
-                self.conditions.holds(*condition),
-            );
+            let holds = self.conditions.holds(*condition);
+            out.count(&series::CONDITION, &[condition.as_str()], holds);
         }
-        for action in ActionKind::OF_A_PASS {
-            // Only releases are held back by the circuit breaker or the rate limit.
-            let waiting = if action == ActionKind::ReleaseAddress {
-                pass.waiting
-            } else {
-                0
-            };
-            out.count(&series::WAITING, &[action.as_str()], waiting);
-        }
-        for kind in state.view.required() {
-            out.count(
-                &series::SYNCED,
-                &[kind.as_str()],
-                state.view.lacks(*kind).is_none(),
-            );
-            out.count(&series::BAD_OBJECTS, &[kind.as_str()], 0_u64);
-        }
-        for (kind, n) in bad_by_kind(&source.bad()) {
-            out.count(&series::BAD_OBJECTS, &[kind], n);
-        }
+        count_waiting_actions(pass, &mut out);
+        count_kinds(state.view, source, &mut out);
         out.count(&series::RELOADED, &[], config_file.rejected.is_none());
-        out.set(
-            &series::RELOADED_AT,
-            &[],
-            config_file.taken.timestamp() as f64,
-        );
+        let reloaded_at = config_file.taken.timestamp() as f64;
+        out.set(&series::RELOADED_AT, &[], reloaded_at);
         if let Some(skew) = state.skew {
             out.set(&series::SKEW, &[], skew.as_seconds_f64());
         }
@@ -104,7 +80,7 @@ impl Observer {
     ) {
         let view = state.view;
         let policy = state.policy;
-        let why = |kind: &ResourceKind| match view.sync(*kind) {
+        let why_not_synced = |kind: &ResourceKind| match view.sync(*kind) {
             Some(SyncState::NotServed) if kind.optional() => None,
             _ => view.lacks(*kind),
         };
@@ -133,7 +109,7 @@ impl Observer {
             kinds: view
                 .required()
                 .iter()
-                .map(|kind| (kind.as_str().to_owned(), why(kind)))
+                .map(|kind| (kind.as_str().to_owned(), why_not_synced(kind)))
                 .collect(),
             gates: Gate::ALL
                 .into_iter()
@@ -152,14 +128,43 @@ impl Observer {
     }
 }
 
+/// Adds the number of actions of each kind that are held back.
+fn count_waiting_actions(pass: &PassReport, out: &mut Samples) {
+    for action in ActionKind::OF_A_PASS {
+        // Only releases are held back by the circuit breaker or the rate limit.
+        let waiting = if action == ActionKind::ReleaseAddress {
+            pass.waiting
+        } else {
+            0
+        };
+        out.count(&series::WAITING, &[action.as_str()], waiting);
+    }
+}
+
+/// Adds for each kind whether it is synced, and how many of its objects cannot be decoded.
+fn count_kinds(view: &View, source: &impl UpdateSource, out: &mut Samples) {
+    for kind in view.required() {
+        let is_synced = view.lacks(*kind).is_none();
+        out.count(&series::SYNCED, &[kind.as_str()], is_synced);
+        out.count(&series::BAD_OBJECTS, &[kind.as_str()], 0_u64);
+    }
+    for (kind, n) in bad_by_kind(&source.bad()) {
+        out.count(&series::BAD_OBJECTS, &[kind], n);
+    }
+}
+
 /// Returns the state of the circuit breaker as JSON.
 fn brake_json(state: &StateSnapshot<'_>) -> Value {
     let brake = &state.ledger.brake;
     let policy = state.policy;
-    let (name, left) = match brake.state() {
-        BrakeState::Clear => ("Clear", None),
-        BrakeState::Engaged => ("Engaged", None),
-        BrakeState::Allowed(left) => ("Allowed", Some(left)),
+    let name = match brake.state() {
+        BrakeState::Clear => "Clear",
+        BrakeState::Engaged => "Engaged",
+        BrakeState::Allowed(_) => "Allowed",
+    };
+    let left = match brake.state() {
+        BrakeState::Allowed(left) => Some(left),
+        BrakeState::Clear | BrakeState::Engaged => None,
     };
     let allow = policy
         .allow

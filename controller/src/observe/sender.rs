@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ipam::{Clock as _, SystemClock};
-use ipam_client::{Connection, Dependency, KubeStore, uid as uid_at};
+use ipam_client::{Connection, Dependency, uid as uid_at};
 use ipam_objects::ApiGroup;
 use ipam_objects::text::is_unprintable;
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -35,11 +35,11 @@ pub struct Identity {
 impl Identity {
     /// Reads the identity from environment variables.
     pub fn from_variables(get: impl Fn(&str) -> Option<String>) -> Self {
-        let of = |name: &str| get(name).unwrap_or_default();
+        let variable = |name: &str| get(name).unwrap_or_default();
         Self {
-            namespace: of("POD_NAMESPACE"),
-            name: of("POD_NAME"),
-            uid: of("POD_UID"),
+            namespace: variable("POD_NAMESPACE"),
+            name: variable("POD_NAME"),
+            uid: variable("POD_UID"),
         }
     }
 
@@ -55,9 +55,35 @@ const LONGEST_INSTANCE: usize = 128;
 /// Maximum length of the name of an event, without the dot and the 16 digits of its time.
 const LONGEST_PREFIX: usize = 253 - 17;
 
-/// Timeouts for looking up the UID of an event's object, and for sending the event. If the look-up
-/// times out, the event is sent without UID; if sending times out, the event is dropped.
-const LIMITS: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(6));
+/// Time limits of the requests for one event.
+#[derive(Clone, Copy)]
+struct Timeouts {
+    /// For looking up the UID of the event's object. After it, the event is sent without UID.
+    look_up: Duration,
+    /// For sending the event. After it, the event is dropped.
+    sending: Duration,
+}
+
+const TIMEOUTS: Timeouts = Timeouts {
+    look_up: Duration::from_secs(4),
+    sending: Duration::from_secs(6),
+};
+
+/// The operator's own objects, which events can be about.
+struct OwnObjects<'a> {
+    pod: &'a Identity,
+    lease_namespace: &'a str,
+    lease_name: &'a str,
+}
+
+/// Why an event was not sent.
+#[derive(Debug, thiserror::Error)]
+enum SendError {
+    #[error("{}", ipam::error::chain(.0))]
+    Request(kube::Error),
+    #[error("no response within {} s", .0.as_secs())]
+    Timeout(Duration),
+}
 
 /// Sends the received events one after the other. Events that cannot be sent are dropped and
 /// counted in `unsent`.
@@ -69,14 +95,20 @@ pub async fn send(
     queue: mpsc::Receiver<PendingEvent>,
     unsent: &AtomicU64,
 ) {
-    send_within(LIMITS, connection, group, (me, lease), queue, unsent).await;
+    let (lease_namespace, lease_name) = lease;
+    let own = OwnObjects {
+        pod: me,
+        lease_namespace,
+        lease_name,
+    };
+    send_within(TIMEOUTS, connection, group, &own, queue, unsent).await;
 }
 
 async fn send_within(
-    (longest_look_up, longest_sending): (Duration, Duration),
+    timeouts: Timeouts,
     connection: &Connection,
     group: &Mutex<ApiGroup>,
-    (me, lease): (&Identity, (&str, &str)),
+    own: &OwnObjects<'_>,
     mut queue: mpsc::Receiver<PendingEvent>,
     unsent: &AtomicU64,
 ) {
@@ -84,39 +116,36 @@ async fn send_within(
         let group = *group
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner);
-        let store = KubeStore::new(connection.clone(), group);
-        let Some(reference) = reference(&store, me, lease, &note.regarding, longest_look_up).await
-        else {
+        let Some(mut about) = object_reference(&note.regarding, group, own) else {
             continue;
         };
+        if let Some(path) = path_for_uid(&note.regarding, group) {
+            let look_up = timeout(timeouts.look_up, uid_at(connection, &path));
+            about.uid = look_up.await.ok().flatten();
+        }
         let liveness = connection.liveness();
         liveness.expect(Dependency::Event);
-        let (answered, error) =
-            match timeout(longest_sending, publish(connection, me, &note, &reference)).await {
-                Ok(Ok(())) => (true, None),
-                Ok(Err(e)) => (
-                    matches!(e, kube::Error::Api(_)),
-                    Some(ipam::error::chain(&e)),
-                ),
-                Err(_) => (
-                    false,
-                    Some(format!(
-                        "no response within {} s",
-                        longest_sending.as_secs()
-                    )),
-                ),
-            };
-        if answered {
+        let request = create_event(connection, own.pod, &note, &about);
+        let result = match timeout(timeouts.sending, request).await {
+            Ok(response) => response.map_err(SendError::Request),
+            Err(_) => Err(SendError::Timeout(timeouts.sending)),
+        };
+        // A refusal is an answer, too.
+        if matches!(
+            result,
+            Ok(()) | Err(SendError::Request(kube::Error::Api(_)))
+        ) {
             liveness.answered(Dependency::Event);
         }
-        if let Some(error) = error {
+        if let Err(error) = result {
             unsent.fetch_add(1, Ordering::Relaxed);
+            let error = error.to_string();
             tracing::debug!(reason = note.reason.as_str(), error, "failed to send event");
         }
     }
 }
 
-async fn publish(
+async fn create_event(
     connection: &Connection,
     me: &Identity,
     note: &PendingEvent,
@@ -162,87 +191,61 @@ fn event_name(object: &str, now: Timestamp) -> String {
     format!("{}.{:x}", start.unwrap_or(REPORTER), now.as_nanosecond())
 }
 
-/// Returns the UID of the object at a path; `None` if the look-up fails or times out.
-async fn uid(store: &KubeStore, longest: Duration, path: &str) -> Option<String> {
-    timeout(longest, uid_at(store.connection(), path))
-        .await
-        .ok()
-        .flatten()
+/// Returns the path at which the UID of an event's object is looked up, if it is looked up.
+fn path_for_uid(about: &Regarding, group: ApiGroup) -> Option<String> {
+    match about {
+        Regarding::Node(name) => Some(format!("/api/v1/nodes/{name}")),
+        Regarding::Pod(namespace, name) => {
+            Some(format!("/api/v1/namespaces/{namespace}/pods/{name}"))
+        }
+        Regarding::Pool(name) => Some(format!("/apis/{}/ippools/{name}", group.api_version())),
+        Regarding::Own
+        | Regarding::Namespace(_)
+        | Regarding::Cluster
+        | Regarding::IpamConfig
+        | Regarding::Controllers
+        | Regarding::Lease => None,
+    }
 }
 
-/// Returns a reference to the object that an event is about, with its UID if available.
-async fn reference(
-    store: &KubeStore,
-    me: &Identity,
-    lease: (&str, &str),
+/// Returns a reference to the object that an event is about. Only that of the operator's own pod
+/// has a UID.
+fn object_reference(
     about: &Regarding,
-    longest: Duration,
+    group: ApiGroup,
+    own: &OwnObjects<'_>,
 ) -> Option<ObjectReference> {
-    let group = store.group().api_version();
-    let object = |version: &str, kind: &str, namespace: &str, name: &str, uid: Option<String>| {
-        ObjectReference {
-            api_version: Some(version.into()),
-            kind: Some(kind.into()),
-            name: Some(name.into()),
-            // `kubectl describe` finds the events of a cluster-scoped object only without one.
-            namespace: Some(namespace.to_owned()).filter(|name| !name.is_empty()),
-            uid,
-            ..ObjectReference::default()
-        }
+    let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let object = |version: &str, kind: &str, namespace: &str, name: &str| ObjectReference {
+        api_version: Some(version.into()),
+        kind: Some(kind.into()),
+        name: Some(name.into()),
+        // `kubectl describe` finds the events of a cluster-scoped object only without one.
+        namespace: non_empty(namespace),
+        ..ObjectReference::default()
     };
+    let calico_object = |kind: &str, name: &str| object(group.api_version(), kind, "", name);
     Some(match about {
-        Regarding::Own if me.is_pod() => object(
-            "v1",
-            "Pod",
-            &me.namespace,
-            &me.name,
-            Some(me.uid.clone()).filter(|u| !u.is_empty()),
-        ),
+        Regarding::Own if own.pod.is_pod() => ObjectReference {
+            uid: non_empty(&own.pod.uid),
+            ..object("v1", "Pod", &own.pod.namespace, &own.pod.name)
+        },
         // Outside of a cluster there is no pod that the event could refer to.
         Regarding::Own => return None,
-        Regarding::Node(name) => object(
-            "v1",
-            "Node",
-            "",
-            name,
-            uid(store, longest, &format!("/api/v1/nodes/{name}")).await,
+        Regarding::Node(name) => object("v1", "Node", "", name),
+        Regarding::Namespace(name) => object("v1", "Namespace", "", name),
+        Regarding::Pod(namespace, name) => object("v1", "Pod", namespace, name),
+        Regarding::Pool(name) => calico_object("IPPool", name),
+        Regarding::Cluster => calico_object("ClusterInformation", "default"),
+        Regarding::IpamConfig if group == ApiGroup::V1 => calico_object("IPAMConfig", "default"),
+        Regarding::IpamConfig => calico_object("IPAMConfiguration", "default"),
+        Regarding::Controllers => calico_object("KubeControllersConfiguration", "default"),
+        Regarding::Lease => object(
+            "coordination.k8s.io/v1",
+            "Lease",
+            own.lease_namespace,
+            own.lease_name,
         ),
-        Regarding::Namespace(name) => object("v1", "Namespace", "", name, None),
-        Regarding::Pod(ns, name) => object(
-            "v1",
-            "Pod",
-            ns,
-            name,
-            uid(
-                store,
-                longest,
-                &format!("/api/v1/namespaces/{ns}/pods/{name}"),
-            )
-            .await,
-        ),
-        Regarding::Pool(name) => object(
-            group,
-            "IPPool",
-            "",
-            name,
-            uid(store, longest, &format!("/apis/{group}/ippools/{name}")).await,
-        ),
-        Regarding::Cluster => object(group, "ClusterInformation", "", "default", None),
-        Regarding::IpamConfig => object(
-            group,
-            if store.group() == ApiGroup::V1 {
-                "IPAMConfig"
-            } else {
-                "IPAMConfiguration"
-            },
-            "",
-            "default",
-            None,
-        ),
-        Regarding::Controllers => {
-            object(group, "KubeControllersConfiguration", "", "default", None)
-        }
-        Regarding::Lease => object("coordination.k8s.io/v1", "Lease", lease.0, lease.1, None),
     })
 }
 
@@ -314,7 +317,7 @@ mod tests {
     /// the silence is measured, and later events are sent when the server answers again.
     #[tokio::test]
     async fn unresponsive_server_delays_events_only_briefly() {
-        assert!(LIMITS.0 + LIMITS.1 <= Duration::from_secs(10));
+        assert!(TIMEOUTS.look_up + TIMEOUTS.sending <= Duration::from_secs(10));
         let shared = Shared::default();
         let mut server =
             Server::start(Router::new().fallback(serve).with_state(shared.clone())).await;
@@ -331,21 +334,21 @@ mod tests {
         let c = connection.clone();
         let n = unsent.clone();
         server.tasks.spawn(async move {
-            let limits = (Duration::from_millis(50), Duration::from_millis(100));
+            let timeouts = Timeouts {
+                look_up: Duration::from_millis(50),
+                sending: Duration::from_millis(100),
+            };
             let me = Identity {
                 namespace: "ops".into(),
                 name: "ipam-0".into(),
                 uid: "u".into(),
             };
-            send_within(
-                limits,
-                &c,
-                &Mutex::new(ApiGroup::V3),
-                (&me, ("ops", "l")),
-                queue,
-                &n,
-            )
-            .await;
+            let own = OwnObjects {
+                pod: &me,
+                lease_namespace: "ops",
+                lease_name: "l",
+            };
+            send_within(timeouts, &c, &Mutex::new(ApiGroup::V3), &own, queue, &n).await;
         });
         until(|| unsent.load(Ordering::Relaxed) == 2).await;
         let silence = || {

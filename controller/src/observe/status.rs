@@ -76,11 +76,17 @@ pub(crate) fn seconds(at: Time) -> String {
 /// A query that the main loop runs on a snapshot of its state. The query sends its own response.
 pub type StateQuery = Box<dyn FnOnce(&StateSnapshot<'_>) + Send>;
 
+/// What the main loop is doing.
+#[derive(Clone, Copy, Debug)]
+struct Step {
+    name: &'static str,
+    since: Time,
+}
+
 #[derive(Debug, Default)]
 struct Inner {
     beat: Option<Time>,
-    /// Current step of the main loop, and its start.
-    step: Option<(&'static str, Time)>,
+    step: Option<Step>,
     stopping: bool,
     report: Option<Arc<PassSummary>>,
     compatibility: Compatibility,
@@ -203,11 +209,11 @@ impl Status {
     }
 
     fn step_at(&self, now: Time) -> String {
-        let Some((step, since)) = self.with(|inner| inner.step) else {
+        let Some(Step { name, since }) = self.with(|inner| inner.step) else {
             return "step=starting\n".into();
         };
         format!(
-            "step={step} running_for={:.1}s\n",
+            "step={name} running_for={:.1}s\n",
             (now - since).as_seconds_f64()
         )
     }
@@ -225,49 +231,57 @@ impl Status {
             );
         }
         let Some(report) = self.report() else {
-            let silent = self.dependencies.condition(self.clocks.now());
-            let why = if silent.status {
-                String::new()
-            } else {
-                let name = ConditionType::DependenciesResponding.as_str();
-                format!("{name}: {}\n", silent.message)
-            };
-            return (
-                false,
-                format!("not ready: the first pass has not finished\n{why}"),
-            );
+            return (false, self.text_before_first_pass());
         };
         let unready = self.why_unready(&report);
-        let mut text = match &unready {
+        let headline = match &unready {
             Some(why) => format!("not ready: {why}\n"),
             None => "ok\n".to_owned(),
         };
-        let line = |what: &str, why: &Option<String>, good: &str, bad: &str| match why {
-            None => format!("{what} {good}\n"),
-            Some(why) => format!("{what} {bad}: {why}\n"),
-        };
-        report
-            .kinds
-            .iter()
-            .for_each(|(kind, why)| text += &line(kind, why, "ok", "not synced"));
-        report
-            .gates
-            .iter()
-            .for_each(|(gate, why)| text += &line(gate.as_str(), why, "open", "closed"));
+        (
+            unready.is_none(),
+            headline + &self.readiness_details(&report),
+        )
+    }
+
+    fn text_before_first_pass(&self) -> String {
+        let mut text = "not ready: the first pass has not finished\n".to_owned();
+        let responding = self.dependencies.condition(self.clocks.now());
+        if !responding.status {
+            let name = ConditionType::DependenciesResponding.as_str();
+            text += &format!("{name}: {}\n", responding.message);
+        }
+        text
+    }
+
+    /// Returns lines for the kinds, the gates, the role and the other conditions that are not normal.
+    fn readiness_details(&self, report: &PassSummary) -> String {
+        let mut text = String::new();
+        for (kind, problem) in &report.kinds {
+            text += &match problem {
+                None => format!("{kind} ok\n"),
+                Some(why) => format!("{kind} not synced: {why}\n"),
+            };
+        }
+        for (gate, problem) in &report.gates {
+            text += &match problem {
+                None => format!("{} open\n", gate.as_str()),
+                Some(why) => format!("{} closed: {why}\n", gate.as_str()),
+            };
+        }
         text += compat::role_line(report.active);
         text += if report.active {
             "leader\n"
         } else {
             "standby\n"
         };
-        for (kind, condition) in self
-            .conditions(&report)
-            .bad()
-            .filter(|(kind, _)| !report.gates.iter().any(|(gate, _)| gate == kind))
-        {
-            text += &format!("{}: {}\n", kind.as_str(), condition.message);
+        for (kind, condition) in self.conditions(report).bad() {
+            let is_gate = report.gates.iter().any(|(gate, _)| *gate == kind);
+            if !is_gate {
+                text += &format!("{}: {}\n", kind.as_str(), condition.message);
+            }
         }
-        (unready.is_none(), text)
+        text
     }
 
     /// Returns the complete status as JSON.
@@ -326,13 +340,13 @@ impl Status {
     /// Runs a query in the main loop; `None` if the loop does not answer in time.
     pub async fn ask<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&StateSnapshot<'_>) -> T + Send + 'static,
+        query: impl FnOnce(&StateSnapshot<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
         let question: StateQuery = Box::new(move |state| {
             // The client may have disconnected in the meantime.
             if !answer.is_closed() {
-                drop(answer.send(look(state)));
+                drop(answer.send(query(state)));
             }
         });
         self.questions.try_send(question).ok()?;
@@ -348,7 +362,10 @@ impl ExecutionGuard for Status {
 
     fn step(&self, name: &'static str) {
         let now = self.clocks.both().steady;
-        self.with(|inner| (inner.beat, inner.step) = (Some(now), Some((name, now))));
+        self.with(|inner| {
+            inner.beat = Some(now);
+            inner.step = Some(Step { name, since: now });
+        });
     }
 
     fn seconds(&self) -> f64 {

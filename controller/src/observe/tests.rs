@@ -137,7 +137,10 @@ fn silence_is_exported_between_passes() {
 
 #[test]
 fn condition_names_the_empty_kinds() {
-    let condition = |pods, nodes| empty_kinds(EmptyKinds { pods, nodes });
+    let condition = |pods, nodes| {
+        let found = empty_kinds(EmptyKinds { pods, nodes });
+        (found.status, found.message)
+    };
     assert_eq!(condition(false, false), (false, String::new()));
     for (pods, nodes, which) in [
         (true, false, "list of pods is"),

@@ -26,10 +26,27 @@ const RECOVERY_MARGIN: f64 = 0.05;
 pub(super) struct TransitionTracker {
     /// Last reported state of each pool.
     pools: BTreeMap<String, EventReason>,
+    /// Why each departed node is kept.
     nodes: BTreeMap<String, &'static str>,
-    full: BTreeSet<(String, &'static str)>,
+    at_block_limit: BTreeSet<NodeAtLimit>,
     handles: BTreeSet<String>,
-    unclear: BTreeSet<(OptOutKind, String, String)>,
+    unclear: BTreeSet<UnclearOptOut>,
+}
+
+/// A node that cannot claim another block of one IP version.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct NodeAtLimit {
+    name: String,
+    version: &'static str,
+}
+
+/// An opt-out annotation that is neither true nor false.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct UnclearOptOut {
+    kind: OptOutKind,
+    /// Name of the annotated object.
+    name: String,
+    value: String,
 }
 
 impl TransitionTracker {
@@ -40,25 +57,27 @@ impl TransitionTracker {
         nearly_full: f64,
         events: &mut EventAggregator,
     ) {
-        self.pools(gauges, nearly_full, events);
-        self.kept_nodes(gauges, events);
-        self.block_limits(gauges, config, events);
-        self.held_handles(gauges, events);
-        self.unclear_opt_outs(gauges, events);
+        self.report_pools(gauges, nearly_full, events);
+        self.report_kept_nodes(gauges, events);
+        self.report_block_limits(gauges, config, events);
+        self.report_held_handles(gauges, events);
+        self.report_unclear_opt_outs(gauges, events);
     }
 
     /// Sends an event when an opt-out annotation is neither true nor false.
-    fn unclear_opt_outs(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
-        let unclear = gauges
-            .view
-            .annotated
-            .all()
-            .filter(|(_, _, says)| !says.valid());
-        let now: BTreeSet<(OptOutKind, String, String)> = unclear
-            .map(|(b, name, says)| (b, name.to_owned(), says.value.clone()))
-            .collect();
-        for (because, name, value) in now.difference(&self.unclear) {
-            let about = match because {
+    fn report_unclear_opt_outs(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
+        let mut now = BTreeSet::new();
+        for (kind, name, opt_out) in gauges.view.annotated.all() {
+            if !opt_out.valid() {
+                now.insert(UnclearOptOut {
+                    kind,
+                    name: name.to_owned(),
+                    value: opt_out.value.clone(),
+                });
+            }
+        }
+        for UnclearOptOut { kind, name, value } in now.difference(&self.unclear) {
+            let about = match kind {
                 OptOutKind::Pool => Regarding::Pool(name.clone()),
                 OptOutKind::Node => Regarding::Node(name.clone()),
                 OptOutKind::Namespace | OptOutKind::Cidr => Regarding::Namespace(name.clone()),
@@ -77,7 +96,7 @@ impl TransitionTracker {
     }
 
     /// Sends an event when a pool becomes full or nearly full, or has recovered.
-    fn pools(&mut self, gauges: &Gauges<'_>, threshold: f64, events: &mut EventAggregator) {
+    fn report_pools(&mut self, gauges: &Gauges<'_>, threshold: f64, events: &mut EventAggregator) {
         for (name, _, counts) in gauges.pool_counts().iter().copied() {
             let Some(fill) = counts.fill() else { continue };
             let before = self
@@ -116,7 +135,7 @@ impl TransitionTracker {
     }
 
     /// Sends an event when a departed node is not cleaned up, with the reason.
-    fn kept_nodes(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
+    fn report_kept_nodes(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
         let cache = &gauges.view.cache;
         let mut now = BTreeMap::new();
         for (node, state) in gauges.departed().iter().copied() {
@@ -143,35 +162,38 @@ impl TransitionTracker {
     }
 
     /// Sends an event when a node has reached its block limit.
-    fn block_limits(&mut self, gauges: &Gauges<'_>, config: &Config, events: &mut EventAggregator) {
+    fn report_block_limits(
+        &mut self,
+        gauges: &Gauges<'_>,
+        config: &Config,
+        events: &mut EventAggregator,
+    ) {
         let mut now = BTreeSet::new();
         for (family, version) in FAMILIES {
             for (node, held) in gauges.at_limit(config, family) {
                 let name = gauges.view.cache.node_text(node).to_owned();
-                if !self.full.contains(&(name.clone(), version)) {
-                    let text = format!(
-                        "The node has {} and cannot claim another one",
-                        quantity(
-                            held,
-                            &format!("IPv{version} block"),
-                            &format!("IPv{version} blocks")
-                        )
+                let at_limit = NodeAtLimit { name, version };
+                if !self.at_block_limit.contains(&at_limit) {
+                    let blocks = quantity(
+                        held,
+                        &format!("IPv{version} block"),
+                        &format!("IPv{version} blocks"),
                     );
                     events.say(
-                        Regarding::Node(name.clone()),
+                        Regarding::Node(at_limit.name.clone()),
                         EventReason::BlockLimitReached,
                         true,
-                        text,
+                        format!("The node has {blocks} and cannot claim another one"),
                     );
                 }
-                now.insert((name, version));
+                now.insert(at_limit);
             }
         }
-        self.full = now;
+        self.at_block_limit = now;
     }
 
     /// Sends an event when a part of a handle is leaked but has been held for an hour.
-    fn held_handles(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
+    fn report_held_handles(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
         let cache = &gauges.view.cache;
         let mut now = BTreeSet::new();
         for (cidr, ordinal, entry) in gauges.ledger.leaks() {

@@ -12,11 +12,11 @@ use crate::state::view::View;
 pub fn usage(view: &View, ledger: &Ledger) -> UsageReport {
     let cache = &view.cache;
     let tracker = &cache.tracker;
-    let mut r = UsageReport::default();
+    let mut report = UsageReport::default();
     for (name, id, cidr) in tracker.pools() {
         let reserved = tracker.pool_reserved(id);
         let size = cidr.map_or(0, size);
-        r.pools.insert(
+        report.pools.insert(
             name.into(),
             PoolSize {
                 size: size as f64,
@@ -24,29 +24,32 @@ pub fn usage(view: &View, ledger: &Ledger) -> UsageReport {
             },
         );
     }
-    r.nodes = cache
+    report.nodes = cache
         .live_nodes()
         .map(|n| cache.node_text(n).to_owned())
         .collect();
-    r.nodes.sort();
+    report.nodes.sort();
     for (pool, node, sum) in cache.sums() {
         let pool = pool.map_or(NO_POOL, |p| tracker.pool_name(p));
         let allocated_on = node.map_or(UNKNOWN_NODE, |n| cache.node_text(n));
         let owner = node.map_or(NO_AFFINITY, |n| cache.node_text(n));
         let key = |node: &str| (pool.to_owned(), node.to_owned());
         if sum.in_use > 0 {
-            r.in_use.insert(key(allocated_on), sum.in_use);
+            report.in_use.insert(key(allocated_on), sum.in_use);
             if node.is_some() {
-                *r.per_node.entry(allocated_on.into()).or_default() += sum.in_use;
+                *report.per_node.entry(allocated_on.into()).or_default() += sum.in_use;
             }
         }
         if sum.borrowed > 0 {
-            r.borrowed.insert(key(allocated_on), sum.borrowed);
-            *r.borrowed_per_node.entry(allocated_on.into()).or_default() += sum.borrowed;
+            report.borrowed.insert(key(allocated_on), sum.borrowed);
+            *report
+                .borrowed_per_node
+                .entry(allocated_on.into())
+                .or_default() += sum.borrowed;
         }
         if sum.blocks > 0 {
-            r.blocks.insert(key(owner), sum.blocks);
-            *r.blocks_per_node.entry(owner.into()).or_default() += sum.blocks;
+            report.blocks.insert(key(owner), sum.blocks);
+            *report.blocks_per_node.entry(owner.into()).or_default() += sum.blocks;
         }
     }
     // Calico's own gauge does not count a tunnel address that waits for its node as a candidate.
@@ -56,8 +59,11 @@ pub fn usage(view: &View, ledger: &Ledger) -> UsageReport {
         let node = slot
             .and_then(|s| s.node())
             .map_or(UNKNOWN_NODE, |n| cache.node_text(n));
-        *r.candidates.entry((pool.into(), node.into())).or_default() += 1;
+        *report
+            .candidates
+            .entry((pool.into(), node.into()))
+            .or_default() += 1;
     }
-    r.reclamations.clone_from(&ledger.reclaimed);
-    r
+    report.reclamations.clone_from(&ledger.reclaimed);
+    report
 }

@@ -22,7 +22,6 @@ use crate::config::file::FollowedConfig;
 use crate::execute::guard::Refusal;
 use crate::execute::recheck::NoRecheck;
 use crate::leadership::Leadership;
-use crate::observe::changes::clock_skew;
 use crate::operator::context::LoopGuard;
 use crate::state::ledger::PreviewedAction;
 use crate::state::policy::Mode;
@@ -516,6 +515,10 @@ fn new_leader_audits_at_once() {
 
 #[test]
 fn clock_skew_must_be_known_and_small_on_a_live_cluster() {
+    let clock_skew = |in_step, skew| {
+        let clocks = crate::observe::changes::clock_skew(in_step, skew);
+        (clocks.status, clocks.message)
+    };
     let config = OperatorConfig::default();
     let mut live = Operator::new(View::live(), &config);
     assert!(!live.policy().in_step);
