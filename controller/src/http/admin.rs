@@ -52,24 +52,26 @@ pub fn admin(status: Status, others: bool) -> Router {
         .route("/explain", get(explain))
         .route("/status", get(show_status))
         .route("/config", get(show_config));
-    for (place, path, _) in PageKind::ALL {
+    for (kind, path, _) in PageKind::ALL {
         let show = async move |State(status): State<Status>, Query(query): Query<PageQuery>| {
-            show(status, place, query).await
+            show(status, kind, query).await
         };
         router = router.route(path, get(show));
     }
     // Inside the check of the host, because the frame of an error page shows the cluster's state.
     router = router.layer(from_fn_with_state(status.clone(), errors_as_pages));
     if !others {
-        router = router.layer(from_fn(at_home));
+        router = router.layer(from_fn(reject_foreign_hosts));
     }
-    router.layer(map_response(guarded)).with_state(status)
+    router
+        .layer(map_response(add_security_headers))
+        .with_state(status)
 }
 
 /// Rejects requests that name another host. This prevents DNS rebinding: a foreign web page whose
 /// name resolves to this machine must not read the admin pages, and its requests carry its own host
 /// name.
-async fn at_home(request: Request, next: Next) -> Response {
+async fn reject_foreign_hosts(request: Request, next: Next) -> Response {
     let host = request
         .headers()
         .get(header::HOST)
@@ -79,12 +81,12 @@ async fn at_home(request: Request, next: Next) -> Response {
         .rsplit_once(':')
         .filter(|(_, port)| port.bytes().all(|b| b.is_ascii_digit()))
         .map_or(host, |(name, _)| name);
-    let address = name
+    let is_address = name
         .trim_start_matches('[')
         .trim_end_matches(']')
         .parse::<IpAddr>()
         .is_ok();
-    if name.eq_ignore_ascii_case("localhost") || address {
+    if name.eq_ignore_ascii_case("localhost") || is_address {
         return next.run(request).await;
     }
     (
@@ -121,7 +123,7 @@ async fn errors_as_pages(State(status): State<Status>, request: Request, next: N
 
 /// Adds security headers. Pod names and other displayed values are untrusted, so a page may load
 /// only its own stylesheet and its own script.
-async fn guarded(mut response: Response) -> Response {
+async fn add_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(
         header::X_CONTENT_TYPE_OPTIONS,
@@ -143,7 +145,7 @@ async fn metrics(State((page, _)): State<(MetricsPage, Status)>) -> Response {
     let pieces = page
         .pieces()
         .map(escape_labels)
-        .chain(std::iter::once_with(of_the_process))
+        .chain(std::iter::once_with(process_metrics))
         .map(Ok::<_, Infallible>);
     (
         [(
@@ -177,7 +179,7 @@ fn escape_labels(piece: String) -> String {
 }
 
 /// Returns the metrics of the process itself, such as CPU time and memory.
-fn of_the_process() -> String {
+fn process_metrics() -> String {
     let families = ProcessCollector::for_self().collect();
     TextEncoder::new()
         .encode_to_string(&families)
@@ -218,15 +220,17 @@ fn busy(status: &Status) -> Response {
         .into_response()
 }
 
-async fn show(status: Status, place: PageKind, query: PageQuery) -> Response {
+async fn show(status: Status, kind: PageKind, query: PageQuery) -> Response {
     // A search for an IP address leads directly to its explanation.
-    if let (PageKind::Search, Some(ip)) = (place, query.q.as_deref().and_then(|q| text::ip(q).ok()))
+    if kind == PageKind::Search
+        && let Some(search_text) = &query.q
+        && let Ok(ip) = text::ip(search_text)
     {
         return Redirect::to(&page::explain(ip)).into_response();
     }
     let report = status.summary();
     match status
-        .ask(move |state| place.page(state, &query, &report))
+        .ask(move |state| kind.page(state, &query, &report))
         .await
     {
         Some(Some(page)) => html_page(&page),
@@ -237,7 +241,7 @@ async fn show(status: Status, place: PageKind, query: PageQuery) -> Response {
 
 /// Query parameters of a request about one address.
 #[derive(Deserialize)]
-struct About {
+struct AddressQuery {
     ip: Option<String>,
 }
 
@@ -262,9 +266,9 @@ async fn show_config(State(status): State<Status>, headers: HeaderMap) -> Respon
 async fn explain(
     State(status): State<Status>,
     headers: HeaderMap,
-    Query(about): Query<About>,
+    Query(parameters): Query<AddressQuery>,
 ) -> Response {
-    let query = about.ip.unwrap_or_default();
+    let query = parameters.ip.unwrap_or_default();
     let Ok(ip) = text::ip(&query) else {
         let text = "the parameter `ip` must be an IP address, as in /explain?ip=10.0.0.1\n";
         return (StatusCode::BAD_REQUEST, text).into_response();

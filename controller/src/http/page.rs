@@ -23,7 +23,7 @@ use maud::{Markup, html};
 pub use self::kind::PageKind;
 use self::parts::Frame;
 pub use self::plain::{configuration, error, status};
-use self::rows::{BlockView, prefix, span, words};
+use self::rows::{BlockView, describe, prefix, span};
 pub use self::table::PageQuery;
 pub use self::table::explain;
 use self::table::{Column, link, part, table};
@@ -55,7 +55,11 @@ impl PageKind {
         report: &PassSummary,
     ) -> Option<String> {
         let (_, path, name) = Self::ALL.into_iter().find(|(place, ..)| *place == self)?;
-        let cidr = query.cidr.as_deref().filter(|_| self == PageKind::Block);
+        let cidr = if self == PageKind::Block {
+            query.cidr.as_deref()
+        } else {
+            None
+        };
         let content = match self {
             PageKind::Overview => overview(state, query, report),
             PageKind::Blocks => blocks(state, query),
@@ -66,27 +70,27 @@ impl PageKind {
             PageKind::Search => search(state, query),
         };
         let title = cidr.map_or_else(|| name.to_owned(), |cidr| format!("{name} {cidr}"));
-        let of = Frame {
+        let frame = Frame {
             path,
             title: &title,
-            q: query.q.as_deref(),
-            again: &query.link(path),
+            search_text: query.q.as_deref(),
+            reload_url: &query.link(path),
         };
-        Some(parts::frame(&of, Some(state), report, &content))
+        Some(parts::frame(&frame, Some(state), report, &content))
     }
 }
 
 /// Renders the page that explains an address.
 pub fn explained(state: &StateSnapshot<'_>, ip: IpAddr, report: &PassSummary) -> String {
     let text = ip.to_string();
-    let again = explain(ip);
-    let of = Frame {
+    let url = explain(ip);
+    let frame = Frame {
         path: "/explain",
         title: &text,
-        q: Some(&text),
-        again: &again,
+        search_text: Some(&text),
+        reload_url: &url,
     };
-    parts::frame(&of, Some(state), report, &explanation(state, ip))
+    parts::frame(&frame, Some(state), report, &explanation(state, ip))
 }
 
 fn overview(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) -> Markup {
@@ -113,15 +117,15 @@ fn overview(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) 
             (reclaimed(state))
         }
         h2 { "Pools" }
-        (parts::key())
+        (parts::legend())
         (parts::pools(pools, query, "/"))
         h2 { a href="/blocks" { "Blocks" } }
         p.note { "Each square is a block: " (parts::SQUARES_KEY) "." }
         (parts::grid(&blocks[..blocks.len().min(SQUARES)]))
         h2 { "Next pass" }
-        (next(state, report))
+        (next_pass(state, report))
         h2 { a href="/leaks" { "Leaks" } }
-        (few(leaks, n, state))
+        (first_leaks(leaks, n, state))
         h2 { a href="/releases" { "Recent actions" } }
         (events(state, FEW, &PageQuery::default()))
     }
@@ -143,7 +147,7 @@ fn reclaimed(state: &StateSnapshot<'_>) -> Markup {
     }
 }
 
-fn few(leaks: Vec<rows::AddressView>, all: usize, state: &StateSnapshot<'_>) -> Markup {
+fn first_leaks(leaks: Vec<rows::AddressView>, all: usize, state: &StateSnapshot<'_>) -> Markup {
     html! {
         @if all == 0 { p.note { "None." } } @else { (parts::addresses(leaks, state,
             &PageQuery::default(), "/leaks")) }
@@ -152,15 +156,17 @@ fn few(leaks: Vec<rows::AddressView>, all: usize, state: &StateSnapshot<'_>) -> 
 }
 
 /// Renders the actions planned for the next pass.
-fn next(state: &StateSnapshot<'_>, report: &PassSummary) -> Markup {
+fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary) -> Markup {
     let Some((at, plan)) = state.next_plan() else {
         return html! { p.note { "Nothing is due." } };
     };
-    let shown = plan.actions.iter().take(FEW).map(words);
-    let idle = match state.policy.mode {
-        _ if report.paused => "paused",
-        _ if !report.active => "standby",
-        mode => mode.as_str(),
+    let shown = plan.actions.iter().take(FEW).map(describe);
+    let idle = if report.paused {
+        "paused"
+    } else if !report.active {
+        "standby"
+    } else {
+        state.policy.mode.as_str()
     };
     html! {
         p.note {
@@ -170,8 +176,11 @@ fn next(state: &StateSnapshot<'_>, report: &PassSummary) -> Markup {
             @if plan.actions.is_empty() { "No actions are planned." }
         }
         @if !plan.actions.is_empty() {
-            div.scroll tabindex="0" { table { tbody { @for (what, of, why) in shown { tr { td {
-                (what) } td.mono { (of) } td { (why) } } } } } }
+            div.scroll tabindex="0" { table { tbody {
+                @for action in shown {
+                    tr { td { (action.what) } td.mono { (action.object) } td { (action.why) } }
+                }
+            } } }
         }
         @if plan.actions.len() > FEW { p.note { "… and " (plan.actions.len() - FEW) " more." } }
         @if plan.waiting > 0 { p.note { "Addresses that wait for the circuit breaker or the rate \
@@ -182,7 +191,7 @@ fn next(state: &StateSnapshot<'_>, report: &PassSummary) -> Markup {
 fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     let mut rows = state.blocks(query.pool.as_deref(), query.node.as_deref());
     let as_table = query.r#as.as_deref() == Some("table");
-    let to = |how: Option<&str>| {
+    let shown_as = |how: Option<&str>| {
         PageQuery {
             r#as: how.map(Into::into),
             part: None,
@@ -190,7 +199,7 @@ fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         }
         .link("/blocks")
     };
-    let by = |sort: &str| {
+    let sorted_by = |sort: &str| {
         PageQuery {
             sort: Some(sort.into()),
             part: None,
@@ -206,11 +215,12 @@ fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         h1 { (quantity(rows.len(), "block", "blocks")) @if let Some(pool) = &query.pool {
             " of pool " (pool) } @if let Some(node) = &query.node { " of node " (node) } }
         p.note {
-            @if as_table { a href=(to(None)) { "show as grid" } } @else {
-                a href=(to(Some("table"))) { "show as table" } " · sort by "
-                a href=(by("block")) { "CIDR" } ", " a href=(by("-used")) {
-                    "usage" } ", " a href=(by("node")) { "node" } ", " a href=(by("-leaks")) {
-                    "leaks" }
+            @if as_table { a href=(shown_as(None)) { "show as grid" } } @else {
+                a href=(shown_as(Some("table"))) { "show as table" } " · sort by "
+                a href=(sorted_by("block")) { "CIDR" } ", "
+                a href=(sorted_by("-used")) { "usage" } ", "
+                a href=(sorted_by("node")) { "node" } ", "
+                a href=(sorted_by("-leaks")) { "leaks" }
                 " · " (parts::SQUARES_KEY)
             }
             @if query.pool.is_some() || query.node.is_some() { " · " a href="/blocks" {
@@ -261,7 +271,7 @@ fn block(state: &StateSnapshot<'_>, query: &PageQuery, cidr: IpNet) -> Option<Ma
                 dd { (parts::time(state, at)) }
             }
         }
-        (parts::bar(&row.counts, row.leaks as u128)) (parts::key())
+        (parts::bar(&row.counts, row.leaks as u128)) (parts::legend())
         h2 { "Addresses" }
         (parts::addresses(state.addresses(block), state, query, "/block"))
     })
@@ -280,46 +290,57 @@ fn leaks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     }
 }
 
+/// A row of the list of findings.
+struct FindingRow {
+    severity: String,
+    kind: &'static str,
+    object: String,
+    message: String,
+    advice: &'static str,
+}
+
 fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
-    type Row = (String, &'static str, String, String, &'static str);
-    let rows: Vec<Row> = state
+    let rows: Vec<FindingRow> = state
         .index_repair
         .findings()
-        .map(|f| {
-            (
-                f.kind.severity().to_string(),
-                f.kind.name(),
-                f.object.to_string(),
-                f.message.clone(),
-                ipam_inspect::advice(f.kind),
-            )
+        .map(|f| FindingRow {
+            severity: f.kind.severity().to_string(),
+            kind: f.kind.name(),
+            object: f.object.to_string(),
+            message: f.message.clone(),
+            advice: ipam_inspect::advice(f.kind),
         })
         .collect();
-    let columns: [Column<Row>; 5] = [
+    let columns: [Column<FindingRow>; 5] = [
         Column::text(
             "severity",
             "Severity",
-            |r| html! { (r.0) },
-            |a, b| a.0.cmp(&b.0),
+            |r| html! { (r.severity) },
+            |a, b| a.severity.cmp(&b.severity),
         ),
-        Column::text("kind", "Kind", |r| html! { (r.1) }, |a, b| a.1.cmp(b.1)),
+        Column::text(
+            "kind",
+            "Kind",
+            |r| html! { (r.kind) },
+            |a, b| a.kind.cmp(b.kind),
+        ),
         Column::text(
             "object",
             "Object",
-            |r| html! { span.mono { (r.2) } },
-            |a, b| a.2.cmp(&b.2),
+            |r| html! { span.mono { (r.object) } },
+            |a, b| a.object.cmp(&b.object),
         ),
         Column::text(
             "message",
             "Message",
-            |r| html! { (r.3) },
-            |a, b| a.3.cmp(&b.3),
+            |r| html! { (r.message) },
+            |a, b| a.message.cmp(&b.message),
         ),
         Column::text(
             "advice",
             "What to do",
-            |r| html! { (r.4) },
-            |a, b| a.4.cmp(b.4),
+            |r| html! { (r.advice) },
+            |a, b| a.advice.cmp(b.advice),
         ),
     ];
     html! {
@@ -386,7 +407,7 @@ fn events(state: &StateSnapshot<'_>, most: usize, query: &PageQuery) -> Markup {
             |r| html! { (r.what) },
             |a, b| a.event.action.cmp(&b.event.action),
         ),
-        Column::text("of", "Object", of_what, |a, b| {
+        Column::text("of", "Object", object_cell, |a, b| {
             (a.event.ip, &a.event.block).cmp(&(b.event.ip, &b.event.block))
         }),
         Column::text(
@@ -411,7 +432,7 @@ fn events(state: &StateSnapshot<'_>, most: usize, query: &PageQuery) -> Markup {
     table(&columns, rows, query, "/releases")
 }
 
-fn of_what(ActionRow { event, block, .. }: &ActionRow<'_>) -> Markup {
+fn object_cell(ActionRow { event, block, .. }: &ActionRow<'_>) -> Markup {
     html! {
         span.mono {
             @match (event.ip, block) {
@@ -436,10 +457,10 @@ fn search(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     let mut pools = state.pools();
     let mut blocks = state.blocks(None, None);
     pools.retain(|pool| pool.name.contains(q) || pool.cidr == q);
-    let node = blocks.iter().any(|b| b.node.as_deref() == Some(q));
+    let names_node = blocks.iter().any(|b| b.node.as_deref() == Some(q));
     blocks.retain(|block| match (net, &block.node) {
         (Some(net), _) => overlap(net, block.cidr),
-        (None, Some(name)) => name == q || (!node && name.contains(q)),
+        (None, Some(name)) => name == q || (!names_node && name.contains(q)),
         (None, None) => false,
     });
     let found = state.search(q, FOUND);

@@ -36,9 +36,14 @@ pub enum ServeError {
 
 /// The ports of the process, bound but not served yet.
 struct Ports {
-    probes: std::net::TcpListener,
+    probes: BoundPort,
     certificate: Option<Certificate>,
-    admin: Option<(std::net::TcpListener, SocketAddr)>,
+    admin: Option<BoundPort>,
+}
+
+struct BoundPort {
+    listener: std::net::TcpListener,
+    address: SocketAddr,
 }
 
 /// Binds an address. `[::]` means all addresses, so it falls back to those of IPv4 on a kernel
@@ -46,9 +51,10 @@ struct Ports {
 fn bind_any<T>(address: &str, bind: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {
     bind(address).or_else(|e| {
         // The error of an unsupported address family has no kind of its own.
-        let of_port = matches!(e.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied);
+        let is_port_problem =
+            matches!(e.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied);
         match address.strip_prefix("[::]:") {
-            Some(port) if !of_port => {
+            Some(port) if !is_port_problem => {
                 tracing::warn!(error = %e, "IPv6 is not available, listening on IPv4 only");
                 bind(&format!("0.0.0.0:{port}"))
             }
@@ -57,19 +63,19 @@ fn bind_any<T>(address: &str, bind: impl Fn(&str) -> io::Result<T>) -> io::Resul
     })
 }
 
-fn listen(address: &str, what: &str) -> Result<(std::net::TcpListener, SocketAddr), ServeError> {
+fn listen(address: &str, what: &str) -> Result<BoundPort, ServeError> {
     let error = |e| ServeError::Address(address.into(), e);
     let listener =
         bind_any(address, |address| std::net::TcpListener::bind(address)).map_err(error)?;
     listener.set_nonblocking(true).map_err(error)?;
     let address = listener.local_addr().map_err(error)?;
     tracing::info!(%address, "serving {what}");
-    Ok((listener, address))
+    Ok(BoundPort { listener, address })
 }
 
 impl Ports {
     fn bind(config: &OperatorConfig) -> Result<Self, ServeError> {
-        let (probes, _) = listen(&config.listen, "metrics and probes")?;
+        let probes = listen(&config.listen, "metrics and probes")?;
         let admin = match config.admin_listen.as_str() {
             "" => None,
             address => Some(listen(address, "the status page")?),
@@ -92,37 +98,19 @@ impl Ports {
         let config = context.config.clone();
         let work = async move {
             let error = |e| ServeError::Address(config.listen.clone(), e);
-            let (tls, follow) = match self
-                .certificate
-                .map(Certificate::followed)
-                .transpose()
-                .map_err(error)?
-            {
-                Some((tls, follow)) => (Some(tls), Some(follow)),
-                None => (None, None),
-            };
+            let followed = self.certificate.map(Certificate::followed);
+            let (tls, follow) = followed.transpose().map_err(error)?.unzip();
             let app = probes(page, status.clone());
-            let metrics = serve(
-                TcpListener::from_std(self.probes).map_err(error)?,
-                app,
-                tls,
-                PortLimits::default(),
-            );
+            let listener = TcpListener::from_std(self.probes.listener).map_err(error)?;
+            let metrics = serve(listener, app, tls, PortLimits::default());
             let questions = async {
-                let Some((listener, address)) = self.admin else {
+                let Some(port) = self.admin else {
                     return std::future::pending().await;
                 };
-                let listener = TcpListener::from_std(listener)
+                let listener = TcpListener::from_std(port.listener)
                     .map_err(|e| ServeError::Address(config.admin_listen.clone(), e))?;
-                Ok::<Infallible, ServeError>(
-                    serve(
-                        listener,
-                        admin(status, !address.ip().is_loopback()),
-                        None,
-                        PortLimits::default(),
-                    )
-                    .await,
-                )
+                let app = admin(status, !port.address.ip().is_loopback());
+                Ok(serve(listener, app, None, PortLimits::default()).await)
             };
             let certificates = async {
                 match follow {
@@ -166,7 +154,7 @@ pub async fn while_served<T: Send + 'static>(
         }
         subject
     })?;
-    let gently = async {
+    let stop_gracefully = async {
         tokio::select! {
             done = &mut done => return Ok(Some(done?)),
             () = stop => {}
@@ -190,7 +178,7 @@ pub async fn while_served<T: Send + 'static>(
             Ok(never) => match never {},
             Err(e) => Err(e),
         },
-        done = gently => done,
+        done = stop_gracefully => done,
     }
 }
 

@@ -26,7 +26,11 @@ pub struct Certificate {
 }
 
 /// Contents of the certificate file and of the key file.
-type Contents = (Vec<u8>, Vec<u8>);
+#[derive(PartialEq, Eq)]
+struct Contents {
+    cert: Vec<u8>,
+    key: Vec<u8>,
+}
 
 impl Certificate {
     /// Creates a certificate from its two paths, without reading the files.
@@ -55,7 +59,10 @@ impl Certificate {
             std::fs::read(path)
                 .map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", path.display())))
         };
-        Ok((read(&self.cert)?, read(&self.key)?))
+        Ok(Contents {
+            cert: read(&self.cert)?,
+            key: read(&self.key)?,
+        })
     }
 
     async fn follow(self, mut last: Contents, newest: watch::Sender<TlsAcceptor>) -> Infallible {
@@ -80,7 +87,7 @@ impl Certificate {
     }
 }
 
-fn acceptor((cert, key): &Contents) -> io::Result<TlsAcceptor> {
+fn acceptor(Contents { cert, key }: &Contents) -> io::Result<TlsAcceptor> {
     let invalid =
         |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
     let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(cert)

@@ -12,6 +12,7 @@ use super::banners::banners;
 use super::kind::PageKind;
 use super::rows::{AddressView, BlockView, PoolView, span};
 use super::table::{Column, PageQuery, explain, link, table};
+use crate::observe::room::ShortNodes;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::{PassSummary, seconds};
 use crate::state::policy::Mode;
@@ -23,14 +24,14 @@ pub struct Frame<'a> {
     /// Title of the page.
     pub title: &'a str,
     /// Search text, if any.
-    pub q: Option<&'a str>,
+    pub search_text: Option<&'a str>,
     /// URL that reloads the page.
-    pub again: &'a str,
+    pub reload_url: &'a str,
 }
 
 /// Renders a complete page. `state` is `None` if the main loop was not asked.
 pub fn frame(
-    of: &Frame<'_>,
+    page: &Frame<'_>,
     state: Option<&StateSnapshot<'_>>,
     report: &PassSummary,
     content: &Markup,
@@ -38,9 +39,9 @@ pub fn frame(
     let Frame {
         path,
         title,
-        q,
-        again,
-    } = *of;
+        search_text,
+        reload_url,
+    } = *page;
     let menu = PageKind::ALL
         .into_iter()
         .filter(|(kind, ..)| kind.in_menu());
@@ -69,7 +70,7 @@ pub fn frame(
                     (status_line(report))
                     form action="/search" {
                         input type="search" name="q" aria-label="Search"
-                        placeholder="address, pod, node, pool or handle" value=[q]; }
+                        placeholder="address, pod, node, pool or handle" value=[search_text]; }
                     small.soft {
                         @if !report.guid.is_empty() { "cluster " (report.guid) " · " }
                         @if let Some(at) = report.finished { "last pass " (seconds(at)) " · " }
@@ -81,7 +82,7 @@ pub fn frame(
                     @if let Some(state) = state { "As of " (seconds(state.now.wall)) " · " }
                     @if !report.cluster.server.is_empty() {
                         "API server " (report.cluster.server) " · " }
-                    a href=(again) { "reload" } " · " a href="/status" { "status" } " · "
+                    a href=(reload_url) { "reload" } " · " a href="/status" { "status" } " · "
                     a href="/config" { "configuration" }
                 }
             }
@@ -101,30 +102,48 @@ fn status_line(report: &PassSummary) -> Markup {
     }
 }
 
-/// Renders the usage of a pool or block as a bar. `c.in_use` does not include the leaks.
-pub fn bar(c: &Counts, leaks: u128) -> Markup {
-    let whole = (c.capacity as f64).max(1.0);
-    let taken = c.in_use + leaks + c.cooling + c.available;
-    let parts = [
-        ("in-use", "in use", c.in_use),
-        ("leaked", "leaked", leaks),
-        ("cooling", "cooling", c.cooling),
-        ("reserved", "reserved", c.capacity.saturating_sub(taken)),
-        ("available", "available", c.available),
+/// A part of a usage bar.
+struct Segment {
+    /// CSS class, which gives the colour.
+    class: &'static str,
+    name: &'static str,
+    addresses: u128,
+}
+
+/// Renders the usage of a pool or block as a bar. `counts.in_use` does not include the leaks.
+pub fn bar(counts: &Counts, leaks: u128) -> Markup {
+    let whole = (counts.capacity as f64).max(1.0);
+    let unreserved = counts.in_use + leaks + counts.cooling + counts.available;
+    let segment = |class, name, addresses| Segment {
+        class,
+        name,
+        addresses,
+    };
+    let segments = [
+        segment("in-use", "in use", counts.in_use),
+        segment("leaked", "leaked", leaks),
+        segment("cooling", "cooling", counts.cooling),
+        segment(
+            "reserved",
+            "reserved",
+            counts.capacity.saturating_sub(unreserved),
+        ),
+        segment("available", "available", counts.available),
     ];
-    let said: Vec<String> = parts
-        .iter()
-        .map(|(_, name, n)| format!("{n} {name}"))
-        .collect();
-    let widths = parts.map(|(_, _, n)| n as f64 / whole * 1000.0);
+    let label = segments
+        .each_ref()
+        .map(|s| format!("{} {}", s.addresses, s.name))
+        .join(", ");
+    let widths = segments
+        .each_ref()
+        .map(|s| s.addresses as f64 / whole * 1000.0);
     html! {
-        svg.bar viewBox="0 0 1000 10" preserveAspectRatio="none" role="img"
-            aria-label=(said.join(", ")) {
-            title { (said.join(", ")) }
-            @for (i, (class, _, _)) in parts.iter().enumerate() {
-                rect class=(class) x=(format!("{:.1}",
-                    widths[..i].iter().sum::<f64>())) y="0" width=(format!("{:.1}",
-                    widths[i])) height="10" {}
+        svg.bar viewBox="0 0 1000 10" preserveAspectRatio="none" role="img" aria-label=(label) {
+            title { (label) }
+            @for (i, segment) in segments.iter().enumerate() {
+                @let x = format!("{:.1}", widths[..i].iter().sum::<f64>());
+                @let width = format!("{:.1}", widths[i]);
+                rect class=(segment.class) x=(x) y="0" width=(width) height="10" {}
             }
         }
     }
@@ -135,7 +154,7 @@ pub const SQUARES_KEY: &str =
     "darker squares have more addresses in use, framed squares have leaks";
 
 /// Renders the legend of the colours.
-pub fn key() -> Markup {
+pub fn legend() -> Markup {
     html! {
         div.key { @for (class, name) in [("in-use", "in use"), ("leaked", "leaked"),
             ("cooling", "cooling"), ("reserved", "reserved"), ("available", "available")] {
@@ -160,27 +179,52 @@ pub fn number(n: u128) -> String {
 
 /// Renders a table of pools with usage bars.
 pub fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
-    let columns: [Column<PoolView>; 11] = [
-        Column::text(
-            "pool",
-            "Pool",
-            |r| {
-                html! { a href=(link("/blocks", "pool", &r.name)) { (r.name) }
-                @if r.state != PoolState::Enabled { " " span.tag { (r.state.as_str()) } }
-                div.mono.soft { (r.cidr) } }
-            },
-            |a, b| a.name.cmp(&b.name),
-        ),
-        Column::text(
-            "fill",
-            "Fill",
-            |r| {
-                let full = r.counts.available == 0;
-                html! { span.full[full].nearly-full[r.nearly_full && !full] {
-                (percent(r.fill())) } (bar(&r.counts, r.leaks.into())) }
-            },
-            |a, b| a.fill().total_cmp(&b.fill()),
-        ),
+    let mut columns = vec![
+        Column::text("pool", "Pool", pool_name_cell, |a, b| a.name.cmp(&b.name)),
+        Column::text("fill", "Fill", fill_cell, |a, b| {
+            a.fill().total_cmp(&b.fill())
+        }),
+    ];
+    columns.extend(pool_address_columns());
+    columns.extend(pool_block_columns());
+    columns.push(Column::number(
+        "room",
+        "Nodes low on room",
+        short_nodes_cell,
+        |a, b| a.short.cmp(&b.short),
+    ));
+    table(&columns, rows, query, path)
+}
+
+fn pool_name_cell(pool: &PoolView) -> Markup {
+    html! {
+        a href=(link("/blocks", "pool", &pool.name)) { (pool.name) }
+        @if pool.state != PoolState::Enabled { " " span.tag { (pool.state.as_str()) } }
+        div.mono.soft { (pool.cidr) }
+    }
+}
+
+fn fill_cell(pool: &PoolView) -> Markup {
+    let is_full = pool.counts.available == 0;
+    html! {
+        span.full[is_full].nearly-full[pool.nearly_full && !is_full] { (percent(pool.fill())) }
+        (bar(&pool.counts, pool.leaks.into()))
+    }
+}
+
+fn short_nodes_cell(pool: &PoolView) -> Markup {
+    let Some(ShortNodes { low, without_room }) = pool.short else {
+        return html! { span.soft { "unknown" } };
+    };
+    html! {
+        span.full[without_room > 0].leak[low > 0 && without_room == 0] { (low) }
+        @if without_room > 0 { div.soft { (without_room) " without" } }
+    }
+}
+
+/// Returns the columns that count the addresses of a pool.
+fn pool_address_columns() -> [Column<PoolView>; 5] {
+    [
         Column::number(
             "used",
             "In use",
@@ -211,6 +255,12 @@ pub fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
             |r| html! { (number(r.counts.available)) },
             |a, b| a.counts.available.cmp(&b.counts.available),
         ),
+    ]
+}
+
+/// Returns the columns about the blocks of a pool.
+fn pool_block_columns() -> [Column<PoolView>; 3] {
+    [
         Column::number(
             "blocks",
             "Blocks",
@@ -229,18 +279,7 @@ pub fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
             |r| html! { (percent(r.fragmentation())) },
             |a, b| a.fragmentation().total_cmp(&b.fragmentation()),
         ),
-        Column::number(
-            "room",
-            "Nodes low on room",
-            |r| match r.short {
-                Some((low, none)) => html! { span.full[none > 0].leak[low > 0 && none == 0] {
-                (low) } @if none > 0 { div.soft { (none) " without" } } },
-                None => html! { span.soft { "unknown" } },
-            },
-            |a, b| a.short.cmp(&b.short),
-        ),
-    ];
-    table(&columns, rows, query, path)
+    ]
 }
 
 /// Renders a table of blocks.
@@ -298,14 +337,38 @@ pub fn blocks(rows: Vec<BlockView>, query: &PageQuery) -> Markup {
 /// Renders a grid with one square per block.
 pub fn grid(rows: &[BlockView]) -> Markup {
     html! {
-        div.grid { @for r in rows {
-            @let level = if r.counts.in_use == 0 { 0 } else { 1 + (r.share() * 4.0) as u32 };
-            @let said = format!("{} · {} · {} of {} in use, {} cooling, {} leaked", r.cidr,
-                r.owner(), r.counts.in_use, number(r.counts.capacity), r.counts.cooling, r.leaks);
-            a class={ "u" (level) @if r.leaks > 0 { " hot" } } href=(link("/block", "cidr",
-                &r.cidr.to_string())) title=(said) aria-label=(said) {}
-        } }
+        div.grid { @for block in rows { (square(block)) } }
     }
+}
+
+fn square(block: &BlockView) -> Markup {
+    let counts = &block.counts;
+    let shade = if counts.in_use == 0 {
+        0
+    } else {
+        1 + (block.share() * 4.0) as u32
+    };
+    let label = format!(
+        "{} · {} · {} of {} in use, {} cooling, {} leaked",
+        block.cidr,
+        block.owner(),
+        counts.in_use,
+        number(counts.capacity),
+        counts.cooling,
+        block.leaks
+    );
+    let url = link("/block", "cidr", &block.cidr.to_string());
+    html! {
+        a class={ "u" (shade) @if block.leaks > 0 { " hot" } }
+            href=(url) title=(label) aria-label=(label) {}
+    }
+}
+
+/// A row of a table of addresses.
+struct AddressRow {
+    address: AddressView,
+    /// When the address is released, or why it is not.
+    release: String,
 }
 
 /// Renders a table of addresses, with timers relative to the current time.
@@ -315,77 +378,80 @@ pub fn addresses(
     query: &PageQuery,
     path: &str,
 ) -> Markup {
-    let now = state.now;
-    let rows: Vec<(AddressView, String)> = rows
-        .into_iter()
-        .map(|r| {
-            let waits = match (r.held, r.due, r.since) {
-                (Some(why), _, _) => format!("held back: {why}"),
-                (_, Some(due), _) if due > now.steady => {
-                    format!("due in {}", span(due - now.steady))
-                }
-                (_, Some(_), _) => "due".into(),
-                (_, None, Some(since)) => format!("leaked for {}", span(now.steady - since)),
-                _ => String::new(),
-            };
-            (r, waits)
-        })
-        .collect();
-    type Row = (AddressView, String);
-    let columns: [Column<Row>; 7] = [
+    let rows = rows.into_iter().map(|address| AddressRow {
+        release: release_text(&address, state.now.steady),
+        address,
+    });
+    table(&address_columns(), rows.collect(), query, path)
+}
+
+/// Says when a leaked address is released, or why it is not; empty for other addresses.
+fn release_text(address: &AddressView, now: Time) -> String {
+    if let Some(why) = address.held {
+        return format!("held back: {why}");
+    }
+    match (address.due, address.since) {
+        (Some(due), _) if due > now => format!("due in {}", span(due - now)),
+        (Some(_), _) => "due".into(),
+        (None, Some(since)) => format!("leaked for {}", span(now - since)),
+        (None, None) => String::new(),
+    }
+}
+
+fn address_columns() -> [Column<AddressRow>; 7] {
+    [
         Column::text(
             "ip",
             "Address",
-            |(r, _)| html! { a.mono href=(explain(r.ip)) { (r.ip) } },
-            |a, b| a.0.ip.cmp(&b.0.ip),
+            |r| html! { a.mono href=(explain(r.address.ip)) { (r.address.ip) } },
+            |a, b| a.address.ip.cmp(&b.address.ip),
         ),
         Column::text(
             "owner",
             "Owner",
-            |(r, _)| html! { (r.owner) },
-            |a, b| a.0.owner.cmp(&b.0.owner),
+            |r| html! { (r.address.owner) },
+            |a, b| a.address.owner.cmp(&b.address.owner),
         ),
-        Column::text(
-            "node",
-            "Node",
-            |(r, _)| {
-                html! { @if !r.node.is_empty() { a href=(link("/blocks", "node", &r.node)) {
-                (r.node) } } }
-            },
-            |a, b| a.0.node.cmp(&b.0.node),
-        ),
+        Column::text("node", "Node", node_cell, |a, b| {
+            a.address.node.cmp(&b.address.node)
+        }),
         Column::text(
             "pool",
             "Pool",
-            |(r, _)| html! { (r.pool) },
-            |a, b| a.0.pool.cmp(&b.0.pool),
+            |r| html! { (r.address.pool) },
+            |a, b| a.address.pool.cmp(&b.address.pool),
         ),
-        Column::text(
-            "verdict",
-            "Verdict",
-            |(r, _)| {
-                html! { span.leak[r.verdict.leak().is_some()] { (r.verdict.kind()) } ": "
-                (r.verdict.reason()) }
-            },
-            |a, b| {
-                let key = |r: &AddressView| (r.verdict.kind(), r.verdict.reason());
-                key(&a.0).cmp(&key(&b.0))
-            },
-        ),
+        Column::text("verdict", "Verdict", verdict_cell, |a, b| {
+            let key = |r: &AddressRow| (r.address.verdict.kind(), r.address.verdict.reason());
+            key(a).cmp(&key(b))
+        }),
         Column::text(
             "state",
             "State",
-            |(r, _)| html! { (r.state.map_or("", LeakState::as_str)) },
-            |a, b| a.0.state.cmp(&b.0.state),
+            |r| html! { (r.address.state.map_or("", LeakState::as_str)) },
+            |a, b| a.address.state.cmp(&b.address.state),
         ),
         Column::text(
             "due",
             "Release",
-            |(r, waits)| html! { span.wrapped[r.held.is_some()] { (waits) } },
-            |a, b| (a.0.due.is_none(), a.0.due).cmp(&(b.0.due.is_none(), b.0.due)),
+            |r| html! { span.wrapped[r.address.held.is_some()] { (r.release) } },
+            |a, b| {
+                // Addresses that are never due come last.
+                let key = |r: &AddressRow| (r.address.due.is_none(), r.address.due);
+                key(a).cmp(&key(b))
+            },
         ),
-    ];
-    table(&columns, rows, query, path)
+    ]
+}
+
+fn node_cell(row: &AddressRow) -> Markup {
+    let node = &row.address.node;
+    html! { @if !node.is_empty() { a href=(link("/blocks", "node", node)) { (node) } } }
+}
+
+fn verdict_cell(row: &AddressRow) -> Markup {
+    let verdict = &row.address.verdict;
+    html! { span.leak[verdict.leak().is_some()] { (verdict.kind()) } ": " (verdict.reason()) }
 }
 
 /// Formats a time, also relative to the time of the page.

@@ -8,13 +8,13 @@ use super::parts::{Frame, frame};
 use crate::observe::status::{PassSummary, seconds};
 
 fn page(path: &str, title: &str, report: &PassSummary, content: &Markup) -> String {
-    let of = Frame {
+    let page = Frame {
         path,
         title,
-        q: None,
-        again: path,
+        search_text: None,
+        reload_url: path,
     };
-    frame(&of, None, report, content)
+    frame(&page, None, report, content)
 }
 
 /// Renders the conditions of the operator, those that need attention first.

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 
 use crate::clocks::Now;
 use crate::observe::gauges::{Gauges, InBlocks};
-use crate::observe::room::Rooms;
+use crate::observe::room::{Rooms, ShortNodes};
 use crate::observe::snapshot::StateSnapshot;
 use crate::plan::{Action, Plan, next_due, plan};
 use crate::state::ledger::LeakEntry;
@@ -41,7 +41,7 @@ pub struct PoolView {
     /// Whether the pool can be used.
     pub state: PoolState,
     /// Numbers of its nodes that are low on room, and that have none; `None` if unknown.
-    pub short: Option<(u64, u64)>,
+    pub(crate) short: Option<ShortNodes>,
 }
 
 impl PoolView {
@@ -124,9 +124,9 @@ impl StateSnapshot<'_> {
         let gauges = self.gauges();
         let in_blocks = gauges.in_blocks();
         let mut leaks: BTreeMap<&str, u64> = BTreeMap::new();
-        self.ledger
-            .leaks()
-            .for_each(|(block, _, _)| *leaks.entry(cache.pool_text(block)).or_default() += 1);
+        for (block, _, _) in self.ledger.leaks() {
+            *leaks.entry(cache.pool_text(block)).or_default() += 1;
+        }
         let all: Vec<_> = self.view.pools().cloned().collect();
         let rooms = Rooms::count(self);
         let mut rows: Vec<PoolView> = Vec::new();
@@ -158,10 +158,7 @@ impl StateSnapshot<'_> {
                 leaks,
                 nearly_full,
                 state: PoolState::of(&all, name),
-                short: rooms.as_ref().map(|rooms| {
-                    let short = rooms.short_in(name);
-                    (short.low, short.without_room)
-                }),
+                short: rooms.as_ref().map(|rooms| rooms.short_in(name)),
             });
         }
         rows.sort_by(|a, b| a.name.cmp(&b.name));
@@ -283,7 +280,7 @@ impl StateSnapshot<'_> {
         for (block, slot) in all {
             let found = match net {
                 Some(net) => net.contains(&block.ip(slot)).then_some(Match::Exact),
-                None => self.named(slot, q),
+                None => self.match_names(slot, q),
             };
             match found {
                 Some(Match::Exact) => exact.push((block, slot)),
@@ -304,12 +301,16 @@ impl StateSnapshot<'_> {
 
     /// Compares a search text with the names of the owner, node and handle of an allocation. The
     /// name of a pod matches without its namespace.
-    fn named(&self, slot: &Slot, q: &str) -> Option<Match> {
+    fn match_names(&self, slot: &Slot, q: &str) -> Option<Match> {
         let cache = &self.view.cache;
-        let matches = |name: &str| match name.contains(q) {
-            true if name == q || name.rsplit('/').next() == Some(q) => Some(Match::Exact),
-            true => Some(Match::Partial),
-            false => None,
+        let matches = |name: &str| {
+            if !name.contains(q) {
+                None
+            } else if name == q || name.rsplit('/').next() == Some(q) {
+                Some(Match::Exact)
+            } else {
+                Some(Match::Partial)
+            }
         };
         let names = [
             slot.node().and_then(|n| matches(cache.node_text(n))),
@@ -382,35 +383,45 @@ pub fn prefix(q: &str) -> Option<IpNet> {
             .parse()
             .ok();
     }
-    network(q).filter(|_| q.contains('/'))
+    if q.contains('/') { network(q) } else { None }
 }
 
-/// Describes an action: what is done, the object concerned, and the reason.
-pub fn words(action: &Action) -> (&'static str, String, &'static str) {
+/// A planned action in words.
+pub struct ActionDescription {
+    /// What is done.
+    pub what: &'static str,
+    /// The addresses, block or node concerned.
+    pub object: String,
+    /// Reason for the action.
+    pub why: &'static str,
+}
+
+/// Describes an action.
+pub fn describe(action: &Action) -> ActionDescription {
     match action {
         Action::Release(members) => {
             let ips: Vec<String> = members.iter().map(|m| m.ip.to_string()).collect();
-            (
-                "release addresses",
-                ips.join(", "),
-                members.first().map_or("", |m| m.leak.reason()),
-            )
+            ActionDescription {
+                what: "release addresses",
+                object: ips.join(", "),
+                why: members.first().map_or("", |m| m.leak.reason()),
+            }
         }
-        Action::CollectCold(block) => (
-            "free addresses after cooldown",
-            block.to_string(),
-            "cooldown has ended",
-        ),
-        Action::ReleaseBlock { node, block, .. } => (
-            "release block",
-            format!("{block} of {node}"),
-            "the block is empty",
-        ),
-        Action::ReleaseHost(node) => (
-            "clean up node",
-            node.clone(),
-            "the node has departed, all its blocks are released",
-        ),
+        Action::CollectCold(block) => ActionDescription {
+            what: "free addresses after cooldown",
+            object: block.to_string(),
+            why: "cooldown has ended",
+        },
+        Action::ReleaseBlock { node, block, .. } => ActionDescription {
+            what: "release block",
+            object: format!("{block} of {node}"),
+            why: "the block is empty",
+        },
+        Action::ReleaseHost(node) => ActionDescription {
+            what: "clean up node",
+            object: node.clone(),
+            why: "the node has departed, all its blocks are released",
+        },
     }
 }
 

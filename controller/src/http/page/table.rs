@@ -38,11 +38,11 @@ impl PageQuery {
             ("part", &part),
         ];
         let mut query = form_urlencoded::Serializer::new(String::new());
-        all.into_iter()
-            .filter_map(|(name, value)| Some((name, value.as_ref()?)))
-            .for_each(|(name, value)| {
+        for (name, value) in all {
+            if let Some(value) = value {
                 query.append_pair(name, value);
-            });
+            }
+        }
         let query = query.finish();
         if query.is_empty() {
             path.into()
@@ -76,7 +76,7 @@ pub struct Column<R> {
     /// Whether the column is right-aligned.
     number: bool,
     cell: fn(&R) -> Markup,
-    by: fn(&R, &R) -> Ordering,
+    compare: fn(&R, &R) -> Ordering,
 }
 
 impl<R> Column<R> {
@@ -85,14 +85,14 @@ impl<R> Column<R> {
         key: &'static str,
         title: &'static str,
         cell: fn(&R) -> Markup,
-        by: fn(&R, &R) -> Ordering,
+        compare: fn(&R, &R) -> Ordering,
     ) -> Self {
         Self {
             key,
             title,
             number: false,
             cell,
-            by,
+            compare,
         }
     }
 
@@ -101,14 +101,14 @@ impl<R> Column<R> {
         key: &'static str,
         title: &'static str,
         cell: fn(&R) -> Markup,
-        by: fn(&R, &R) -> Ordering,
+        compare: fn(&R, &R) -> Ordering,
     ) -> Self {
         Self {
             key,
             title,
             number: true,
             cell,
-            by,
+            compare,
         }
     }
 }
@@ -142,45 +142,44 @@ pub fn part<'r, R>(rows: &'r [R], size: usize, query: &PageQuery, path: &str) ->
 
 /// Renders a table, sorted and split into parts as requested.
 pub fn table<R>(columns: &[Column<R>], mut rows: Vec<R>, query: &PageQuery, path: &str) -> Markup {
-    let (descending, key) = match query.sort.as_deref() {
-        Some(sort) => sort
-            .strip_prefix('-')
-            .map_or((false, sort), |key| (true, key)),
-        None => (false, ""),
-    };
+    let sort = query.sort.as_deref().unwrap_or("");
+    let descending = sort.starts_with('-');
+    let key = sort.strip_prefix('-').unwrap_or(sort);
     let sorted = columns.iter().find(|c| c.key == key);
     if let Some(column) = sorted {
         rows.sort_by(|a, b| {
             if descending {
-                (column.by)(b, a)
+                (column.compare)(b, a)
             } else {
-                (column.by)(a, b)
+                (column.compare)(a, b)
             }
         });
     }
     let (shown, parts) = part(&rows, ROWS, query, path);
-    let to = |key: &str| {
-        let again = sorted.is_some_and(|c| c.key == key) && !descending;
+    let is_sorted_by = |key: &str| sorted.is_some_and(|c| c.key == key);
+    let sort_link = |key: &str| {
+        let reverses = is_sorted_by(key) && !descending;
         PageQuery {
-            sort: Some(if again { format!("-{key}") } else { key.into() }),
+            sort: Some(if reverses {
+                format!("-{key}")
+            } else {
+                key.into()
+            }),
             part: None,
             ..query.clone()
         }
         .link(path)
     };
-    let order = |key: &str| {
-        sorted.filter(|c| c.key == key).map(|_| {
-            if descending {
-                "descending"
-            } else {
-                "ascending"
-            }
-        })
+    let direction = if descending {
+        "descending"
+    } else {
+        "ascending"
     };
+    let order = |key: &str| is_sorted_by(key).then_some(direction);
     html! {
         div.scroll tabindex="0" { table {
             thead { tr { @for c in columns { th.number[c.number] aria-sort=[order(c.key)] {
-                a href=(to(c.key)) { (c.title) } } } } }
+                a href=(sort_link(c.key)) { (c.title) } } } } }
             tbody { @for row in shown { tr { @for c in columns { td.number[c.number]
                 data-label=(c.title) { ((c.cell)(row)) } } } } }
         } }
