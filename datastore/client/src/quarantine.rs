@@ -78,8 +78,16 @@ pub(crate) struct QuarantineTracker {
     /// Quarantine returned by the last call of [`Self::settle`].
     holds: Quarantine,
     changed: bool,
-    /// Whether blocks were added or updated, and whether any of them has no answer yet.
-    ask: (bool, bool),
+    pending: PendingQuestion,
+}
+
+/// What the next question has to cover.
+#[derive(Default)]
+struct PendingQuestion {
+    /// Whether blocks were added or updated.
+    is_needed: bool,
+    /// Whether any of them has no answer yet.
+    is_urgent: bool,
 }
 
 impl QuarantineTracker {
@@ -94,7 +102,7 @@ impl QuarantineTracker {
                 answer: None,
                 holds,
                 changed: false,
-                ask: (false, false),
+                pending: PendingQuestion::default(),
             },
             questions,
         )
@@ -115,7 +123,8 @@ impl QuarantineTracker {
             .filter(|before| before.item.what.block == item.what.block)
             .map(|before| before.since);
         if watched == ResourceKind::Block {
-            self.ask = (true, self.ask.1 || same.is_none());
+            self.pending.is_needed = true;
+            self.pending.is_urgent |= same.is_none();
         }
         self.entries.insert(
             key,
@@ -138,18 +147,13 @@ impl QuarantineTracker {
         if !std::mem::take(&mut self.changed) {
             return None;
         }
-        self.ask();
-        let (rows, bad) = self
-            .answer
-            .as_ref()
-            .map_or((&[][..], &[][..]), |answer| (&answer.rows, &answer.bad));
-        let any = self.answer.as_ref().is_some_and(|answer| answer.any);
-        let mut held = holds(
-            self.entries.values().map(|e| &e.item).chain(bad),
-            any.then_some(rows),
-        );
-        let answered = self.answer.as_ref().map_or(0, |answer| answer.number);
-        held.all_handles |= self.blocks().any(|entry| entry.since > answered);
+        self.request_handle_list();
+        let unanswered = Answer::default();
+        let answer = self.answer.as_ref().unwrap_or(&unanswered);
+        let undecodable = self.entries.values().map(|entry| &entry.item);
+        let handles = answer.any.then_some(answer.rows.as_slice());
+        let mut held = holds(undecodable.chain(&answer.bad), handles);
+        held.all_handles |= self.blocks().any(|entry| entry.since > answer.number);
         if held == self.holds {
             return None;
         }
@@ -164,12 +168,13 @@ impl QuarantineTracker {
             .map(|(_, entry)| entry)
     }
 
-    fn ask(&mut self) {
+    fn request_handle_list(&mut self) {
         if self.blocks().next().is_none() {
-            (self.answer, self.ask) = (None, (false, false));
+            self.answer = None;
+            self.pending = PendingQuestion::default();
         }
-        let (ask, urgent) = std::mem::take(&mut self.ask);
-        if ask {
+        let pending = std::mem::take(&mut self.pending);
+        if pending.is_needed {
             let blocks = Arc::new(
                 self.blocks()
                     .filter_map(|entry| entry.item.what.block)
@@ -178,7 +183,7 @@ impl QuarantineTracker {
             self.question.send_modify(|question| {
                 question.number += 1;
                 question.blocks = blocks;
-                if urgent {
+                if pending.is_urgent {
                     question.urgent = question.number;
                 }
             });

@@ -169,7 +169,6 @@ async fn list(
         path,
         selector,
         limit: Some(small_page(kind)),
-        // The conditions of nodes are not among the fields that protobuf is read for.
         shape: match listed {
             Kind::Watched(ResourceKind::Pod) => Shape::Core,
             _ => Shape::Row,
