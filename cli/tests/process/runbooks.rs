@@ -402,6 +402,15 @@ fn with_fixed_time(text: &str) -> String {
     fixed.replace(&until(TIME), &until(HOUR_LATER))
 }
 
+/// Replaces the address of the API server, whose port differs in each run.
+fn with_fixed_server(text: &str) -> String {
+    let Some((before, rest)) = text.split_once("the cluster is https://127.0.0.1:") else {
+        return text.to_owned();
+    };
+    let after = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+    format!("{before}the cluster is https://api.example:6443{after}")
+}
+
 /// Returns a document in which the output of each command is what the command prints now.
 async fn with_current_output(example: &Example, path: &str) -> String {
     let text = std::fs::read_to_string(repo(path)).expect("found");
@@ -413,7 +422,8 @@ async fn with_current_output(example: &Example, path: &str) -> String {
         let section = made.rsplit("\n## ").next().and_then(|s| s.lines().next());
         let alert = section.unwrap_or_default().to_owned();
         example.start_operator(&alert).await;
-        let mut output = crate::version::with_fixed_revision(&example.run(command));
+        let output = with_fixed_server(&example.run(command));
+        let mut output = crate::version::with_fixed_revision(&output);
         example.stop_operator(&alert).await;
         if command == "ipamctl status" && alert.starts_with("IPAM") && replicas(&alert).len() == 1 {
             // The runbooks show only the conditions, which follow the line about the last pass.
