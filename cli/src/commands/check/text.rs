@@ -190,18 +190,24 @@ fn remedies(problems: &[Problem], screen: &Screen) -> String {
 }
 
 fn findings(problems: &[Problem], screen: &Screen) -> String {
-    let mut out = String::new();
-    for finding in problems.iter().filter(|p| p.allocation.is_none()) {
-        let Problem {
+    let findings = problems.iter().filter(|p| p.allocation.is_none());
+    findings
+        .map(|finding| finding.finding_text(screen))
+        .collect()
+}
+
+impl Problem {
+    /// Formats a finding, with its remedy below it.
+    pub(crate) fn finding_text(&self, screen: &Screen) -> String {
+        let Self {
             kind,
             severity,
             object,
             message,
             advice,
             ..
-        } = finding;
-        out += &screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
-        out += &screen.fold(&format!("Remedy: {advice}"), 4);
+        } = self;
+        let finding = screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
+        finding + &screen.fold(&format!("Remedy: {advice}"), 4)
     }
-    out
 }

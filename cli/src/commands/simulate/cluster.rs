@@ -532,16 +532,7 @@ fn text(
     };
     out += &screen.fold(&result, 0);
     for finding in &summary.findings {
-        let Problem {
-            severity,
-            kind,
-            object,
-            message,
-            advice,
-            ..
-        } = finding;
-        out += &screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
-        out += &screen.fold(&format!("Remedy: {advice}"), 4);
+        out += &finding.finding_text(screen);
     }
     out
 }
