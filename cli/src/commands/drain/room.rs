@@ -171,19 +171,7 @@ pub(super) fn elsewhere(
     let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
     let mut placement = Placement::new(after, tunnels, now);
 
-    let mut for_tunnels = BTreeSet::new();
-    for (node, tunnel) in &moves.tunnels {
-        let Some(host) = Host::from_node(cache, *node) else {
-            continue;
-        };
-        let asked = placement.tunnel_pools(&host, *tunnel);
-        // calico-node removes a tunnel for which no enabled pool has an address, even if pods need it.
-        let is_needed = is_encapsulated && !moves.pods.is_empty() || !asked.is_empty();
-        for_tunnels.extend(asked);
-        if !placement.tunnel(&host, *tunnel) && is_needed && !pool.is_closed {
-            placement.lose_tunnel(&host, *tunnel, family);
-        }
-    }
+    let for_tunnels = move_tunnels(loaded, pool, moves, is_encapsulated, &mut placement);
     let mut room = RoomElsewhere::default();
     let rows = before.pool_rows().iter().filter(|row| !row.value.disabled);
     let others: Vec<_> = rows
@@ -220,13 +208,43 @@ pub(super) fn elsewhere(
 
     let placed = placement.finish();
     room.findings = harmful_pools(loaded, pool, moves, &for_tunnels, &room, &placed.capacity);
-    room.shortfalls = placed.shortfalls;
-    let mut named: BTreeSet<String> = room.shortfalls.iter().map(|s| s.node.clone()).collect();
-    room.shortfalls.extend(
-        dependent
-            .into_iter()
-            .filter(|s| named.insert(s.node.clone())),
-    );
-    room.shortfalls.sort_by(|a, b| a.node.cmp(&b.node));
+    room.shortfalls = merge_shortfalls(placed.shortfalls, dependent);
     Ok(Some(room))
+}
+
+/// Gives each tunnel of the pool another address. Returns the pools from which they may come.
+/// `is_encapsulated` says whether the traffic of the pool's pods needs a tunnel.
+fn move_tunnels(
+    loaded: &Loaded,
+    pool: &Drained,
+    moves: &Moves<'_>,
+    is_encapsulated: bool,
+    placement: &mut Placement,
+) -> BTreeSet<IpNet> {
+    let mut for_tunnels = BTreeSet::new();
+    for (node, tunnel) in &moves.tunnels {
+        let Some(host) = Host::from_node(&loaded.cache, *node) else {
+            continue;
+        };
+        let asked = placement.tunnel_pools(&host, *tunnel);
+        // calico-node removes a tunnel for which no enabled pool has an address, even if pods need it.
+        let is_needed = is_encapsulated && !moves.pods.is_empty() || !asked.is_empty();
+        for_tunnels.extend(asked);
+        if !placement.tunnel(&host, *tunnel) && is_needed && !pool.is_closed {
+            placement.lose_tunnel(&host, *tunnel, pool.family());
+        }
+    }
+    for_tunnels
+}
+
+/// Adds the shortfalls of nodes that have none yet, and sorts all by node.
+fn merge_shortfalls(mut shortfalls: Vec<Shortfall>, further: Vec<Shortfall>) -> Vec<Shortfall> {
+    let mut named: BTreeSet<String> = shortfalls.iter().map(|s| s.node.clone()).collect();
+    for shortfall in further {
+        if named.insert(shortfall.node.clone()) {
+            shortfalls.push(shortfall);
+        }
+    }
+    shortfalls.sort_by(|a, b| a.node.cmp(&b.node));
+    shortfalls
 }
