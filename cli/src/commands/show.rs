@@ -146,7 +146,10 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
         loaded.note_scope();
         Ok(CommandResult::done(match ip {
             Some(ip) => address_view(args, &assignment(&loaded, ip))?,
-            None => view(args, &loaded)?,
+            None => {
+                loaded.note_undecodable_blocks();
+                view(args, &loaded)?
+            }
         }))
     })
 }

@@ -322,6 +322,7 @@ pub fn run(args: &TopArgs) -> Result<CommandResult, Error> {
         loaded.cache.set_time(Some(args.judging.now()));
         loaded.note_unknown(&args.scope);
         loaded.note_scope();
+        loaded.note_undecodable_blocks();
         let all = usage(&loaded, args.by, &args.scope);
         let shown = match args.limit {
             0 => all.len(),

@@ -7,7 +7,7 @@ use ipam_objects::networks::networks_in_files;
 use ipam_objects::services;
 
 use super::Loaded;
-use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen};
+use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, note};
 
 /// What a command could not judge, as noun phrases.
 #[derive(Clone, Debug, Default)]
@@ -91,6 +91,18 @@ impl Loaded {
             not_judged.0.push(phrase.into());
         }
         not_judged
+    }
+
+    /// Prints a note if counts of addresses leave out blocks, which then look free.
+    pub(crate) fn note_undecodable_blocks(&self) {
+        let blocks = self.dump.bad.iter().filter(|bad| bad.kind == "IPAMBlock");
+        if let count @ 1.. = blocks.count() {
+            note(format_args!(
+                "note: the figures leave out the addresses of {} that cannot be decoded: see \
+                 `ipamctl check`",
+                quantity(count, "block", "blocks")
+            ));
+        }
     }
 
     /// Returns whether a read of all Services was refused, now or when the dump was collected.

@@ -166,6 +166,18 @@ fn the_last_line_counts_blocks_that_cannot_be_decoded() {
     assert_eq!(out, format!("No differences.\nNot judged: {want}\n"));
 }
 
+#[test]
+fn counts_of_addresses_name_the_blocks_that_they_leave_out() {
+    let damaged = nodes(1).change("IPAMBlock", json!({"spec": {"sequenceNumber": "9"}}));
+    let note = "leave out the addresses of 1 block that cannot be decoded";
+    for command in [&["show"][..], &["show", "--blocks"], &["top", "pools"]] {
+        let (_, notes, _) = run(&[command, &["--from", name(&dump(&damaged.0))]].concat());
+        assert!(notes.contains(note), "{command:?}: {notes}");
+        let (_, notes, _) = run(&[command, &["--from", name(&dump(&nodes(1).0))]].concat());
+        assert!(!notes.contains("cannot be decoded"), "{command:?}: {notes}");
+    }
+}
+
 /// Returns the example as `calicoctl cluster diags` writes it, with one more file.
 fn diags(root: &str, path: &str, content: &str) -> Files {
     let mut objects = example();
