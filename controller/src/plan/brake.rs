@@ -4,10 +4,9 @@
 //! It counts all leaks that are due, not only those that this pass would release, so that leaks
 //! that become due one after the other cannot evade the limit.
 
-use ipam_accounting::Evidence as _;
 use ipam_accounting::Time;
-use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::{CachedBlock, Slot};
+use ipam_inspect::brake;
 
 use super::{Action, Leaked, Planner};
 use crate::state::brake::{
@@ -17,8 +16,7 @@ use crate::state::ledger::{Ledger, Target};
 use crate::state::tally::Count;
 use crate::state::view::View;
 
-/// Returns whether the circuit breaker counts an allocation: the owner must be a pod or VM whose
-/// node is not known to have departed.
+/// Returns whether the circuit breaker counts an allocation.
 pub(crate) fn is_counted_by_brake(view: &View, ledger: &Ledger, slot: &Slot) -> bool {
     let is_alias = |node| {
         ledger
@@ -26,10 +24,7 @@ pub(crate) fn is_counted_by_brake(view: &View, ledger: &Ledger, slot: &Slot) -> 
             .aliases
             .contains(view.cache.node_text(node))
     };
-    matches!(slot.class(), OwnerClass::Pod(_) | OwnerClass::Vm(_))
-        && !slot
-            .node()
-            .is_some_and(|n| view.cache.node(n).is_absent() && !is_alias(n))
+    brake::is_counted(&view.cache, slot, is_alias)
 }
 
 /// A planned release that the circuit breaker counts.
@@ -150,16 +145,6 @@ impl Planner<'_> {
         }
         let total = block.slots.iter().filter(is_counted).count() as u64;
         (Count { total, due }, expires)
-    }
-}
-
-impl Counted {
-    /// Returns whether the limit is exceeded.
-    pub(crate) fn trips(&self, limit: &Limit) -> bool {
-        let affected = self.due + self.released;
-        self.due > 0
-            && affected >= limit.addresses
-            && affected as f64 > limit.share * (self.total + self.released) as f64
     }
 }
 

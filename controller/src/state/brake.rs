@@ -1,65 +1,9 @@
-//! State and settings of the circuit breaker, which stops releases when too many addresses would be
+//! State of the circuit breaker, which stops releases when too many addresses would be
 //! released at once.
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;
-
-/// Threshold of the circuit breaker.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Limit {
-    /// Share of the allocations that may be released within the window, from 0 to 1; 1 disables the
-    /// circuit breaker.
-    pub share: f64,
-    /// Minimum number of affected addresses before the circuit breaker can engage.
-    pub addresses: u64,
-    /// Sliding window over which past releases count towards the limit.
-    pub window: TimeDelta,
-}
-
-impl Default for Limit {
-    /// Half of the allocations, at least 100 addresses, within one hour.
-    fn default() -> Self {
-        Self {
-            share: 0.5,
-            addresses: 100,
-            window: TimeDelta::hours(1),
-        }
-    }
-}
-
-/// Permission to release addresses although the circuit breaker would engage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Allowance {
-    /// Maximum number of addresses.
-    pub up_to: u64,
-    /// End of the permission, by the wall clock.
-    pub until: Time,
-}
-
-/// Numbers on which the circuit breaker decides. Only addresses of pods and VMs whose nodes are not
-/// known to have departed are counted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counted {
-    /// Leaks whose wait is over.
-    pub due: u64,
-    /// Allocated addresses. 0 if there are too few leaks for the circuit breaker to engage.
-    pub total: u64,
-    /// Addresses released within the window.
-    pub released: u64,
-}
-
-impl Counted {
-    /// Returns the share of the allocations that would be released, including those released within
-    /// the window.
-    pub fn share(&self) -> f64 {
-        let allocations = self.total + self.released;
-        if allocations == 0 {
-            0.0
-        } else {
-            (self.due + self.released) as f64 / allocations as f64
-        }
-    }
-}
+pub use ipam_inspect::brake::{Allowance, Counted, Limit};
 
 /// State of the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

@@ -11,6 +11,7 @@
 //! | [`collect`] | a cluster read once, as the objects of a dump |
 //! | [`confirm`] | the second read, which confirms leaks and findings |
 //! | [`release_rules`] | what keeps a leaked address, for the operator and `ipamctl` alike |
+//! | [`brake`] | the rule of the circuit breaker, for the operator and for forecasts |
 //! | [`recheck`] | the last read of owners and nodes before a release |
 //! | [`opt_outs`] | objects whose addresses must not be released |
 //! | [`installed`] | the configuration files of installed operators |
@@ -21,6 +22,7 @@
 
 mod advice;
 mod audit;
+pub mod brake;
 pub mod collect;
 pub mod confirm;
 mod explained;

@@ -10,7 +10,7 @@ use crate::execute::event::ActionEvent;
 use crate::observe::gauges::Gauges;
 use crate::operator::Operator;
 use crate::state::brake::{BrakeState, Counted, Limit};
-use crate::state::policy::{Mode, Policy};
+use crate::state::policy::Mode;
 
 /// The leaks that a simulation has left.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl Remaining {
         let brake = &operator.ledger.brake;
         let holds_back = match policy.mode {
             Mode::Enforce => brake.state() == BrakeState::Engaged,
-            Mode::Audit => would_hold_back(brake.counted, &policy, now),
+            Mode::Audit => brake.counted.holds(&policy.brake, policy.allow, now),
         };
         let breaker = holds_back.then_some(ExceededLimit {
             limit: policy.brake,
@@ -60,11 +60,4 @@ impl Remaining {
         });
         Self { by_state, breaker }
     }
-}
-
-fn would_hold_back(counted: Counted, policy: &Policy, now: Time) -> bool {
-    let is_permitted = policy
-        .allow
-        .is_some_and(|allow| now < allow.until && counted.due <= allow.up_to);
-    counted.trips(&policy.brake) && !is_permitted
 }

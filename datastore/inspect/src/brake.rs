@@ -1,0 +1,138 @@
+//! The rule of the circuit breaker, by which the operator holds back releases and every forecast
+//! of a release knows that it will.
+
+use std::collections::HashMap;
+
+use chrono::TimeDelta;
+use ipam_accounting::facts::{NodeId, OwnerClass};
+use ipam_accounting::inventory::{AllocRef, Slot};
+use ipam_accounting::{Evidence as _, Inventory, Time};
+
+/// Threshold of the circuit breaker.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Limit {
+    /// Share of the allocations that may be released within the window, from 0 to 1; 1 disables the
+    /// circuit breaker.
+    pub share: f64,
+    /// Minimum number of affected addresses before the circuit breaker can engage.
+    pub addresses: u64,
+    /// Sliding window over which past releases count towards the limit.
+    pub window: TimeDelta,
+}
+
+impl Default for Limit {
+    /// Half of the allocations, at least 100 addresses, within one hour.
+    fn default() -> Self {
+        Self {
+            share: 0.5,
+            addresses: 100,
+            window: TimeDelta::hours(1),
+        }
+    }
+}
+
+/// Permission to release addresses although the circuit breaker would engage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Allowance {
+    /// Maximum number of addresses.
+    pub up_to: u64,
+    /// End of the permission, by the wall clock.
+    pub until: Time,
+}
+
+/// Numbers on which the circuit breaker decides. Only addresses of pods and VMs whose nodes are not
+/// known to have departed are counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counted {
+    /// Leaks whose wait is over.
+    pub due: u64,
+    /// Allocated addresses. 0 if there are too few leaks for the circuit breaker to engage.
+    pub total: u64,
+    /// Addresses released within the window.
+    pub released: u64,
+}
+
+impl Counted {
+    /// Returns the numbers that the circuit breaker will see when the waits of `leaks` are over.
+    /// These must be the leaks that nothing else keeps.
+    pub fn forecast(cache: &Inventory, leaks: impl IntoIterator<Item = AllocRef>) -> Self {
+        let mut aliases = HashMap::new();
+        let mut counts = |slot: &&Slot| {
+            is_counted(cache, slot, |node| {
+                let is_alias = || cache.aliased_node(node).is_some();
+                *aliases.entry(node).or_insert_with(is_alias)
+            })
+        };
+        let leaked = leaks.into_iter().filter_map(|at| Some(cache.slot(at)?.1));
+        let all = cache.blocks().flat_map(|(_, block)| block.slots.iter());
+        Self {
+            due: leaked.filter(&mut counts).count() as u64,
+            total: all.filter(counts).count() as u64,
+            released: 0,
+        }
+    }
+
+    /// Returns whether the limit is exceeded.
+    pub fn trips(&self, limit: &Limit) -> bool {
+        let affected = self.due + self.released;
+        self.due > 0
+            && affected >= limit.addresses
+            && affected as f64 > limit.share * (self.total + self.released) as f64
+    }
+
+    /// Returns whether releases are held back: the limit is exceeded, and no allowance that is
+    /// valid at `now` covers them all.
+    pub fn holds(&self, limit: &Limit, allow: Option<Allowance>, now: Time) -> bool {
+        let is_permitted = allow.is_some_and(|allow| now < allow.until && self.due <= allow.up_to);
+        self.trips(limit) && !is_permitted
+    }
+
+    /// Returns the share of the allocations that would be released, including those released within
+    /// the window.
+    pub fn share(&self) -> f64 {
+        let allocations = self.total + self.released;
+        if allocations == 0 {
+            0.0
+        } else {
+            (self.due + self.released) as f64 / allocations as f64
+        }
+    }
+}
+
+/// Returns whether the circuit breaker counts an allocation: the owner must be a pod or VM whose
+/// node is not known to have departed. `is_alias` says whether an absent node is only another name
+/// of an existing one.
+pub fn is_counted(cache: &Inventory, slot: &Slot, is_alias: impl FnOnce(NodeId) -> bool) -> bool {
+    let has_departed = |node| cache.node(node).is_absent() && !is_alias(node);
+    matches!(slot.class(), OwnerClass::Pod(_) | OwnerClass::Vm(_))
+        && !slot.node().is_some_and(has_departed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_valid_allowance_for_all_releases_lifts_the_limit() {
+        let now = Time::UNIX_EPOCH;
+        let holds = |due, total, allow: Option<(u64, i64)>| {
+            let allow = allow.map(|(up_to, seconds)| Allowance {
+                up_to,
+                until: now + TimeDelta::seconds(seconds),
+            });
+            let released = 0;
+            let counted = Counted {
+                due,
+                total,
+                released,
+            };
+            counted.holds(&Limit::default(), allow, now)
+        };
+        assert!(holds(100, 199, None));
+        assert!(!holds(100, 200, None), "exactly half");
+        assert!(!holds(99, 99, None), "too few");
+        assert!(!holds(100, 199, Some((100, 1))));
+        assert!(holds(100, 199, Some((99, 1))), "too small");
+        assert!(holds(100, 199, Some((100, 0))), "expired");
+    }
+}
