@@ -20,6 +20,7 @@
 //! | `write_guard` | the API group to which a command may write |
 //! | [`opt_outs`] | the opt-outs of the operator's configuration |
 //! | `releasable` | what keeps a leaked address, and the clock of the API server |
+//! | `known` | the loaded objects as the input of a diagnosis |
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | `placement` | addresses for many nodes, assigned in a copy of the IPAM objects |
@@ -33,6 +34,8 @@ mod commands;
 pub mod compat;
 mod error;
 mod files;
+#[allow(dead_code)]
+mod known;
 mod leading;
 pub mod opt_outs;
 pub mod output;

@@ -4,6 +4,7 @@
 use clap::Args;
 use ipam::model::ClusterKind;
 use ipam::{Row, StoreError, Table};
+use ipam_inspect::diagnosis::Unlock;
 use ipam_objects::ApiGroup;
 use ipam_objects::migration::Migration;
 use ipam_objects::wire::{ClusterDetails, locked};
@@ -82,31 +83,40 @@ fn is_left_behind(group: ApiGroup, migration: Option<Migration>) -> bool {
     group == ApiGroup::V1 && migration.is_some_and(|state| state.group() != group)
 }
 
-/// Returns what to do about a locked datastore. Advises an unlock only if the lock cannot be that
-/// of Calico's migration.
-pub(crate) fn lock_remedy(loaded: &Loaded) -> &'static str {
-    loaded.lock_remedy.get_or_init(|| find_remedy(loaded))
+/// Returns whether the lock of the datastore may be lifted: only if it cannot be that of Calico's
+/// migration.
+pub(crate) fn may_unlock(loaded: &Loaded) -> Unlock {
+    *loaded.may_unlock.get_or_init(|| judge_lock(loaded))
 }
 
-fn find_remedy(loaded: &Loaded) -> &'static str {
-    const UNLOCK: &str = "run `ipamctl unlock` when the datastore need not be locked any more";
-    const UNSURE: &str = "find out who has locked the datastore, and check `kubectl get \
+/// Returns what to do about a locked datastore.
+pub(crate) fn lock_remedy(loaded: &Loaded) -> &'static str {
+    match may_unlock(loaded) {
+        Unlock::Safe => "run `ipamctl unlock` when the datastore need not be locked any more",
+        Unlock::Unsure => {
+            "find out who has locked the datastore, and check `kubectl get \
         datastoremigrations`: Calico's migration to projectcalico.org/v3 locks both API groups \
-        while it runs, and crd.projectcalico.org/v1 must stay locked after it";
+        while it runs, and crd.projectcalico.org/v1 must stay locked after it"
+        }
+        Unlock::Never => LEFT_BEHIND,
+    }
+}
+
+fn judge_lock(loaded: &Loaded) -> Unlock {
     let is_ours = loaded.information().is_some_and(|row| is_our_lock(&row));
     let without_v3 = if is_ours || !loaded.capabilities().can_migrate() {
-        UNLOCK
+        Unlock::Safe
     } else {
-        UNSURE
+        Unlock::Unsure
     };
     let Some(cluster) = &loaded.cluster else {
         return without_v3;
     };
     match cluster.migration() {
-        Ok(state) if is_left_behind(cluster.store.group(), state) => LEFT_BEHIND,
-        Ok(Some(Migration::BothLocked)) | Err(_) => UNSURE,
+        Ok(state) if is_left_behind(cluster.store.group(), state) => Unlock::Never,
+        Ok(Some(Migration::BothLocked)) | Err(_) => Unlock::Unsure,
         Ok(Some(Migration::Unknown)) => without_v3,
-        Ok(_) => UNLOCK,
+        Ok(_) => Unlock::Safe,
     }
 }
 

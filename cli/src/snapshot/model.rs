@@ -12,6 +12,7 @@ use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
 use ipam_dump::{Dump, DumpRows};
+use ipam_inspect::diagnosis::Unlock;
 use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_inspect::release_rules::Obstacle;
@@ -49,7 +50,7 @@ pub struct Loaded {
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
     capabilities: OnceLock<Capabilities>,
-    pub(crate) lock_remedy: OnceLock<&'static str>,
+    pub(crate) may_unlock: OnceLock<Unlock>,
     pub(crate) by_name: ByName,
 }
 
@@ -65,7 +66,7 @@ impl Loaded {
             configured_partly: false,
             review: OptOutReview::default(),
             capabilities: OnceLock::new(),
-            lock_remedy: OnceLock::new(),
+            may_unlock: OnceLock::new(),
             by_name: ByName::default(),
         }
     }

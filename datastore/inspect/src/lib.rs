@@ -17,6 +17,7 @@
 //! | [`installed`] | the configuration files of installed operators |
 //! | [`remembered`] | the excluded pools that an operator has recorded in its Lease |
 //! | [`sandboxes`] | the events of pods without a network |
+//! | [`diagnosis`] | the verdict on a cluster, its problems, and what to do about them |
 //! | `audit`, `advice` | the audit of a cluster, and the remedy for each finding |
 //! | `explained` | the explanation of an address as JSON |
 
@@ -25,6 +26,7 @@ mod audit;
 pub mod brake;
 pub mod collect;
 pub mod confirm;
+pub mod diagnosis;
 mod explained;
 pub mod installed;
 pub mod narrow;

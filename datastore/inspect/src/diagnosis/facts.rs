@@ -1,0 +1,108 @@
+//! What a diagnosis is made from.
+
+use ipam::audit::{AnyFinding, IpamScope};
+use ipam::capacity::Capacity;
+use ipam::model::{Config, PoolKind};
+use ipam::{Inventory, Row, Time};
+use ipam_dump::Dump;
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::Capabilities;
+
+use super::{Area, Forecast, Operator};
+use crate::opt_outs::ActiveOptOuts;
+use crate::release_rules::ReleaseRules;
+use crate::sandboxes::SandboxFailure;
+
+/// What is known of a cluster. What depends on a part that is `None` is reported as not checked.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    /// The allocations and their owners, with the time set to [`Self::now`].
+    pub cache: &'a Inventory,
+    /// Time as of which the cluster is judged.
+    pub now: Time,
+    /// All pools, sorted by name.
+    pub pools: &'a [Row<PoolKind>],
+    /// The IPAM configuration.
+    pub config: Option<&'a Config>,
+    /// What the cluster's Calico can do.
+    pub calico: &'a Capabilities,
+    /// API group of the IPAM objects.
+    pub group: ApiGroup,
+    /// Which pods get their addresses from Calico's IPAM.
+    pub scope: &'a IpamScope,
+    /// What must not be released.
+    pub opt_outs: ActiveOptOuts<'a>,
+    /// Whether the datastore is locked.
+    pub lock: &'a Lock,
+    /// What is known of the operator.
+    pub operator: &'a Operator,
+    /// The findings of an audit.
+    pub findings: Option<&'a [AnyFinding]>,
+    /// What pods request, and what a trial of their requests needs.
+    pub requests: Option<Requests<'a>>,
+    /// What else the caller could not read.
+    pub gaps: &'a [Gap],
+}
+
+impl<'a> Facts<'a> {
+    /// Returns what will happen to the leaks.
+    pub fn forecast(&self) -> Forecast<'a> {
+        let cooldown = self.config.map(Config::cooldown).unwrap_or_default();
+        let rules = ReleaseRules::new(self.cache, self.opt_outs, cooldown);
+        Forecast::new(self.cache, rules, self.operator, self.now)
+    }
+
+    /// Returns the name of a resource of Calico for kubectl, such as `ippools.projectcalico.org`.
+    pub fn resource(&self, plural: &str) -> String {
+        let group = self.group.api_version().split('/').next();
+        format!("{plural}.{}", group.unwrap_or_default())
+    }
+}
+
+/// What the waiting pods are tried on.
+#[derive(Clone, Copy)]
+pub struct Requests<'a> {
+    /// The requests of pods, the labels of namespaces and nodes, and what was not read.
+    pub dump: &'a Dump,
+    /// A copy of the objects that assignments read.
+    pub capacity: &'a Capacity,
+    /// The last failure of each pod's sandbox, sorted by namespace and name; `None` if the Events
+    /// were not read.
+    pub events: Option<&'a [SandboxFailure]>,
+}
+
+/// Something that could not be checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The area whose result is incomplete.
+    pub area: Area,
+    /// The reason, as a clause such as "the dump may lack pods".
+    pub why: String,
+}
+
+/// State of the datastore lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lock {
+    /// There is no usable cluster information.
+    Unknown,
+    /// The datastore is not locked.
+    Open,
+    /// The datastore is locked.
+    Locked {
+        /// Who has locked it, and why, as a phrase that begins with "by".
+        origin: String,
+        /// Whether the lock may be lifted.
+        unlock: Unlock,
+    },
+}
+
+/// Whether a lock may be lifted. Calico's migration to `projectcalico.org/v3` locks on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unlock {
+    /// The lock is not that of the migration.
+    Safe,
+    /// The lock may be that of the migration.
+    Unsure,
+    /// The migration has left this API group behind, and it must stay locked.
+    Never,
+}

@@ -1,0 +1,90 @@
+//! What is known of the operator.
+
+use ipam_accounting::schedule::GracePeriods;
+
+use crate::brake::{Allowance, Counted, Limit};
+
+/// Whether the operator is installed, and what it does.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Operator {
+    /// It could not be looked for, for this reason, such as "a dump does not show it".
+    Unknown(String),
+    /// None is installed.
+    Absent,
+    /// One is installed.
+    Present(OperatorState),
+}
+
+impl Operator {
+    /// Returns the state of an installed operator.
+    pub fn state(&self) -> Option<&OperatorState> {
+        match self {
+            Self::Present(state) => Some(state),
+            Self::Unknown(_) | Self::Absent => None,
+        }
+    }
+}
+
+/// The settings and the state of an installed operator. The default is that of the chart.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OperatorState {
+    /// Its namespace; empty if that is unknown.
+    pub namespace: String,
+    /// Whether its mode is `enforce`.
+    pub enforces: bool,
+    /// Whether its writes are paused.
+    pub paused: bool,
+    /// The grace periods in effect.
+    pub grace: GracePeriods,
+    /// Its circuit breaker.
+    pub breaker: Breaker,
+    /// Whether `gc.indexRepair` is `repair`.
+    pub repairs_index: bool,
+    /// Whether it is set to adopt addresses that are in use without an allocation.
+    pub adopts: bool,
+    /// Whether it works.
+    pub health: Health,
+    /// Its conditions that are not normal.
+    pub conditions: Vec<Condition>,
+}
+
+impl OperatorState {
+    /// Returns whether it writes, as far as is known.
+    pub fn writes(&self) -> bool {
+        self.enforces && !self.paused && !matches!(self.health, Health::Stopped(_))
+    }
+}
+
+/// The settings and the state of the circuit breaker.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Breaker {
+    /// Its threshold.
+    pub limit: Limit,
+    /// The permission to exceed it.
+    pub allow: Option<Allowance>,
+    /// The numbers on which it has engaged; `None` unless it is known to be engaged.
+    pub engaged: Option<Counted>,
+    /// Addresses that were released within its window, as far as is known.
+    pub released: u64,
+}
+
+/// Whether the operator works.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Health {
+    /// A replica leads, and makes decisions.
+    #[default]
+    Working,
+    /// Only its settings are known, for this reason.
+    Unverified(String),
+    /// It releases nothing, for this reason, such as "no replica is the leader".
+    Stopped(String),
+}
+
+/// A condition of the operator that is not normal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Condition {
+    /// Its type, as `/status` names it.
+    pub name: String,
+    /// Its message.
+    pub message: String,
+}

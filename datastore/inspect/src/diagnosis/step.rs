@@ -1,0 +1,242 @@
+//! What to do about a problem, and the one place that turns a command into a line for a shell.
+
+use ipam_objects::text::{one_line, quoted};
+use serde::{Deserialize, Serialize};
+
+/// One thing to do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// What to do and what it achieves, as an imperative clause without a full stop.
+    pub text: String,
+    /// What to make sure of first, as a clause that follows "first make sure that".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first: Option<String>,
+    /// The command that does it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<Command>,
+}
+
+impl Step {
+    /// Returns a step for which there is no command.
+    pub fn say(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            first: None,
+            command: None,
+        }
+    }
+
+    /// Returns a step with a command.
+    pub fn run(text: impl Into<String>, command: Command) -> Self {
+        Self {
+            command: Some(command),
+            ..Self::say(text)
+        }
+    }
+
+    /// Adds what a person must make sure of first.
+    #[must_use]
+    pub fn after_checking(mut self, that: impl Into<String>) -> Self {
+        self.first = Some(that.into());
+        self
+    }
+
+    /// Returns the text with its precondition, without the command.
+    pub fn instruction(&self) -> String {
+        match &self.first {
+            Some(first) => format!("first make sure that {first}; then {}", self.text),
+            None => self.text.clone(),
+        }
+    }
+
+    /// Returns the whole step as one clause, with the command between backticks.
+    pub fn clause(&self, target: &Target) -> String {
+        match &self.command {
+            Some(command) => format!("{}: `{}`", self.instruction(), command.line(target)),
+            None => self.instruction(),
+        }
+    }
+
+    /// Returns several steps as one clause, for outputs that have one text for the remedy.
+    pub fn joined(steps: &[Self], target: &Target) -> String {
+        Vec::from_iter(steps.iter().map(|step| step.clause(target))).join("; ")
+    }
+}
+
+/// How the user has named the cluster or dump, so that a pasted command concerns the same one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    /// Value of `--kubeconfig`.
+    pub kubeconfig: Option<String>,
+    /// Value of `--context`.
+    pub context: Option<String>,
+    /// Value of `--api-group`.
+    pub api_group: Option<String>,
+    /// Values of `--from`. Only the commands of `ipamctl` that write nothing get them.
+    pub files: Vec<String>,
+}
+
+/// A command of `ipamctl` or `kubectl`. It never has `--yes` or `--force`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Command {
+    /// The program and its arguments, without quotes, and without the options of a [`Target`].
+    pub argv: Vec<String>,
+    /// Text for its standard input.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<String>,
+    /// Parts of the arguments or the input that a person must replace, such as `CIDR`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub placeholders: Vec<String>,
+}
+
+/// The commands of `ipamctl` that also work on a dump.
+const READERS: [&str; 9] = [
+    "check", "doctor", "drain", "explain", "room", "show", "simulate", "stuck", "top",
+];
+
+impl Command {
+    /// Returns a command of `ipamctl` with fixed words between spaces: `"check --only leaked"`.
+    pub fn ipamctl(words: &'static str) -> Self {
+        Self::of("ipamctl").words(words)
+    }
+
+    /// Returns a command of `kubectl` with fixed words between spaces.
+    pub fn kubectl(words: &'static str) -> Self {
+        Self::of("kubectl").words(words)
+    }
+
+    fn of(program: &str) -> Self {
+        Self {
+            argv: vec![program.into()],
+            input: None,
+            placeholders: Vec::new(),
+        }
+    }
+
+    /// Adds fixed words between spaces.
+    #[must_use]
+    pub fn words(mut self, words: &'static str) -> Self {
+        self.argv.extend(words.split_whitespace().map(Into::into));
+        self
+    }
+
+    /// Adds one argument that may come from a cluster. It never becomes an option.
+    #[must_use]
+    pub fn value(mut self, value: impl ToString) -> Self {
+        let value = one_line(&value.to_string()).into_owned();
+        self.argv.push(match value.strip_prefix('-') {
+            Some(rest) => format!("\u{fffd}{rest}"),
+            None => value,
+        });
+        self
+    }
+
+    /// Sets the standard input, a line of JSON.
+    #[must_use]
+    pub fn with_input(mut self, input: String) -> Self {
+        self.input = Some(input);
+        self
+    }
+
+    /// Declares a part of the arguments or the input, such as `CIDR`, as one to be replaced.
+    #[must_use]
+    pub fn with_placeholder(mut self, placeholder: &str) -> Self {
+        self.placeholders.push(placeholder.into());
+        self
+    }
+
+    /// Returns whether the command acts on a cluster, even if the diagnosis is that of a dump.
+    pub fn needs_cluster(&self) -> bool {
+        let reads = |name: &String| READERS.contains(&name.as_str());
+        !(self.is_ipamctl() && self.argv.get(1).is_some_and(reads))
+    }
+
+    fn is_ipamctl(&self) -> bool {
+        self.argv.first().is_some_and(|name| name == "ipamctl")
+    }
+
+    /// Returns the program and all of its arguments.
+    pub fn argv_for(&self, target: &Target) -> Vec<String> {
+        let mut options = Vec::new();
+        let mut add = |option: &str, value: &Option<String>| {
+            options.extend(value.iter().map(|value| format!("{option}={value}")));
+        };
+        add("--kubeconfig", &target.kubeconfig);
+        add("--context", &target.context);
+        if self.is_ipamctl() {
+            add("--api-group", &target.api_group);
+        }
+        if !self.needs_cluster() {
+            options.extend(target.files.iter().map(|file| format!("--from={file}")));
+        }
+        [self.argv.clone(), options].concat()
+    }
+
+    /// Returns the command as one line for a POSIX shell.
+    pub fn line(&self, target: &Target) -> String {
+        self.lines(target, usize::MAX).concat()
+    }
+
+    /// Returns the command for a POSIX shell in lines of at most `width` characters, unless a word
+    /// is longer. The lines may be indented.
+    pub fn lines(&self, target: &Target, width: usize) -> Vec<String> {
+        let mut lines = Lines::new(width);
+        if let Some(input) = &self.input {
+            // A line may end within the quotes, because JSON allows white space after a comma.
+            let text = format!("echo '{}' |", one_line(input).replace('\'', r"'\''"));
+            for part in text.split_inclusive("\", ") {
+                lines.add(part.trim_end(), "");
+            }
+        }
+        let mut end = "";
+        for word in self.argv_for(target) {
+            lines.add(&shell_word(&word), end);
+            end = " \\";
+        }
+        lines.all
+    }
+}
+
+/// Quotes an argument, but not the name of an option.
+fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.into();
+    }
+    match word.split_once('=') {
+        Some((option, value)) if option.starts_with("--") && option.chars().all(is_plain) => {
+            format!("{option}={}", quoted(value))
+        }
+        _ => quoted(word),
+    }
+}
+
+/// Lines of a command, which are filled word by word.
+struct Lines {
+    all: Vec<String>,
+    width: usize,
+}
+
+impl Lines {
+    fn new(width: usize) -> Self {
+        Self {
+            all: Vec::new(),
+            // Room for the end of a line that is continued.
+            width: width.saturating_sub(2),
+        }
+    }
+
+    /// Adds a word. If it starts a new line, the one before ends with `end`.
+    fn add(&mut self, word: &str, end: &str) {
+        let Some(last) = self.all.last_mut() else {
+            return self.all.push(word.into());
+        };
+        if last.chars().count() + 1 + word.chars().count() <= self.width {
+            last.push(' ');
+            last.push_str(word);
+        } else {
+            last.push_str(end);
+            self.all.push(format!("  {word}"));
+        }
+    }
+}
