@@ -5,6 +5,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use crate::facts::UnixSeconds;
+
 /// Facts about a node that only audits and counts of its room read. No verdict depends on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -21,6 +23,8 @@ pub struct HostFacts {
     pub is_virtual: bool,
     /// Whether the node has the condition `Ready` with another status than `True`.
     pub is_not_ready: bool,
+    /// `metadata.creationTimestamp`; `None` if missing or invalid.
+    pub created: Option<UnixSeconds>,
     /// `status.allocatable.pods`: how many pods the kubelet accepts; `None` if unknown.
     pub max_pods: Option<u32>,
     /// Keys and values, each followed by [`END`]. A map would take three times the memory.

@@ -9,6 +9,7 @@ mod any_finding;
 pub(crate) mod confirm;
 mod finding;
 mod handles;
+mod hosts;
 mod nodes;
 mod pods;
 mod pools;
@@ -72,8 +73,22 @@ pub fn audit_all(
     let mut basic = row_findings(snapshot, now);
     let scope = IpamScope::of(cluster, snapshot.missing, installation.is_canal);
     check_cluster(snapshot, cluster, &scope, &mut basic);
-    nodes::check_nodes(snapshot, cluster, &scope, installation, now, &mut basic);
     let mut all: BTreeSet<AnyFinding> = basic.into_iter().map(AnyFinding::from).collect();
+    all.extend(nodes::node_findings(
+        snapshot,
+        cluster,
+        &scope,
+        installation,
+        now,
+    ));
+    all.extend(hosts::unready_nodes(cluster, now));
+    all.extend(hosts::nodes_of_other_plugins(
+        snapshot,
+        cluster,
+        &scope,
+        installation,
+    ));
+    all.extend(pools::families_without_pool(snapshot, cluster, &scope));
     let capacity = &snapshot.capacity;
     all.extend(pools::pool_findings(
         &snapshot.pools,

@@ -22,8 +22,8 @@ use ipam_accounting::facts::{WINDOWS_HANDLE, is_windows_handle};
 
 pub use self::cache::RoomCache;
 pub use self::contest::{Contest, contests};
-pub(crate) use self::demand::usual_families;
 pub use self::demand::{Demand, NamespaceRequest};
+pub(crate) use self::demand::{families_in_use, usual_families};
 pub use self::limit::Limit;
 pub use self::survey::{NodeRoom, PoolRoom, Survey};
 use crate::assign::{AssignmentSnapshot, AutoAssign};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
-use ipam::audit::{AuditSnapshot, Finding, MissingKinds};
+use ipam::audit::{AnyFinding, AuditSnapshot, MissingKinds};
 use ipam::model::{ClusterInfo, ClusterKind};
 use ipam::{Clock, Ipam, MemStore};
 use ipam_accounting::Time;
@@ -500,7 +500,7 @@ impl World {
     }
 
     /// Returns the findings of the last audit, except those about markers.
-    fn findings(&self) -> impl Iterator<Item = &Finding> {
+    fn findings(&self) -> impl Iterator<Item = &AnyFinding> {
         self.operator
             .index_repair
             .findings()

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use ipam::audit::{AnyFinding, Finding, ObjectName, Severity, count};
+use ipam::audit::{AnyFinding, ObjectName, Severity};
 use ipam::model::BlockKind;
 use ipam::{Attribute, BlockCidr, Clock as _, Row};
 use ipam_accounting::facts::Attrs;
@@ -161,6 +161,12 @@ pub struct CheckSummary {
 }
 
 impl CheckSummary {
+    fn count_findings(&mut self, findings: &[AnyFinding]) {
+        for finding in findings {
+            *self.findings.entry(finding.kind.name()).or_default() += 1;
+        }
+    }
+
     fn count(&mut self, a: &CheckedAllocation) {
         *self.verdicts.entry(a.verdict.as_str()).or_default() += 1;
         if is_shown(a) {
@@ -373,7 +379,7 @@ fn judge(
 /// The objects of a cluster cannot be read again for the audit.
 pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<CheckReport, Error> {
     loaded.cache.set_time(Some(now));
-    let findings = loaded.findings(now)?;
+    let findings = loaded.confirmed_findings(now)?;
     let mut allocations = Vec::new();
     let mut summary = CheckSummary::default();
     each_allocation(loaded, limits, now, |_, _, checked| {
@@ -381,12 +387,12 @@ pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<Ch
         allocations.push(checked);
     })?;
     allocations.sort_by_key(|a: &CheckedAllocation| a.ip);
-    summary.findings = count(&findings);
+    summary.count_findings(&findings);
     let problems = summary.verdicts.contains_key(VerdictKind::Leaked.as_str())
-        || findings.iter().any(Finding::is_problem);
+        || findings.iter().any(|f| f.kind.severity() > Severity::Info);
     Ok(CheckReport {
         allocations,
-        findings: findings.iter().map(Finding::fields).collect(),
+        findings: findings.iter().map(AnyFinding::fields).collect(),
         summary,
         problems,
     })
@@ -473,9 +479,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         .into_iter()
         .filter(|finding| args.filter.selects_finding(&loaded, finding))
         .collect();
-    for finding in &findings {
-        *summary.findings.entry(finding.kind.name()).or_default() += 1;
-    }
+    summary.count_findings(&findings);
     problems.extend(findings.iter().map(Problem::of_finding));
     let not_judged = uncertain.not_judged(&loaded);
     summary.not_judged.clone_from(&not_judged.0);

@@ -1,12 +1,13 @@
 //! Audits of the loaded objects, and the second read that confirms what a cluster seems to show.
 
 use futures::executor::block_on;
-use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AuditSnapshot, Finding};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::all_findings;
 use ipam_inspect::confirm::Suspects;
+use ipam_inspect::named_pools::NamedPools;
 
 use super::Loaded;
 use crate::output::note;
@@ -24,7 +25,7 @@ pub(crate) fn note_changed(changed: usize, effect: &str) {
     }
 }
 
-/// Returns the findings that a second read can confirm, and that a repair or report can use.
+/// Returns the findings that a repair or report can use.
 pub(crate) fn basic_findings(all: &[AnyFinding]) -> Vec<Finding> {
     all.iter().filter_map(AnyFinding::to_basic).collect()
 }
@@ -36,7 +37,12 @@ impl Loaded {
     /// # Errors
     /// The objects cannot be read.
     pub fn findings(&self, now: Time) -> Result<Vec<Finding>, StoreError> {
-        let findings = basic_findings(&self.audit(now)?);
+        Ok(basic_findings(&self.confirmed_findings(now)?))
+    }
+
+    /// Does the same as [`Self::findings`] for findings of all kinds.
+    pub(crate) fn confirmed_findings(&self, now: Time) -> Result<Vec<AnyFinding>, StoreError> {
+        let findings = self.audit(now)?;
         let Some(cluster) = &self.cluster else {
             return Ok(findings);
         };
@@ -44,7 +50,7 @@ impl Loaded {
         let suspects = self.suspects(findings);
         let confirmed = cluster.wait(suspects.confirm(&cluster.store, self.dump.age()))?;
         note_changed(confirmed.changed, "");
-        Ok(confirmed.findings)
+        Ok(confirmed.all_findings)
     }
 
     /// Returns the findings of the objects as they were read.
@@ -55,7 +61,15 @@ impl Loaded {
         let snapshot = block_on(AuditSnapshot::read_once(&self.rows(), bad, missing))?;
         let calico = self.capabilities();
         let config = self.known_config();
-        Ok(all_findings(&snapshot, &self.cache, calico, config, now))
+        let named = NamedPools::of(&self.dump.requests);
+        Ok(all_findings(
+            &snapshot,
+            &self.cache,
+            &named,
+            calico,
+            config,
+            now,
+        ))
     }
 
     /// Audits the objects as of `now`. One second read confirms both the leaks and the findings of
@@ -67,14 +81,8 @@ impl Loaded {
         for_report: bool,
     ) -> Result<Vec<AnyFinding>, StoreError> {
         self.cache.set_time(Some(now));
-        let mut findings = self.audit(now)?;
-        let confirmed = self.confirm(basic_findings(&findings), for_report)?;
-        // A pool that overlaps the Services is no passing state, so these findings need no second
-        // read.
-        findings.retain(|finding| !matches!(finding.kind, AnyFindingKind::Basic(_)));
-        findings.extend(confirmed.into_iter().map(AnyFinding::from));
-        findings.sort();
-        Ok(findings)
+        let findings = self.audit(now)?;
+        self.confirm(findings, for_report)
     }
 
     /// Confirms the leaks of a cluster. The other leaks are no longer in the objects.
@@ -86,9 +94,9 @@ impl Loaded {
     /// findings. Waits as on a busy cluster if `is_patient`.
     fn confirm(
         &mut self,
-        findings: Vec<Finding>,
+        findings: Vec<AnyFinding>,
         is_patient: bool,
-    ) -> Result<Vec<Finding>, StoreError> {
+    ) -> Result<Vec<AnyFinding>, StoreError> {
         let Some(cluster) = &self.cluster else {
             return Ok(findings);
         };
@@ -99,10 +107,10 @@ impl Loaded {
         let confirmed = cluster.wait(suspects.confirm_with_leaks(&cluster.store, objects, age))?;
         drop(progress);
         note_changed(confirmed.changed, "");
-        Ok(confirmed.findings)
+        Ok(confirmed.all_findings)
     }
 
-    fn suspects(&self, findings: Vec<Finding>) -> Suspects {
-        Suspects::new(findings, &self.cache, &self.pools(), SystemClock.now())
+    fn suspects(&self, findings: Vec<AnyFinding>) -> Suspects {
+        Suspects::of_any(findings, &self.cache, &self.pools(), SystemClock.now())
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chrono::TimeDelta;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ipam::audit::{AuditSnapshot, Finding, FindingKind};
+use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding};
 use ipam::repair::Repaired;
 use ipam::{Clock, Datastore, Error, Ipam, StoreError};
 use ipam_accounting::Time;
@@ -28,7 +28,7 @@ const REPAIR_SECONDS: f64 = 5.0;
 pub struct IndexRepair {
     /// Findings of the last audit, each with the time since which it has been observed at an
     /// unchanged revision.
-    findings: BTreeMap<Finding, Time>,
+    findings: BTreeMap<AnyFinding, Time>,
     /// Wall-clock time at which the last audit ended; `None` before the first one.
     pub at: Option<Time>,
     /// Monotonic time at which the next audit is due; `None` means at once.
@@ -52,7 +52,7 @@ pub struct Repairs {
 
 impl IndexRepair {
     /// Returns the findings of the last audit.
-    pub fn findings(&self) -> impl Iterator<Item = &Finding> {
+    pub fn findings(&self) -> impl Iterator<Item = &AnyFinding> {
         self.findings.keys()
     }
 
@@ -103,15 +103,15 @@ impl IndexRepair {
         snapshot: &AuditSnapshot,
         view: &View,
         now: Now,
-    ) -> BTreeSet<FindingKind> {
+    ) -> BTreeSet<AnyFindingKind> {
         self.replace(view.findings(snapshot, now.wall), now)
     }
 
     /// Replaces the findings, and returns the kinds that the previous audit did not report.
-    pub(crate) fn replace(&mut self, found: Vec<Finding>, now: Now) -> BTreeSet<FindingKind> {
-        let before: BTreeSet<FindingKind> = self.findings.keys().map(|f| f.kind).collect();
+    pub(crate) fn replace(&mut self, found: Vec<AnyFinding>, now: Now) -> BTreeSet<AnyFindingKind> {
+        let before: BTreeSet<AnyFindingKind> = self.findings.keys().map(|f| f.kind).collect();
         let known = std::mem::take(&mut self.findings);
-        let since = |f: &Finding| known.get(f).copied().unwrap_or(now.steady);
+        let since = |f: &AnyFinding| known.get(f).copied().unwrap_or(now.steady);
         self.findings = found
             .into_iter()
             .map(|f| (since(&f), f))
@@ -161,8 +161,9 @@ impl IndexRepair {
         let old = self
             .findings
             .iter()
-            .filter(|(f, since)| repairable(f) && now - **since >= grace && !opt_outs.keeps(f));
-        old.map(|(f, _)| f.clone()).collect()
+            .filter(|(f, since)| repairable(f) && now - **since >= grace);
+        let old = old.filter_map(|(f, _)| f.to_basic());
+        old.filter(|f| !opt_outs.keeps(f)).collect()
     }
 
     /// Repairs findings for a few seconds, and leaves the rest for the next pass. Findings that
@@ -188,6 +189,7 @@ impl IndexRepair {
             if deleted.is_some_and(|block| !guard.reported(block).is_empty()) {
                 continue;
             }
+            let key = AnyFinding::from(finding.clone());
             match stop
                 .watch(
                     guard,
@@ -198,19 +200,19 @@ impl IndexRepair {
             {
                 Err(e) if stop.stopped(&e).is_some() => {}
                 Ok(Repaired::Done) => {
-                    self.findings.remove(&finding);
+                    self.findings.remove(&key);
                     repairs.done.push(finding);
                 }
                 Ok(Repaired::Stale) => {
-                    self.findings.remove(&finding);
+                    self.findings.remove(&key);
                     repairs.stale += 1;
                 }
                 // These findings wait for another grace period.
                 Ok(Repaired::NoRule) => {
-                    self.findings.insert(finding, now);
+                    self.findings.insert(key, now);
                 }
                 Err(e) => {
-                    self.findings.insert(finding.clone(), now);
+                    self.findings.insert(key, now);
                     repairs.failed.push((finding, e));
                 }
             }
@@ -219,7 +221,7 @@ impl IndexRepair {
     }
 }
 
-fn repairable(finding: &Finding) -> bool {
+fn repairable(finding: &AnyFinding) -> bool {
     finding.subject.is_some()
 }
 

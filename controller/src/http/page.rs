@@ -308,7 +308,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
             kind: f.kind.name(),
             object: f.object.to_string(),
             message: f.message.clone(),
-            advice: ipam_inspect::advice(f.kind),
+            advice: ipam_inspect::advice_for_any(f.kind),
         })
         .collect();
     let columns: [Column<FindingRow>; 5] = [

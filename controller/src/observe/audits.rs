@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ipam::ErrorClass;
-use ipam::audit::{Finding, FindingKind};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::error::chain;
 use ipam_metrics::Samples;
 use ipam_metrics::further as series;
@@ -18,13 +18,18 @@ use crate::observe::log;
 impl Observer {
     /// Reports a finished audit. Each kind of finding in `new` is logged with its number of
     /// findings and some examples.
-    pub fn observe_audit(&mut self, index_repair: &IndexRepair, new: &BTreeSet<FindingKind>) {
+    pub fn observe_audit(&mut self, index_repair: &IndexRepair, new: &BTreeSet<AnyFindingKind>) {
         self.counters.forbidden.remove(&ActionKind::Audit);
         for kind in new.iter().copied() {
-            let found: Vec<&Finding> = index_repair.findings().filter(|f| f.kind == kind).collect();
+            let found: Vec<&AnyFinding> =
+                index_repair.findings().filter(|f| f.kind == kind).collect();
             match (kind, found.first()) {
-                (FindingKind::OtherIpam, Some(f)) => {
+                (AnyFindingKind::Basic(FindingKind::OtherIpam), Some(f)) => {
                     tracing::info!(detail = f.message, "found pods outside of Calico's IPAM");
+                }
+                (_, Some(f)) if !is_inconsistency(kind) => {
+                    tracing::info!(kind = kind.name(), count = found.len(), example = %f.object,
+                        detail = f.message, "audit found nodes worth a look");
                 }
                 _ => log::found(kind, &found),
             }
@@ -37,15 +42,15 @@ impl Observer {
     }
 
     /// Sends events about the findings of these kinds.
-    pub(super) fn announce(&mut self, index_repair: &IndexRepair, kinds: &BTreeSet<FindingKind>) {
+    pub(super) fn announce(
+        &mut self,
+        index_repair: &IndexRepair,
+        kinds: &BTreeSet<AnyFindingKind>,
+    ) {
         let mut counts = Vec::new();
-        // Another IPAM is no inconsistency.
-        for kind in kinds
-            .iter()
-            .copied()
-            .filter(|k| *k != FindingKind::OtherIpam)
-        {
-            let found: Vec<&Finding> = index_repair.findings().filter(|f| f.kind == kind).collect();
+        for kind in kinds.iter().copied().filter(|k| is_inconsistency(*k)) {
+            let found: Vec<&AnyFinding> =
+                index_repair.findings().filter(|f| f.kind == kind).collect();
             self.announce_conflicts(kind, &found);
             counts.push(format!("{} {}", found.len(), kind.name()));
         }
@@ -58,12 +63,14 @@ impl Observer {
 
     /// Sends events about pods that report an address which is not allocated to them. At most as
     /// many events are created as the event budget allows.
-    fn announce_conflicts(&mut self, kind: FindingKind, found: &[&Finding]) {
+    fn announce_conflicts(&mut self, kind: AnyFindingKind, found: &[&AnyFinding]) {
+        use AnyFindingKind::{Basic, ServiceAddressUsed};
         let reason = match kind {
-            FindingKind::UsedByOther | FindingKind::UsedTwice | FindingKind::NodeAddressUsed => {
-                EventReason::AddressConflict
-            }
-            FindingKind::UsedUnallocated | FindingKind::UsedUnreserved => {
+            Basic(
+                FindingKind::UsedByOther | FindingKind::UsedTwice | FindingKind::NodeAddressUsed,
+            )
+            | ServiceAddressUsed => EventReason::AddressConflict,
+            Basic(FindingKind::UsedUnallocated | FindingKind::UsedUnreserved) => {
                 EventReason::AddressNotAllocated
             }
             _ => return,
@@ -125,6 +132,15 @@ impl Observer {
     }
 }
 
+/// Returns whether findings of a kind are worth a warning. The others describe a cluster that works.
+fn is_inconsistency(kind: AnyFindingKind) -> bool {
+    use AnyFindingKind::{Basic, NodeBorrows, NodeNotReady};
+    !matches!(
+        kind,
+        Basic(FindingKind::OtherIpam) | NodeBorrows | NodeNotReady
+    )
+}
+
 /// Returns the number of findings of the last audit, by kind.
 pub(super) fn findings(index_repair: &IndexRepair) -> Samples {
     let mut out = Samples::default();
@@ -132,8 +148,8 @@ pub(super) fn findings(index_repair: &IndexRepair) -> Samples {
         return out;
     };
     out.set(&series::LAST_AUDIT, &[], at.timestamp() as f64);
-    for kind in FindingKind::ALL {
-        let n = index_repair.findings().filter(|f| f.kind == *kind).count();
+    for kind in AnyFindingKind::all() {
+        let n = index_repair.findings().filter(|f| f.kind == kind).count();
         out.count(
             &series::FINDINGS,
             &[kind.name(), &kind.severity().to_string()],

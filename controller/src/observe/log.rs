@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ipam::audit::{Finding, FindingKind};
+use ipam::audit::{AnyFinding, AnyFindingKind};
 use ipam_objects::text::{escape_json, is_unprintable, to_rfc3339};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -157,7 +157,7 @@ pub fn failures(failures: &[Failure]) {
 }
 
 /// Logs the findings of one kind from an audit.
-pub fn found(kind: FindingKind, found: &[&Finding]) {
+pub fn found(kind: AnyFindingKind, found: &[&AnyFinding]) {
     let examples: Vec<String> = found
         .iter()
         .take(EXAMPLES)

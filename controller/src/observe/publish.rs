@@ -85,7 +85,7 @@ impl Observer {
             _ => view.lacks(*kind),
         };
         let mut findings = state.index_repair.findings();
-        let other_ipam = findings.find(|f| f.kind == FindingKind::OtherIpam);
+        let other_ipam = findings.find(|f| f.kind.basic() == Some(FindingKind::OtherIpam));
         self.status.set(PassSummary {
             note: other_ipam.map(|finding| finding.message.clone()),
             mode: Some(policy.mode),

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use futures::{FutureExt as _, TryFutureExt as _};
-use ipam::audit::{AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AuditSnapshot};
 use ipam::error::chain;
 use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_client::KubeStore;
 use ipam_inspect::confirm::{Confirmed, Suspects};
+use ipam_inspect::named_pools::NamedPools;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
@@ -37,8 +38,10 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// What the thread of an audit has done.
 #[derive(Debug)]
 pub(super) enum AuditStep {
-    /// The rows were read, of this cluster if they are not in memory.
-    Read(Box<AuditSnapshot>, Option<KubeStore>),
+    /// The rows were read from memory.
+    Read(Box<AuditSnapshot>),
+    /// The rows and the namespaces of this cluster were read.
+    ReadLive(Box<AuditSnapshot>, NamedPools, KubeStore),
     /// The objects of the findings were read again.
     Confirmed(Confirmed),
 }
@@ -70,19 +73,20 @@ impl Operator {
         context.observer.status.step("auditing");
         let now = context.clocks.both();
         match read {
-            Ok(AuditStep::Read(snapshot, None)) => {
+            Ok(AuditStep::Read(snapshot)) => {
                 self.observe_audit(&snapshot, now, &mut context.observer)
             }
-            Ok(AuditStep::Read(snapshot, Some(cluster))) => {
+            Ok(AuditStep::ReadLive(snapshot, named_pools, cluster)) => {
+                self.view.named_pools = named_pools;
                 // Each watch lags by another time, so the cache shows no single moment either.
                 let found = self.view.findings(&snapshot, now.wall);
-                let suspects = Suspects::new(found, &self.view.cache, &snapshot.pools, now.wall);
+                let suspects = Suspects::of_any(found, &self.view.cache, &snapshot.pools, now.wall);
                 let confirm = async move { suspects.confirm(&cluster, Duration::ZERO).await };
                 self.start_audit_step(confirm.map_ok(AuditStep::Confirmed), context);
             }
             Ok(AuditStep::Confirmed(confirmed)) => {
                 tracing::debug!(dropped = confirmed.changed, "confirmed the findings");
-                self.observe_findings(confirmed.findings, now, &mut context.observer);
+                self.observe_findings(confirmed.all_findings, now, &mut context.observer);
             }
             Err((class, error)) => {
                 context.observer.observe_failed_audit(class, &error);
@@ -96,7 +100,7 @@ impl Operator {
         self.observe_findings(self.view.findings(snapshot, now.wall), now, observer);
     }
 
-    fn observe_findings(&mut self, found: Vec<Finding>, now: Now, observer: &mut Observer) {
+    fn observe_findings(&mut self, found: Vec<AnyFinding>, now: Now, observer: &mut Observer) {
         let new = self.index_repair.replace(found, now);
         self.index_repair.schedule(
             self.config.audit_interval,
@@ -138,15 +142,22 @@ impl Operator {
         }
         if wanted && self.audit.is_none() && self.index_repair.due(now.steady) {
             let store = ipam.store().clone();
-            let cluster = source.cluster();
-            let read = if cluster.is_some() {
-                let bad = source.bad();
-                let missing = source.missing();
-                async move { AuditSnapshot::read_once(&store, bad, missing).await }.boxed()
-            } else {
-                IndexRepair::read(store, &*source)
+            let step = match source.cluster() {
+                Some(cluster) => {
+                    let bad = source.bad();
+                    let missing = source.missing();
+                    let calico = self.view.capabilities().clone();
+                    async move {
+                        let named_pools = NamedPools::read(&cluster, &calico).await?;
+                        let snapshot = AuditSnapshot::read_once(&store, bad, missing).await?;
+                        Ok(AuditStep::ReadLive(snapshot.into(), named_pools, cluster))
+                    }
+                    .boxed()
+                }
+                None => IndexRepair::read(store, &*source)
+                    .map_ok(|snapshot| AuditStep::Read(snapshot.into()))
+                    .boxed(),
             };
-            let step = read.map_ok(|snapshot| AuditStep::Read(snapshot.into(), cluster));
             self.start_audit_step(step, context);
         }
         let repairs = self

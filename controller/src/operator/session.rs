@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
-use ipam::audit::{AuditSnapshot, Finding, count};
+use ipam::audit::{AnyFinding, AuditSnapshot};
 use ipam::{Clock, Ipam};
 use ipam_accounting::Time;
 use ipam_accounting::{VerdictKind, judge};
 use ipam_dump::{CompleteKind, Dump, DumpError, load};
+use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::text::to_rfc3339;
 
 use crate::clocks::{Now, SimClock};
@@ -60,6 +61,7 @@ impl Session {
             progress,
         )?;
         view.cache.set_services(dump.services.clone());
+        view.named_pools = NamedPools::of(&dump.requests);
         let feed = MemFeed::of(&dump);
         Ok(Self {
             dump,
@@ -69,7 +71,7 @@ impl Session {
     }
 
     /// Returns the current inconsistencies.
-    pub fn findings(&self, now: Time) -> Vec<Finding> {
+    pub fn findings(&self, now: Time) -> Vec<AnyFinding> {
         let snapshot = block_on(AuditSnapshot::read(
             &self.dump.store,
             self.dump.bad.clone(),
@@ -174,13 +176,15 @@ impl Session {
         summary.mode = self.operator.policy().mode;
         summary.end = to_rfc3339(now);
         summary.verdicts = self.verdicts();
-        summary.findings = count(&findings);
+        for finding in &findings {
+            *summary.findings.entry(finding.kind.name()).or_default() += 1;
+        }
         summary.blocks = self.operator.view.cache.blocks().count() as u64;
         Document {
             remaining: Remaining::new(&self.operator, &events, now),
             events,
             held: self.held(),
-            findings: findings.iter().map(Finding::fields).collect(),
+            findings: findings.iter().map(AnyFinding::fields).collect(),
             summary,
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AuditSnapshot};
 use ipam::capacity::{RoomCache, Survey};
 use ipam::model::{ClusterInfo, Config, PoolKind};
 use ipam::store::{Kind, Row, RowEvent};
@@ -11,7 +11,8 @@ use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
-use ipam_inspect::audit_cluster;
+use ipam_inspect::all_findings;
+use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::capabilities::{Capabilities, Feature};
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
@@ -162,6 +163,8 @@ pub struct View {
     pub annotated: OptOutAnnotations,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
+    /// The pools that namespaces name. No watch reports them, so each audit reads them.
+    pub named_pools: NamedPools,
     /// Nodes that were opted out when they were last seen.
     left_opted_out: BTreeSet<String>,
     /// GUID of the only cluster in which the operator may act; empty allows any cluster.
@@ -329,12 +332,19 @@ impl View {
     }
 
     /// Returns the findings of an audit. A dump without the IPAM configuration may have left it out.
-    pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<Finding> {
+    pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<AnyFinding> {
         let config = match &self.config {
             Some(config) => config.clone().ok(),
             None => self.live.then(Config::default),
         };
-        audit_cluster(snapshot, &self.cache, &self.capabilities, config, now)
+        all_findings(
+            snapshot,
+            &self.cache,
+            &self.named_pools,
+            &self.capabilities,
+            config,
+            now,
+        )
     }
 
     /// Returns a survey of the room of nodes and pools; `None` if an object that decides about all

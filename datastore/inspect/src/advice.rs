@@ -19,6 +19,30 @@ pub fn advice_for_any(kind: AnyFindingKind) -> &'static str {
         AnyFindingKind::PoolContainsServices => {
             "add the Service CIDR of the cluster to an IPReservation"
         }
+        AnyFindingKind::NoPool => {
+            "create the pool again, with the CIDR and block size that it had, so that the addresses \
+             of running pods are routed again"
+        }
+        AnyFindingKind::NamespaceWithoutRoom => {
+            "release the leaked addresses of these pools, or add a pool and also add it to the \
+             annotation of the namespace: its pods use no other"
+        }
+        AnyFindingKind::TunnelMissing => {
+            "read the log of calico-node on the node, correct what keeps it from starting, and \
+             restart it: it assigns the tunnel address"
+        }
+        AnyFindingKind::OtherPlugin => {
+            "on the node, make Calico's file the first in /etc/cni/net.d, and only then restart \
+             the pods: until then, they get such an address again"
+        }
+        AnyFindingKind::NodeNotReady => {
+            "nothing, if the machine comes back; if it is gone for good, delete its Node, and its \
+             addresses become leaks that can be released"
+        }
+        AnyFindingKind::NodeBorrows => {
+            "nothing is urgent, but each borrowed address needs a route of its own: add a pool, \
+             so that the node gets a block"
+        }
         // A test requires advice for every kind.
         _ => "",
     }
@@ -56,7 +80,8 @@ pub fn advice(kind: FindingKind) -> &'static str {
             "restart the pod soon: another pod may receive the same address"
         }
         FindingKind::UsedByOther | FindingKind::UsedTwice => {
-            "restart one of the pods that report the address"
+            "restart the pod to which the address is not allocated; a restart of the owner would \
+             free an address that the other pod still uses"
         }
         FindingKind::TunnelUnreported | FindingKind::TunnelDuplicate => {
             "restart calico-node on the node, which assigns its tunnel address again"

@@ -1,10 +1,14 @@
 //! Audits of a cluster that take its version of Calico and the modes of its pools into account.
 
-use ipam::audit::{AnyFinding, AuditSnapshot, Finding, Installation, TunnelPools, audit_all};
+use ipam::audit::{
+    AnyFinding, AuditSnapshot, Finding, Installation, IpamScope, TunnelPools, audit_all,
+};
 use ipam::model::{Config, PoolKind};
 use ipam::{Inventory, Row, Time};
-use ipam_objects::capabilities::{Capabilities, Feature};
+use ipam_objects::capabilities::{Capabilities, Feature, uses_bgp};
 use serde_json::Value;
+
+use crate::named_pools::{NamedPools, NamespaceRoom};
 
 /// Returns those of [`all_findings`] that have a [`FindingKind`](ipam::audit::FindingKind).
 pub fn audit_cluster(
@@ -14,7 +18,7 @@ pub fn audit_cluster(
     config: Option<Config>,
     now: Time,
 ) -> Vec<Finding> {
-    let all = all_findings(snapshot, cache, calico, config, now);
+    let all = all_findings(snapshot, cache, &NamedPools::default(), calico, config, now);
     all.iter().filter_map(AnyFinding::to_basic).collect()
 }
 
@@ -22,6 +26,7 @@ pub fn audit_cluster(
 pub fn all_findings(
     snapshot: &AuditSnapshot,
     cache: &Inventory,
+    named: &NamedPools,
     calico: &Capabilities,
     config: Option<Config>,
     now: Time,
@@ -29,9 +34,23 @@ pub fn all_findings(
     let mut installation = Installation::default();
     installation.config = config;
     installation.is_canal = calico.is_canal();
+    installation.uses_bgp = uses_bgp(calico);
     installation.takes_over = calico.has(Feature::EmptyBlockTakeOver);
     installation.tunnel_pools = tunnel_pools(&snapshot.pools);
-    audit_all(snapshot, cache, &installation, now)
+    let mut findings = audit_all(snapshot, cache, &installation, now);
+    if !named.is_empty()
+        && let Some(capacity) = snapshot.capacity()
+    {
+        let mut survey = capacity
+            .with_config(installation.config.unwrap_or_default())
+            .with_take_over(installation.takes_over)
+            .survey(now);
+        let scope = IpamScope::of(cache, snapshot.missing, installation.is_canal);
+        let rooms = named.rooms(&mut survey, cache, &scope, &snapshot.pools);
+        findings.extend(rooms.into_iter().filter_map(NamespaceRoom::into_finding));
+        findings.sort();
+    }
+    findings
 }
 
 /// Returns the pools by their encapsulation; `None` if a row lacks its stored object.

@@ -22,7 +22,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use chrono::TimeDelta;
-use ipam::audit::{CurrentRows, Finding, WantedRows};
+use ipam::audit::{AnyFinding, AnyFindingKind, CurrentRows, Finding, WantedRows};
 use ipam::block::{HandleCheck, ReleaseOption};
 use ipam::model::{BlockKind, PoolKind};
 use ipam::{BlockCidr, Row, RowEvent, StoreError};
@@ -74,7 +74,7 @@ struct LeakSuspect {
 pub struct Suspects {
     leaks: Vec<LeakSuspect>,
     /// Each finding with what it says about objects other than its subject.
-    findings: Vec<(Finding, Vec<Claim>)>,
+    findings: Vec<(AnyFinding, Vec<Claim>)>,
     pools: Vec<Row<PoolKind>>,
     /// The current owners of allocations that turned out to be in use.
     owners: Vec<Update>,
@@ -88,8 +88,10 @@ pub struct Suspects {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Confirmed {
-    /// The findings that still hold.
+    /// Those of [`Self::all_findings`] that a [`Finding`] can express.
     pub findings: Vec<Finding>,
+    /// The findings that still hold.
+    pub all_findings: Vec<AnyFinding>,
     /// Number of leaks and findings that were dropped, because their objects have changed.
     pub changed: usize,
     pub(crate) leaks: BTreeSet<Place>,
@@ -104,7 +106,22 @@ impl Suspects {
         pools: &[Row<PoolKind>],
         now: Time,
     ) -> Self {
-        let with_claims = |finding: Finding| {
+        let findings = findings.into_iter().map(AnyFinding::from).collect();
+        Self::of_any(findings, cache, pools, now)
+    }
+
+    /// Does the same as [`Self::new`] for findings of all kinds.
+    pub fn of_any(
+        findings: Vec<AnyFinding>,
+        cache: &Inventory,
+        pools: &[Row<PoolKind>],
+        now: Time,
+    ) -> Self {
+        // After a change of the pools, calico-node needs a moment to assign its tunnel addresses.
+        let lacks_tunnel = findings
+            .iter()
+            .any(|f| f.kind == AnyFindingKind::TunnelMissing);
+        let with_claims = |finding: AnyFinding| {
             let claims = claims(&finding, cache, pools);
             (finding, claims)
         };
@@ -116,7 +133,7 @@ impl Suspects {
             max_by_name: max_reads_by_name(
                 cache.blocks().map(|(_, block)| block.slots.len()).sum(),
             ),
-            is_busy: is_busy(cache, now),
+            is_busy: lacks_tunnel || is_busy(cache, now),
             now,
             changed: 0,
         }
@@ -194,8 +211,13 @@ impl Suspects {
             drop(settled.await);
             self.read_again(store, cache).await?;
         }
+        let all_findings: Vec<AnyFinding> = self.findings.into_iter().map(|(f, _)| f).collect();
         Ok(Confirmed {
-            findings: self.findings.into_iter().map(|(f, _)| f).collect(),
+            findings: all_findings
+                .iter()
+                .filter_map(AnyFinding::to_basic)
+                .collect(),
+            all_findings,
             changed: self.changed,
             leaks: self.leaks.iter().map(|leak| leak.place).collect(),
             owners: self.owners,
@@ -212,7 +234,9 @@ impl Suspects {
         let mut rows = WantedRows::default();
         let mut objects = WantedObjects::default();
         for (finding, claims) in &self.findings {
-            rows.finding(finding);
+            if let Some(basic) = finding.to_basic() {
+                rows.finding(&basic);
+            }
             claims.iter().for_each(|c| c.want(&mut rows, &mut objects));
         }
         for leak in &self.leaks {
@@ -244,7 +268,10 @@ impl Suspects {
         let before = self.leaks.len() + self.findings.len();
         self.is_busy |= objects.has_pod_without_network();
         for (finding, claims) in std::mem::take(&mut self.findings) {
-            let mut holds = rows.confirms(&finding).await;
+            let mut holds = match finding.to_basic() {
+                Some(basic) => rows.confirms(&basic).await,
+                None => true,
+            };
             for claim in &claims {
                 holds = holds && claim.holds(&rows, &objects).await;
             }

@@ -16,6 +16,7 @@
 //! | [`opt_outs`] | objects whose addresses must not be released |
 //! | [`installed`] | the configuration files of installed operators |
 //! | [`remembered`] | the excluded pools that an operator has recorded in its Lease |
+//! | [`named_pools`] | the room of namespaces that name their pools |
 //! | [`sandboxes`] | the events of pods without a network |
 //! | [`diagnosis`] | the verdict on a cluster, its problems, and what to do about them |
 //! | `audit`, `advice` | the audit of a cluster, and the remedy for each finding |
@@ -29,6 +30,7 @@ pub mod confirm;
 pub mod diagnosis;
 mod explained;
 pub mod installed;
+pub mod named_pools;
 pub mod narrow;
 pub mod opt_outs;
 pub mod recheck;

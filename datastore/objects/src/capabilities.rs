@@ -204,6 +204,11 @@ impl Capabilities {
     }
 }
 
+/// Returns whether Calico routes the addresses of pods with BGP.
+pub fn uses_bgp(calico: &Capabilities) -> bool {
+    calico.is_type("bgp")
+}
+
 /// Adds what the OpenAPI v3 document of an API group says.
 pub fn with_schemas(mut known: Capabilities, group: ApiGroup, document: &Value) -> Capabilities {
     let schemas = document["components"]["schemas"].as_object();

@@ -15,13 +15,42 @@ pub enum AnyFindingKind {
     ServiceAddressUsed,
     /// An enabled pool contains cluster IPs of Services that are not reserved.
     PoolContainsServices,
+    /// Pods use an IP family that has no pool at all.
+    NoPool,
+    /// The next pod of a namespace gets no address from the pools that the namespace names.
+    NamespaceWithoutRoom,
+    /// A node that is ready has no address for a tunnel, although one is free.
+    TunnelMissing,
+    /// Another network plugin serves the pods of a node, although Calico is meant to.
+    OtherPlugin,
+    /// A node that is not ready keeps addresses or blocks.
+    NodeNotReady,
+    /// A node borrows addresses, because no block is left for it.
+    NodeBorrows,
 }
 
 impl AnyFindingKind {
     /// Returns all kinds.
     pub fn all() -> impl Iterator<Item = Self> {
         let basic = FindingKind::ALL.iter().copied().map(Self::Basic);
-        basic.chain([Self::ServiceAddressUsed, Self::PoolContainsServices])
+        basic.chain([
+            Self::ServiceAddressUsed,
+            Self::PoolContainsServices,
+            Self::NoPool,
+            Self::NamespaceWithoutRoom,
+            Self::TunnelMissing,
+            Self::OtherPlugin,
+            Self::NodeNotReady,
+            Self::NodeBorrows,
+        ])
+    }
+
+    /// Returns the kind that a [`Finding`] would have, if there is one.
+    pub fn basic(self) -> Option<FindingKind> {
+        match self {
+            Self::Basic(kind) => Some(kind),
+            _ => None,
+        }
     }
 
     /// Returns the name of the kind in outputs.
@@ -30,6 +59,12 @@ impl AnyFindingKind {
             Self::Basic(kind) => kind.name(),
             Self::ServiceAddressUsed => "service-address-used",
             Self::PoolContainsServices => "pool-contains-services",
+            Self::NoPool => "no-pool",
+            Self::NamespaceWithoutRoom => "namespace-without-room",
+            Self::TunnelMissing => "tunnel-missing",
+            Self::OtherPlugin => "other-plugin",
+            Self::NodeNotReady => "node-not-ready",
+            Self::NodeBorrows => "node-borrows",
         }
     }
 
@@ -38,7 +73,12 @@ impl AnyFindingKind {
         match self {
             Self::Basic(kind) => kind.severity(),
             Self::ServiceAddressUsed => Severity::Error,
-            Self::PoolContainsServices => Severity::Warning,
+            Self::PoolContainsServices
+            | Self::NoPool
+            | Self::NamespaceWithoutRoom
+            | Self::TunnelMissing
+            | Self::OtherPlugin => Severity::Warning,
+            Self::NodeNotReady | Self::NodeBorrows => Severity::Info,
         }
     }
 }
@@ -57,26 +97,31 @@ pub struct AnyFinding {
     pub subject: Option<FindingSubject>,
     /// Namespaces and names of the pods that report the affected address.
     pub pods: Vec<(String, String)>,
+    /// Names of the pools that a namespace names.
+    pub pools: Vec<String>,
+    /// Names of further nodes: those on which a namespace has no room, or those with the same
+    /// address as a node that lacks its tunnel.
+    pub nodes: Vec<String>,
 }
 
 impl AnyFinding {
-    pub(super) fn new(kind: AnyFindingKind, object: ObjectName, message: String) -> Self {
+    /// Creates a finding that names no other objects.
+    pub fn new(kind: AnyFindingKind, object: ObjectName, message: String) -> Self {
         Self {
             kind,
             object,
             message,
             subject: None,
             pods: Vec::new(),
+            pools: Vec::new(),
+            nodes: Vec::new(),
         }
     }
 
     /// Returns the same as a [`Finding`], if its kind is a [basic](AnyFindingKind::Basic) one.
     pub fn to_basic(&self) -> Option<Finding> {
-        let AnyFindingKind::Basic(kind) = self.kind else {
-            return None;
-        };
         Some(Finding {
-            kind,
+            kind: self.kind.basic()?,
             object: self.object.clone(),
             message: self.message.clone(),
             subject: self.subject.clone(),
@@ -103,6 +148,8 @@ impl From<Finding> for AnyFinding {
             message: finding.message,
             subject: finding.subject,
             pods: finding.pods,
+            pools: Vec::new(),
+            nodes: Vec::new(),
         }
     }
 }

@@ -1,25 +1,29 @@
-//! Finds nodes that can get no address for a pod or a tunnel, and tunnel addresses that their nodes
-//! no longer need.
+//! Finds nodes that can get no address for a pod or a tunnel, that live on borrowed addresses or
+//! lack that of a tunnel, and tunnel addresses that their nodes no longer need.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeFacts, NodeId, TUNNEL_TYPES};
+use ipam_accounting::inventory::BlockOwner;
+use ipam_accounting::plural::quantity;
 use ipnet::IpNet;
 
-use super::finding::{Finding, FindingKind, ObjectName};
+use super::any_finding::{AnyFinding, AnyFindingKind};
+use super::finding::{Finding, FindingKind};
+use super::hosts::{has_joined, node_finding};
+use super::join_first_names;
 use super::read::AuditSnapshot;
 use super::scope::{IpamScope, is_workload};
 use crate::Error;
 use crate::assign::AutoAssign;
-use crate::capacity::{Capacity, Shortage, pod_request, usual_families};
+use crate::capacity::{Capacity, Room, Shortage, pod_request, usual_families};
 use crate::clock::Time;
-use crate::model::{BlockKind, Config, NodeKind, PoolKind, ReservationKind};
+use crate::model::Config;
 use crate::per_family::PerFamily;
 use crate::pools::{Enabled, Family, PoolError, Use, deselects, enabled};
 use crate::selector::Labels;
-use crate::store::Kind as _;
 
 /// What an audit needs to know about an installation of Calico.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +33,8 @@ pub struct Installation {
     pub config: Option<Config>,
     /// Whether Calico was installed as Canal.
     pub is_canal: bool,
+    /// Whether Calico routes the addresses of pods with BGP.
+    pub uses_bgp: bool,
     /// Whether a node that finds no unclaimed block takes over an empty one.
     pub takes_over: bool,
     /// The pools that need tunnels; `None` if they are unknown.
@@ -109,22 +115,46 @@ const TUNNELS: [Tunnel; 5] = [
     },
 ];
 
-/// Adds the findings about nodes.
-pub(super) fn check_nodes(
+/// Returns the tunnels for which any node reports an address, as indices into [`TUNNEL_TYPES`].
+fn reported_tunnels(cluster: &Inventory) -> BTreeSet<usize> {
+    let nodes = cluster.live_nodes().filter_map(|id| cluster.node_facts(id));
+    let tunnels = nodes.flat_map(|facts| &facts.tunnels);
+    tunnels.map(|address| address.tunnel.into()).collect()
+}
+
+/// Returns whether any node has a tunnel that carries the traffic of Calico's pools.
+pub(super) fn has_overlay(cluster: &Inventory) -> bool {
+    let mut tunnels = reported_tunnels(cluster).into_iter();
+    tunnels.any(|at| TUNNELS.get(at).is_some_and(|t| t.mode != Mode::Wireguard))
+}
+
+/// Returns the nodes that are not ready, by each of their own addresses.
+fn unready_by_address(cluster: &Inventory) -> BTreeMap<IpAddr, Vec<NodeId>> {
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for id in cluster.live_nodes() {
+        if let Some(facts) = cluster.node_facts(id)
+            && facts.host.is_not_ready
+        {
+            for ip in &facts.host.addresses {
+                nodes.entry(*ip).or_default().push(id);
+            }
+        }
+    }
+    nodes
+}
+
+/// Returns the findings about the addresses that nodes need.
+pub(super) fn node_findings(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
     scope: &IpamScope,
     installation: &Installation,
     now: Time,
-    findings: &mut BTreeSet<Finding>,
-) {
-    // What cannot be decoded has a finding of its own, and may be what a node needs.
-    let read = [BlockKind::NAME, PoolKind::NAME, ReservationKind::NAME];
-    let is_unclear = snapshot.bad.iter().any(|b| read.contains(&b.kind.as_str()));
-    if is_unclear || snapshot.missing.blocks || snapshot.missing.pools {
-        return;
-    }
-    let capacity = snapshot.capacity.clone().for_any_namespace();
+) -> Vec<AnyFinding> {
+    let Some(capacity) = snapshot.capacity() else {
+        return Vec::new();
+    };
+    let capacity = capacity.for_any_namespace();
     let mut check = NodeCheck {
         cluster,
         installation,
@@ -135,8 +165,10 @@ pub(super) fn check_nodes(
             v4: enabled(&snapshot.pools, Family::V4),
             v6: enabled(&snapshot.pools, Family::V6),
         },
+        reported_tunnels: reported_tunnels(cluster),
+        unready: unready_by_address(cluster),
         now,
-        findings,
+        findings: Vec::new(),
     };
     let families = usual_families(cluster, &check.pools);
     for id in cluster.live_nodes().filter(|id| !scope.is_virtual(*id)) {
@@ -166,6 +198,7 @@ pub(super) fn check_nodes(
             }
         }
     }
+    check.findings
 }
 
 struct Node<'a> {
@@ -181,26 +214,21 @@ struct NodeCheck<'a> {
     capacity: Capacity,
     /// Enabled pools.
     pools: PerFamily<Vec<Enabled>>,
+    reported_tunnels: BTreeSet<usize>,
+    unready: BTreeMap<IpAddr, Vec<NodeId>>,
     now: Time,
-    findings: &'a mut BTreeSet<Finding>,
+    findings: Vec<AnyFinding>,
 }
 
 impl NodeCheck<'_> {
     fn add(&mut self, kind: FindingKind, node: &Node<'_>, message: String) {
-        let object = ObjectName::new(NodeKind::NAME, node.name);
-        self.findings.insert(Finding::new(kind, object, message));
+        let kind = AnyFindingKind::Basic(kind);
+        self.findings.push(node_finding(kind, node.name, message));
     }
 
-    fn shortage(
-        &mut self,
-        node: &Node<'_>,
-        request: &AutoAssign,
-        family: Family,
-    ) -> Option<Shortage> {
+    fn room(&mut self, node: &Node<'_>, request: &AutoAssign, family: Family) -> Room {
         let labels = node.labels.clone();
-        self.capacity
-            .room(request, family, labels, 1, self.now)
-            .shortage
+        self.capacity.room(request, family, labels, 1, self.now)
     }
 
     /// Returns a shortage as text, with an empty block that this Calico does not take over.
@@ -229,7 +257,11 @@ impl NodeCheck<'_> {
         // An unknown configuration may have strict affinity.
         let windows = node.facts.host.windows && self.installation.config.is_some();
         let request = pod_request(node.name, windows);
-        match self.shortage(node, &request, family) {
+        let room = self.room(node, &request, family);
+        match room.shortage {
+            None if !room.has_free && room.claimable.is_empty() => {
+                self.check_borrowed(node, family)
+            }
             None => {}
             Some(Shortage::Refused(Error::StrictAffinityRequired)) => {
                 let message = "runs Windows, and gets no address while strictAffinity is false";
@@ -245,6 +277,25 @@ impl NodeCheck<'_> {
                 let message = format!("the next pod gets no IPv{} address: {why}", family.number());
                 self.add(FindingKind::NodeWithoutRoom, node, message);
             }
+        }
+    }
+
+    /// Reports the borrowed addresses of a node whose next pod would borrow one, too.
+    fn check_borrowed(&mut self, node: &Node<'_>, family: Family) {
+        let slots = self.cluster.allocations_of(node.id);
+        let borrowed = slots.filter(|(_, block, slot)| {
+            is_workload(slot.class())
+                && Family::of(block.cidr) == family
+                && block.owner != BlockOwner::Host(node.id)
+        });
+        if let count @ 1.. = borrowed.count() {
+            let message = format!(
+                "no IPv{} block is left for it to claim, so its pods use {}",
+                family.number(),
+                quantity(count, "borrowed address", "borrowed addresses")
+            );
+            let finding = node_finding(AnyFindingKind::NodeBorrows, node.name, message);
+            self.findings.push(finding);
         }
     }
 
@@ -291,12 +342,16 @@ impl NodeCheck<'_> {
         if pools.is_empty() {
             let message = format!("allocated to node {name} as {kind}, which it no longer needs");
             let unused = |ip| Finding::of_address(FindingKind::TunnelUnused, ip, message.clone());
-            self.findings.extend(allocated.into_iter().map(unused));
-        } else if allocated.is_empty() {
+            self.findings
+                .extend(allocated.into_iter().map(unused).map(AnyFinding::from));
+        } else {
             let request = AutoAssign::new(name, Use::Tunnel).pools(family, &pools);
-            match self.shortage(node, &request, family) {
+            match self.room(node, &request, family).shortage {
                 // A node takes no tunnel address if no pool allows that use.
-                None | Some(Shortage::Refused(Error::InvalidConfig(_) | Error::Pool(_))) => {}
+                Some(Shortage::Refused(Error::InvalidConfig(_) | Error::Pool(_))) => {}
+                None => self.check_missing_tunnel(node, tunnel),
+                // The node gets room by releasing its earlier address.
+                Some(_) if !allocated.is_empty() => self.check_missing_tunnel(node, tunnel),
                 Some(why) => {
                     let why = self.describe_shortage(node, &request, family, &why);
                     let message = format!("needs an address as {kind}, and gets none: {why}");
@@ -304,5 +359,30 @@ impl NodeCheck<'_> {
                 }
             }
         }
+    }
+
+    /// Reports a node that has not taken the address of a tunnel. Settings of Felix, which are not
+    /// read, can make that address needless, so another node must have one.
+    fn check_missing_tunnel(&mut self, node: &Node<'_>, tunnel: usize) {
+        let host = &node.facts.host;
+        let is_expected = self.reported_tunnels.contains(&tunnel) && !node.facts.migrating;
+        if !is_expected || host.is_not_ready || !has_joined(host, self.now) {
+            return;
+        }
+        let twins = host.addresses.iter().filter_map(|ip| self.unready.get(ip));
+        let twins = twins.flatten().map(|id| self.cluster.node_text(*id).into());
+        let twins = Vec::from_iter(BTreeSet::<String>::from_iter(twins));
+        let kind = TUNNEL_TYPES[tunnel];
+        let mut message = format!("has no {kind}, unlike other nodes, although one is available");
+        if !twins.is_empty() {
+            message += &format!(
+                "; calico-node does not start while node {}, which is not ready, has the same node \
+                 address",
+                join_first_names(&twins)
+            );
+        }
+        let mut finding = node_finding(AnyFindingKind::TunnelMissing, node.name, message);
+        finding.nodes = twins;
+        self.findings.push(finding);
     }
 }

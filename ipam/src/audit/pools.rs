@@ -1,4 +1,4 @@
-//! Finds pools that cannot assign addresses, or that would assign those of nodes or Services.
+//! Finds pools that are missing, that cannot assign addresses, or that would assign those of nodes or Services.
 
 use std::net::IpAddr;
 
@@ -8,8 +8,9 @@ use ipam_accounting::facts::NodeFacts;
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{FindingKind, ObjectName};
 use super::join_first_names;
+use super::read::AuditSnapshot;
 use super::scope::IpamScope;
-use crate::capacity::Capacity;
+use crate::capacity::{Capacity, families_in_use};
 use crate::model::{Pool, PoolKind};
 use crate::order::BlockOrder;
 use crate::pools::{Enabled, Family, deselects, enabled};
@@ -55,6 +56,33 @@ pub(super) fn pool_findings(
         if !exposed.is_empty() && others.is_used(pool) {
             findings.extend(exposed);
         }
+    }
+    findings
+}
+
+/// Returns a finding for each family that most pods use, and that has no pool at all.
+pub(super) fn families_without_pool(
+    snapshot: &AuditSnapshot,
+    cluster: &Inventory,
+    scope: &IpamScope,
+) -> Vec<AnyFinding> {
+    let is_undecodable = snapshot.bad.iter().any(|bad| bad.kind == PoolKind::NAME);
+    if snapshot.missing.pools || is_undecodable || scope.of_cluster().is_some() {
+        return Vec::new();
+    }
+    let mut findings = Vec::new();
+    for family in families_in_use(cluster).unwrap_or_default() {
+        let may_be_of_family = |row: &Row<PoolKind>| match row.value.cidr {
+            Ok(cidr) => Family::of(cidr) == family,
+            Err(_) => true,
+        };
+        if snapshot.pools.iter().any(may_be_of_family) {
+            continue;
+        }
+        let name = format!("IPv{}", family.number());
+        let message = format!("pods use {name}, which has no pool, so no new pod can start");
+        let object = ObjectName::new("IPFamily", name);
+        findings.push(AnyFinding::new(AnyFindingKind::NoPool, object, message));
     }
     findings
 }

@@ -72,6 +72,17 @@ impl AuditSnapshot {
     ) -> Result<Self, StoreError> {
         read(store, bad, missing).await
     }
+
+    /// Returns what assignments read, with the default configuration; `None` if a part of it is
+    /// missing, or cannot be decoded and has a finding of its own.
+    pub fn capacity(&self) -> Option<Capacity> {
+        let read = [BlockKind::NAME, PoolKind::NAME, ReservationKind::NAME];
+        let is_unclear = self.bad.iter().any(|b| read.contains(&b.kind.as_str()));
+        if is_unclear || self.missing.blocks || self.missing.pools {
+            return None;
+        }
+        Some(self.capacity.clone())
+    }
 }
 
 /// Objects of a kind that are half-deleted or cannot be decoded.

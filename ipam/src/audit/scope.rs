@@ -66,7 +66,7 @@ pub(crate) fn is_workload(class: OwnerClass) -> bool {
 }
 
 /// Returns whether Calico's IPAM has given a pod one of its primary addresses.
-fn is_served(cluster: &Inventory, pod: PodId, facts: &PodFacts) -> bool {
+pub(super) fn is_served(cluster: &Inventory, pod: PodId, facts: &PodFacts) -> bool {
     let ips = primary(facts).iter();
     let mut slots = ips.flat_map(|ip| cluster.allocations_at(*ip));
     slots.any(|(_, _, slot)| match slot.class() {
@@ -160,6 +160,25 @@ impl IpamScope {
     /// Returns whether an address on a node has come from the other source of the cluster.
     pub(super) fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
         self.other.is_some() && self.other_source(cluster, node, ip).is_some()
+    }
+
+    /// Returns whether a pod has addresses that cannot be from Calico's IPAM: all lie outside of
+    /// every pool, and of the blocks that a deleted pool would have left.
+    pub(super) fn has_only_foreign_addresses(&self, cluster: &Inventory, pod: &PodFacts) -> bool {
+        let Some(pools) = &self.pools else {
+            return false;
+        };
+        let is_foreign = |ip: &IpAddr| {
+            !pools.contains(*ip)
+                && cluster.blocks_with(*ip).next().is_none()
+                && cluster.undecodable_block_with(*ip).is_none()
+        };
+        let ips = primary(pod);
+        pod.vouches()
+            && !self.is_exempt(pod)
+            && !cluster.holds.all_blocks
+            && !ips.is_empty()
+            && ips.iter().all(is_foreign)
     }
 
     /// Returns whether a pod has its addresses without an allocation in any cluster: by an

@@ -25,12 +25,12 @@ pub(super) fn used_cluster_ips(snapshot: &AuditSnapshot, cluster: &Inventory) ->
                 continue;
             }
             let users = Reporter::join(&users, " and ");
+            let message =
+                format!("is the cluster IP of Service {service}, and reported by {users}");
+            let object = ObjectName::of_address(ip);
             findings.push(AnyFinding {
-                kind: AnyFindingKind::ServiceAddressUsed,
-                object: ObjectName::of_address(ip),
-                message: format!("is the cluster IP of Service {service}, and reported by {users}"),
-                subject: None,
                 pods: reporting_pods(cluster, ip),
+                ..AnyFinding::new(AnyFindingKind::ServiceAddressUsed, object, message)
             });
         }
     }

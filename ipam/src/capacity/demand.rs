@@ -67,14 +67,19 @@ impl AddressedPods {
     }
 }
 
-/// Returns the families that most pods have: a cluster may have pools of another one. Without pods,
-/// returns IPv6 if only that has pools.
-pub(crate) fn usual_families(cluster: &Inventory, pools: &PerFamily<Vec<Enabled>>) -> Vec<Family> {
+/// Returns the families that most pods have; `None` if no pod has an address.
+pub(crate) fn families_in_use(cluster: &Inventory) -> Option<Vec<Family>> {
     let mut pods = AddressedPods::default();
     for (_, pod) in cluster.live_pods() {
         pods.add(pod);
     }
-    pods.majority_families().unwrap_or_else(|| {
+    pods.majority_families()
+}
+
+/// Returns the families that most pods have: a cluster may have pools of another one. Without pods,
+/// returns IPv6 if only that has pools.
+pub(crate) fn usual_families(cluster: &Inventory, pools: &PerFamily<Vec<Enabled>>) -> Vec<Family> {
+    families_in_use(cluster).unwrap_or_else(|| {
         if pools.v4.is_empty() && !pools.v6.is_empty() {
             vec![Family::V6]
         } else {

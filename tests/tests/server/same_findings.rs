@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::executor::block_on;
-use ipam::audit::Finding;
+use ipam::audit::AnyFinding;
 use ipam_accounting::Inventory;
 use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
@@ -36,7 +36,7 @@ fn now() -> Time {
     time("2026-11-29T20:35:20Z").expect("a time")
 }
 
-fn found<'a>(findings: impl Iterator<Item = &'a Finding>) -> Found {
+fn found<'a>(findings: impl Iterator<Item = &'a AnyFinding>) -> Found {
     findings
         .map(|f| {
             (

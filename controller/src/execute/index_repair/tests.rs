@@ -33,10 +33,7 @@ fn audited() -> (MemStore, View, IndexRepair) {
 fn next_audit_is_earlier_only_if_a_repair_waits_for_its_grace_period() {
     let (_, _, audits) = audited();
     let repairable = audits.findings().next().expect("a finding");
-    let other = &Finding {
-        subject: None,
-        ..repairable.clone()
-    };
+    let other = &AnyFinding::new(repairable.kind, repairable.object.clone(), String::new());
     let repair = IndexRepairMode::Repair;
     let report = IndexRepairMode::Report;
     for (mode, finding, now, next) in [

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ipam::audit::{CurrentRows, Finding, FindingKind, WantedRows};
+use ipam::audit::{AnyFinding, AnyFindingKind, CurrentRows, FindingKind, WantedRows};
 use ipam::model::PoolKind;
 use ipam::{BlockCidr, EntryFingerprint, IpNet, Row};
 use ipam_accounting::Inventory;
@@ -31,51 +31,88 @@ pub(super) enum Claim {
     Exists(Name),
     /// A node reports these tunnel addresses, or does not exist.
     Node(String, Option<Vec<TunnelAddr>>),
+    /// A node is ready, or is not.
+    Ready(String, bool),
     /// No Service uses an address that is allocated to this one.
     ServiceGone(String, IpAddr),
 }
 
 /// Returns what a finding says about objects other than its subject. An undecodable object and the
 /// kind of IPAM need no claims: they do not come from a comparison of two lists.
-pub(super) fn claims(finding: &Finding, cache: &Inventory, pools: &[Row<PoolKind>]) -> Vec<Claim> {
-    use FindingKind::*;
+pub(super) fn claims(
+    finding: &AnyFinding,
+    cache: &Inventory,
+    pools: &[Row<PoolKind>],
+) -> Vec<Claim> {
     let mut claims = Vec::new();
     let name = &finding.object.name;
-    let kind = finding.kind;
+    let basic = finding.kind.basic();
     let pods = finding.pods.iter().cloned();
     match finding.object.kind.as_str() {
-        _ if finding.subject.is_some() || kind == BadObject => {}
+        _ if finding.subject.is_some() || basic == Some(FindingKind::BadObject) => {}
         "IP" => {
             if let Ok(ip) = name.parse() {
-                claims = address_claims(ip, kind, cache, pools);
+                claims = address_claims(ip, basic, cache, pools);
                 claims.extend(pods.map(|pod| Claim::Reports(pod, ip)));
             }
         }
         "Pod" => claims.extend(pods.map(Claim::Starts)),
-        "Node" => {
-            claims.push(Claim::node(cache, name));
-            claims.extend(pods.map(Claim::Exists));
-            if matches!(kind, NodeWithoutRoom | TunnelWithoutRoom) {
-                let owned = cache.node_id(name).into_iter();
-                let owned = owned.flat_map(|node| cache.owned_blocks(node));
-                claims.extend(owned.filter_map(|(cidr, id)| {
-                    let allocations = cache.block(id)?.slots.len();
-                    Some(Claim::Block(BlockCidr::new(cidr).ok()?, allocations))
-                }));
-                claims.push(Claim::Pools);
+        "Node" => claims = node_claims(finding, cache),
+        "Namespace" => {
+            let is_named = |block: &IpNet| {
+                finding
+                    .pools
+                    .iter()
+                    .any(|pool| pool == cache.pool_text(*block))
+            };
+            for node in &finding.nodes {
+                claims.extend(full_blocks(cache, node, is_named));
             }
+            claims.push(Claim::Pools);
         }
         "IPAMBlock" => claims.extend(name.parse().ok().map(|cidr| Claim::Block(cidr, 0))),
-        "IPPool" => claims.push(Claim::Pools),
+        "IPPool" | "IPFamily" => claims.push(Claim::Pools),
         _ => {}
     }
     claims
 }
 
+/// Returns the claims of a finding about a node.
+fn node_claims(finding: &AnyFinding, cache: &Inventory) -> Vec<Claim> {
+    use AnyFindingKind::*;
+    let name = &finding.object.name;
+    let mut claims = vec![Claim::node(cache, name)];
+    match finding.kind {
+        Basic(FindingKind::NodeWithoutRoom | FindingKind::TunnelWithoutRoom) | NodeBorrows => {
+            claims.extend(full_blocks(cache, name, |_| true));
+            claims.push(Claim::Pools);
+        }
+        TunnelMissing => claims.extend([Claim::Ready(name.clone(), true), Claim::Pools]),
+        NodeNotReady => claims.push(Claim::Ready(name.clone(), false)),
+        // The plugin stays when one of its pods ends.
+        OtherPlugin => claims.push(Claim::Pools),
+        _ => claims.extend(finding.pods.iter().cloned().map(Claim::Exists)),
+    }
+    claims
+}
+
+/// Returns the claims that some blocks of a node are as full as they were.
+fn full_blocks(cache: &Inventory, node: &str, is_wanted: impl Fn(&IpNet) -> bool) -> Vec<Claim> {
+    let node = cache.node_id(node).into_iter();
+    let owned = node.flat_map(|node| cache.owned_blocks(node));
+    let claims = owned
+        .filter(|(cidr, _)| is_wanted(cidr))
+        .filter_map(|(cidr, id)| {
+            let allocations = cache.block(id)?.slots.len();
+            Some(Claim::Block(BlockCidr::new(cidr).ok()?, allocations))
+        });
+    claims.collect()
+}
+
 /// Returns the claims about the allocations of an address, and about its nodes and Services.
 fn address_claims(
     ip: IpAddr,
-    kind: FindingKind,
+    kind: Option<FindingKind>,
     cache: &Inventory,
     pools: &[Row<PoolKind>],
 ) -> Vec<Claim> {
@@ -105,7 +142,7 @@ fn address_claims(
         claims.push(Claim::allocation((cidr, ip), slot));
         nodes.extend(slot.filter(|s| s.tunnel().is_some()).and_then(Slot::node));
         let service = slot.and_then(|slot| cache.service_text(slot));
-        if kind == FindingKind::ServiceGone
+        if kind == Some(FindingKind::ServiceGone)
             && let Some(service) = service
         {
             claims.push(Claim::ServiceGone(service.into(), ip));
@@ -113,7 +150,7 @@ fn address_claims(
     }
     let nodes = nodes.into_iter().map(|node| cache.node_text(node));
     claims.extend(nodes.map(|node| Claim::node(cache, node)));
-    if kind == FindingKind::OutsidePools {
+    if kind == Some(FindingKind::OutsidePools) {
         claims.push(Claim::Pools);
     }
     claims
@@ -122,12 +159,15 @@ fn address_claims(
 /// Returns whether a pod of a conflict still uses the address without having its allocation. Such an
 /// address is handed to one pod after the other, so its allocation may never be the same twice.
 pub(super) async fn is_still_conflict(
-    (kind, claims): (FindingKind, &[Claim]),
+    (kind, claims): (AnyFindingKind, &[Claim]),
     rows: &CurrentRows,
     objects: &CurrentObjects,
 ) -> bool {
     use FindingKind::{UsedByOther, UsedTwice, UsedUnallocated};
-    if !matches!(kind, UsedUnallocated | UsedByOther | UsedTwice) {
+    if !matches!(
+        kind.basic(),
+        Some(UsedUnallocated | UsedByOther | UsedTwice)
+    ) {
         return false;
     }
     let mut users = Vec::new();
@@ -181,7 +221,9 @@ impl Claim {
             Self::Reports(pod, _) | Self::Starts(pod) | Self::Exists(pod) => {
                 objects.add(ResourceKind::Pod, (&pod.0, &pod.1))
             }
-            Self::Node(name, _) => objects.add(ResourceKind::Node, ("", name)),
+            Self::Node(name, _) | Self::Ready(name, _) => {
+                objects.add(ResourceKind::Node, ("", name))
+            }
             Self::ServiceGone(..) => objects.has_services = true,
         }
     }
@@ -216,6 +258,11 @@ impl Claim {
             Self::Node(name, was) => match objects.node_facts(name) {
                 Lookup::Seen(facts) => was.as_deref() == Some(facts.tunnels.as_slice()),
                 Lookup::Absent => was.is_none(),
+                Lookup::Unsure => true,
+            },
+            Self::Ready(name, was) => match objects.node_facts(name) {
+                Lookup::Seen(facts) => facts.host.is_not_ready != *was,
+                Lookup::Absent => false,
                 Lookup::Unsure => true,
             },
             Self::ServiceGone(owner, ip) => !objects.services.state(owner, *ip).is_in_use(),

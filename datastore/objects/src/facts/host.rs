@@ -1,6 +1,6 @@
 //! Extraction of the facts that decide which addresses a node can get.
 
-use ipam_accounting::facts::HostFacts;
+use ipam_accounting::facts::{HostFacts, UnixSeconds};
 use serde_json::Value;
 
 use super::{CoreObject, address};
@@ -56,6 +56,8 @@ impl CoreObject {
         let mut conditions = self.status.iter().flat_map(|s| &s.conditions).flatten();
         let ready = conditions.find(|condition| condition.kind == READY);
         host.is_not_ready = ready.is_some_and(|c| c.status != "True" && c.status != true);
+        let metadata = self.metadata.as_ref();
+        host.created = metadata.and_then(|m| UnixSeconds::parse(m.creation_timestamp.as_deref()?));
         host
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use ipam::ErrorClass;
-use ipam::audit::FindingKind;
+use ipam::audit::AnyFindingKind;
 use ipam_accounting::Verdict;
 use ipam_accounting::schedule::LeakState;
 use ipam_inspect::opt_outs::OptOutKind;
@@ -93,7 +93,7 @@ fn every_label_value_in_a_documented_query_exists() {
     let metrics = pages
         .map(|page| std::fs::read_to_string(repo(page)).expect("found"))
         .concat();
-    let kinds: BTreeSet<&str> = FindingKind::ALL.iter().map(|kind| kind.name()).collect();
+    let kinds: BTreeSet<&str> = AnyFindingKind::all().map(AnyFindingKind::name).collect();
     let mut queried = 0;
     for (file, text) in [files("docs", &["md"]), files("charts", &["yaml", "md"])].concat() {
         for label in [
