@@ -19,6 +19,7 @@
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
 //! | `write_guard` | the API group to which a command may write |
 //! | [`opt_outs`] | the opt-outs of the operator's configuration |
+//! | [`operator_state`] | whether the operator is installed, and what it does |
 //! | `releasable` | what keeps a leaked address, and the clock of the API server |
 //! | `known` | the loaded objects as the input of a diagnosis |
 //! | [`output`] | tables, JSON and YAML |
@@ -37,6 +38,7 @@ mod files;
 #[allow(dead_code)]
 mod known;
 mod leading;
+pub mod operator_state;
 pub mod opt_outs;
 pub mod output;
 mod placement;

@@ -8,7 +8,7 @@ use clap::Args;
 use ipam_dump::config_file;
 use ipam_inspect::installed::{InstalledOperators, installed_operators};
 use ipam_inspect::opt_outs::{OptOutEffects, OptOutKind, OptOutSettings};
-use ipam_inspect::remembered::{LeaseName, remembered_pools};
+use ipam_inspect::remembered::remembered_pools;
 
 use crate::Error;
 use crate::output::note;
@@ -41,9 +41,8 @@ struct Configured {
     files: Vec<OptOutSettings>,
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
-    leases: BTreeSet<LeaseName>,
-    /// Whether an operator without pods would not have been found.
-    may_be_stopped: bool,
+    /// The installed operators; `None` if they were not looked for.
+    installed: Option<InstalledOperators>,
 }
 
 impl Configured {
@@ -68,15 +67,18 @@ impl OptOutArgs {
         };
         let configured = self.read(cluster)?;
         loaded.configured = OptOutSettings::opt_outs(&configured.files);
+        loaded.installed.clone_from(&configured.installed);
+        let installed = configured.installed.as_ref();
+        let may_be_stopped = installed.is_some_and(|found| found.configs.may_be_stopped);
         let corrections = configured.files.iter().flat_map(|file| &file.corrections);
         let corrections = corrections.map(|(kind, text)| format!("{}: {text}", kind.key()));
         let mut problems = OptOutProblems {
             notes: Vec::new(),
             warnings: corrections.collect(),
             gaps: configured.gaps.clone(),
-            may_be_stopped: configured.may_be_stopped,
+            may_be_stopped,
             may_miss_operator: self.config.is_none()
-                && (loaded.cluster.is_none() || configured.may_be_stopped),
+                && (loaded.cluster.is_none() || may_be_stopped),
         };
         if is_whole {
             recall_pools(loaded, &configured, &mut problems);
@@ -112,10 +114,10 @@ impl OptOutArgs {
         if let Some(path) = &self.config {
             files.push(read_file(path)?);
         }
-        let installed = cluster.map(find_operators).unwrap_or_default();
+        let installed = cluster.map(|cluster| cluster.wait(find_operators(cluster)));
         let mut gaps = Vec::new();
-        for (place, text) in installed.configs.files {
-            match text.and_then(|text| OptOutSettings::parse(&text)) {
+        for (place, text) in installed.iter().flat_map(|found| &found.configs.files) {
+            match text.clone().and_then(|text| OptOutSettings::parse(&text)) {
                 Ok(settings) => {
                     let mistakes = settings.mistakes.iter();
                     gaps.extend(mistakes.map(|why| format!("are invalid: {place}: {why}")));
@@ -128,8 +130,7 @@ impl OptOutArgs {
         Ok(Configured {
             files,
             gaps: gaps.into_iter().map(with_subject).collect(),
-            leases: installed.leases,
-            may_be_stopped: installed.configs.may_be_stopped,
+            installed,
         })
     }
 }
@@ -152,12 +153,13 @@ fn read_file(path: &Path) -> Result<OptOutSettings, Error> {
     Ok(settings)
 }
 
-fn find_operators(cluster: &ClusterClient) -> InstalledOperators {
+/// Looks for the operators of a cluster.
+pub(crate) async fn find_operators(cluster: &ClusterClient) -> InstalledOperators {
     // The chart sets these variables, and `kubectl exec` passes them on.
     let namespace = std::env::var("POD_NAMESPACE").ok();
     let name = std::env::var("POD_NAME").ok();
     let own = namespace.as_deref().zip(name.as_deref());
-    cluster.wait(installed_operators(&cluster.store, own))
+    installed_operators(&cluster.store, own).await
 }
 
 /// Gives the excluded pools that no longer exist the CIDRs that the operator remembers.
@@ -170,14 +172,14 @@ fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut Opt
         return;
     }
     let names = Vec::from_iter(deleted.iter().copied()).join(", ");
-    let Some(cluster) = &loaded.cluster else {
+    let (Some(cluster), Some(installed)) = (&loaded.cluster, &configured.installed) else {
         problems.notes.push(format!(
             "files lack the CIDRs that the operator remembers for excluded pools that were \
              deleted ({names}): if another pool has taken their addresses, add it to optOut.pools"
         ));
         return;
     };
-    let remembered = match cluster.wait(remembered_pools(&cluster.store, &configured.leases)) {
+    let remembered = match cluster.wait(remembered_pools(&cluster.store, &installed.leases)) {
         Ok(remembered) => remembered,
         Err(e) => {
             problems.gaps.push(format!(

@@ -13,6 +13,7 @@ use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
 use ipam_dump::{Dump, DumpRows};
 use ipam_inspect::diagnosis::Unlock;
+use ipam_inspect::installed::InstalledOperators;
 use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
 use ipam_inspect::release_rules::Obstacle;
@@ -47,6 +48,8 @@ pub struct Loaded {
     pub configured: OptOuts,
     /// Whether opt-outs of an installed operator may be missing in `configured`.
     pub(crate) configured_partly: bool,
+    /// The operators that `OptOutArgs::apply` has found; `None` if it has not looked for them.
+    pub(crate) installed: Option<InstalledOperators>,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
     capabilities: OnceLock<Capabilities>,
@@ -64,6 +67,7 @@ impl Loaded {
             cluster: None,
             configured: OptOuts::default(),
             configured_partly: false,
+            installed: None,
             review: OptOutReview::default(),
             capabilities: OnceLock::new(),
             may_unlock: OnceLock::new(),

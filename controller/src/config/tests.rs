@@ -459,3 +459,36 @@ fn flags_are_parsed_and_have_variables() {
         Some("IPAM_OPERATOR_RELEASES_PER_SECOND")
     );
 }
+
+/// `ipamctl` forecasts releases from the file, with defaults and spellings of its own.
+#[test]
+fn ipamctl_reads_the_file_as_the_operator_does() {
+    use ipam_inspect::installed::ConfiguredValues;
+
+    for body in [
+        "",
+        "mode: Audit\npaused: yes\ngc: {leakGracePeriod: 1d, vmGracePeriod: 7m, indexRepair: repair}",
+        "gc.leakGracePeriod: 0\ngc.indexRepair: off\nleaderElection.enabled: false",
+        "gc: {leakGracePeriod: null}\nserver: {adminListen: 'localhost:81'}\nbrake:",
+        "brake: {maxShare: 80%, minAddresses: 7.0, window: 0s}",
+        "brake: {allow: {upTo: '5', until: 1970-01-01T01:00:00Z}}",
+        "optOut: {pools: [Not A Name]}",
+    ] {
+        let config = parse(body).expect("valid");
+        let file = ipam_dump::config_file::parse(&format!("{HEAD}{body}")).expect("YAML");
+        let values = ConfiguredValues::of_file(file);
+        let state = values.state(None).expect("known");
+        let operator = crate::operator::Operator::new(Default::default(), &config);
+        let policy = operator.policy();
+        assert_eq!(state.enforces, policy.mode == Mode::Enforce, "{body}");
+        assert_eq!(state.paused, policy.paused, "{body}");
+        assert_eq!(state.grace, policy.limits, "{body}");
+        assert_eq!(state.breaker.limit, policy.brake, "{body}");
+        assert_eq!(state.breaker.allow, policy.allow, "{body}");
+        let repairs = config.index_repair == IndexRepairMode::Repair;
+        assert_eq!(state.repairs_index, repairs, "{body}");
+        assert_eq!(values.elects(), config.lease.is_some(), "{body}");
+        let port = format!(":{}", values.admin_port());
+        assert!(config.admin_listen.ends_with(&port), "{body}");
+    }
+}

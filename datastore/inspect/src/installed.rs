@@ -1,5 +1,8 @@
 //! Finds the installed operators, and reads their configuration files.
 
+mod installation;
+mod values;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -12,6 +15,9 @@ use ipam_client::store::KubeStore;
 use ipam_dump::config_file;
 use serde_json::Value;
 
+use self::installation::Workload;
+pub use self::installation::{Installation, InstalledPod};
+pub use self::values::{ConfiguredValues, UnknownValue};
 use crate::remembered::LeaseName;
 
 /// Selects the pods of the chart whatever `nameOverride` is.
@@ -39,41 +45,22 @@ pub struct InstalledOperators {
     pub configs: InstalledConfigs,
     /// The Leases that they use if they elect a leader.
     pub leases: BTreeSet<LeaseName>,
+    /// The operators, sorted by their Leases.
+    pub installations: Vec<Installation>,
+    /// Why a list of Deployments or pods has failed, so that an operator may be missing.
+    pub failed_search: Option<String>,
 }
 
 /// A container that runs the operator.
 struct Instance {
     namespace: String,
+    workload: Workload,
     container: Value,
     source: Option<Source>,
     /// Path of the configuration file in the container, if it is known.
     path: Option<PathBuf>,
     /// Whether this program may be running in the same pod.
     is_own: bool,
-}
-
-impl Instance {
-    /// Returns the name of the Lease. `file` is the text of the configuration file.
-    fn lease(&self, file: &str) -> LeaseName {
-        let file = config_file::parse(file).map_or(Value::Null, Value::Object);
-        let setting = |option: &str, key: &str| {
-            let variable = format!("IPAM_OPERATOR_{}", option.replace('-', "_").to_uppercase());
-            let variable = items(&self.container["env"]).rfind(|v| v["name"] == variable);
-            let places = [
-                option_value(&self.container, option),
-                variable.and_then(|variable| variable["value"].as_str()),
-                file["leaderElection"][key].as_str(),
-                file[format!("leaderElection.{key}")].as_str(),
-            ];
-            let mut values = places.into_iter().flatten();
-            values.find(|value| !value.is_empty()).map(str::to_owned)
-        };
-        LeaseName {
-            namespace: setting("lease-namespace", "leaseNamespace")
-                .unwrap_or_else(|| self.namespace.clone()),
-            name: setting("lease-name", "leaseName").unwrap_or_else(|| "ipam-operator".into()),
-        }
-    }
 }
 
 /// Where an operator gets its configuration file from.
@@ -207,6 +194,7 @@ pub async fn installed_operators(
 ) -> InstalledOperators {
     let mut configs = InstalledConfigs::default();
     let mut instances = Vec::new();
+    let mut failed_search = None;
     for Search {
         kind,
         path,
@@ -221,29 +209,26 @@ pub async fn installed_operators(
             Err(StoreError::Forbidden(_)) if kind == "Deployment" => configs.may_be_stopped = true,
             Err(e) => {
                 let place = format!("the list of {kind}s");
+                failed_search = Some(format!("{kind}s cannot be listed: {e}"));
                 configs.files.insert(place, Err(e.to_string()));
             }
         }
     }
     configs.may_be_stopped &= instances.is_empty();
 
-    let mut texts = BTreeMap::new();
     for (source, local) in sources_with_local_paths(&instances) {
         let read = source.read_or_open(store, local).await;
         let read = read.map_err(|e| e.to_string());
-        texts.insert(source, read.clone().unwrap_or_default());
         configs.files.insert(source.describe(), read);
     }
 
-    let mut leases = BTreeSet::new();
-    for instance in &instances {
-        let file = instance
-            .source
-            .as_ref()
-            .and_then(|source| texts.get(source));
-        leases.insert(instance.lease(file.map_or("", String::as_str)));
+    let installations = Installation::all(instances, &configs);
+    InstalledOperators {
+        leases: installations.iter().map(|one| one.lease.clone()).collect(),
+        configs,
+        installations,
+        failed_search,
     }
-    InstalledOperators { configs, leases }
 }
 
 /// Returns the containers of a Deployment or pod that run the operator.
@@ -260,6 +245,7 @@ fn instances_in(kind: &str, object: &Value, own: Option<(&str, &str)>) -> Vec<In
         let (source, path) = config_source(namespace, pod, container).unzip();
         instances.push(Instance {
             namespace: namespace.into(),
+            workload: Workload::of(kind, object),
             container: container.clone(),
             source,
             path: path.flatten(),
@@ -444,14 +430,9 @@ mod tests {
                 "a/b",
             ),
         ] {
-            let instance = Instance {
-                namespace: "ns".into(),
-                container,
-                source: None,
-                path: None,
-                is_own: false,
-            };
-            assert_eq!(instance.lease(file).to_string(), want);
+            let values =
+                ConfiguredValues::new(container, config_file::parse(file).unwrap_or_default());
+            assert_eq!(values.lease("ns").to_string(), want);
         }
     }
 

@@ -46,6 +46,8 @@ pub struct OperatorState {
     pub health: Health,
     /// Its conditions that are not normal.
     pub conditions: Vec<Condition>,
+    /// Why its conditions could not be read. Its health then rests on its Lease and its pods.
+    pub conditions_unread: Option<String>,
 }
 
 impl OperatorState {
@@ -78,6 +80,18 @@ pub enum Health {
     Unverified(String),
     /// It releases nothing, for this reason, such as "no replica is the leader".
     Stopped(String),
+}
+
+impl Health {
+    /// Judges a leader by the reason why it is not ready, and by its conditions that are not normal.
+    pub fn of_leader(unready: Option<&str>, conditions: &[Condition]) -> Self {
+        let stops = |c: &&Condition| matches!(&*c.name, "IPAMConfigValid" | "WritesPermitted");
+        match (unready, conditions.iter().find(stops)) {
+            (Some(why), _) => Self::Stopped(format!("its leader is not ready: {why}")),
+            (None, Some(condition)) => Self::Stopped(condition.message.clone()),
+            (None, None) => Self::Working,
+        }
+    }
 }
 
 /// A condition of the operator that is not normal.

@@ -1,0 +1,292 @@
+//! Finds out whether the operator is installed, and what it does.
+//!
+//! Its configuration, its pods and its Lease show most of that. Only its admin port shows its
+//! conditions, and many users may not forward that port.
+
+use std::path::Path;
+use std::time::Duration;
+
+use ipam::{Clock as _, StoreError, Time};
+use ipam_client::admin::{OperatorPod, read_admin_port};
+use ipam_dump::config_file;
+use ipam_inspect::brake::Counted;
+use ipam_inspect::diagnosis::{Condition, Health, Operator, OperatorState};
+use ipam_inspect::installed::{ConfiguredValues, Installation, InstalledOperators, InstalledPod};
+use ipam_inspect::remembered::Lease;
+use ipam_objects::update::ControllerSettings;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::opt_outs::find_operators;
+use crate::snapshot::{ClusterClient, Loaded};
+
+/// Time limit for finding the operator, which takes lists of Deployments and pods.
+const SEARCH_LIMIT: Duration = Duration::from_secs(20);
+/// Time limit for a Lease, and for the admin port: the node of the leader may be unreachable.
+const READ_LIMIT: Duration = Duration::from_secs(3);
+
+/// Returns what is known of the operator. The file `config` stands in for a configuration that
+/// cannot be read from the cluster. After `OptOutArgs::apply`, its search is not repeated.
+pub fn read(loaded: &Loaded, config: Option<&Path>) -> Operator {
+    // `OptOutArgs::apply` refuses a file that cannot be read.
+    let file = config.and_then(|path| config_file::parse(&config_file::read(path).ok()?).ok());
+    let given = file.map(ConfiguredValues::of_file);
+    let calico = loaded.dump.settings;
+    let Some(cluster) = &loaded.cluster else {
+        return of_dump(given.as_ref(), calico);
+    };
+    let reader = Reader {
+        cluster,
+        given,
+        calico,
+        now: loaded.clock().now(),
+    };
+    cluster.wait(async {
+        if let Some(found) = &loaded.installed {
+            return reader.operator(found).await;
+        }
+        match timeout(SEARCH_LIMIT, find_operators(cluster)).await {
+            Ok(found) => reader.operator(&found).await,
+            Err(_) => Operator::Unknown(format!("the search has had {}", silence(SEARCH_LIMIT))),
+        }
+    })
+}
+
+fn of_dump(given: Option<&ConfiguredValues>, calico: Option<ControllerSettings>) -> Operator {
+    match given.map(|values| values.state(calico)) {
+        None => Operator::Unknown("a dump does not show it".into()),
+        Some(Err(why)) => Operator::Unknown(why.to_string()),
+        Some(Ok(state)) => Operator::Present(OperatorState {
+            health: Health::Unverified("a dump does not show whether it runs".into()),
+            ..state
+        }),
+    }
+}
+
+/// Reads the state of the operator of a cluster.
+struct Reader<'a> {
+    cluster: &'a ClusterClient,
+    /// The values of `--config`.
+    given: Option<ConfiguredValues>,
+    calico: Option<ControllerSettings>,
+    /// The time of the API server.
+    now: Time,
+}
+
+impl Reader<'_> {
+    async fn operator(&self, found: &InstalledOperators) -> Operator {
+        let mut operators = Vec::new();
+        for installation in &found.installations {
+            operators.push(self.installed(installation).await);
+        }
+        if let Some(operator) = operators.into_iter().max_by_key(influence) {
+            return operator;
+        }
+        if let Some(operator) = self.outside().await {
+            return operator;
+        }
+        match &found.failed_search {
+            Some(why) => Operator::Unknown(why.clone()),
+            None if found.configs.may_be_stopped => {
+                Operator::Unknown("it has no pod, and Deployments may not be listed".into())
+            }
+            None => Operator::Absent,
+        }
+    }
+
+    async fn installed(&self, installation: &Installation) -> Operator {
+        let values = match (&installation.unread_file, &self.given) {
+            (None, _) => &installation.values,
+            (Some(_), Some(given)) => given,
+            (Some(why), None) => {
+                return Operator::Unknown(format!("its configuration cannot be read: {why}"));
+            }
+        };
+        let mut state = match values.state(self.calico) {
+            Ok(state) => state,
+            Err(why) => return Operator::Unknown(why.to_string()),
+        };
+        let election = if values.elects() {
+            let name = values.lease(&installation.namespace);
+            match promptly(Lease::read(&self.cluster.store, &name)).await {
+                Ok(lease) => Election::Read(lease),
+                Err(e) => Election::Unread(e.to_string()),
+            }
+        } else {
+            Election::Off
+        };
+        let leader = election.leader(&installation.pods);
+        state.namespace.clone_from(&installation.namespace);
+        state.health = health(installation, &election, self.now);
+        if let Election::Read(Some(lease)) = &election {
+            add_history(&mut state, lease, self.now);
+        }
+        let port = values.admin_port();
+        match self.status(&installation.namespace, leader, port).await {
+            Ok(status) => add_status(&mut state, &status),
+            Err(why) => state.conditions_unread = Some(why),
+        }
+        Operator::Present(state)
+    }
+
+    /// Reads the status of the leader from its admin port.
+    async fn status(
+        &self,
+        namespace: &str,
+        leader: Option<&InstalledPod>,
+        port: u16,
+    ) -> Result<Value, String> {
+        let leader = leader.ok_or("the pod of its leader is not known")?;
+        let pod = OperatorPod {
+            namespace: namespace.into(),
+            name: leader.name.clone(),
+            phase: String::new(),
+            images: Vec::new(),
+        };
+        let read = read_admin_port(self.cluster.store.connection(), &pod, port, "/status");
+        let status = timeout(READ_LIMIT, read).await;
+        let status = status.unwrap_or_else(|_| Err(silence(READ_LIMIT)))?;
+        if status["leader"] == true {
+            Ok(status)
+        } else {
+            Err("its leader has just changed".into())
+        }
+    }
+
+    /// Looks for an operator that runs outside of the cluster, which only its Lease shows.
+    async fn outside(&self) -> Option<Operator> {
+        let name = self.given.clone().unwrap_or_default().lease("");
+        let leases = promptly(Lease::list(&self.cluster.store, &name)).await;
+        let is_held = |lease: &Lease| lease.holder.is_some() && lease.is_fresh(self.now);
+        let lease = leases.ok()?.into_iter().find(is_held)?;
+        let Some(given) = &self.given else {
+            return Some(Operator::Unknown(format!(
+                "it holds the Lease {}, but has no pod; name its configuration with --config",
+                lease.name
+            )));
+        };
+        Some(match given.state(self.calico) {
+            Ok(mut state) => {
+                add_history(&mut state, &lease, self.now);
+                state.conditions_unread = Some("it runs outside of the cluster".into());
+                Operator::Present(state)
+            }
+            Err(why) => Operator::Unknown(why.to_string()),
+        })
+    }
+}
+
+fn silence(limit: Duration) -> String {
+    format!("no response within {} s", limit.as_secs())
+}
+
+async fn promptly<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    let ended = timeout(READ_LIMIT, read).await;
+    ended.unwrap_or_else(|_| Err(StoreError::Unavailable(silence(READ_LIMIT))))
+}
+
+/// Ranks several operators of one cluster: that which may release addresses counts.
+fn influence(operator: &Operator) -> u8 {
+    match operator.state() {
+        Some(state) if state.writes() => 3,
+        None => 2,
+        Some(state) if state.health == Health::Working => 1,
+        Some(_) => 0,
+    }
+}
+
+/// What is known of leader election.
+enum Election {
+    /// Every replica acts.
+    Off,
+    /// The Lease cannot be read, for this reason.
+    Unread(String),
+    /// The Lease, if it exists.
+    Read(Option<Lease>),
+}
+
+impl Election {
+    /// Returns the running pod that leads, as far as can be told.
+    fn leader<'a>(&self, pods: &'a [InstalledPod]) -> Option<&'a InstalledPod> {
+        let mut running = pods.iter().filter(|pod| pod.is_running);
+        match self {
+            Self::Off | Self::Unread(_) => running.next(),
+            Self::Read(lease) => {
+                let holder = lease.as_ref()?.holder.as_ref()?;
+                running.find(|pod| pod.name == *holder)
+            }
+        }
+    }
+}
+
+/// Judges an operator by its pods and its Lease.
+fn health(installation: &Installation, election: &Election, now: Time) -> Health {
+    let stopped = |why: &str| Health::Stopped(why.into());
+    let pods = &installation.pods;
+    let lease = match election {
+        Election::Read(Some(lease)) if lease.is_fresh(now) => Some(lease),
+        _ => None,
+    };
+    let is_held = lease.is_some_and(|lease| lease.holder.is_some());
+    let is_ready = |pod: &InstalledPod| pod.is_running && !pod.is_unready;
+    if installation.is_scaled_down {
+        return stopped("its Deployment is scaled to 0");
+    }
+    if !is_held && !pods.iter().any(|pod| pod.is_running) {
+        return stopped("none of its pods runs");
+    }
+    if !is_held && !pods.iter().any(is_ready) {
+        return stopped("none of its pods is ready");
+    }
+    match election {
+        Election::Off => Health::Working,
+        Election::Unread(why) => Health::Unverified(format!("its Lease cannot be read: {why}")),
+        Election::Read(_) if lease.is_none() => stopped("no replica is the leader"),
+        Election::Read(_) => match election.leader(pods) {
+            Some(pod) if pod.is_unready => {
+                stopped(&format!("its leader {} is not ready", pod.name))
+            }
+            // A Lease that was just given up is about to be taken by a pod that is ready.
+            _ => Health::Working,
+        },
+    }
+}
+
+/// Adds the releases that the circuit breaker has counted.
+fn add_history(state: &mut OperatorState, lease: &Lease, now: Time) {
+    let breaker = &mut state.breaker;
+    let start = now.checked_sub_signed(breaker.limit.window);
+    breaker.released = start.map_or(0, |start| lease.released_since(start));
+    breaker.allow = breaker.allow.map(|allow| lease.rest_of(allow));
+}
+
+/// Adds what the leader reports at `/status`, in any version. A change of the configuration takes
+/// minutes to reach it.
+fn add_status(state: &mut OperatorState, status: &Value) {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    // Before its first pass, the leader has no mode.
+    if let Some(mode) = status["mode"].as_str().filter(|mode| !mode.is_empty()) {
+        state.enforces = mode == "enforce";
+        state.paused = status["paused"] == true;
+    }
+    let conditions = status["conditions"].as_array().into_iter().flatten();
+    let abnormal = conditions.filter(|condition| condition["reason"] != "AsExpected");
+    state.conditions = Vec::from_iter(abnormal.map(|condition| Condition {
+        name: text(&condition["type"]),
+        message: text(&condition["message"]),
+    }));
+    state.health = Health::of_leader(status["unready"].as_str(), &state.conditions);
+    let brake = &status["brake"];
+    let number = |name: &str| brake[name].as_u64().unwrap_or_default();
+    if brake["state"] == "Engaged" {
+        state.breaker.engaged = Some(Counted {
+            due: number("due"),
+            total: number("total"),
+            released: number("window"),
+        });
+    }
+    state.breaker.released = state.breaker.released.max(number("window"));
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,104 @@
+//! One installed operator: its Deployment, its pods and its configuration.
+
+use std::collections::BTreeMap;
+
+use ipam_dump::config_file;
+use serde_json::{Map, Value};
+
+use super::{ConfiguredValues, InstalledConfigs, Instance, items, text};
+use crate::remembered::LeaseName;
+
+/// The Deployment and the pods that use one Lease.
+#[derive(Clone, Debug)]
+pub struct Installation {
+    /// Namespace of its pods.
+    pub namespace: String,
+    /// The Lease that it uses if it elects a leader.
+    pub lease: LeaseName,
+    /// Its configuration: that of the Deployment, or else of a pod.
+    pub values: ConfiguredValues,
+    /// Why `values` lacks the configuration file.
+    pub unread_file: Option<String>,
+    /// Whether it has a Deployment that wants no pod.
+    pub is_scaled_down: bool,
+    /// Its pods that have not finished.
+    pub pods: Vec<InstalledPod>,
+}
+
+/// A pod of the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InstalledPod {
+    /// Its name.
+    pub name: String,
+    /// Whether a container runs in it.
+    pub is_running: bool,
+    /// Whether its condition `Ready` is false.
+    pub is_unready: bool,
+}
+
+/// The object in which a container of the operator was found.
+pub(super) enum Workload {
+    Deployment { is_scaled_down: bool },
+    Pod(InstalledPod),
+}
+
+impl Workload {
+    pub(super) fn of(kind: &str, object: &Value) -> Self {
+        if kind != "Pod" {
+            let is_scaled_down = object["spec"]["replicas"] == 0;
+            return Self::Deployment { is_scaled_down };
+        }
+        let status = &object["status"];
+        let runs = |container: &Value| container["state"]["running"].is_object();
+        let says_unready = |c: &Value| c["type"] == "Ready" && c["status"] == "False";
+        Self::Pod(InstalledPod {
+            name: text(&object["metadata"]["name"]).into(),
+            is_running: items(&status["containerStatuses"]).any(runs),
+            is_unready: items(&status["conditions"]).any(says_unready),
+        })
+    }
+}
+
+impl Installation {
+    /// Groups containers by their Lease. The first of each group gives the configuration.
+    pub(super) fn all(instances: Vec<Instance>, configs: &InstalledConfigs) -> Vec<Self> {
+        let mut by_lease = BTreeMap::new();
+        for instance in instances {
+            let file = file_of(&instance, configs);
+            let unread_file = file.as_ref().err().cloned();
+            let values = ConfiguredValues::new(instance.container, file.unwrap_or_default());
+            let lease = values.lease(&instance.namespace);
+            let installation = by_lease.entry(lease.clone()).or_insert(Self {
+                namespace: instance.namespace,
+                lease,
+                values,
+                unread_file,
+                is_scaled_down: false,
+                pods: Vec::new(),
+            });
+            installation.add(instance.workload);
+        }
+        by_lease.into_values().collect()
+    }
+
+    fn add(&mut self, workload: Workload) {
+        match workload {
+            Workload::Deployment { is_scaled_down } => self.is_scaled_down = is_scaled_down,
+            Workload::Pod(pod) => {
+                // Several lists show the same pod.
+                self.pods.retain(|known| known.name != pod.name);
+                self.pods.push(pod);
+            }
+        }
+    }
+}
+
+/// Returns the content of the configuration file of a container, or why it is unknown.
+fn file_of(instance: &Instance, configs: &InstalledConfigs) -> Result<Map<String, Value>, String> {
+    let place = instance.source.as_ref().map(|source| source.describe());
+    let Some((place, text)) = place.and_then(|place| configs.files.get_key_value(&place)) else {
+        return Ok(Map::new());
+    };
+    let file = text.clone().and_then(|text| config_file::parse(&text));
+    file.map_err(|why| format!("{place}: {why}"))
+}
