@@ -3,6 +3,7 @@
 //! A method that returns an error leaves the block unchanged. No method reads a clock; callers pass
 //! the current time.
 
+mod adopt;
 mod facts;
 mod prospect;
 mod release;

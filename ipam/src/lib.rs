@@ -48,12 +48,14 @@
 //! | [`modify`](mod@modify) | The read-modify-write loop |
 //! | [`pools`], [`selector`], [`order`] | Which pools and blocks a request may use |
 //! | [`assign`], [`release`], [`owners`], [`promote`], [`cold`] | Operations on addresses |
+//! | [`adopt`] | Allocations for addresses that are in use without one |
 //! | [`affinity`], [`queries`], [`config`] | Operations on blocks, lookups, configuration |
 //! | [`capacity`] | How many addresses a node can get, and what limits it |
 //! | [`audit`](mod@audit), [`repair`] | Consistency checks of a whole datastore, and repairs |
 
 pub use chrono::TimeDelta;
 
+pub mod adopt;
 pub mod affinity;
 pub mod assign;
 pub mod audit;

@@ -35,7 +35,7 @@ mod workers;
 
 pub use self::complete::CompleteKind;
 pub use self::error::DumpError;
-pub use self::load::{Loader, load, load_facts};
+pub use self::load::{Loader, load, load_facts, read_core_objects};
 pub use self::loaded::{Dump, replace_row};
 pub use self::mark::Mark;
 pub use self::packed::Packed;

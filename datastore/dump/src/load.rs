@@ -1,5 +1,6 @@
 //! Loading of dumps into a store and a cache, object by object.
 
+mod again;
 mod completeness;
 mod coverage;
 mod decode;
@@ -30,6 +31,7 @@ use ipam_objects::update::{ControllerSettings, ResourceKind, Update};
 use ipam_objects::wire::{FieldError, field_error};
 use serde_json::{Map, Value};
 
+pub use self::again::read_core_objects;
 use self::coverage::Coverage;
 use self::decode::{DecodedObject, decode_core, decode_row};
 use self::owners::Owners;
@@ -82,7 +84,7 @@ fn load_with(
     let (groups, note) = Groups::choose(&inputs)?;
     loader.groups = groups;
     loader.notes.extend(note);
-    reading::read(&mut loader, &inputs, leave_in_files, progress)?;
+    reading::read(&mut loader, &inputs, leave_in_files, &|_| {}, progress)?;
     Ok(loader.finish(inputs, complete))
 }
 

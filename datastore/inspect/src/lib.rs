@@ -13,6 +13,7 @@
 //! | [`release_rules`] | what keeps a leaked address, for the operator and `ipamctl` alike |
 //! | [`brake`] | the rule of the circuit breaker, for the operator and for forecasts |
 //! | [`recheck`] | the last read of owners and nodes before a release |
+//! | [`adoption`] | addresses that are in use without an allocation, and their adoption |
 //! | [`opt_outs`] | objects whose addresses must not be released |
 //! | [`installed`] | the configuration files of installed operators |
 //! | [`remembered`] | the excluded pools that an operator has recorded in its Lease |
@@ -22,6 +23,7 @@
 //! | `audit`, `advice` | the audit of a cluster, and the remedy for each finding |
 //! | `explained` | the explanation of an address as JSON |
 
+pub mod adoption;
 mod advice;
 mod audit;
 pub mod brake;

@@ -1,6 +1,7 @@
 //! Extraction of the facts that are kept of pods, nodes, VMs and VM instances.
 
 mod host;
+mod network;
 pub mod protobuf;
 mod pruned;
 
@@ -22,6 +23,7 @@ use crate::opt_out::{OptOut, StrayKey};
 use crate::requests::{FLOATING, NO_IPAM};
 use crate::workloads::{TEMPLATE_HASH, Workload};
 
+pub use network::PodNetwork;
 pub use pruned::pruned;
 
 /// The fields of pods, nodes, VMs and VM instances that are used. All other fields are skipped

@@ -158,7 +158,7 @@ impl IpamScope {
     }
 
     /// Returns whether an address on a node has come from the other source of the cluster.
-    pub(super) fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
+    pub fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
         self.other.is_some() && self.other_source(cluster, node, ip).is_some()
     }
 

@@ -23,10 +23,12 @@ use crate::source::Input;
 use crate::workers::Workers;
 
 /// Loads the objects of all inputs. `leave_in_files` says whether blocks and handles stay in the files.
+/// `tap` gets every batch of texts, on the thread that decodes it.
 pub(super) fn read(
     loader: &mut Loader<'_>,
     inputs: &[Input],
     leave_in_files: bool,
+    tap: &(dyn Fn(&Batch) + Sync),
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), DumpError> {
     let mut reading = Reading {
@@ -40,6 +42,7 @@ pub(super) fn read(
     };
     thread::scope(|scope| {
         let mut workers = Workers::new(scope, move |batch: &Batch| {
+            tap(batch);
             decode_batch(batch, inputs, leave_in_files)
         });
         for (index, input) in inputs.iter().enumerate() {

@@ -1,0 +1,43 @@
+//! Addresses that pods and tunnels use without having them allocated, and their adoption.
+//!
+//! | step | reads | result |
+//! |---|---|---|
+//! | [`survey`] | a cache | the addresses that are not allocated to their one user |
+//! | [`confirm`] | their blocks and users | those that still are, for an alarm |
+//! | [`plan`] | all blocks, handles, pods and nodes | the same, with a handle for each adoptable one |
+//! | [`adopt`] | the same, and the users again afterwards | what was written |
+//!
+//! # Guarantees
+//!
+//! * An address is adopted only if two reads show that it has no owner and the same user, and the
+//!   second one shows that a container of the pod runs, and that nobody else reports the address.
+//! * An allocation gets the handle of the CNI plugin only if that is the handle of the running
+//!   sandbox. The release of any other sandbox cannot free it.
+//! * An allocation whose sandbox has ended during the adoption is undone. If that fails, it is an
+//!   ordinary leak.
+//!
+//! # Assumptions
+//!
+//! The caller lets [`SETTLED`] pass between the first read and the second.
+
+mod case;
+mod handles;
+mod procedure;
+mod restarts;
+mod second_read;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod users;
+
+use std::time::Duration;
+
+pub use self::case::{Case, Obstacle, PodUser, User, UserKind};
+pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
+pub use self::restarts::restart_steps;
+pub use self::second_read::{confirm, plan};
+pub use self::survey::{Survey, case_of, survey, survey_of};
+pub use self::users::{Found, Users, Wanted};
+
+/// Time within which the kubelet usually reports the end of a sandbox.
+pub const SETTLED: Duration = Duration::from_secs(5);

@@ -1,0 +1,381 @@
+//! Whether an address can be adopted, and otherwise who must give it up. Both reads decide here.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use ipam::BlockCidr;
+use ipam::audit::FindingKind;
+use ipam::handle_ids::Tunnel;
+use ipam_accounting::facts::{NamespacedName, NodeFacts, OwnerClass, PodFacts};
+use ipam_objects::facts::PodNetwork;
+use ipam_objects::workloads::Workload;
+
+/// Prefix of the names of the pods in which KubeVirt runs VMs.
+const LAUNCHER: &str = "virt-launcher-";
+
+/// The tunnels in the order of [`TUNNEL_TYPES`](ipam_accounting::facts::TUNNEL_TYPES).
+const TUNNELS: [Tunnel; 5] = [
+    Tunnel::Ipip,
+    Tunnel::VxlanV4,
+    Tunnel::VxlanV6,
+    Tunnel::WireguardV4,
+    Tunnel::WireguardV6,
+];
+
+/// Why an address cannot be adopted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The address is allocated to another owner, which may be gone.
+    Held,
+    /// Several pods or nodes report the address.
+    ReportedTwice,
+    /// An annotation gives a pod the address without an allocation.
+    NoIpam,
+    /// The pod runs a virtual machine.
+    VirtualMachine,
+    /// The status of the pod has another address of this family.
+    StaleAnnotation,
+    /// The status of the pod lacks the address, as it does those of secondary networks.
+    NotInStatus,
+    /// No container of the pod runs.
+    NotRunning,
+    /// The pod asks for this address, and the handle of its sandbox is unknown.
+    FixedAddress,
+    /// The handle of the tunnel has another address.
+    TunnelHandleTaken,
+}
+
+impl Obstacle {
+    /// Returns the name in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Held => "held-by-other",
+            Self::ReportedTwice => "reported-twice",
+            Self::NoIpam => "bypasses-ipam",
+            Self::VirtualMachine => "virtual-machine",
+            Self::StaleAnnotation => "stale-annotation",
+            Self::NotInStatus => "not-in-status",
+            Self::NotRunning => "not-running",
+            Self::FixedAddress => "fixed-address",
+            Self::TunnelHandleTaken => "tunnel-handle-taken",
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Held => "it is allocated to another owner",
+            Self::ReportedTwice => "more than one pod or node reports it",
+            Self::NoIpam => "the annotation ipAddrsNoIpam gives it to a pod without IPAM",
+            Self::VirtualMachine => "the pod runs a virtual machine",
+            Self::StaleAnnotation => "only an outdated annotation of the pod names it",
+            Self::NotInStatus => "only an annotation of the pod names it, and not its status",
+            Self::NotRunning => "no container of the pod runs",
+            Self::FixedAddress => {
+                "the pod asks for it with ipAddrs, and the handle of its sandbox is unknown"
+            }
+            Self::TunnelHandleTaken => "the handle of the tunnel has another address",
+        })
+    }
+}
+
+/// A pod that reports an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PodUser {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its UID; a cache does not have it.
+    pub uid: Option<String>,
+    /// Its controller; a cache does not have it.
+    pub workload: Option<Workload>,
+    /// Whether it is a static pod, which the deletion of its object does not restart.
+    pub is_static: bool,
+}
+
+impl PodUser {
+    /// Returns whether the pod runs a virtual machine.
+    pub(super) fn is_of_vm(&self) -> bool {
+        let is_instance = |owner: &Workload| owner.kind == "VirtualMachineInstance";
+        self.name.starts_with(LAUNCHER) || self.workload.as_ref().is_some_and(is_instance)
+    }
+}
+
+/// What uses an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UserKind {
+    /// A pod.
+    Pod(PodUser),
+    /// A tunnel of the node.
+    Tunnel(Tunnel),
+}
+
+/// A pod or node that reports an address. Displayed as `pod namespace/name` or `node name`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    /// The node; empty for a pod that has none.
+    pub node: String,
+    /// The pod or tunnel.
+    pub kind: UserKind,
+    /// What keeps the address from being adopted even if it is free and nobody else reports it.
+    pub(super) obstacle: Option<Obstacle>,
+    /// Whether something other than Calico's IPAM has assigned the address.
+    pub(super) is_foreign: bool,
+    /// Whether the address is allocated to this user.
+    is_owner: bool,
+}
+
+impl User {
+    fn new(node: &str, kind: UserKind, obstacle: Option<Obstacle>) -> Self {
+        Self {
+            node: node.into(),
+            kind,
+            obstacle,
+            is_foreign: false,
+            is_owner: false,
+        }
+    }
+
+    /// Returns a pod as a user of one of its addresses, as far as its facts tell.
+    pub(super) fn of_facts<N>(
+        ip: IpAddr,
+        (namespace, name): NamespacedName<'_>,
+        node: &str,
+        facts: &PodFacts<N>,
+    ) -> Self {
+        let sandbox = facts.sandbox.as_deref();
+        let primary = &facts.ips[..facts.ips.len().min(facts.primary.into())];
+        // The addresses of the status come first.
+        let first = primary.iter().find(|own| own.is_ipv4() == ip.is_ipv4());
+        let obstacle = if !primary.contains(&ip) {
+            Some(Obstacle::NotInStatus)
+        } else if sandbox.is_some_and(|s| s.bypasses_ipam) {
+            Some(Obstacle::NoIpam)
+        } else if !facts.reported || node.is_empty() {
+            Some(Obstacle::NotInStatus)
+        } else if first != Some(&ip) {
+            Some(Obstacle::StaleAnnotation)
+        } else if name.starts_with(LAUNCHER) {
+            Some(Obstacle::VirtualMachine)
+        } else if sandbox.is_some_and(|s| s.starting) {
+            Some(Obstacle::NotRunning)
+        } else {
+            None
+        };
+        let pod = PodUser {
+            namespace: namespace.into(),
+            name: name.into(),
+            uid: None,
+            workload: None,
+            is_static: facts.mirror,
+        };
+        Self::new(node, UserKind::Pod(pod), obstacle)
+    }
+
+    /// Returns a pod as a user of one of its addresses.
+    pub(super) fn of_pod(ip: IpAddr, name: NamespacedName<'_>, pod: &PodNetwork) -> Self {
+        let node = pod.facts.node.as_deref().unwrap_or_default();
+        let mut user = Self::of_facts(ip, name, node, &pod.facts);
+        let obstacle = if !pod.status.contains(&ip) {
+            Some(Obstacle::NotInStatus)
+        } else if pod.is_of_vm {
+            Some(Obstacle::VirtualMachine)
+        } else if !pod.runs {
+            Some(Obstacle::NotRunning)
+        } else {
+            None
+        };
+        user.obstacle = user.obstacle.or(obstacle);
+        if let UserKind::Pod(known) = &mut user.kind {
+            known.uid.clone_from(&pod.uid);
+            known.workload.clone_from(&pod.workload);
+        }
+        user
+    }
+
+    /// Returns a node as a user of an address, if one of its tunnels has it.
+    pub(super) fn of_node(ip: IpAddr, node: &str, facts: &NodeFacts) -> Option<Self> {
+        let reported = facts.tunnels.iter().find(|tunnel| tunnel.ip == ip)?;
+        let tunnel = *TUNNELS.get(usize::from(reported.tunnel))?;
+        Some(Self::new(node, UserKind::Tunnel(tunnel), None))
+    }
+
+    /// Returns the pod; `None` for a tunnel.
+    pub fn pod(&self) -> Option<&PodUser> {
+        match &self.kind {
+            UserKind::Pod(pod) => Some(pod),
+            UserKind::Tunnel(_) => None,
+        }
+    }
+
+    /// Returns whether both are the pod of one name on one node, or the same tunnel.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        let is_same = match (self.pod(), other.pod()) {
+            (Some(a), Some(b)) => a.namespace == b.namespace && a.name == b.name,
+            _ => self.kind == other.kind,
+        };
+        is_same && self.node == other.node
+    }
+
+    /// Returns whether an allocation names this user.
+    fn owns(&self, holder: &Holder<'_>) -> bool {
+        match (holder.class, self.pod()) {
+            (OwnerClass::Pod((namespace, name)), Some(pod)) => {
+                pod.namespace == namespace && pod.name == name
+            }
+            (OwnerClass::Vm(vm), Some(pod)) => {
+                pod.name.starts_with(LAUNCHER) && vm.is_none_or(|(ns, _)| ns == pod.namespace)
+            }
+            (OwnerClass::Tunnel, None) => holder.node == Some(&self.node),
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.pod() {
+            Some(pod) => write!(f, "pod {}/{}", pod.namespace, pod.name),
+            None => write!(f, "node {}", self.node),
+        }
+    }
+}
+
+/// The owner that an allocation names.
+#[derive(Clone, Copy)]
+pub(super) struct Holder<'a> {
+    pub class: OwnerClass<NamespacedName<'a>, NamespacedName<'a>>,
+    pub node: Option<&'a str>,
+}
+
+impl Holder<'_> {
+    /// Returns whether the allocation belongs to whoever reports the address.
+    fn is_anybodys(&self) -> bool {
+        matches!(
+            self.class,
+            OwnerClass::Unowned | OwnerClass::Windows | OwnerClass::Vm(_)
+        )
+    }
+}
+
+impl fmt::Display for Holder<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.class, self.node) {
+            (OwnerClass::Pod((namespace, name)), _) => write!(f, "pod {namespace}/{name}"),
+            (OwnerClass::Vm(Some((namespace, name))), _) => write!(f, "VM {namespace}/{name}"),
+            (OwnerClass::Tunnel, Some(node)) => write!(f, "node {node}"),
+            (OwnerClass::Unowned, _) => f.write_str("an unnamed owner"),
+            _ => f.write_str("another kind of owner"),
+        }
+    }
+}
+
+/// An address that is reported, and is not allocated to the one pod or node that reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Case {
+    /// The address.
+    pub ip: IpAddr,
+    /// Name of its pool; only an allocated address may have none.
+    pub pool: Option<String>,
+    /// Who reports it: first the pods, then the nodes, each sorted by name.
+    pub users: Vec<User>,
+    /// To whom it is allocated, such as `pod shop/web`.
+    pub holder: Option<String>,
+    /// Why it cannot be adopted; `None` if it can, as far as is known.
+    pub obstacle: Option<Obstacle>,
+    /// The handle under which it is adopted, once that is chosen.
+    pub handle: Option<String>,
+    /// Its block, if a second read has found that it does not exist.
+    pub lost_block: Option<BlockCidr>,
+}
+
+impl Case {
+    /// Decides about an address. Returns `None` if nothing is wrong with it.
+    pub(super) fn decide(
+        ip: IpAddr,
+        pool: Option<String>,
+        mut users: Vec<User>,
+        holder: Option<Holder<'_>>,
+    ) -> Option<Self> {
+        for user in &mut users {
+            user.is_owner = holder.is_some_and(|holder| user.owns(&holder));
+        }
+        let is_in_order = match holder {
+            // A VM has two pods during a live migration.
+            Some(_) if users.iter().all(|user| user.is_owner) => true,
+            Some(holder) => users.len() == 1 && holder.is_anybodys(),
+            None => pool.is_none() || users.iter().all(|user| user.is_foreign),
+        };
+        if is_in_order {
+            return None;
+        }
+        let bypasses = |user: &User| user.obstacle == Some(Obstacle::NoIpam);
+        let obstacle = match users.as_slice() {
+            _ if users.iter().any(bypasses) => Some(Obstacle::NoIpam),
+            [_] if holder.is_some() => Some(Obstacle::Held),
+            [user] => user.obstacle,
+            _ => Some(Obstacle::ReportedTwice),
+        };
+        Some(Self {
+            ip,
+            pool,
+            users,
+            holder: holder.map(|holder| holder.to_string()),
+            obstacle,
+            handle: None,
+            lost_block: None,
+        })
+    }
+
+    /// Returns whether the address is in use, should have an allocation, and has none.
+    pub fn is_unprotected(&self) -> bool {
+        let needs_allocation = |user: &User| {
+            !user.is_foreign
+                && !matches!(
+                    user.obstacle,
+                    Some(Obstacle::NoIpam | Obstacle::StaleAnnotation)
+                )
+        };
+        self.holder.is_none() && self.users.iter().any(needs_allocation)
+    }
+
+    /// Returns the kind of finding under which `check` lists the address.
+    pub fn finding_kind(&self) -> FindingKind {
+        match self.users.as_slice() {
+            [_] if self.holder.is_some() => FindingKind::UsedByOther,
+            [_] if self.obstacle == Some(Obstacle::NoIpam) => FindingKind::UsedUnreserved,
+            [_] => FindingKind::UsedUnallocated,
+            users if users.iter().all(|user| user.pod().is_none()) => FindingKind::TunnelDuplicate,
+            _ => FindingKind::UsedTwice,
+        }
+    }
+
+    /// Returns why the address cannot be adopted, with its owner if it has one.
+    pub fn reason(&self) -> Option<String> {
+        Some(match (self.obstacle?, &self.holder) {
+            (Obstacle::Held, Some(holder)) => format!("it is allocated to {holder}"),
+            (obstacle, Some(holder)) => format!("{obstacle}, and it is allocated to {holder}"),
+            (obstacle, None) => obstacle.to_string(),
+        })
+    }
+
+    /// Returns who must get another address, so that the case ends; nobody if it is adoptable.
+    ///
+    /// Without an owner, these are all pods: the successor of one could get the address again.
+    pub fn to_restart(&self) -> impl Iterator<Item = &User> {
+        let is_unowned_pod = |user: &User| user.pod().is_some() && !user.is_owner;
+        let tunnels = self.users.iter().filter(|user| user.pod().is_none());
+        // A single tunnel is adopted once the pods have left.
+        let tunnel_stays =
+            self.holder.is_none() && tunnels.count() == 1 && self.users.iter().any(is_unowned_pod);
+        self.users.iter().filter(move |user| match self.obstacle {
+            None => false,
+            Some(Obstacle::NoIpam) => user.obstacle != Some(Obstacle::NoIpam),
+            Some(_) => is_unowned_pod(user) || !(user.is_owner || tunnel_stays),
+        })
+    }
+}

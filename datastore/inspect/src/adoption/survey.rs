@@ -1,0 +1,198 @@
+//! The first read: the cases that a cache shows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipam::BlockCidr;
+use ipam::audit::{IpamScope, MissingKinds};
+use ipam::handle_ids;
+use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId};
+use ipam_accounting::inventory::{BlockOwner, RowState, Slot};
+use ipam_accounting::{Evidence as _, Inventory};
+
+use super::case::{Case, Holder, Obstacle, User, UserKind};
+use super::handles::KnownHandles;
+
+/// The addresses that are not allocated to the one pod or node that reports them.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// The cases, sorted by address.
+    pub cases: Vec<Case>,
+    /// The existing block of each address that has one.
+    pub(super) blocks: BTreeMap<IpAddr, BlockCidr>,
+    /// Blocks that an interrupted adoption may have left without a confirmed affinity.
+    pub(super) unfinished: BTreeSet<BlockCidr>,
+    pub(super) handles: KnownHandles,
+}
+
+impl Survey {
+    /// Returns whether an adoption would write anything, as far as is known.
+    pub fn has_work(&self) -> bool {
+        !self.unfinished.is_empty() || self.cases.iter().any(|case| case.obstacle.is_none())
+    }
+
+    /// Returns the blocks that lack a confirmed affinity. After a second read, these are only the
+    /// blocks of an interrupted adoption.
+    pub fn unfinished(&self) -> &BTreeSet<BlockCidr> {
+        &self.unfinished
+    }
+
+    /// Finds the cases among all reported addresses, as far as the scope has them.
+    pub fn in_scope(cache: &Inventory, scope: &IpamScope) -> Self {
+        let of_pods = cache.reported().map(|(ip, _)| ip);
+        let of_nodes = cache.reported_by_nodes().map(|(ip, _)| ip);
+        Self::of(cache, scope, of_pods.chain(of_nodes))
+    }
+
+    fn of(cache: &Inventory, scope: &IpamScope, ips: impl Iterator<Item = IpAddr>) -> Self {
+        let mut survey = Self {
+            cases: ips.filter_map(|ip| case_of(cache, scope, ip)).collect(),
+            unfinished: without_affinity(cache),
+            ..Self::default()
+        };
+        survey.cases.sort_by_key(|case| case.ip);
+        survey.cases.dedup_by_key(|case| case.ip);
+        for case in &survey.cases {
+            let allocated = cache.allocations_at(case.ip).map(|(_, block, _)| block);
+            let mut blocks = allocated.chain(cache.blocks_with(case.ip).map(|(_, block)| block));
+            if let Some(cidr) = blocks.next().and_then(|b| BlockCidr::new(b.cidr).ok()) {
+                survey.blocks.insert(case.ip, cidr);
+            }
+            survey.handles.learn_from(cache, case);
+        }
+        survey
+    }
+}
+
+/// Finds the cases among all reported addresses. `missing` are the kinds that the cache may lack, and
+/// `is_canal` says whether Calico was installed as Canal.
+pub fn survey(cache: &Inventory, missing: MissingKinds, is_canal: bool) -> Survey {
+    if missing.blocks {
+        return Survey::default();
+    }
+    Survey::in_scope(cache, &IpamScope::of(cache, missing, is_canal))
+}
+
+/// Does the same as [`survey`] for some addresses.
+pub fn survey_of(
+    cache: &Inventory,
+    missing: MissingKinds,
+    is_canal: bool,
+    ips: impl IntoIterator<Item = IpAddr>,
+) -> Survey {
+    if missing.blocks {
+        return Survey::default();
+    }
+    let scope = IpamScope::of(cache, missing, is_canal);
+    Survey::of(cache, &scope, ips.into_iter())
+}
+
+/// Returns the case of an address, if it has one. The cache must have its block, if there is one.
+pub fn case_of(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
+    let slot = cache.allocations_at(ip).next().map(|(_, _, slot)| slot);
+    let is_in_order = match slot {
+        Some(slot) => is_only_of_its_owner(cache, ip, slot),
+        None => cache.holds.all_blocks || cache.undecodable_block_with(ip).is_some(),
+    };
+    if is_in_order {
+        return None;
+    }
+    let pods = cache.reporters(ip);
+    let mut users = Vec::from_iter(pods.filter_map(|pod| pod_user(cache, scope, ip, pod)));
+    users.sort_by_cached_key(ToString::to_string);
+    let mut nodes = cache.node_reporters(ip).to_vec();
+    nodes.sort_by_key(|node| cache.node_text(*node));
+    users.extend(
+        nodes
+            .iter()
+            .filter_map(|node| node_user(cache, scope, ip, *node)),
+    );
+    let holder = slot.map(|slot| holder(cache, slot));
+    Case::decide(ip, pool_of(cache, ip), users, holder)
+}
+
+/// Returns whether an allocated address has one user, who owns it. That is true of nearly all.
+fn is_only_of_its_owner(cache: &Inventory, ip: IpAddr, slot: &Slot) -> bool {
+    let mut pods = cache.reporters(ip);
+    match (slot.class(), cache.node_reporters(ip)) {
+        (OwnerClass::Pod(owner), []) => pods.all(|pod| pod == owner),
+        // The tunnel of a node that no longer exists is that of the same node under a new name.
+        (OwnerClass::Tunnel, [node]) => {
+            let is_other = |owner| owner != *node && cache.node(owner) == Lookup::Seen(());
+            pods.next().is_none() && !slot.node().is_some_and(is_other)
+        }
+        _ => false,
+    }
+}
+
+fn pod_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, pod: PodId) -> Option<User> {
+    let Lookup::Seen(facts) = cache.pod(pod) else {
+        return None;
+    };
+    // The status of such a pod still shows the address, which was rightly released.
+    if facts.finished_from.is_some() {
+        return None;
+    }
+    let node = facts.node.map_or("", |node| cache.node_text(node));
+    let mut user = User::of_facts(ip, cache.pod_name(pod), node, facts);
+    let of_node = facts.node.and_then(|node| cache.node_facts(node));
+    let is_virtual = |node| scope.of_node(node) == Some(ipam::audit::OtherIpam::VirtualNode);
+    user.is_foreign = scope.is_foreign(cache, facts.node, ip)
+        || facts.node.is_some_and(is_virtual)
+        || of_node.is_some_and(|node| node.migrating);
+    Some(user)
+}
+
+fn node_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, node: NodeId) -> Option<User> {
+    let mut user = User::of_node(ip, cache.node_text(node), cache.node_facts(node)?)?;
+    user.is_foreign = scope.is_foreign(cache, Some(node), ip);
+    if let UserKind::Tunnel(tunnel) = user.kind
+        && let Some(handle) = cache.handle_id(&handle_ids::tunnel(tunnel, &user.node))
+        && !cache.members(handle).is_empty()
+    {
+        user.obstacle = Some(Obstacle::TunnelHandleTaken);
+    }
+    Some(user)
+}
+
+fn holder<'a>(cache: &'a Inventory, slot: &Slot) -> Holder<'a> {
+    let class = match slot.class() {
+        OwnerClass::Pod(pod) => OwnerClass::Pod(cache.pod_name(pod)),
+        OwnerClass::Vm(vm) => OwnerClass::Vm(vm.map(|vm| cache.vm_name(vm))),
+        OwnerClass::Tunnel => OwnerClass::Tunnel,
+        OwnerClass::Windows => OwnerClass::Windows,
+        OwnerClass::Unowned => OwnerClass::Unowned,
+        OwnerClass::Other => OwnerClass::Other,
+    };
+    let node = slot.node().map(|node| cache.node_text(node));
+    Holder { class, node }
+}
+
+/// Returns the name of the smallest pool that contains an address.
+fn pool_of(cache: &Inventory, ip: IpAddr) -> Option<String> {
+    let pools = cache.tracker.pools();
+    let pools = pools.filter_map(|(name, _, cidr)| Some((name, cidr?)));
+    let containing = pools.filter(|(_, cidr)| cidr.contains(&ip));
+    let (name, _) = containing.max_by_key(|(_, cidr)| cidr.prefix_len())?;
+    Some(name.into())
+}
+
+/// Returns the blocks with addresses whose node has no affinity for them, or a pending one.
+fn without_affinity(cache: &Inventory) -> BTreeSet<BlockCidr> {
+    let mut found = BTreeSet::new();
+    if !cache.completeness().affinities {
+        return found;
+    }
+    for (_, block) in cache.blocks() {
+        if let BlockOwner::Host(node) = block.owner
+            && matches!(
+                cache.row_state(node, block.cidr),
+                None | Some(RowState::Pending)
+            )
+            && !block.is_empty()
+        {
+            found.extend(BlockCidr::new(block.cidr).ok());
+        }
+    }
+    found
+}

@@ -1,0 +1,1 @@
+//! Tests of the adoption on a cluster in memory.

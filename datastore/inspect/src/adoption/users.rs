@@ -1,0 +1,253 @@
+//! Reads of the pods and nodes that use addresses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+
+use futures::future::join_all;
+use ipam::StoreError;
+use ipam_accounting::facts::{Lookup, NodeFacts};
+use ipam_accounting::set::Ranges;
+use ipam_client::direct_reads;
+use ipam_client::lookup::lookup;
+use ipam_client::object::{Content, Name, Shape, read_object};
+use ipam_client::reader::ObjectReader;
+use ipam_client::store::KubeStore;
+use ipam_dump::{Dump, read_core_objects};
+use ipam_objects::facts::{CoreObject, PodNetwork};
+use ipam_objects::resources::place;
+use ipam_objects::update::ResourceKind;
+use serde_json::value::RawValue;
+
+use super::case::User;
+
+/// Number of objects of a kind up to which they are read by name.
+pub(super) const FEW: usize = 32;
+
+/// The pods and nodes that are to be read.
+#[derive(Clone, Debug, Default)]
+pub struct Wanted {
+    pods: BTreeSet<Name>,
+    /// The namespaces of nodes are empty.
+    nodes: BTreeSet<Name>,
+    /// Addresses of which every pod is wanted that reports one, together with all nodes.
+    addresses: Option<Ranges>,
+}
+
+impl Wanted {
+    pub(super) fn named<'a>(users: impl IntoIterator<Item = &'a User>) -> Self {
+        let mut wanted = Self::default();
+        for user in users {
+            match user.pod() {
+                Some(pod) => wanted
+                    .pods
+                    .insert((pod.namespace.clone(), pod.name.clone())),
+                None => wanted.nodes.insert((String::new(), user.node.clone())),
+            };
+        }
+        wanted
+    }
+
+    pub(super) fn and_all_users_of(self, addresses: Ranges) -> Self {
+        Self {
+            addresses: Some(addresses),
+            ..self
+        }
+    }
+}
+
+/// The pods and nodes that were read. A wanted object that is missing does not exist.
+#[derive(Clone, Debug, Default)]
+pub struct Found {
+    pub(super) pods: BTreeMap<Name, PodNetwork>,
+    pub(super) nodes: BTreeMap<String, NodeFacts>,
+    /// Objects that cannot be decoded.
+    unsure: BTreeSet<Name>,
+}
+
+fn name_of(object: &CoreObject) -> Option<Name> {
+    let metadata = object.metadata.as_ref()?;
+    let namespace = metadata.namespace.clone().unwrap_or_default();
+    Some((namespace, metadata.name.clone()?))
+}
+
+impl Found {
+    /// Keeps a pod if it is wanted.
+    pub fn add_pod(&mut self, wanted: &Wanted, pod: &CoreObject) {
+        let Some(name) = name_of(pod) else { return };
+        let facts = pod.pod();
+        let reports = |ranges: &Ranges| facts.ips.iter().any(|ip| ranges.contains(*ip));
+        if wanted.pods.contains(&name) || wanted.addresses.as_ref().is_some_and(reports) {
+            self.pods.insert(name, PodNetwork::new(pod, facts));
+        }
+    }
+
+    /// Keeps a node if it is wanted.
+    pub fn add_node(&mut self, wanted: &Wanted, node: &CoreObject) {
+        if let Some(name) = name_of(node)
+            && (wanted.addresses.is_some() || wanted.nodes.contains(&name))
+        {
+            self.nodes.insert(name.1, node.node());
+        }
+    }
+
+    fn add(&mut self, wanted: &Wanted, kind: &str, object: &CoreObject) {
+        match kind {
+            "Pod" => self.add_pod(wanted, object),
+            "Node" => self.add_node(wanted, object),
+            _ => {}
+        }
+    }
+
+    /// Returns the pod of a user; `None` for a tunnel, and for a pod that was not found.
+    pub(super) fn pod_of(&self, user: &User) -> Option<(&Name, &PodNetwork)> {
+        let pod = user.pod()?;
+        let name = (pod.namespace.clone(), pod.name.clone());
+        self.pods.get_key_value(&name)
+    }
+
+    /// Returns whether the object of a user exists, but says nothing certain.
+    pub(super) fn is_unsure(&self, user: &User) -> bool {
+        match user.pod() {
+            Some(pod) => {
+                self.unsure
+                    .contains(&(pod.namespace.clone(), pod.name.clone()))
+                    || self.pod_of(user).is_some_and(|(_, pod)| pod.facts.unclear)
+            }
+            None => {
+                self.unsure.contains(&(String::new(), user.node.clone()))
+                    || self.nodes.get(&user.node).is_some_and(|node| node.unclear)
+            }
+        }
+    }
+
+    /// Returns who reports each address: first the pods, then the nodes.
+    pub(super) fn users(&self) -> BTreeMap<IpAddr, Vec<User>> {
+        let mut users = BTreeMap::<IpAddr, Vec<User>>::new();
+        for ((namespace, name), pod) in self.pods.iter().filter(|(_, pod)| pod.has_sandbox()) {
+            for &ip in &pod.facts.ips {
+                let user = User::of_pod(ip, (namespace, name), pod);
+                users.entry(ip).or_default().push(user);
+            }
+        }
+        for (name, node) in &self.nodes {
+            for ip in BTreeSet::from_iter(node.tunnels.iter().map(|tunnel| tunnel.ip)) {
+                let user = User::of_node(ip, name, node);
+                users.entry(ip).or_default().extend(user);
+            }
+        }
+        users
+    }
+}
+
+/// Source of the current pods and nodes.
+pub trait Users: Sync {
+    /// Reads at least the wanted objects.
+    fn read(&self, wanted: &Wanted) -> impl Future<Output = Result<Found, StoreError>> + Send;
+}
+
+/// Pods and nodes in memory, each with its kind.
+impl Users for Vec<CoreObject> {
+    async fn read(&self, wanted: &Wanted) -> Result<Found, StoreError> {
+        let mut found = Found::default();
+        for object in self {
+            found.add(wanted, object.kind.as_deref().unwrap_or_default(), object);
+        }
+        Ok(found)
+    }
+}
+
+/// The files of a dump.
+impl Users for Dump {
+    async fn read(&self, wanted: &Wanted) -> Result<Found, StoreError> {
+        let found = Mutex::new(Found::default());
+        let each = |object: &CoreObject| {
+            let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+            found.add(wanted, object.kind.as_deref().unwrap_or_default(), object);
+        };
+        read_core_objects(self, &each).map_err(|e| StoreError::Unavailable(e.to_string()))?;
+        Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Users for KubeStore {
+    async fn read(&self, wanted: &Wanted) -> Result<Found, StoreError> {
+        let mut found = Found::default();
+        // Pods change faster, so they are read last.
+        for (kind, names) in [
+            (ResourceKind::Node, &wanted.nodes),
+            (ResourceKind::Pod, &wanted.pods),
+        ] {
+            let read = KindRead {
+                store: self,
+                kind,
+                names,
+                wanted,
+            };
+            let is_few = wanted.addresses.is_none() && names.len() <= FEW;
+            if !is_few || !read.by_name(&mut found).await {
+                read.by_list(&mut found).await?;
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// A read of the wanted pods, or of the wanted nodes.
+struct KindRead<'a> {
+    store: &'a KubeStore,
+    kind: ResourceKind,
+    names: &'a BTreeSet<Name>,
+    wanted: &'a Wanted,
+}
+
+impl KindRead<'_> {
+    /// Returns false, and adds nothing, if an answer is not certain. A user may be allowed only to
+    /// list.
+    async fn by_name(&self, found: &mut Found) -> bool {
+        let mut reads = Vec::new();
+        for (namespace, name) in self.names {
+            reads.push(lookup(self.store.connection(), self.kind, namespace, name));
+        }
+        let answers = join_all(reads).await;
+        if answers
+            .iter()
+            .any(|answer| matches!(answer, Lookup::Unsure))
+        {
+            return false;
+        }
+        let (kind, _) = place(self.kind, self.store.group());
+        for answer in answers {
+            if let Lookup::Seen(object) = answer {
+                found.add(self.wanted, kind, &object);
+            }
+        }
+        true
+    }
+
+    /// Also tells the watch of the kind in which state the named objects were found.
+    async fn by_list(&self, found: &mut Found) -> Result<(), StoreError> {
+        let (kind, path) = place(self.kind, self.store.group());
+        let mut revisions = BTreeMap::new();
+        let mut take = |item: &RawValue| {
+            let Ok(object) = read_object(item, Shape::Core) else {
+                return;
+            };
+            match &object.content {
+                Content::Core(core) => found.add(self.wanted, kind, core),
+                _ => drop(found.unsure.insert(object.name.clone())),
+            }
+            if self.names.contains(&object.name) {
+                revisions.insert(object.name, object.revision);
+            }
+        };
+        let reader = ObjectReader::new(self.store);
+        reader.each_item(kind, &path, &mut take).await?;
+        for name in self.names {
+            let revision = revisions.remove(name);
+            let state = revision.map_or(direct_reads::Found::Absent, direct_reads::Found::Revision);
+            direct_reads::report(self.store.connection(), &path, name, state);
+        }
+        Ok(())
+    }
+}

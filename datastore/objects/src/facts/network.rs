@@ -1,0 +1,98 @@
+//! What a pod says about its current sandbox, with the status and the annotations kept apart.
+
+use std::net::IpAddr;
+
+use chrono::{DateTime, Utc};
+use ipam_accounting::facts::PodFacts;
+
+use super::{CONTAINER_ID, CoreObject, POD_IP, POD_IPS, Status, address, lacks_network, non_empty};
+use crate::requests::ADDRESSES;
+use crate::workloads::Workload;
+
+/// What an adoption needs to know of a pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodNetwork {
+    /// The facts that a cache keeps.
+    pub facts: PodFacts<String>,
+    /// `metadata.uid`.
+    pub uid: Option<String>,
+    /// `metadata.creationTimestamp`.
+    pub created: Option<DateTime<Utc>>,
+    /// The controller of the pod.
+    pub workload: Option<Workload>,
+    /// The addresses in the status, which the kubelet writes again after a restore.
+    pub status: Vec<IpAddr>,
+    /// The addresses in Calico's annotations, which are written once for each sandbox.
+    pub annotated: Vec<IpAddr>,
+    /// The container id in Calico's annotation.
+    pub container: Option<String>,
+    /// Whether a container runs.
+    pub runs: bool,
+    /// Whether the annotations say that the plugin has removed the network.
+    pub lacks_network: bool,
+    /// Whether the pod is being deleted.
+    pub is_deleted: bool,
+    /// Whether the pod runs a virtual machine.
+    pub is_of_vm: bool,
+    /// Whether an annotation asks IPAM for certain addresses.
+    pub has_fixed_addresses: bool,
+}
+
+impl PodNetwork {
+    /// Reads a pod whose facts are known.
+    pub fn new(pod: &CoreObject, facts: PodFacts<String>) -> Self {
+        let metadata = pod.metadata.as_ref();
+        let created = metadata.and_then(|m| non_empty(&m.creation_timestamp));
+        let status = pod.status.as_ref();
+        let listed = status.iter().flat_map(|s| &s.pod_ips).flatten();
+        let listed = listed.filter_map(|entry| non_empty(&entry.ip));
+        let single = status.and_then(|s| non_empty(&s.pod_ip));
+        let annotations = [POD_IPS, POD_IP].map(|key| pod.annotation(key));
+        let annotated = annotations.into_iter().flatten();
+        Self {
+            facts,
+            uid: metadata.and_then(|m| non_empty(&m.uid)).map(Into::into),
+            created: created.and_then(|text| text.parse().ok()),
+            workload: pod.workload(),
+            status: addresses(listed.chain(single)),
+            annotated: addresses(annotated.flat_map(|list| list.split(','))),
+            container: pod.annotation(CONTAINER_ID).map(Into::into),
+            runs: pod.runs() || status.is_some_and(has_only_a_running_phase),
+            lacks_network: lacks_network(pod),
+            is_deleted: pod.is_deleted(),
+            is_of_vm: pod.is_owned_by("VirtualMachineInstance"),
+            has_fixed_addresses: pod.annotation(ADDRESSES).is_some_and(|v| !v.is_empty()),
+        }
+    }
+
+    /// Returns whether the pod may have a sandbox. The annotations alone do not prove its end,
+    /// because a restore may have rolled them back.
+    pub fn has_sandbox(&self) -> bool {
+        let has_ended = self.lacks_network && (self.is_deleted || !self.runs);
+        self.facts.vouches() && !has_ended
+    }
+
+    /// Returns the container id of the sandbox that the status describes, if the annotations are of
+    /// that sandbox.
+    pub fn current_container(&self) -> Option<&str> {
+        let agrees = self.status.iter().all(|ip| self.annotated.contains(ip));
+        if agrees && !self.status.is_empty() {
+            self.container.as_deref()
+        } else {
+            None
+        }
+    }
+}
+
+/// Returns whether a status is that of a running pod whose containers a dump has left out. The
+/// kubelet always lists them.
+fn has_only_a_running_phase(status: &Status) -> bool {
+    status.container_statuses.is_none() && status.phase.as_deref() == Some("Running")
+}
+
+fn addresses<'a>(entries: impl Iterator<Item = &'a str>) -> Vec<IpAddr> {
+    let mut all: Vec<IpAddr> = entries.filter_map(|entry| address(entry.trim())).collect();
+    all.sort_unstable();
+    all.dedup();
+    all
+}
