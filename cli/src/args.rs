@@ -131,11 +131,11 @@ impl GracePeriodArgs {
 /// The namespace whose addresses a command shows.
 #[derive(Clone, Debug, Default, Args)]
 pub struct NamespaceArgs {
-    /// Show only pods and virtual machines of this namespace, and their addresses.
+    /// Select only pods and virtual machines of this namespace, and their addresses.
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
-    /// Show all namespaces. This is the default.
+    /// Select all namespaces. This is the default.
     #[arg(short = 'A', long, conflicts_with = "namespace")]
     pub all_namespaces: bool,
 }

@@ -15,6 +15,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`command_line`] | the list of commands |
+//! | [`help`] | the groups and examples of the help |
 //! | [`args`] | arguments that several commands share |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
 //! | `write_guard` | the API group to which a command may write |
@@ -35,6 +36,7 @@ mod commands;
 pub mod compat;
 mod error;
 mod files;
+pub mod help;
 #[allow(dead_code)]
 mod known;
 mod leading;
@@ -81,7 +83,7 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
         Command::Drain(args) => drain::run(args),
         Command::Explain(args) => explain::run(args),
         Command::Lock(args) => lock::lock(args),
-        Command::Man(args) => completion::man(args, Cli::command()),
+        Command::Man(args) => completion::man(args, help::with_help(Cli::command(), "ipamctl")),
         Command::Release(args) => release::run(args),
         Command::Repair(args) => repair::run(args),
         Command::Room(args) => without_calico::<room::RoomOfNode>(room::run(args), &args.output),

@@ -8,22 +8,18 @@ use clap::error::{ContextKind, ErrorKind};
 use ipam_allocator as _;
 use ipam_objects::text::duration;
 use ipamctl::command::Cli;
-use ipamctl::split::USAGE;
+use ipamctl::help::with_help;
 
 /// Parses the command line. A program that is installed as `kubectl-ipam` is called as a plugin of
 /// kubectl, and says so in its help.
 fn parsed() -> Result<Cli, clap::Error> {
     let program = std::env::args_os().next().unwrap_or_default();
-    let mut command = Cli::command();
-    if Path::new(&program)
-        .file_stem()
-        .is_some_and(|name| name == "kubectl-ipam")
-    {
-        let usage = USAGE.replace("ipamctl", "kubectl ipam");
-        command = command
-            .bin_name("kubectl ipam")
-            .mut_subcommand("split", |split| split.override_usage(usage));
-    }
+    let is_plugin = Path::new(&program).file_stem() == Some("kubectl-ipam".as_ref());
+    let command = if is_plugin {
+        with_help(Cli::command().bin_name("kubectl ipam"), "kubectl ipam")
+    } else {
+        with_help(Cli::command(), "ipamctl")
+    };
     ipamctl::compat::parse(command)
 }
 
@@ -35,6 +31,9 @@ fn replacement(e: &clap::Error) -> Option<&'static str> {
         (ErrorKind::UnknownArgument, "--config" | "-c") => Some(
             "in place of calicoctl's --config, name the cluster with --kubeconfig and --context",
         ),
+        (ErrorKind::MissingRequiredArgument, "<ADDRESS>...") => {
+            Some("to release all leaked addresses, run `ipamctl release --all-leaked`")
+        }
         (ErrorKind::InvalidValue, "--output")
             if context(ContextKind::InvalidValue)?.contains(['.', '/']) =>
         {

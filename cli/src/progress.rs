@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use indicatif::style::ProgressTracker;
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 
 /// Time after which the progress of a command is shown.
@@ -29,6 +30,10 @@ impl Progress {
                 let _ = write!(out, "{count}{step} ({} s)", elapsed.as_secs());
             }
         };
+        Self::showing(line)
+    }
+
+    fn showing(line: impl ProgressTracker + 'static) -> Self {
         let bar = ProgressBar::new_spinner();
         if let Ok(style) = ProgressStyle::with_template("{line}") {
             bar.set_style(style.with_key("line", line));
@@ -51,5 +56,25 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         self.0.finish_and_clear();
+    }
+}
+
+/// A line that counts down the seconds of a wait, if standard error is a terminal. It disappears
+/// when the value is dropped.
+#[derive(Debug)]
+pub(crate) struct Countdown {
+    _line: Progress,
+}
+
+impl Countdown {
+    /// Starts a wait, such as `until the second read`.
+    pub(crate) fn new(until: &'static str, wait: Duration) -> Self {
+        let line = move |state: &ProgressState, out: &mut dyn Write| {
+            let rest = wait.saturating_sub(state.elapsed());
+            let _ = write!(out, "{} s {until}", rest.as_secs());
+        };
+        Self {
+            _line: Progress::showing(line),
+        }
     }
 }

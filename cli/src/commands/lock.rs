@@ -168,7 +168,7 @@ fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange,
 }
 
 /// Returns the name of the user who runs the program.
-fn user_name() -> String {
+pub(crate) fn user_name() -> String {
     let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());
     let name = names.find(|name| !name.is_empty());

@@ -6,34 +6,40 @@
 //!   guards as in the operator. No option overrides this.
 //! * The pods, nodes and virtual machines concerned are read again immediately before the write.
 //! * The write takes effect only on exactly the allocation that was judged.
+//! * What `--all-leaked` has chosen is released only if a second read, two minutes later, finds the
+//!   same allocation still leaked, and neither read shows its node in a mass departure.
 
+mod all_leaked;
 mod candidates;
+mod events;
 mod evidence;
 mod reports;
+mod results;
 #[cfg(test)]
 mod tests;
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use chrono::TimeDelta;
+use clap::{ArgGroup, Args};
 use ipam::error::chain;
 use ipam::{Ipam, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::recheck::LiveEvidence;
-use schemars::JsonSchema;
-use serde::Serialize;
+use ipam_objects::text::duration;
 
 use self::candidates::{Candidate, Decision, Expected, decide};
+use self::events::Events;
+use self::evidence::Circumstances;
+pub use self::results::{ReleaseResult, ReleaseStatus};
+use self::results::{table, text};
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, addresses_of};
-use crate::commands::check::LeakedHandle;
+use crate::commands::check::{FilterArgs, LeakedHandle};
 use crate::opt_outs::OptOutArgs;
-use crate::output::{
-    CommandResult, Item, OutputArgs, Screen, TextTable, folded, note, note_lines, text as column,
-};
+use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
 use crate::snapshot::{ClusterClient, Loaded, Read, Source};
 
 /// Arguments of `release`.
@@ -44,15 +50,33 @@ An address is released only if it is leaked: its owner does not exist or no long
      operator excludes from releases, are refused. The grace period, circuit breaker and rate limit \
      of the operator do not apply. The command asks for confirmation, reads \
      the owners again immediately before each release, and never releases an allocation that has changed \
-     in the meantime.")]
+     in the meantime. It records each release in a Kubernetes Event.")]
+#[command(mut_arg("only", |only| only.hide(true)))]
+#[command(group(
+    ArgGroup::new("selection")
+        .args(["all_leaked", "node", "namespace", "all_namespaces", "pool", "kind", "only"])
+        .multiple(true)
+        .conflicts_with_all(["addresses", "ip", "from_report", "unowned"])
+        .requires("all_leaked")
+))]
 pub struct ReleaseArgs {
     /// Addresses to release.
-    #[arg(value_name = "ADDRESS", required_unless_present_any = ["ip", "from_report"])]
+    #[arg(value_name = "ADDRESS", required_unless_present_any = ["ip", "from_report", "all_leaked"])]
     pub addresses: Vec<String>,
 
     /// Address to release, as in calicoctl.
     #[arg(long, value_name = "ADDRESS", hide = true)]
     pub ip: Vec<String>,
+
+    /// Release all leaked addresses that the filters select, if they are still leaked two minutes
+    /// later. If most nodes are missing, their addresses are kept.
+    #[arg(long)]
+    pub all_leaked: bool,
+
+    /// Time between the two reads of --all-leaked, which tests shorten.
+    #[arg(long, hide = true, env = "IPAMCTL_SECOND_READ_AFTER", value_name = "DURATION",
+        value_parser = duration, default_value = "2m")]
+    pub second_read_after: TimeDelta,
 
     /// Release the leaked addresses and handles of a report that `ipamctl check --report` or
     /// `calicoctl ipam check -o` has written. With several reports, only what all of them list as
@@ -80,6 +104,10 @@ pub struct ReleaseArgs {
     #[command(flatten)]
     pub write: WriteArgs,
 
+    /// Which leaks `--all-leaked` releases.
+    #[command(flatten)]
+    pub filter: FilterArgs,
+
     /// The cluster to connect to.
     #[command(flatten)]
     pub cluster: ClusterArgs,
@@ -87,115 +115,6 @@ pub struct ReleaseArgs {
     /// Output options.
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-/// What happened to an address or handle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum ReleaseStatus {
-    /// The object was released.
-    Released,
-    /// A dry run would release the object.
-    WouldRelease,
-    /// The object is leaked; shown before the confirmation.
-    Leaked,
-    /// The address was not assigned any more.
-    NotAssigned,
-    /// The object was kept, because it is not leaked or has changed.
-    Refused,
-    /// The release failed.
-    Failed,
-}
-
-impl ReleaseStatus {
-    /// Returns the status as in all outputs.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Released => "released",
-            Self::WouldRelease => "would-release",
-            Self::Leaked => "leaked",
-            Self::NotAssigned => "not-assigned",
-            Self::Refused => "refused",
-            Self::Failed => "failed",
-        }
-    }
-}
-
-/// Result for an address or handle.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct ReleaseResult {
-    /// The address or handle, such as `ip/10.0.0.1` or `ipamhandle/ID`.
-    pub object: String,
-    /// What happened.
-    pub result: ReleaseStatus,
-    /// Evidence for a release, or the reason why the object was kept.
-    pub reason: String,
-    /// Owner that the allocation names.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub owner: Option<String>,
-}
-
-impl Item for ReleaseResult {
-    const KIND: &'static str = "Release";
-
-    fn name(&self) -> String {
-        self.object.clone()
-    }
-}
-
-impl ReleaseResult {
-    fn new(ip: IpAddr, result: ReleaseStatus, reason: impl Into<String>) -> Self {
-        Self {
-            object: format!("ip/{ip}"),
-            result,
-            reason: reason.into(),
-            owner: None,
-        }
-    }
-
-    fn for_candidate(
-        candidate: &Candidate,
-        result: ReleaseStatus,
-        reason: impl Into<String>,
-    ) -> Self {
-        Self {
-            owner: candidate.owner.clone(),
-            ..Self::new(candidate.ip, result, reason)
-        }
-    }
-}
-
-fn table(rows: &[ReleaseResult], screen: &Screen) -> String {
-    let mut table = TextTable::new([
-        column("OBJECT", 0),
-        column("RESULT", 0),
-        column("OWNER", 2),
-        folded("REASON", 1),
-    ]);
-    for row in rows {
-        table.row([
-            row.object.clone(),
-            row.result.as_str().into(),
-            row.owner.clone().unwrap_or_default(),
-            row.reason.clone(),
-        ]);
-    }
-    table.render(screen)
-}
-
-fn text(rows: &[ReleaseResult], screen: &Screen) -> String {
-    let count = |result: ReleaseStatus| rows.iter().filter(|row| row.result == result).count();
-    let planned = count(ReleaseStatus::WouldRelease);
-    let last = if planned > 0 {
-        format!("Dry run: {planned} would be released; nothing was written.\n")
-    } else {
-        let released = count(ReleaseStatus::Released);
-        format!("Released: {released}. Kept: {}.\n", rows.len() - released)
-    };
-    if rows.is_empty() {
-        return last;
-    }
-    format!("{}\n{last}", table(rows, screen))
 }
 
 /// Number of addresses that are released together. All objects are read again before each batch but
@@ -255,7 +174,12 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let read_at = MonotonicClock::start();
     args.opt_outs.apply(&mut loaded)?.accept(args.force)?;
     let mut results = Vec::new();
-    let wanted = if args.from_report.is_empty() {
+    let wanted = if args.all_leaked {
+        Wanted {
+            addresses: all_leaked::selected(&loaded, &args.filter)?,
+            handles: Vec::new(),
+        }
+    } else if args.from_report.is_empty() {
         Wanted {
             addresses: named.into_iter().map(Expected::any).collect(),
             handles: Vec::new(),
@@ -263,14 +187,15 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     } else {
         reports::leaked_in_all(&loaded, &args.from_report, args.force, &mut results)?
     };
-    let services = evidence::services(&loaded, args.unowned)?;
+    let circumstances = Circumstances::read(args, &loaded)?;
     let decisions = decide(
         &loaded,
         &LiveEvidence::cached(&loaded.cache),
         &wanted.addresses,
-        services.as_ref(),
+        &circumstances,
     );
     let (candidates, kept) = partition_decisions(decisions);
+    all_leaked::note_mass_departure(&circumstances);
     results.extend(kept);
     let handles = reports::not_opted_out(&loaded, wanted.handles, &mut results);
     if args.write.dry_run {
@@ -289,12 +214,23 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     if !args.write.yes && has_work && !ask_to_release(args, &candidates, &handles)? {
         return Ok(CommandResult::done("Nothing was released.\n"));
     }
+    let mut is_recent = read_at.elapsed() < STALE_AFTER;
+    if args.all_leaked && has_work {
+        let interval = args.second_read_after.to_std().unwrap_or_default();
+        all_leaked::wait_for_second_read(
+            cluster_of(&loaded)?,
+            &read_at,
+            interval,
+            candidates.len(),
+        );
+        is_recent = false;
+    }
     let kept = results.len();
     if let Err(e) = release_all(
         args,
         loaded,
-        read_at.elapsed() < STALE_AFTER,
-        services,
+        is_recent,
+        circumstances,
         &candidates,
         &handles,
         &mut results,
@@ -337,23 +273,32 @@ fn release_all(
     args: &ReleaseArgs,
     mut loaded: Loaded,
     mut is_recent: bool,
-    mut services: Option<evidence::Services>,
+    mut circumstances: Circumstances,
     candidates: &[Candidate],
     handles: &[LeakedHandle],
     results: &mut Vec<ReleaseResult>,
 ) -> Result<(), Error> {
+    let mut events = Events::default();
     for batch in candidates.chunks(BATCH) {
         if !is_recent {
             loaded = read_again(loaded, !args.from_report.is_empty())?;
             let problems = args.opt_outs.apply(&mut loaded)?;
             problems.require_complete(args.force)?;
-            services = evidence::services(&loaded, args.unowned)?;
+            circumstances = Circumstances::read(args, &loaded)?;
         }
         is_recent = false;
-        results.extend(release_batch(&loaded, batch, services.as_ref())?);
+        let of_batch = release_batch(&loaded, batch, &circumstances)?;
+        events.record(cluster_of(&loaded)?, &of_batch);
+        results.extend(of_batch);
     }
-    results.extend(reports::release_handles(&loaded, handles)?);
+    let of_handles = reports::release_handles(&loaded, handles)?;
+    events.record(cluster_of(&loaded)?, &of_handles);
+    results.extend(of_handles);
     Ok(())
+}
+
+fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
+    loaded.cluster.as_ref().ok_or(Error::NoKubeconfig)
 }
 
 /// Reads all objects, and judges them as of the API server's time. While that time is unknown, no
@@ -388,12 +333,14 @@ fn render_results(
     mut results: Vec<ReleaseResult>,
 ) -> Result<CommandResult, Error> {
     results.sort_by(|a, b| a.object.cmp(&b.object));
-    let good = [ReleaseStatus::Released, ReleaseStatus::WouldRelease];
     Ok(CommandResult {
-        text: args
-            .output
-            .render(&results, |screen| text(&results, screen))?,
-        problems: results.iter().any(|row| !good.contains(&row.result)),
+        text: args.output.render(&results, |screen| {
+            if args.all_leaked && results.is_empty() {
+                return "Found no leaked address to release.\n".into();
+            }
+            text(&results, screen)
+        })?,
+        problems: results.iter().any(|row| row.is_problem(!args.all_leaked)),
     })
 }
 
@@ -402,14 +349,13 @@ fn render_results(
 fn release_batch(
     loaded: &Loaded,
     batch: &[Candidate],
-    services: Option<&evidence::Services>,
+    circumstances: &Circumstances,
 ) -> Result<Vec<ReleaseResult>, Error> {
-    let Some(cluster) = &loaded.cluster else {
-        return Err(Error::NoKubeconfig);
-    };
+    let cluster = cluster_of(loaded)?;
     let fresh = evidence::recheck(loaded, cluster, batch.iter().map(|candidate| candidate.ip));
     let wanted: Vec<Expected> = batch.iter().map(Candidate::expected).collect();
-    let (candidates, mut results) = partition_decisions(decide(loaded, &fresh, &wanted, services));
+    let (candidates, mut results) =
+        partition_decisions(decide(loaded, &fresh, &wanted, circumstances));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
     let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
     let report = cluster.wait(ipam.without_cleanup().release_ips(&exact))?;
@@ -435,7 +381,11 @@ fn release_batch(
                 format!("the address may have been released: {}", chain(e)),
             ),
         };
-        ReleaseResult::for_candidate(c, result, reason)
+        ReleaseResult {
+            // The only refusal here is that of an address with a new allocation.
+            is_routine: true,
+            ..ReleaseResult::for_candidate(c, result, reason)
+        }
     }));
     Ok(results)
 }

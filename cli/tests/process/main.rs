@@ -1,5 +1,6 @@
 //! Tests the output and exit status of the built program.
 
+mod all_leaked;
 mod calico;
 mod clients;
 mod cluster;
@@ -15,6 +16,7 @@ mod dumps;
 mod files;
 mod habits;
 mod hazards;
+mod help;
 mod inputs;
 mod kubelet;
 mod live;
@@ -26,6 +28,7 @@ mod permissions;
 mod planned_pools;
 mod pools;
 mod problems;
+mod proxy;
 mod releases;
 mod repair;
 mod room;

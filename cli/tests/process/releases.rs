@@ -2,7 +2,6 @@
 //! still run, young allocations, and the addresses of an excluded pool that was replaced.
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use chrono::TimeDelta;
 use ipam::{Clock as _, SystemClock};
@@ -11,28 +10,28 @@ use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, remove};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
 use crate::live::Lab;
 use crate::opt_outs::config;
 use crate::permissions::authorized;
+use crate::proxy::{Server, serve};
 use crate::shell::{NOW, dump, name, run, session};
 
 const POOLS: &str = "/apis/crd.projectcalico.org/v1/ippools";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/ops/leases";
 
-fn of_pod(pod: &str, node: &str) -> Value {
+pub fn of_pod(pod: &str, node: &str) -> Value {
     json!({"namespace": "ns", "pod": pod, "node": node})
 }
 
-fn of_tunnel(node: &str) -> Value {
+pub fn of_tunnel(node: &str) -> Value {
     json!({"node": node, "type": "vxlanTunnelAddress"})
 }
 
 /// Returns a cluster with the pools `legacy` and `new`, and a running pod in the latter.
-fn two_pools() -> Cluster {
+pub fn two_pools() -> Cluster {
     Cluster::new("v3.32.0")
         .pool("legacy", "10.1.0.0/24")
         .pool("new", "10.2.0.0/24")
@@ -50,7 +49,7 @@ fn with_deleted_nodes(cluster: Cluster) -> Cluster {
         .block("10.1.0.8/29", "dead", &dead)
 }
 
-async fn lab(cluster: Cluster) -> Lab {
+pub async fn lab(cluster: Cluster) -> Lab {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     let file = dump(&cluster.0);
     let with_container = |object: &mut Value| {
@@ -62,7 +61,7 @@ async fn lab(cluster: Cluster) -> Lab {
     Lab::over(plane).await
 }
 
-fn words(text: &str) -> String {
+pub fn words(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -201,29 +200,14 @@ async fn a_tunnel_address_is_released_once_no_pod_of_its_node_runs() {
 
 /// Serves the API of the lab with responses that are dated `now`. Returns a kubeconfig.
 async fn server_at(lab: &Lab, now: Time, tasks: &mut JoinSet<()>) -> NamedTempFile {
-    let client = lab.plane.client().await;
-    let forward = async move |request: Request| {
-        let (mut parts, body) = request.into_parts();
-        parts.headers.remove(http::header::HOST);
-        parts.headers.remove(http::header::ACCEPT_ENCODING);
-        let body = to_bytes(body, usize::MAX).await.expect("a body").to_vec();
-        let answer = client
-            .send(http::Request::from_parts(parts, body.into()))
-            .await;
-        let mut answer = answer.expect("answered").map(Body::new);
+    let server = Server::of(lab).await;
+    let dated = async move |request: Request| {
+        let mut answer = server.forward(request).await;
         let date = now.to_rfc2822().parse().expect("a header");
         answer.headers_mut().insert(http::header::DATE, date);
         answer
     };
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let server = format!("http://{}", listener.local_addr().expect("bound"));
-    let app = Router::new().fallback(forward);
-    tasks.spawn(async move { drop(axum::serve(listener, app).await) });
-    let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
-        "clusters": [{"name": "c", "cluster": {"server": server}}],
-        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
-        "users": [{"name": "u", "user": {}}]});
-    ipam_tests::dumps::file(&kubeconfig.to_string())
+    serve(Router::new().fallback(dated), tasks).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;
+use ipam_client::events::LONGEST_NOTE;
 
 use crate::execute::event::ActionKind;
 use crate::execute::report::PassReport;
 use crate::state::policy::Mode;
 
-/// Maximum length of an event note in bytes: the limit of the Kubernetes API.
-const LONGEST_NOTE: usize = 1024;
 /// Maximum number of addresses or blocks that an event names.
 const MOST_NAMED: usize = 5;
 /// Maximum burst of events.

@@ -6,15 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ipam::{Clock as _, SystemClock};
+use ipam_client::events::{self, NewEvent, ObjectReference};
 use ipam_client::{Connection, Dependency, uid as uid_at};
 use ipam_objects::ApiGroup;
-use ipam_objects::text::is_unprintable;
-use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::api::events::v1::Event;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
-use k8s_openapi::jiff::Timestamp;
-use kube::Api;
-use kube::api::PostParams;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -48,12 +42,6 @@ impl Identity {
         !self.namespace.is_empty() && !self.name.is_empty()
     }
 }
-
-const REPORTER: &str = "ipam-operator";
-/// Maximum length of `reportingInstance`.
-const LONGEST_INSTANCE: usize = 128;
-/// Maximum length of the name of an event, without the dot and the 16 digits of its time.
-const LONGEST_PREFIX: usize = 253 - 17;
 
 /// Time limits of the requests for one event.
 #[derive(Clone, Copy)]
@@ -151,44 +139,17 @@ async fn create_event(
     note: &PendingEvent,
     about: &ObjectReference,
 ) -> kube::Result<()> {
-    let now = Timestamp::from_microsecond(SystemClock.now().timestamp_micros()).unwrap_or_default();
-    let instance = if me.name.is_empty() {
-        REPORTER
-    } else {
-        &me.name
+    let event = NewEvent {
+        about,
+        time: SystemClock.now(),
+        is_warning: note.warning,
+        reason: note.reason.as_str(),
+        action: note.action.map_or("Observe", ActionKind::as_str),
+        note: &note.text,
+        reporter: "ipam-operator",
+        instance: &me.name,
     };
-    let event = Event {
-        metadata: ObjectMeta {
-            name: Some(event_name(about.name.as_deref().unwrap_or_default(), now)),
-            ..ObjectMeta::default()
-        },
-        event_time: Some(MicroTime(now)),
-        type_: Some(if note.warning { "Warning" } else { "Normal" }.into()),
-        reason: Some(note.reason.as_str().into()),
-        note: Some(note.text.replace(is_unprintable, " ")),
-        action: Some(note.action.map_or("Observe", ActionKind::as_str).into()),
-        regarding: Some(about.clone()),
-        reporting_controller: Some(REPORTER.into()),
-        reporting_instance: Some(instance.chars().take(LONGEST_INSTANCE).collect()),
-        ..Event::default()
-    };
-    // Events about cluster-scoped objects are stored in the namespace `default`.
-    let namespace = about.namespace.as_deref().unwrap_or("default");
-    let events = Api::<Event>::namespaced(connection.client(), namespace);
-    events.create(&PostParams::default(), &event).await?;
-    Ok(())
-}
-
-/// Returns a valid name for an event about an object of any name. The recorder of kube-runtime
-/// appends to the whole name, and the API server refuses the result if it is too long.
-fn event_name(object: &str, now: Timestamp) -> String {
-    let valid = |c: char| match c {
-        'a'..='z' | '0'..='9' => c,
-        _ => '-',
-    };
-    let start: String = object.chars().take(LONGEST_PREFIX).map(valid).collect();
-    let start = Some(start.trim_matches('-')).filter(|start| !start.is_empty());
-    format!("{}.{:x}", start.unwrap_or(REPORTER), now.as_nanosecond())
+    events::create(connection, event).await
 }
 
 /// Returns the path at which the UID of an event's object is looked up, if it is looked up.

@@ -82,10 +82,7 @@ impl Departures {
         self.departed
             .retain(|departure| departure.at > now - limit.window);
         self.inherited.retain(|_, at| *at > now - limit.window);
-        let departed = self.recent().len();
-        let seen = departed + self.alive.len();
-        let enough = limit.nodes.min(seen.div_ceil(2).max(2));
-        self.is_mass_departure = departed >= enough && departed as f64 > limit.share * seen as f64;
+        self.is_mass_departure = limit.is_exceeded(self.recent().len(), self.alive.len());
         if self.is_mass_departure {
             for departure in &self.departed {
                 self.suspect

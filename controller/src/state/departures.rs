@@ -7,29 +7,7 @@ use chrono::TimeDelta;
 use imbl::HashSet;
 use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
-
-/// Threshold above which departures count as a mass departure.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct DepartureLimit {
-    /// Share of the nodes that must be exceeded.
-    pub share: f64,
-    /// Minimum number of departed nodes. In a cluster with few nodes that own blocks, half of those
-    /// nodes suffice, but never fewer than two.
-    pub nodes: usize,
-    /// Sliding window over which departures are counted.
-    pub window: TimeDelta,
-}
-
-impl Default for DepartureLimit {
-    /// Half of the nodes, at least 10, within 10 minutes.
-    fn default() -> Self {
-        Self {
-            share: 0.5,
-            nodes: 10,
-            window: TimeDelta::minutes(10),
-        }
-    }
-}
+pub use ipam_inspect::departures::DepartureLimit;
 
 /// The departure of one node.
 #[derive(Clone, Debug)]

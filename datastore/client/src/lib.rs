@@ -26,6 +26,7 @@
 //! | [`liveness`] | how long each remote dependency has been silent, and its deadline |
 //! | [`traffic`] | request counters and clock skew |
 //! | [`admin`] | the admin port of the operator |
+//! | [`events`] | creation of Kubernetes Events |
 //! | [`templates`] | pools and addresses that workloads request for future pods |
 //! | [`networks`] | pools that CNI configurations name |
 //! | [`times`] | when an object was created and changed |
@@ -36,6 +37,7 @@ mod compat;
 pub mod connection;
 pub mod direct_reads;
 pub mod discovery;
+pub mod events;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
 pub mod feed;

@@ -12,6 +12,7 @@
 //! | [`confirm`] | the second read, which confirms leaks and findings |
 //! | [`release_rules`] | what keeps a leaked address, for the operator and `ipamctl` alike |
 //! | [`brake`] | the rule of the circuit breaker, for the operator and for forecasts |
+//! | [`departures`] | when the absent nodes are a mass departure |
 //! | [`recheck`] | the last read of owners and nodes before a release |
 //! | [`adoption`] | addresses that are in use without an allocation, and their adoption |
 //! | [`opt_outs`] | objects whose addresses must not be released |
@@ -29,6 +30,7 @@ mod audit;
 pub mod brake;
 pub mod collect;
 pub mod confirm;
+pub mod departures;
 pub mod diagnosis;
 mod explained;
 pub mod installed;

@@ -17,19 +17,19 @@ use crate::snapshot::Loaded;
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Filters")]
 pub struct FilterArgs {
-    /// Show only problems of this node: its allocations and its blocks.
+    /// Select only what concerns this node: its allocations and its blocks.
     #[arg(long, value_name = "NAME", value_parser = node_name)]
     pub node: Option<String>,
 
-    /// Show only problems of a namespace.
+    /// Select only what concerns a namespace.
     #[command(flatten)]
     pub scope: NamespaceArgs,
 
-    /// Show only problems of this pool.
+    /// Select only what concerns this pool.
     #[arg(long, value_name = "NAME", value_parser = pool_name)]
     pub pool: Option<String>,
 
-    /// Show only problems of this kind: a verdict such as `leaked`, a rule such as `pod-gone`, or a
+    /// Select only problems of this kind: a verdict such as `leaked`, a rule such as `pod-gone`, or a
     /// finding such as `handle-count`. Repeat the option for several kinds.
     #[arg(long, value_name = "KIND", value_parser = parse_kind, value_delimiter = ',')]
     pub kind: Vec<String>,
@@ -72,7 +72,7 @@ impl FilterArgs {
     ///
     /// # Errors
     /// No object names the node or pool.
-    pub(super) fn require_known(&self, loaded: &Loaded) -> Result<(), Error> {
+    pub(crate) fn require_known(&self, loaded: &Loaded) -> Result<(), Error> {
         if let Some(node) = &self.node
             && loaded.cache.node_id(node).is_none()
         {

@@ -12,7 +12,7 @@ use ipam_accounting::{Time, Verdict};
 use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
 use ipam_inspect::release_rules::{self, Obstacle};
 
-use super::evidence::Services;
+use super::evidence::Circumstances;
 use super::{ReleaseResult, ReleaseStatus};
 use crate::snapshot::Loaded;
 
@@ -54,6 +54,23 @@ enum Refusal {
     Young,
     #[error("its node was missing a moment ago, and is no longer certain to have departed")]
     NodePresent,
+    #[error("its node is one of {0} that are missing, which may be a mistake")]
+    MassDeparture(usize),
+}
+
+impl Refusal {
+    /// Returns whether a healthy cluster has such refusals: the address must be kept, and nobody
+    /// needs to act.
+    fn is_routine(&self) -> bool {
+        !matches!(
+            self,
+            Self::InvalidBlock(_)
+                | Self::InvalidConfig
+                | Self::MassDeparture(_)
+                | Self::NotLeaked(Verdict::Unknown(_))
+                | Self::Held(HeldBy::Unknown)
+        )
+    }
 }
 
 /// An allocation with its place in the inventory.
@@ -139,6 +156,8 @@ pub(super) struct Candidate {
     pub ip: IpAddr,
     /// Owner that the allocation names.
     pub owner: Option<String>,
+    /// Node that the allocation names.
+    pub node: Option<String>,
     /// Reason why the address is leaked.
     pub why: String,
     /// Facts that were examined.
@@ -178,13 +197,12 @@ pub(super) enum Decision {
     Keep(ReleaseResult),
 }
 
-/// Decides about every allocation of the addresses. `services` contains the addresses of Services
-/// if allocations without a known owner may be released, too.
+/// Decides about every allocation of the addresses.
 pub(super) fn decide(
     loaded: &Loaded,
     fresh: &LiveEvidence<'_>,
     wanted: &[Expected],
-    services: Option<&Services>,
+    circumstances: &Circumstances,
 ) -> Vec<Decision> {
     let mut decisions = Vec::new();
     for expected in wanted {
@@ -204,12 +222,13 @@ pub(super) fn decide(
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
             let allocation = Allocation { at, block, slot };
             let judged = Candidate::new(loaded, allocation).and_then(|candidate| {
-                candidate.judged(loaded, fresh, expected, allocation, services)
+                candidate.judged(loaded, fresh, expected, allocation, circumstances)
             });
             match judged {
                 Ok(candidate) => Decision::Release(candidate),
                 Err(refusal) => Decision::Keep(ReleaseResult {
                     owner: loaded.cache.owner_text(slot),
+                    is_routine: refusal.is_routine(),
                     ..ReleaseResult::new(ip, ReleaseStatus::Refused, refusal.to_string())
                 }),
             }
@@ -230,6 +249,7 @@ impl Candidate {
         Ok(Self {
             ip,
             owner: cache.owner_text(slot),
+            node: slot.node().map(|node| cache.node_text(node).into()),
             why: String::new(),
             evidence: evidence.unwrap_or_default(),
             block: BlockCidr::new(block.cidr).map_err(Refusal::InvalidBlock)?,
@@ -246,11 +266,12 @@ impl Candidate {
         fresh: &LiveEvidence<'_>,
         expected: &Expected,
         allocation: Allocation<'_>,
-        services: Option<&Services>,
+        circumstances: &Circumstances,
     ) -> Result<Self, Refusal> {
         let Allocation { at, block, slot } = allocation;
         expected.require(&self.handle, slot)?;
         let cache = &loaded.cache;
+        let services = circumstances.services.as_ref();
         if let Some(service) = services.and_then(|services| services.get(&self.ip)) {
             return Err(Refusal::UsedByService(service.clone()));
         }
@@ -264,6 +285,10 @@ impl Candidate {
         }
         if loaded.has_invalid_config() {
             return Err(Refusal::InvalidConfig);
+        }
+        let departed = &circumstances.departed_together;
+        if slot.node().is_some_and(|node| departed.contains(&node)) {
+            return Err(Refusal::MassDeparture(departed.len()));
         }
         let terms = Terms {
             scheduled: false,

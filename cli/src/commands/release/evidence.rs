@@ -1,25 +1,41 @@
 //! Reads the evidence for a release again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use ipam_accounting::facts::NodeId;
+use ipam_inspect::departures::mass_departure;
 use ipam_inspect::recheck::{ClusterRecheck, LiveEvidence};
 use ipam_inspect::sandboxes::service_addresses;
 
+use super::ReleaseArgs;
 use crate::Error;
 use crate::snapshot::{ClusterClient, Loaded};
-
-/// Addresses that Services use, each with the Service as `namespace/name`.
-pub(super) type Services = BTreeMap<IpAddr, String>;
 
 /// Maximum number of concurrent requests.
 const AT_ONCE: usize = 16;
 
-/// Reads the addresses of Services, if addresses without a known owner are to be released.
-pub(super) fn services(loaded: &Loaded, unowned: bool) -> Result<Option<Services>, Error> {
-    match &loaded.cluster {
-        Some(cluster) if unowned => Ok(Some(cluster.wait(service_addresses(&cluster.store))?)),
-        _ => Ok(None),
+/// What the options of the command make relevant to a decision, besides the loaded objects.
+#[derive(Debug, Default)]
+pub(super) struct Circumstances {
+    /// With `--unowned`: the addresses that Services use, each with the Service as `namespace/name`.
+    pub services: Option<BTreeMap<IpAddr, String>>,
+    /// With `--all-leaked`: the nodes of a mass departure.
+    pub departed_together: BTreeSet<NodeId>,
+}
+
+impl Circumstances {
+    pub fn read(args: &ReleaseArgs, loaded: &Loaded) -> Result<Self, Error> {
+        let mut circumstances = Self::default();
+        if args.unowned
+            && let Some(cluster) = &loaded.cluster
+        {
+            circumstances.services = Some(cluster.wait(service_addresses(&cluster.store))?);
+        }
+        if args.all_leaked {
+            circumstances.departed_together = mass_departure(&loaded.cache);
+        }
+        Ok(circumstances)
     }
 }
 

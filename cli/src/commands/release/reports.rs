@@ -24,12 +24,7 @@ use crate::snapshot::Loaded;
 impl LeakedHandle {
     /// Returns a result for the handle.
     pub(super) fn result(&self, result: ReleaseStatus, reason: impl Into<String>) -> ReleaseResult {
-        ReleaseResult {
-            object: format!("ipamhandle/{}", self.id),
-            result,
-            reason: reason.into(),
-            owner: None,
-        }
+        ReleaseResult::of_object(format!("ipamhandle/{}", self.id), result, reason)
     }
 }
 
@@ -122,12 +117,11 @@ fn leaked_allocations(
             };
             match ip(text) {
                 Ok(ip) => leaked.entry(ip).or_default().push(identity),
-                Err(why) => results.push(ReleaseResult {
-                    object: format!("ip/{text}"),
-                    result: ReleaseStatus::Refused,
-                    reason: format!("in the report, {why}"),
-                    owner: None,
-                }),
+                Err(why) => results.push(ReleaseResult::of_object(
+                    format!("ip/{text}"),
+                    ReleaseStatus::Refused,
+                    format!("in the report, {why}"),
+                )),
             }
         }
     }

@@ -18,6 +18,7 @@ use tempfile::TempDir;
 
 use self::random::RandomCluster;
 use super::candidates::{Expected, decide};
+use super::evidence::Circumstances;
 use crate::command_line::{Cli, Command};
 use crate::commands::{check, drain};
 
@@ -93,7 +94,12 @@ fn accepted_by_release(files: &Files) -> BTreeSet<Allocation> {
     for (_, block) in cache.blocks() {
         wanted.extend(block.slots.iter().map(|slot| Expected::any(block.ip(slot))));
     }
-    let decisions = decide(&checked.loaded, &LiveEvidence::cached(cache), &wanted, None);
+    let decisions = decide(
+        &checked.loaded,
+        &LiveEvidence::cached(cache),
+        &wanted,
+        &Circumstances::default(),
+    );
     let (candidates, _) = super::partition_decisions(decisions);
     let mut accepted = BTreeSet::new();
     for candidate in candidates {

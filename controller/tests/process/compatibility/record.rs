@@ -11,9 +11,10 @@ use super::{ON_CLUSTER, ON_FILES, folder};
 /// Returns a probe for the flags of a command and of each subcommand that its help lists.
 fn commands(programs: &Programs, command: &str) -> Vec<String> {
     let help = programs.run(&format!("{command} --help")).text;
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let below = listed
-        .take_while(|line| !line.is_empty())
+    let below = help
+        .split("\n\n")
+        .filter(|section| section.starts_with("Commands"))
+        .flat_map(str::lines)
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
         .filter(|name| !["", "help"].contains(name))
         .flat_map(|name| commands(programs, &format!("{command} {name}")));

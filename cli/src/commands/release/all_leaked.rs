@@ -1,0 +1,74 @@
+//! The option `--all-leaked`: which addresses it stands for, and the wait before the second read.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ipam::{BlockCidr, Clock as _, MonotonicClock};
+use ipam_accounting::VerdictKind;
+use ipam_accounting::inventory::Slot;
+use ipam_accounting::plural::quantity;
+use ipam_accounting::schedule::GracePeriods;
+
+use super::candidates::Expected;
+use super::evidence::Circumstances;
+use crate::Error;
+use crate::commands::check::{FilterArgs, each_allocation_of};
+use crate::output::note;
+use crate::progress::Countdown;
+use crate::snapshot::{ClusterClient, Loaded};
+use crate::watch::pause;
+
+/// Returns the leaked addresses that the filters select.
+pub(super) fn selected(loaded: &Loaded, filter: &FilterArgs) -> Result<Vec<Expected>, Error> {
+    filter.require_known(loaded)?;
+    let cache = &loaded.cache;
+    let now = loaded.clock().now();
+    let mut blocks = BTreeSet::new();
+    for (_, block) in cache.blocks() {
+        let is_leaked = |slot: &Slot| cache.member(block, slot, now).verdict.leak().is_some();
+        if block.slots.iter().any(is_leaked) {
+            blocks.extend(BlockCidr::new(block.cidr));
+        }
+    }
+    let mut leaked = BTreeSet::new();
+    let limits = GracePeriods::default();
+    each_allocation_of(loaded, &blocks, &limits, now, |_, _, allocation| {
+        if allocation.verdict == VerdictKind::Leaked && filter.selects(loaded, &allocation) {
+            leaked.insert(allocation.ip);
+        }
+    })?;
+    Ok(leaked.into_iter().map(Expected::any).collect())
+}
+
+/// Says how to release the addresses of a mass departure, if there is one.
+pub(super) fn note_mass_departure(circumstances: &Circumstances) {
+    let missing = circumstances.departed_together.len();
+    if missing > 0 {
+        note(format_args!(
+            "note: {missing} nodes are missing, which is most of those that own blocks, so \
+             --all-leaked keeps their addresses. If you have made sure that these machines are \
+             switched off for good, give the addresses as arguments instead; \
+             `ipamctl check --only leaked -o name` lists them"
+        ));
+    }
+}
+
+/// Waits until `interval` has passed since the end of the first read, and shows that.
+pub(super) fn wait_for_second_read(
+    cluster: &ClusterClient,
+    first_read: &MonotonicClock,
+    interval: Duration,
+    addresses: usize,
+) {
+    let rest = interval.saturating_sub(first_read.elapsed());
+    if rest.is_zero() {
+        return;
+    }
+    note(format_args!(
+        "note: waiting {} s to see whether {} leaked; until then, Ctrl-C cancels the release",
+        rest.as_secs_f64().ceil(),
+        quantity(addresses, "address stays", "addresses stay"),
+    ));
+    let _countdown = Countdown::new("until the second read", rest);
+    cluster.wait(pause(rest));
+}

@@ -1,0 +1,146 @@
+//! What `release` reports about each address and handle.
+
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::candidates::Candidate;
+use crate::output::{Item, Screen, TextTable, folded, text as column};
+
+/// What happened to an address or handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReleaseStatus {
+    /// The object was released.
+    Released,
+    /// A dry run would release the object.
+    WouldRelease,
+    /// The object is leaked; shown before the confirmation.
+    Leaked,
+    /// The address was not assigned any more.
+    NotAssigned,
+    /// The object was kept, because it is not leaked or has changed.
+    Refused,
+    /// The release failed.
+    Failed,
+}
+
+impl ReleaseStatus {
+    /// Returns the status as in all outputs.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Released => "released",
+            Self::WouldRelease => "would-release",
+            Self::Leaked => "leaked",
+            Self::NotAssigned => "not-assigned",
+            Self::Refused => "refused",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// Result for an address or handle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ReleaseResult {
+    /// The address or handle, such as `ip/10.0.0.1` or `ipamhandle/ID`.
+    pub object: String,
+    /// What happened.
+    pub result: ReleaseStatus,
+    /// Evidence for a release, or the reason why the object was kept.
+    pub reason: String,
+    /// Owner that the allocation names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Node that the allocation names, if it was to be released.
+    #[serde(skip)]
+    pub(super) node: Option<String>,
+    /// Whether the address was refused for a reason that needs nobody's attention.
+    #[serde(skip)]
+    pub(super) is_routine: bool,
+}
+
+impl Item for ReleaseResult {
+    const KIND: &'static str = "Release";
+
+    fn name(&self) -> String {
+        self.object.clone()
+    }
+}
+
+impl ReleaseResult {
+    pub(super) fn new(ip: IpAddr, result: ReleaseStatus, reason: impl Into<String>) -> Self {
+        Self::of_object(format!("ip/{ip}"), result, reason)
+    }
+
+    pub(super) fn of_object(
+        object: String,
+        result: ReleaseStatus,
+        reason: impl Into<String>,
+    ) -> Self {
+        Self {
+            object,
+            result,
+            reason: reason.into(),
+            owner: None,
+            node: None,
+            is_routine: false,
+        }
+    }
+
+    pub(super) fn for_candidate(
+        candidate: &Candidate,
+        result: ReleaseStatus,
+        reason: impl Into<String>,
+    ) -> Self {
+        Self {
+            owner: candidate.owner.clone(),
+            node: candidate.node.clone(),
+            ..Self::new(candidate.ip, result, reason)
+        }
+    }
+
+    /// Returns whether the exit status reports this result. A user who names an address expects
+    /// its release; one who asks for all leaks expects that some are kept, or end by themselves.
+    pub(super) fn is_problem(&self, was_named: bool) -> bool {
+        match self.result {
+            ReleaseStatus::Released | ReleaseStatus::WouldRelease | ReleaseStatus::Leaked => false,
+            ReleaseStatus::NotAssigned => was_named,
+            ReleaseStatus::Refused => was_named || !self.is_routine,
+            ReleaseStatus::Failed => true,
+        }
+    }
+}
+
+pub(super) fn table(rows: &[ReleaseResult], screen: &Screen) -> String {
+    let mut table = TextTable::new([
+        column("OBJECT", 0),
+        column("RESULT", 0),
+        column("OWNER", 2),
+        folded("REASON", 1),
+    ]);
+    for row in rows {
+        table.row([
+            row.object.clone(),
+            row.result.as_str().into(),
+            row.owner.clone().unwrap_or_default(),
+            row.reason.clone(),
+        ]);
+    }
+    table.render(screen)
+}
+
+pub(super) fn text(rows: &[ReleaseResult], screen: &Screen) -> String {
+    let count = |result: ReleaseStatus| rows.iter().filter(|row| row.result == result).count();
+    let planned = count(ReleaseStatus::WouldRelease);
+    let last = if planned > 0 {
+        format!("Dry run: {planned} would be released; nothing was written.\n")
+    } else {
+        let released = count(ReleaseStatus::Released);
+        format!("Released: {released}. Kept: {}.\n", rows.len() - released)
+    };
+    if rows.is_empty() {
+        return last;
+    }
+    format!("{}\n{last}", table(rows, screen))
+}
