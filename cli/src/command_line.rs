@@ -58,7 +58,7 @@ pub enum Command {
     Room(RoomArgs),
     /// Show which nodes, namespaces or pools use the most addresses.
     Top(TopArgs),
-    /// Show what more nodes, more pods or other pools would do, or compare block sizes.
+    /// Show what more nodes, more pods or other pools would do, or size a new pool.
     Simulate(Box<SimulateArgs>),
     /// Show what still uses a pool, how to move it, and whether the pool can be deleted.
     Drain(DrainArgs),

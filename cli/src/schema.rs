@@ -15,7 +15,7 @@ use crate::commands::room::{RoomOfNode, RoomSummary};
 use crate::commands::show::{
     AddressAssignment, BorrowedAddress, NodeBlocks, PoolCounts, PoolRow, Setting,
 };
-use crate::commands::simulate::{BlockSizePlan, SimulatedPool, SimulationSummary};
+use crate::commands::simulate::{BlockSizePlan, PoolSizePlan, SimulatedPool, SimulationSummary};
 use crate::commands::split::PoolPart;
 use crate::commands::status::Replica;
 use crate::commands::stuck::StuckPod;
@@ -71,6 +71,7 @@ pub fn schema() -> Value {
         list::<Version>(g, None),
         list::<SimulatedPool>(g, Some(simulation)),
         list::<BlockSizePlan>(g, None),
+        list::<PoolSizePlan>(g, None),
         list::<Resident>(g, Some(drain)),
     ];
     json!({

@@ -18,6 +18,7 @@ mod scope;
 
 pub(crate) use self::confirm::{basic_findings, note_changed};
 pub use self::connection::ClusterClient;
+pub(crate) use self::connection::has_configuration;
 pub use self::model::{Loaded, namespace_of, origin};
 pub use self::narrow::FullArgs;
 pub(crate) use self::narrow::{Need, Question};

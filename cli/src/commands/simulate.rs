@@ -1,5 +1,5 @@
-//! The command `simulate`: shows what changes would do to a cluster, or compares block sizes for a
-//! planned one.
+//! The command `simulate`: shows what changes would do to a cluster, or which pool and block size
+//! a planned one needs.
 //!
 //! The addresses are assigned in a copy of the IPAM objects, by the same rules as in a cluster.
 //! Nothing is written to the cluster.
@@ -9,10 +9,12 @@ mod calculator;
 mod changes;
 mod cluster;
 mod figures;
+mod plan;
 
 pub use self::args::SimulateArgs;
 pub use self::calculator::BlockSizePlan;
 pub use self::cluster::{SimulatedPool, SimulationSummary};
+pub use self::plan::PoolSizePlan;
 use crate::Error;
 use crate::output::CommandResult;
 
@@ -27,6 +29,7 @@ fn refused<T>(why: impl Into<String>) -> Result<T, Error> {
 pub fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     match args.cidr {
         Some(cidr) => calculator::run(args, cidr.trunc()),
+        None if args.new_cluster || args.has_only_a_plan() => plan::run(args),
         None => cluster::run(args),
     }
 }

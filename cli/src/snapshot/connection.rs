@@ -48,7 +48,8 @@ impl ClusterClient {
             Some(path) => {
                 drop(File::open(path).map_err(|e| Error::File(path.display().to_string(), e))?)
             }
-            None => require_configuration()?,
+            None if has_configuration() => {}
+            None => return Err(Error::NoKubeconfig),
         }
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -108,15 +109,11 @@ impl ClusterClient {
     }
 }
 
-/// Requires something that may name a cluster. The connection decides what is used.
-fn require_configuration() -> Result<(), Error> {
+/// Returns whether something may name a cluster. The connection decides what is used.
+pub(crate) fn has_configuration() -> bool {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let has_default = std::env::home_dir().is_some_and(|home| home.join(".kube/config").exists());
-    if has_default || is_set("KUBECONFIG") || is_set("KUBERNETES_SERVICE_HOST") {
-        Ok(())
-    } else {
-        Err(Error::NoKubeconfig)
-    }
+    has_default || is_set("KUBECONFIG") || is_set("KUBERNETES_SERVICE_HOST")
 }
 
 /// Returns the server of a connection, and what has selected it.

@@ -318,12 +318,90 @@ fn the_calculator_compares_block_sizes() {
     assert!(code == 0 && out.contains(" 3.4e38 "), "{out}");
 }
 
+/// Returns the one recommended item of a plan.
+fn recommended(command: &str) -> Value {
+    let (list, code) = listed(None, command);
+    let items = list["items"].as_array().expect("a list").iter();
+    let best: Vec<&Value> = items.filter(|item| item["recommended"] == true).collect();
+    assert!(best.len() == 1 && code == 0, "{command}: {list:#}");
+    best[0].clone()
+}
+
+#[test]
+fn a_plan_without_a_cidr_names_the_prefix_of_both_families() {
+    // 111 addresses are two blocks of 64, and 600 blocks need a pool of 1024.
+    let want = "a /16 with block size 26 for IPv4, and a /112 with block size 122 for IPv6";
+    for command in [
+        "simulate --nodes 300",
+        "simulate --new-cluster --add-nodes 300",
+    ] {
+        let (out, _, code) = ran(None, command);
+        assert!(code == 0 && out.contains(want), "{out}");
+        assert!(out.contains("room for 512 such nodes"), "{out}");
+    }
+    let (out, _, _) = ran(Some(&small()), "simulate --nodes 300 --pods-per-node 110");
+    assert!(out.contains("First failure") && out.contains(want), "{out}");
+    let (out, _, code) = ran(None, "simulate --nodes 3 --block-size 31");
+    assert!(code == 2 && out.contains("only 20 blocks"), "{out}");
+}
+
+#[test]
+fn the_advised_pool_is_the_smallest_in_which_no_node_borrows() {
+    for (cluster, addresses_per_block) in [
+        ("--nodes 5", 64),
+        ("--nodes 4 --pods-per-node 64 --tunnels 0", 64),
+        ("--nodes 4 --pods-per-node 64", 64),
+        ("--nodes 3 --pods-per-node 1280", 128),
+        ("--nodes 3 --strict-affinity --max-blocks-per-host 1", 128),
+    ] {
+        let best = recommended(&format!("simulate {cluster}"));
+        assert_eq!(best["addressesPerBlock"], addresses_per_block, "{cluster}");
+        for (family, network) in [("ipv4", "10.0.0.0"), ("ipv6", "fd00::")] {
+            let prefix = best[family]["prefixLength"].as_u64().expect("a number");
+            let size = &best[family]["blockSize"];
+            let tried = |prefix: u64| {
+                let pool = format!("--cidr {network}/{prefix} --block-size {size}");
+                listed(None, &format!("simulate {cluster} {pool}")).0["items"][0].clone()
+            };
+            let fits = |row: &Value| row["borrowed"] == 0 && row["podsWithoutAddress"] == 0;
+            let advised = tried(prefix);
+            assert!(fits(&advised), "{cluster}: {advised:#}");
+            assert_eq!(advised["maxNodes"], best["maxNodes"], "{cluster}");
+            assert!(!fits(&tried(prefix + 1)), "{cluster}: {prefix}");
+        }
+    }
+}
+
+#[test]
+fn the_calculator_recommends_one_size_or_a_larger_pool() {
+    let size = |options: &str| recommended(&format!("simulate {options}"))["blockSize"].clone();
+    assert_eq!(size("--cidr fd00::/48 --nodes 3"), 122);
+    // Ten nodes of 11 addresses borrow in eight blocks of 32, but not in sixteen of 16.
+    assert_eq!(size("--cidr 10.0.0.0/24 --nodes 10 --pods-per-node 10"), 28);
+    let (out, _, code) = ran(None, "simulate --cidr 10.0.0.0/24 --nodes 3");
+    assert!(
+        code == 2 && out.contains("need a /23, with block size 26"),
+        "{out}"
+    );
+    assert_eq!(out.matches("gets no IPv4 address").count(), 1, "{out}");
+    let default = out.lines().find(|line| line.ends_with("default"));
+    assert!(
+        default.is_some_and(|l| l.trim().starts_with("26 ")),
+        "{out}"
+    );
+}
+
 #[test]
 fn bad_and_contradictory_arguments_are_refused() {
     refuses(
         None,
         &[
             ("simulate", "required arguments"),
+            ("simulate --cidr 10.0.0.0/16", "such as --nodes 100"),
+            ("simulate --add-nodes 3", "no kubeconfig found"),
+            ("simulate --nodes 3 --reclaim-leaks", "no kubeconfig found"),
+            ("simulate --nodes 3 --add-nodes 3", "cannot be used with"),
+            ("simulate --nodes 3 --reserve 10.0.0.1", "add --cidr"),
             ("simulate --nodes -1", "from 1 to 10000"),
             ("simulate --nodes 1000000", "from 1 to 10000"),
             ("simulate --block-size 64", "from 20 to 32"),

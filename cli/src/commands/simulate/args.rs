@@ -13,6 +13,7 @@ use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::output::OutputArgs;
 use crate::placement::pool_or_cidr;
+use crate::snapshot::has_configuration;
 
 /// Limits of a simulation, well above the largest clusters. It needs about 3 kB for each block.
 const MAX_NODES: usize = 10_000;
@@ -23,26 +24,35 @@ const MAX_BLOCKS: usize = 600_000;
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("changes").required(true).multiple(true),
+    group = ArgGroup::new("new_nodes").args(["add_nodes", "nodes"]),
+    group = ArgGroup::new("plan").args(["new_cluster", "cidr"]).multiple(true)
+        .conflicts_with_all(["from", "kubeconfig", "context", "complete", "node_labels", "on_nodes",
+            "namespace", "add_pool", "pool_selector", "disable_pool", "reclaim_leaks"]),
     after_long_help = "\
 Pools, reservations and settings change first. Then the pods that wait for an address get one, the \
      new nodes join and are filled one after the other, and the further pods start. The exit status \
      is 2 if a pod or tunnel gets no address, or if `check` would have a new finding about a pool; \
-     with --cidr, if addresses are missing with every block size."
+     for a planned cluster, if addresses are missing with every block size."
 )]
 pub struct SimulateArgs {
     /// Add this number of nodes, at most 10000.
-    #[arg(long, visible_alias = "nodes", value_name = "N", group = "changes",
+    #[arg(long, value_name = "N", group = "changes",
         value_parser = count::<1, MAX_NODES>, allow_negative_numbers = true)]
     pub add_nodes: Option<usize>,
 
+    /// The same as --add-nodes, but without a kubeconfig or --from, it implies --new-cluster.
+    #[arg(long, value_name = "N", group = "changes", value_parser = count::<1, MAX_NODES>,
+        allow_negative_numbers = true)]
+    pub nodes: Option<usize>,
+
     /// Labels of the new nodes, separated by commas.
-    #[arg(long, value_name = "KEY=VALUE", requires = "add_nodes", value_delimiter = ',',
+    #[arg(long, value_name = "KEY=VALUE", requires = "new_nodes", value_delimiter = ',',
         value_parser = label)]
     pub node_labels: Vec<(String, String)>,
 
-    /// Number of pods on each new node. Default: the average of the cluster; with --cidr 110, or
+    /// Number of pods on each new node. Default: the average of the cluster; in a plan 110, or
     /// none if --add-pods is given.
-    #[arg(long, value_name = "N", requires = "add_nodes", value_parser = count::<0, 10_000>,
+    #[arg(long, value_name = "N", requires = "new_nodes", value_parser = count::<0, 10_000>,
         allow_negative_numbers = true)]
     pub pods_per_node: Option<usize>,
 
@@ -74,7 +84,7 @@ pub struct SimulateArgs {
     pub disable_pool: Vec<String>,
 
     /// Block size of a new pool, or of an existing one, whose pods and tunnels then get their
-    /// addresses again. With --cidr: the sizes to compare, separated by commas.
+    /// addresses again. In a plan: the sizes to compare, separated by commas.
     #[arg(long, value_name = "[POOL=]SIZE", group = "changes", value_delimiter = ',',
         value_parser = block_size)]
     pub block_size: Vec<(Option<String>, u8)>,
@@ -99,13 +109,16 @@ pub struct SimulateArgs {
     #[arg(long, group = "changes")]
     pub reclaim_leaks: bool,
 
-    /// Read no cluster, and compare block sizes for an empty pool with this CIDR.
-    #[arg(long, value_name = "CIDR", requires = "add_nodes", value_parser = cidr,
-        conflicts_with_all = ["from", "kubeconfig", "context", "complete", "node_labels",
-            "on_nodes", "namespace", "add_pool", "pool_selector", "disable_pool", "reclaim_leaks"])]
+    /// Plan a new cluster instead of reading one: show which prefix its pool needs, for IPv4 and for
+    /// IPv6, and recommend a block size.
+    #[arg(long, group = "changes")]
+    pub new_cluster: bool,
+
+    /// Plan a new cluster instead of reading one: compare block sizes for a pool with this CIDR.
+    #[arg(long, value_name = "CIDR", group = "changes", value_parser = cidr)]
     pub cidr: Option<IpNet>,
 
-    /// With --cidr: number of tunnel addresses of each node, one each for IP in IP, VXLAN and
+    /// In a plan: number of tunnel addresses of each node, one each for IP in IP, VXLAN and
     /// WireGuard. Default: 1.
     #[arg(long, value_name = "N", value_parser = count::<0, 3>, allow_negative_numbers = true)]
     pub tunnels: Option<usize>,
@@ -229,6 +242,29 @@ pub(super) fn check_block_size(cidr: IpNet, size: u8) -> Result<(), Error> {
 }
 
 impl SimulateArgs {
+    /// Returns the number of new nodes.
+    pub(super) fn new_nodes(&self) -> Option<usize> {
+        self.add_nodes.or(self.nodes)
+    }
+
+    /// Returns whether `--nodes` can only mean a planned cluster, because there is none to read.
+    /// `--add-nodes` never does: a script that has lost its kubeconfig must fail.
+    pub(super) fn has_only_a_plan(&self) -> bool {
+        let changes_a_cluster = self.reclaim_leaks
+            || self.namespace.is_some()
+            || self.on_nodes.is_some()
+            || !self.node_labels.is_empty()
+            || !self.add_pool.is_empty()
+            || !self.pool_selector.is_empty()
+            || !self.disable_pool.is_empty();
+        let cluster = &self.source.cluster;
+        let has_input = !self.source.from.is_empty()
+            || cluster.kubeconfig.is_some()
+            || cluster.context.is_some()
+            || has_configuration();
+        self.nodes.is_some() && !changes_a_cluster && !has_input
+    }
+
     /// Returns an IPAM configuration with the changes.
     pub(super) fn config(&self, mut config: Config) -> Result<Config, Error> {
         config.strict_affinity = self.strict_affinity.unwrap_or(config.strict_affinity);

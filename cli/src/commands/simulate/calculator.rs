@@ -1,15 +1,13 @@
 //! Compares block sizes for a pool that does not exist yet.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use futures::executor::block_on;
 use ipam::audit::TunnelPools;
 use ipam::capacity::Capacity;
-use ipam::model::Config;
 use ipam::pools::{Family, Use};
 use ipam::{MemStore, Owner, Time};
-use ipam_accounting::plural::{quantity, readable};
+use ipam_accounting::plural::readable;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -17,13 +15,11 @@ use serde::Serialize;
 use super::args::{SimulateArgs, check_block_size, check_size, share};
 use super::changes::{new_pool, reserve};
 use super::figures::{PoolFigures, figures};
-use super::refused;
+use super::plan::{Plan, preference, remark};
 use crate::Error;
-use crate::output::{CommandResult, Item, Screen, TextTable, number};
+use crate::output::{CommandResult, Item, Screen, TextTable, number, text as column};
 use crate::placement::{Host, Placement, PlacementResult, Shortfall};
 
-/// The kubelet's default limit of pods.
-const PODS_PER_NODE: usize = 110;
 const POOL: &str = "planned";
 
 /// What a planned cluster looks like with one block size.
@@ -36,6 +32,8 @@ pub struct BlockSizePlan {
     pub max_nodes: u128,
     /// Pods that get no address.
     pub pods_without_address: usize,
+    /// Whether this is the block size to choose.
+    pub recommended: bool,
     /// The pool with all nodes and pods.
     #[serde(flatten)]
     pub pool: PoolFigures,
@@ -52,31 +50,30 @@ impl Item for BlockSizePlan {
     }
 }
 
-/// The planned cluster.
-struct Plan {
-    cidr: IpNet,
-    nodes: usize,
-    pods: usize,
-    tunnels: usize,
-    config: Config,
+impl BlockSizePlan {
+    fn serves(&self) -> bool {
+        self.first_failure.is_none()
+    }
 }
 
-impl Plan {
-    /// Returns the block sizes to compare: by default from 8 addresses to 256, or to as many as one
-    /// node needs.
-    fn sizes(&self, args: &SimulateArgs) -> Result<BTreeSet<u8>, Error> {
-        if args.block_size.iter().any(|(pool, _)| pool.is_some()) {
-            return refused("with --cidr, --block-size takes no pool: use --block-size 24,26");
-        }
-        if !args.block_size.is_empty() {
+/// A planned cluster in a pool with a given CIDR.
+struct Comparison<'a> {
+    args: &'a SimulateArgs,
+    plan: Plan,
+    cidr: IpNet,
+}
+
+impl Comparison<'_> {
+    /// Returns the block sizes to compare: those of the options, or else from 8 addresses on.
+    fn sizes(&self) -> Result<BTreeSet<u8>, Error> {
+        let given = &self.args.block_size;
+        if !given.is_empty() {
             let checked = |size| check_block_size(self.cidr, size).map(|()| size);
-            return args.block_size.iter().map(|(_, n)| checked(*n)).collect();
+            return given.iter().map(|(_, n)| checked(*n)).collect();
         }
         let address_bits = self.cidr.max_prefix_len();
         let pool_bits = address_bits - self.cidr.prefix_len();
-        let per_node = self.pods.div_ceil(self.nodes) + self.tunnels;
-        let node_bits = per_node.next_power_of_two().ilog2() as u8;
-        let most_bits = node_bits.clamp(8, 12).min(pool_bits);
+        let most_bits = self.plan.most_bits().min(pool_bits);
         let host_bits = most_bits.min(3)..=most_bits;
         Ok(host_bits.map(|bits| address_bits - bits).collect())
     }
@@ -90,13 +87,13 @@ impl Plan {
         let family = Family::of(self.cidr);
         let mut placement = Placement::new(capacity, TunnelPools::default(), now);
         let name = |index: usize| format!("node-{}", index + 1);
-        for index in 0..self.nodes {
+        for index in 0..self.plan.nodes {
             let host = Host {
                 name: name(index),
                 ..Host::default()
             };
-            placement.addresses(&host, Use::Tunnel, family, &[], self.tunnels);
-            let pods = share(self.pods, self.nodes, index);
+            placement.addresses(&host, Use::Tunnel, family, &[], self.plan.tunnels);
+            let pods = share(self.plan.pods, self.plan.nodes, index);
             placement.addresses(&host, Use::Workload, family, &[], pods);
         }
         let PlacementResult {
@@ -113,6 +110,7 @@ impl Plan {
             addresses_per_block: 1 << (family.bits() - size),
             max_nodes: if fits { max_nodes.unwrap_or(0) } else { 0 },
             pods_without_address: pod_shortfalls.map(|s| s.missing).sum(),
+            recommended: false,
             pool: pool_figures(&capacity),
             first_failure: shortfalls.into_iter().next(),
         }
@@ -128,12 +126,11 @@ impl Plan {
             number("BORROWED", 2),
             number("ROUTES", 1),
             number("UNSERVED", 0),
+            column("NOTE", 1),
         ]);
-        let mut failures = String::new();
         for row in rows {
-            let size = row.pool.block_size;
             table.row([
-                size.to_string(),
+                row.pool.block_size.to_string(),
                 row.addresses_per_block.to_string(),
                 readable(row.max_nodes),
                 row.pool.fill_text(),
@@ -141,87 +138,80 @@ impl Plan {
                 row.pool.borrowed.to_string(),
                 row.pool.routes.to_string(),
                 row.pods_without_address.to_string(),
+                remark(row.addresses_per_block, row.recommended),
             ]);
-            if let Some(first) = &row.first_failure {
-                let text = format!("With block size {size}, {}.", first.describe());
-                failures += &screen.fold(&text, 0);
-            }
         }
-        let head = format!(
-            "{} for {} with {} and {} each:",
-            self.cidr,
-            quantity(self.nodes, "node", "nodes"),
-            match (self.pods / self.nodes, self.pods % self.nodes) {
-                (pods, 0) => quantity(pods, "pod", "pods"),
-                (pods, _) => format!("{pods} or {} pods", pods + 1),
-            },
-            quantity(self.tunnels, "tunnel address", "tunnel addresses"),
-        );
-        let head = screen.fold(&head, 0);
-        let table = table.render(screen);
-        format!(
-            "{head}\n{table}\n{failures}{}",
-            screen.fold(&advice(rows), 0)
-        )
+        let head = format!("{} for {}:", self.cidr, self.plan.describe());
+        let mut out = format!("{}\n{}\n", screen.fold(&head, 0), table.render(screen));
+        // One failure stands for all: the table shows which other sizes fail.
+        let failing = rows.iter().filter(|row| !row.serves());
+        if let Some(row) = failing.min_by_key(|row| preference(row.addresses_per_block))
+            && let Some(first) = &row.first_failure
+        {
+            let size = row.pool.block_size;
+            out += &screen.fold(&format!("With block size {size}, {}.", first.describe()), 0);
+        }
+        out + &screen.fold(&self.advice(rows), 0)
+    }
+
+    /// Names the block size to choose, and a larger pool if this one is too small.
+    fn advice(&self, rows: &[BlockSizePlan]) -> String {
+        let verdict = match rows.iter().find(|row| row.recommended) {
+            Some(best) if best.pool.borrowed == 0 => {
+                return format!(
+                    "Use block size {}: it gives every pod an address without borrowing.",
+                    best.pool.block_size
+                );
+            }
+            Some(best) => format!(
+                "Use block size {}: it gives every pod an address, but nodes must borrow.",
+                best.pool.block_size
+            ),
+            None => "No block size gives every pod an address.".into(),
+        };
+        let needed = self.plan.recommended(&self.args.block_size);
+        match needed.map(|pool| pool.of(Family::of(self.cidr))) {
+            Some(pool) if pool.prefix_length < self.cidr.prefix_len() => format!(
+                "{verdict} These nodes need a /{}, with block size {}.",
+                pool.prefix_length, pool.block_size
+            ),
+            _ => verdict,
+        }
     }
 }
 
-/// Names the block sizes that serve all pods with the fewest routes, and for the most nodes.
-fn advice(rows: &[BlockSizePlan]) -> String {
-    let serving = || rows.iter().filter(|row| row.first_failure.is_none());
-    let fewest_routes = serving().min_by_key(|row| (row.pool.routes, Reverse(row.max_nodes)));
-    let most_nodes = serving().min_by_key(|row| (Reverse(row.max_nodes), row.pool.routes));
-    let (Some(fewest_routes), Some(most_nodes)) = (fewest_routes, most_nodes) else {
-        return "No block size gives every pod an address.".into();
-    };
-    let fewest = fewest_routes.pool.block_size;
-    let most = most_nodes.pool.block_size;
-    if serving().count() == 1 {
-        format!("Block size {fewest} gives every pod an address.")
-    } else if fewest == most {
-        format!(
-            "Of the sizes that give every pod an address, {fewest} needs the fewest routes and \
-             fits the most nodes."
-        )
-    } else {
-        format!(
-            "Of the sizes that give every pod an address, {fewest} needs the fewest routes, and \
-             {most} fits the most nodes."
-        )
+/// Marks the block size that serves every pod with the least borrowing.
+fn recommend(rows: &mut [BlockSizePlan]) {
+    let serving = rows.iter_mut().filter(|row| row.serves());
+    let best = serving.min_by_key(|row| (row.pool.borrowed, preference(row.addresses_per_block)));
+    if let Some(best) = best {
+        best.recommended = true;
     }
 }
 
 /// Runs the command without a cluster.
 pub(super) fn run(args: &SimulateArgs, cidr: IpNet) -> Result<CommandResult, Error> {
-    let nodes = args.add_nodes.unwrap_or(1);
-    let usual = if args.add_pods.is_some() {
-        0
-    } else {
-        PODS_PER_NODE
-    };
-    let plan = Plan {
-        cidr,
-        nodes,
-        pods: nodes * args.pods_per_node.unwrap_or(usual) + args.add_pods.unwrap_or(0),
-        tunnels: args.tunnels.unwrap_or(1),
-        config: args.config(Config::default())?,
-    };
-    if plan.pods + plan.tunnels == 0 {
-        return refused("nodes without pods and tunnels need no address");
-    }
-    let sizes = plan.sizes(args)?;
+    let plan = Plan::from_args(args)?;
+    let comparison = Comparison { args, plan, cidr };
+    let plan = &comparison.plan;
+    let sizes = comparison.sizes()?;
     for size in &sizes {
-        check_size(nodes, plan.pods, cidr.max_prefix_len() - size, &plan.config)?;
+        check_size(
+            plan.nodes,
+            plan.pods,
+            cidr.max_prefix_len() - size,
+            &plan.config,
+        )?;
     }
     let empty = block_on(Capacity::read(&MemStore::new(), Vec::new()))?;
     let mut empty = empty.with_config(plan.config.clone());
     reserve(&mut empty, &args.reserve, &[cidr])?;
-    let try_size = |size| plan.try_block_size(&empty, size, args.judging.now());
-    let rows: Vec<BlockSizePlan> = sizes.into_iter().map(try_size).collect();
+    let try_size = |size| comparison.try_block_size(&empty, size, args.judging.now());
+    let mut rows: Vec<BlockSizePlan> = sizes.into_iter().map(try_size).collect();
+    recommend(&mut rows);
+    let text = |screen: &Screen| comparison.text(&rows, screen);
     Ok(CommandResult {
-        text: args
-            .output
-            .render(&rows, |screen| plan.text(&rows, screen))?,
-        problems: rows.iter().all(|row| row.first_failure.is_some()),
+        text: args.output.render(&rows, text)?,
+        problems: !rows.iter().any(BlockSizePlan::serves),
     })
 }

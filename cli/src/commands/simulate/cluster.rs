@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ipam::Time;
 use ipam::audit::{AnyFinding, audit_pools};
 use ipam::capacity::{Capacity, Demand, NamespaceRequest};
+use ipam::model::Config;
 use ipam::pools::{Family, Use, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
@@ -18,6 +19,7 @@ use serde::Serialize;
 use super::args::{SimulateArgs, check_size, share};
 use super::changes::Changed;
 use super::figures::{PoolFigures, figures};
+use super::plan::Plan;
 use super::refused;
 use crate::Error;
 use crate::commands::check::Problem;
@@ -178,7 +180,10 @@ fn new_nodes(args: &SimulateArgs, loaded: &Loaded, old: &[(NodeId, Host)]) -> Ve
             wireguard,
         }
     };
-    names.take(args.add_nodes.unwrap_or(0)).map(host).collect()
+    names
+        .take(args.new_nodes().unwrap_or(0))
+        .map(host)
+        .collect()
 }
 
 impl<'a> Population<'a> {
@@ -200,7 +205,7 @@ impl<'a> Population<'a> {
         let mut old = Vec::from_iter(nodes);
         old.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let pods_per_node = match args.pods_per_node {
-            None if args.add_nodes.is_some() && pods == 0 => {
+            None if args.new_nodes().is_some() && pods == 0 => {
                 return refused("no node with pods gives an average: add --pods-per-node");
             }
             given => given.unwrap_or(pods.div_ceil(old.len().max(1))),
@@ -288,9 +293,11 @@ impl<'a> Population<'a> {
 /// Loads the cluster, and requires that it has what assignments depend on.
 fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
     if args.tunnels.is_some() {
-        return refused("--tunnels needs --cidr: in a cluster, the pools decide about tunnels");
+        return refused(
+            "--tunnels needs --cidr or --new-cluster: in a cluster, the pools decide about tunnels",
+        );
     }
-    if args.namespace.is_some() && args.add_nodes.or(args.add_pods).is_none() {
+    if args.namespace.is_some() && args.new_nodes().or(args.add_pods).is_none() {
         return refused("--namespace is for new pods: add --add-pods or --add-nodes");
     }
     let mut kinds = Kinds::VERDICTS.with(EVERY_SERVICE);
@@ -310,13 +317,13 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
         let kind = if missing.pools { "IPPool" } else { "IPAMBlock" };
         return refused(format!(
             "the dump lacks objects of kind {kind}, so it is unknown which addresses are free: \
-             write it with `ipamctl collect`, or plan without a cluster with --cidr"
+             write it with `ipamctl collect`, or plan without a cluster with --new-cluster"
         ));
     }
     if let Some(other) = loaded.scope().of_cluster() {
         return refused(format!(
             "pods get their addresses from {}, not from Calico's IPAM: plan without a cluster \
-             with --cidr",
+             with --new-cluster",
             other.name()
         ));
     }
@@ -416,12 +423,37 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
         findings: findings.iter().map(Problem::of_finding).collect(),
     };
     let pools = side_by_side(&after, old, new);
-    let text = |screen: &Screen| text(args, &pools, &summary, screen);
+    let text = |screen: &Screen| {
+        text(args, &pools, &summary, screen) + &as_new_cluster(args, all.pods_per_node, screen)
+    };
     let result = CommandResult {
         text: args.output.render_with(&pools, Some(&summary), text)?,
         problems: summary.first_failure.is_some() || adds_findings,
     };
     Ok(not_judged(args, &loaded).append_to(result, &args.output))
+}
+
+/// Returns the pool that the nodes of `--nodes` would need alone. The user may have meant a new
+/// cluster, and happen to have a kubeconfig.
+fn as_new_cluster(args: &SimulateArgs, pods_per_node: usize, screen: &Screen) -> String {
+    let Some(nodes) = args.nodes else {
+        return String::new();
+    };
+    let plan = Plan {
+        nodes,
+        pods: nodes * pods_per_node,
+        tunnels: 1,
+        config: Config::default(),
+    };
+    let Some(pool) = plan.recommended(&[]) else {
+        return String::new();
+    };
+    let text = format!(
+        "A new cluster of {} would need {}; --new-cluster plans one.",
+        plan.describe(),
+        pool.describe()
+    );
+    screen.fold(&text, 0)
 }
 
 fn not_judged(args: &SimulateArgs, loaded: &Loaded) -> NotJudged {
