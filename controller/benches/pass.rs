@@ -169,6 +169,7 @@ fn count_room(bencher: Bencher<'_, '_>, n: u32) {
         ledger: &Ledger::default(),
         policy: &policy(),
         inherits_zero_grace: false,
+        repairs_index: false,
         nearly_full: 0.9,
         low_room: 10,
         now: Now::both(now()),

@@ -361,12 +361,13 @@ fn run_on_dumps(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
 
 /// Returns the paths of the dumps as one text.
 fn dump_names(run: &RunArgs) -> String {
-    let names: Vec<String> = run
-        .load
-        .iter()
-        .map(|path| path.display().to_string())
-        .collect();
-    names.join(", ")
+    dump_files(run).join(", ")
+}
+
+/// Returns the paths of the dumps for a suggested command.
+fn dump_files(run: &RunArgs) -> Vec<String> {
+    let paths = run.load.iter().map(|path| path.display().to_string());
+    paths.collect()
 }
 
 /// Simulates until nothing is due, and prints the timeline.
@@ -379,7 +380,8 @@ fn fast_forward_and_print(
     let start = run
         .now
         .unwrap_or_else(|| SystemClock.now().trunc_subsecs(0));
-    let document = session.fast_forward(start);
+    let mut document = session.fast_forward(start);
+    document.target.files = dump_files(run);
     let view = &session.operator.view;
     let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &config.opt_outs);
     let effects = OptOutEffects::judge(&view.review, &opt_outs);
@@ -408,6 +410,7 @@ fn simulate_in_real_time(run: &RunArgs, setup: Setup, session: Session) -> anyho
             setup.set_log,
         );
         context.observer.status.cluster.source = source;
+        context.observer.status.cluster.files = dump_files(run);
         let ended = while_served(
             context,
             session,

@@ -8,6 +8,7 @@ pub mod conditions;
 pub mod counters;
 pub mod departed;
 pub mod dependencies;
+pub(crate) mod diagnosis;
 pub mod events;
 pub mod gauges;
 pub mod log;

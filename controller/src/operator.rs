@@ -13,7 +13,7 @@ use ipam_client::Invalidated;
 use tokio::time::error::Elapsed;
 
 use crate::clocks::{Now, agrees, pause};
-use crate::config::OperatorConfig;
+use crate::config::{IndexRepairMode, OperatorConfig};
 use crate::execute::event::ActionEvent;
 use crate::execute::guard::{ExecutionGuard, NoopGuard};
 use crate::execute::index_repair::IndexRepair;
@@ -373,6 +373,7 @@ impl Operator {
             policy,
             inherits_zero_grace: config.leak_grace.is_none()
                 && policy.limits.grace <= TimeDelta::zero(),
+            repairs_index: config.index_repair == IndexRepairMode::Repair,
             nearly_full: config.events.nearly_full,
             low_room: config.low_room,
             now,

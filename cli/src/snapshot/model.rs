@@ -12,7 +12,7 @@ use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
 use ipam_dump::{Dump, DumpRows};
-use ipam_inspect::diagnosis::Unlock;
+use ipam_inspect::diagnosis::{Lock, Unlock};
 use ipam_inspect::installed::InstalledOperators;
 use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
@@ -198,8 +198,5 @@ pub fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
 
 /// Describes who has locked the datastore, and why.
 pub fn origin(lock_reason: &Option<String>) -> String {
-    match lock_reason {
-        Some(reason) => format!("by {reason}"),
-        None => "by a program that gave no reason".into(),
-    }
+    Lock::origin(lock_reason)
 }

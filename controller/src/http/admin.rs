@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -12,6 +13,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use futures::stream;
+use ipam_inspect::diagnosis::Diagnosis;
 use ipam_metrics::MetricsPage;
 use ipam_objects::text::{self, escape_json, is_unprintable};
 use prometheus::TextEncoder;
@@ -19,11 +21,17 @@ use prometheus::core::Collector as _;
 use prometheus::process_collector::ProcessCollector;
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::time::timeout;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 
 use crate::http::page::{self, PageKind, PageQuery, REFRESH, STYLE};
+use crate::observe::diagnosis::Known;
 use crate::observe::status::Status;
+
+/// Time for which `/status` waits for a diagnosis. `ipamctl` must get the rest of the status even
+/// if the main loop hangs, and waits for ten seconds.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the router for metrics and probes.
 pub fn probes(page: MetricsPage, status: Status) -> Router {
@@ -245,12 +253,36 @@ struct AddressQuery {
     ip: Option<String>,
 }
 
-async fn show_status(State(status): State<Status>, headers: HeaderMap) -> Response {
+/// Query parameters of `/status`.
+#[derive(Deserialize)]
+struct StatusQuery {
+    #[serde(default)]
+    diagnosis: bool,
+}
+
+async fn show_status(
+    State(status): State<Status>,
+    headers: HeaderMap,
+    Query(query): Query<StatusQuery>,
+) -> Response {
     if wants_html(&headers) {
-        html_page(&page::status(&status.summary()))
-    } else {
-        json(&status.json())
+        return html_page(&page::status(&status.summary()));
     }
+    let mut answer = status.json();
+    if query.diagnosis {
+        answer["diagnosis"] = serde_json::json!(diagnosis(&status).await);
+    }
+    json(&answer)
+}
+
+/// Returns the diagnosis of the leader; `None` if its main loop is busy or lacks objects.
+async fn diagnosis(status: &Status) -> Option<Diagnosis> {
+    if !status.is_leader() {
+        return None;
+    }
+    let report = status.summary();
+    let answer = status.ask(move |state| Known::of(state, &report).diagnosis().ok());
+    timeout(DIAGNOSIS_TIMEOUT, answer).await.ok()??
 }
 
 async fn show_config(State(status): State<Status>, headers: HeaderMap) -> Response {

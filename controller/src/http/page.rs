@@ -3,18 +3,20 @@
 
 mod banners;
 mod kind;
+mod overview;
 mod parts;
 mod plain;
 mod rows;
 mod table;
+mod verdict;
 
 use std::net::IpAddr;
 
+use ipam::audit::Severity;
 use ipam_accounting::VerdictKind;
 use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::plural::quantity;
-use ipam_accounting::schedule::LeakState;
 use ipam_accounting::set::overlap;
 use ipam_objects::text::network;
 use ipnet::IpNet;
@@ -23,14 +25,14 @@ use maud::{Markup, html};
 pub use self::kind::PageKind;
 use self::parts::Frame;
 pub use self::plain::{configuration, error, status};
-use self::rows::{BlockView, describe, prefix, span};
+use self::rows::{BlockView, prefix};
 pub use self::table::PageQuery;
 pub use self::table::explain;
 use self::table::{Column, link, part, table};
 use crate::execute::event::ActionEvent;
+use crate::observe::diagnosis::Known;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
-use crate::state::policy::Mode;
 
 /// Stylesheet of the pages.
 pub const STYLE: &str = include_str!("page/style.css");
@@ -39,8 +41,6 @@ pub const REFRESH: &str = include_str!("page/refresh.js");
 
 /// Maximum number of blocks in one part of the grid.
 const SQUARES: usize = 2500;
-/// Maximum number of rows of a list that is one of several on a page.
-const FEW: usize = 20;
 /// Maximum number of search results.
 const FOUND: usize = 1000;
 /// Maximum number of leaks that can be sorted and browsed. The limit bounds the memory for a page.
@@ -60,8 +60,14 @@ impl PageKind {
         } else {
             None
         };
+        let mut lead = None;
         let content = match self {
-            PageKind::Overview => overview(state, query, report),
+            PageKind::Overview => {
+                let known = Known::of(state, report);
+                let target = report.cluster.target();
+                lead = Some(verdict::verdict(&known.diagnosis(), state, &target));
+                overview::overview(state, query, report, known.outlook())
+            }
             PageKind::Blocks => blocks(state, query),
             PageKind::Block => block(state, query, network(cidr?)?)?,
             PageKind::Leaks => leaks(state, query),
@@ -75,6 +81,7 @@ impl PageKind {
             title: &title,
             search_text: query.q.as_deref(),
             reload_url: &query.link(path),
+            lead: lead.as_ref(),
         };
         Some(parts::frame(&frame, Some(state), report, &content))
     }
@@ -89,103 +96,9 @@ pub fn explained(state: &StateSnapshot<'_>, ip: IpAddr, report: &PassSummary) ->
         title: &text,
         search_text: Some(&text),
         reload_url: &url,
+        lead: None,
     };
     parts::frame(&frame, Some(state), report, &explanation(state, ip))
-}
-
-fn overview(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) -> Markup {
-    let pools = state.pools();
-    let leaks = state.leaks(FEW);
-    let blocks = state.blocks(None, None);
-    let sum = |f: fn(&rows::PoolView) -> u128| parts::number(pools.iter().map(f).sum());
-    let held = state
-        .ledger
-        .leaks()
-        .filter(|(_, _, e)| e.held.is_some())
-        .count();
-    let n = state.ledger.leaks().count();
-    html! {
-        h1 { "Overview" }
-        div.sums {
-            div { b { (sum(|r| r.counts.in_use)) } span { "in use" } }
-            div { b { (sum(|r| r.counts.cooling)) } span { "cooling" } }
-            div { b { (blocks.len()) } span { "block" @if blocks.len() != 1 { "s" } } }
-            div { b.leak[n > 0] { (n) } span { a href="/leaks" { "leaked" } } }
-            div { b { (held) } span { "of them held back" } }
-            div { b { (state.index_repair.findings().count()) } span { a href="/findings" {
-                "findings" } } }
-            (reclaimed(state))
-        }
-        h2 { "Pools" }
-        (parts::legend())
-        (parts::pools(pools, query, "/"))
-        h2 { a href="/blocks" { "Blocks" } }
-        p.note { "Each square is a block: " (parts::SQUARES_KEY) "." }
-        (parts::grid(&blocks[..blocks.len().min(SQUARES)]))
-        h2 { "Next pass" }
-        (next_pass(state, report))
-        h2 { a href="/leaks" { "Leaks" } }
-        (first_leaks(leaks, n, state))
-        h2 { a href="/releases" { "Recent actions" } }
-        (events(state, FEW, &PageQuery::default()))
-    }
-}
-
-/// Renders the number of reclaimed addresses, or of those that the operator would reclaim if it did
-/// not only simulate or audit.
-fn reclaimed(state: &StateSnapshot<'_>) -> Markup {
-    let audit = state.policy.mode == Mode::Audit;
-    let n = if audit {
-        state.leaks_in_state(LeakState::Audit) as u64
-    } else {
-        state.ledger.reclaimed.values().sum()
-    };
-    let would = audit || !state.view.is_live();
-    html! {
-        div { b { (n) } span { a href="/releases" {
-            (if would { "would reclaim" } else { "reclaimed" }) } } }
-    }
-}
-
-fn first_leaks(leaks: Vec<rows::AddressView>, all: usize, state: &StateSnapshot<'_>) -> Markup {
-    html! {
-        @if all == 0 { p.note { "None." } } @else { (parts::addresses(leaks, state,
-            &PageQuery::default(), "/leaks")) }
-        @if all > FEW { p.note { a href="/leaks" { "Show all " (all) } } }
-    }
-}
-
-/// Renders the actions planned for the next pass.
-fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary) -> Markup {
-    let Some((at, plan)) = state.next_plan() else {
-        return html! { p.note { "Nothing is due." } };
-    };
-    let shown = plan.actions.iter().take(FEW).map(describe);
-    let idle = if report.paused {
-        "paused"
-    } else if !report.active {
-        "standby"
-    } else {
-        state.policy.mode.as_str()
-    };
-    html! {
-        p.note {
-            "The next pass is due in " (span((at -
-                state.now.steady).max(chrono::TimeDelta::zero()))) ". "
-            @if !state.policy.writes() { "No changes are made (" (idle) "). " }
-            @if plan.actions.is_empty() { "No actions are planned." }
-        }
-        @if !plan.actions.is_empty() {
-            div.scroll tabindex="0" { table { tbody {
-                @for action in shown {
-                    tr { td { (action.what) } td.mono { (action.object) } td { (action.why) } }
-                }
-            } } }
-        }
-        @if plan.actions.len() > FEW { p.note { "… and " (plan.actions.len() - FEW) " more." } }
-        @if plan.waiting > 0 { p.note { "Addresses that wait for the circuit breaker or the rate \
-                                         limit: " (plan.waiting) } }
-    }
 }
 
 fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
@@ -292,7 +205,7 @@ fn leaks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
 
 /// A row of the list of findings.
 struct FindingRow {
-    severity: String,
+    severity: Severity,
     kind: &'static str,
     object: String,
     message: String,
@@ -300,22 +213,23 @@ struct FindingRow {
 }
 
 fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
-    let rows: Vec<FindingRow> = state
+    let mut rows: Vec<FindingRow> = state
         .index_repair
         .findings()
         .map(|f| FindingRow {
-            severity: f.kind.severity().to_string(),
+            severity: f.kind.severity(),
             kind: f.kind.name(),
             object: f.object.to_string(),
             message: f.message.clone(),
             advice: ipam_inspect::advice_for_any(f.kind),
         })
         .collect();
+    rows.sort_by_key(|row| std::cmp::Reverse(row.severity));
     let columns: [Column<FindingRow>; 5] = [
         Column::text(
             "severity",
             "Severity",
-            |r| html! { (r.severity) },
+            |r| html! { span.(r.severity) { (r.severity) } },
             |a, b| a.severity.cmp(&b.severity),
         ),
         Column::text(
@@ -339,7 +253,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         Column::text(
             "advice",
             "What to do",
-            |r| html! { (r.advice) },
+            |r| verdict::with_code(r.advice),
             |a, b| a.advice.cmp(b.advice),
         ),
     ];

@@ -2,6 +2,7 @@
 
 use axum::http::Uri;
 use ipam_client::Endpoint;
+use ipam_inspect::diagnosis::Target;
 
 /// Names of the cluster that do not depend on its objects; empty if unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub struct ClusterNames {
     pub source: String,
     /// Address of the API server.
     pub server: String,
+    /// Files of a simulation.
+    pub files: Vec<String>,
 }
 
 impl ClusterNames {
@@ -22,6 +25,16 @@ impl ClusterNames {
             ("", "") => format!("cluster {guid}"),
             ("", one) | (one, "") => one.into(),
             (name, source) => format!("{name} ({source})"),
+        }
+    }
+
+    /// Returns the options that a suggested command needs to concern the same cluster or files.
+    pub fn target(&self) -> Target {
+        let has_context = !self.server.is_empty() && !self.source.is_empty();
+        Target {
+            context: has_context.then(|| self.source.clone()),
+            files: self.files.clone(),
+            ..Target::default()
         }
     }
 
@@ -57,6 +70,7 @@ mod tests {
                 configured: configured.into(),
                 source: source.into(),
                 server: server.into(),
+                files: Vec::new(),
             };
             assert_eq!(names.title(guid), title);
         }

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 
 use chrono::TimeDelta;
+use ipam_accounting::inventory::{CachedBlock, Slot};
 
 use crate::clocks::Now;
 use crate::execute::event::ActionEvent;
 use crate::execute::index_repair::IndexRepair;
 use crate::observe::gauges::Gauges;
-use crate::state::ledger::Ledger;
+use crate::state::ledger::{LeakEntry, Ledger};
 use crate::state::policy::Policy;
 use crate::state::view::View;
 
@@ -23,6 +24,8 @@ pub struct StateSnapshot<'a> {
     pub policy: &'a Policy,
     /// Whether the leak grace period is 0 although the operator's configuration does not say so.
     pub inherits_zero_grace: bool,
+    /// Whether `gc.indexRepair` is `repair`.
+    pub repairs_index: bool,
     /// Assigned share from which a pool is marked as nearly full.
     pub nearly_full: f64,
     /// Number of addresses below which a node is low on room.
@@ -41,5 +44,13 @@ impl<'a> StateSnapshot<'a> {
     /// Returns the gauges of this state.
     pub fn gauges(&self) -> Gauges<'a> {
         Gauges::new(self.view, self.ledger, self.policy, self.now)
+    }
+
+    /// Returns the known leaks with their allocations, in no particular order.
+    pub(crate) fn leaked(&self) -> impl Iterator<Item = (&CachedBlock, &Slot, &LeakEntry)> {
+        self.ledger.leaks().filter_map(|(cidr, ordinal, entry)| {
+            let (_, block) = self.view.cache.block_of(cidr)?;
+            Some((block, block.slot(ordinal)?, entry))
+        })
     }
 }

@@ -1,6 +1,6 @@
 //! Operates on a loaded dump, in real time or as a fast-forward simulation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,16 +11,21 @@ use ipam::{Clock, Ipam};
 use ipam_accounting::Time;
 use ipam_accounting::{VerdictKind, judge};
 use ipam_dump::{CompleteKind, Dump, DumpError, load};
+use ipam_inspect::diagnosis::Target;
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::text::to_rfc3339;
 
 use crate::clocks::{Now, SimClock};
 use crate::config::OperatorConfig;
 use crate::execute::event::ActionEvent;
+use crate::execute::index_repair::IndexRepair;
 use crate::execute::recheck::NoRecheck;
+use crate::observe::diagnosis::Known;
+use crate::observe::snapshot::StateSnapshot;
+use crate::observe::status::PassSummary;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
-use crate::operator::timeline::{Document, HeldLeak, Remaining, Summary};
+use crate::operator::timeline::{BreakerHold, Document, HeldLeak, Remaining, Summary};
 use crate::state::sources::{MemFeed, is_row};
 use crate::state::view::View;
 
@@ -62,6 +67,7 @@ impl Session {
         )?;
         view.cache.set_services(dump.services.clone());
         view.named_pools = NamedPools::of(&dump.requests);
+        view.group = dump.group;
         let feed = MemFeed::of(&dump);
         Ok(Self {
             dump,
@@ -180,12 +186,32 @@ impl Session {
             *summary.findings.entry(finding.kind.name()).or_default() += 1;
         }
         summary.blocks = self.operator.view.cache.blocks().count() as u64;
+        let found = findings.iter().map(AnyFinding::fields).collect();
+
+        let policy = self.operator.policy();
+        let now = Now::both(now);
+        let recent = VecDeque::new();
+        let mut audit = IndexRepair::default();
+        audit.replace(findings, now);
+        let state = StateSnapshot {
+            index_repair: &audit,
+            ..self.operator.snapshot(&policy, now, &recent)
+        };
+        let known = Known::of(&state, &PassSummary::default());
+        let mut problems = known.diagnosis().map_or(Vec::new(), |d| d.problems);
+        problems.retain(|problem| problem.needs_person);
+        summary.breaker = BreakerHold::of(&state, &known.facts());
+        let remaining = Remaining::new(&state, &events);
+        let mut held = [self.held(), remaining.braked.clone()].concat();
+        held.sort_by_key(|leak| leak.ip);
         Document {
-            remaining: Remaining::new(&self.operator, &events, now),
             events,
-            held: self.held(),
-            findings: findings.iter().map(AnyFinding::fields).collect(),
+            held,
+            findings: found,
+            problems,
             summary,
+            remaining,
+            target: Target::default(),
         }
     }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ipam_inspect::diagnosis::{Problem, Target};
 use serde::Serialize;
 
-pub use self::remaining::Remaining;
+pub use self::remaining::{BreakerHold, Remaining};
 use crate::execute::event::ActionEvent;
 use crate::state::policy::Mode;
 
@@ -34,11 +35,16 @@ pub struct Document {
     pub held: Vec<HeldLeak>,
     /// Inconsistencies at the end.
     pub findings: Vec<BTreeMap<&'static str, String>>,
+    /// What needs a person at the end, with the steps that help.
+    pub problems: Vec<Problem>,
     /// Totals.
     pub summary: Summary,
     /// Why addresses are still leaked; only the text shows this.
     #[serde(skip)]
     pub remaining: Remaining,
+    /// The files that the commands in the text name.
+    #[serde(skip)]
+    pub target: Target,
 }
 
 /// Totals of a simulated run.
@@ -60,6 +66,9 @@ pub struct Summary {
     pub findings: BTreeMap<&'static str, usize>,
     /// Number of blocks at the end.
     pub blocks: u64,
+    /// Set if the circuit breaker holds back releases, or would in enforce mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub breaker: Option<BreakerHold>,
     /// Reason why no action was possible; `None` if the operator was ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_ready: Option<String>,

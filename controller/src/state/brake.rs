@@ -55,6 +55,15 @@ impl Brake {
         self.state
     }
 
+    /// Returns what is left of an allowance. A changed allowance starts at its full number.
+    pub(crate) fn rest_of(&self, allow: Allowance) -> Allowance {
+        let used = self.allowance_use.filter(|used| used.allowance == allow);
+        Allowance {
+            up_to: allow.up_to.saturating_sub(used.map_or(0, |u| u.released)),
+            ..allow
+        }
+    }
+
     /// Disengages the circuit breaker.
     pub fn clear(&mut self) {
         self.state = BrakeState::Clear;

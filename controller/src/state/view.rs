@@ -16,6 +16,7 @@ use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::capabilities::{Capabilities, Feature};
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
+use ipam_objects::wire::ClusterDetails;
 use ipam_objects::{ApiGroup, Update};
 use ipnet::IpNet;
 
@@ -171,6 +172,10 @@ pub struct View {
     pub cluster_guid: String,
     /// The operator's own pod; `None` outside of a cluster.
     pub me: Option<OwnPod>,
+    /// API group of the IPAM objects, if it is known.
+    pub group: Option<ApiGroup>,
+    /// Why the datastore is locked, if a reason was given.
+    pub(crate) lock_reason: Option<String>,
     /// Whether the view follows a live cluster, not a dump.
     live: bool,
 }
@@ -215,6 +220,9 @@ impl View {
                 self.cluster = content(cluster);
                 if let Ok(event) = cluster {
                     self.capabilities.apply(event);
+                }
+                if let Ok(RowEvent::Put(row)) = cluster {
+                    self.lock_reason = ClusterDetails::of(row).lock_reason;
                 }
             }
             Update::Settings(settings) => {
@@ -331,18 +339,22 @@ impl View {
         !self.pools.is_empty() && !self.cache.holds.unknown_pools && self.pools().all(is_apart)
     }
 
-    /// Returns the findings of an audit. A dump without the IPAM configuration may have left it out.
-    pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<AnyFinding> {
-        let config = match &self.config {
+    /// Returns the IPAM configuration, if it is known. A dump without one may have left it out.
+    pub(crate) fn known_config(&self) -> Option<Config> {
+        match &self.config {
             Some(config) => config.clone().ok(),
             None => self.live.then(Config::default),
-        };
+        }
+    }
+
+    /// Returns the findings of an audit.
+    pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<AnyFinding> {
         all_findings(
             snapshot,
             &self.cache,
             &self.named_pools,
             &self.capabilities,
-            config,
+            self.known_config(),
             now,
         )
     }

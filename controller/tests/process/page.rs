@@ -5,6 +5,7 @@
 //! `overview-dark.png`.
 
 mod accessibility;
+mod verdict;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -132,7 +133,8 @@ fn status_page_links_to_every_page() {
         "would release address",
         "Simulation: no cluster is changed",
         "<span class=\"soft\">examples/leaky-cluster.yaml</span>",
-        ">would reclaim</a>",
+        "The simulation has released 3 addresses",
+        "ipamctl doctor --from=examples/leaky-cluster.yaml",
         "10.48.7.0/26",
     ] {
         assert!(overview.contains(part), "{part}: {overview}");
@@ -314,22 +316,6 @@ fn overview_after(script: &str, report: &PassSummary) -> String {
 }
 
 #[test]
-fn overview_distinguishes_released_addresses_from_those_found_in_audit_mode() {
-    let report = PassSummary::default();
-    let leaks = "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/29 a .0=g:ns/x@a .1=h:ns/y@a\nstep";
-    let tile = |n: u32, text: &str| format!("<b>{n}</b><span><a href=\"/releases\">{text}</a>");
-    for (mode, n, text) in [("enforce", 2, "reclaimed"), ("audit", 2, "would reclaim")] {
-        let page = overview_after(&format!("mode {mode}\n{leaks}\nwait 15m"), &report);
-        assert!(page.contains(&tile(n, text)), "{mode}: {page}");
-    }
-    let page = overview_after(&format!("mode audit\n{leaks}"), &report);
-    assert!(
-        page.contains(&tile(0, "would reclaim")),
-        "in their grace period: {page}"
-    );
-}
-
-#[test]
 fn pools_are_marked_as_nearly_full_from_the_configured_share() {
     // Three of four addresses are assigned.
     let pool =
@@ -346,7 +332,7 @@ fn pools_show_how_many_nodes_are_low_on_room() {
     let script = "blocks-per-node 1\npool p 10.0.0.0/24\nnode a\nnode b\nnode c\n\
                   block 10.0.0.0/32 a .0=g:ns/x@a\nblock 10.0.0.4/30 b\nstep";
     let page = overview_after(script, &PassSummary::default());
-    let cell = r#"<span class="full">2</span><div class="soft">1 without</div>"#;
+    let cell = r#"<span class="full">2</span><div class="soft">1 without room</div>"#;
     assert!(
         page.contains("Nodes low on room") && page.contains(cell),
         "{page}"
@@ -424,6 +410,7 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
                 ledger: &ledger,
                 policy: &policy,
                 inherits_zero_grace: false,
+                repairs_index: false,
                 nearly_full: 0.9,
                 low_room: 10,
                 now,

@@ -100,7 +100,8 @@ fn audit_mode_foresees_the_circuit_breaker() {
     let dump = mostly_leaked();
     let text = simulate(&dump, "--mode audit");
     for line in [
-        "Would release: 120 leaked addresses\n",
+        "  would hold back 10.0.0.120 ",
+        "Would release: 0 leaked addresses\n",
         "Kept:          120 leaked addresses: audit mode only reports",
         "In enforce mode, the circuit breaker would hold back 120 releases.\n",
     ] {
@@ -109,6 +110,36 @@ fn audit_mode_foresees_the_circuit_breaker() {
     assert_all_leaks_are_released(&simulate(&dump, &advice(&text)));
     let within_limit = simulate(&dump, "--mode audit --brake-min-addresses 121");
     assert!(!within_limit.contains("breaker"), "{within_limit}");
+    let promise = "Would release: 120 leaked addresses\n";
+    assert!(within_limit.contains(promise), "{within_limit}");
+}
+
+#[test]
+fn text_and_json_say_what_the_circuit_breaker_holds_and_what_to_do() {
+    let dump = mostly_leaked();
+    let json = |flags: &str| {
+        let text = simulate(&dump, &format!("-o json {flags}"));
+        serde_json::from_str::<Value>(&text).expect("JSON")
+    };
+    let leaks = Vec::from_iter((1..ALLOCATED).map(|last| format!("10.0.0.{last}")));
+    for mode in ["--mode enforce", "--mode audit"] {
+        let text = simulate(&dump, mode);
+        assert!(text.contains("first make sure that their pods"), "{text}");
+        assert!(text.ends_with(" ipamctl release --all-leaked\n"), "{text}");
+
+        let document = json(mode);
+        let held = document["held"].as_array().expect("a list");
+        let addresses = held.iter().filter_map(|leak| leak["ip"].as_str());
+        assert_eq!(Vec::from_iter(addresses), leaks, "{mode}");
+        let breaker = &document["summary"]["breaker"];
+        assert_eq!([&breaker["held"], &breaker["total"]], [120, 121], "{mode}");
+        let command = &breaker["steps"][0]["command"]["argv"];
+        assert_eq!(*command, json!(["ipamctl", "release", "--all-leaked"]));
+
+        let lifted = json(&format!("{mode} --brake-max-share 1"));
+        assert_eq!(lifted["held"], json!([]), "{mode}");
+        assert_eq!(lifted["summary"].get("breaker"), None, "{mode}");
+    }
 }
 
 #[test]

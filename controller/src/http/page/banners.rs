@@ -10,8 +10,8 @@ use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
 use crate::state::policy::Mode;
 
-/// Renders the banners. `state` is `None` if the main loop was not asked.
-pub fn banners(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
+/// Renders how to read the page.
+pub fn notes(report: &PassSummary) -> Markup {
     html! {
         @if let Some(note) = &report.note { p.banner { "Note: " (note) "." } }
         @if report.simulated { p.banner {
@@ -23,6 +23,12 @@ pub fn banners(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Marku
             code { "kubectl " @if !report.namespace.is_empty() {
                 "-n " (quoted(&report.namespace)) " " }
                 "port-forward " (quoted(&format!("pod/{}", report.leader))) " " (admin_port(report)) } "." } }
+    }
+}
+
+/// Renders what is not normal about the operator. `state` is `None` if the main loop was not asked.
+pub fn alerts(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
+    html! {
         @if let Some(why) = &report.unready { div.alert role="alert" {
             "Not ready, nothing is released: " (why) } }
         @for (kind, condition) in report.conditions.bad() { div.alert role="status" {
@@ -66,7 +72,7 @@ mod tests {
     use ipam_accounting::Time;
     use serde_json::json;
 
-    use super::{ConditionType, PassSummary, banners, runbook};
+    use super::{ConditionType, PassSummary, alerts, notes, runbook};
 
     #[test]
     fn only_a_url_of_the_runbooks_becomes_a_link() {
@@ -93,7 +99,7 @@ mod tests {
         };
         let engaged = ConditionType::BrakeEngaged;
         report.conditions.set(engaged, true, "", Time::UNIX_EPOCH);
-        let html = banners(None, &report).into_string();
+        let html = notes(&report).into_string() + &alerts(None, &report).into_string();
         for part in [
             "Simulation: no cluster is changed",
             "Note: this is a Canal cluster.",
@@ -105,7 +111,7 @@ mod tests {
         }
         // Whoever can write the Lease chooses this name.
         report.leader = "a;b".into();
-        let html = banners(None, &report).into_string();
+        let html = notes(&report).into_string();
         assert!(html.contains("port-forward 'pod/a;b' 8080"), "{html}");
     }
 }

@@ -8,7 +8,7 @@ use ipam_accounting::tracker::Counts;
 use ipam_objects::program::version_and_revision;
 use maud::{DOCTYPE, Markup, html};
 
-use super::banners::banners;
+use super::banners::{alerts, notes};
 use super::kind::PageKind;
 use super::rows::{AddressView, BlockView, PoolView, span};
 use super::table::{Column, PageQuery, explain, link, table};
@@ -27,6 +27,8 @@ pub struct Frame<'a> {
     pub search_text: Option<&'a str>,
     /// URL that reloads the page.
     pub reload_url: &'a str,
+    /// What comes before the alerts and the content.
+    pub lead: Option<&'a Markup>,
 }
 
 /// Renders a complete page. `state` is `None` if the main loop was not asked.
@@ -41,6 +43,7 @@ pub fn frame(
         title,
         search_text,
         reload_url,
+        lead,
     } = *page;
     let menu = PageKind::ALL
         .into_iter()
@@ -77,7 +80,12 @@ pub fn frame(
                         "version " (version_and_revision())
                     }
                 }
-                main { (banners(state, report)) (content) }
+                main {
+                    (notes(report))
+                    @if let Some(lead) = lead { (lead) }
+                    (alerts(state, report))
+                    (content)
+                }
                 footer {
                     @if let Some(state) = state { "As of " (seconds(state.now.wall)) " · " }
                     @if !report.cluster.server.is_empty() {
@@ -218,7 +226,7 @@ fn short_nodes_cell(pool: &PoolView) -> Markup {
     };
     html! {
         span.full[without_room > 0].leak[low > 0 && without_room == 0] { (low) }
-        @if without_room > 0 { div.soft { (without_room) " without" } }
+        @if without_room > 0 { div.soft { (without_room) " without room" } }
     }
 }
 

@@ -13,6 +13,7 @@ fn page(path: &str, title: &str, report: &PassSummary, content: &Markup) -> Stri
         title,
         search_text: None,
         reload_url: path,
+        lead: None,
     };
     frame(&page, None, report, content)
 }

@@ -1,6 +1,8 @@
-// Reloads the page every 30 seconds while nobody uses the keyboard, and only if the operator responds.
+// Reloads the page every 30 seconds while nobody uses the keyboard or reads an opened problem,
+// and only if the operator responds.
 setInterval(() => {
-  if (!document.hidden && !document.activeElement?.matches("input, :focus-visible")) {
+  const isBusy = document.activeElement?.matches("input, :focus-visible") || document.querySelector("details[open]");
+  if (!document.hidden && !isBusy) {
     fetch("/style.css").then(() => location.reload(), () => {});
   }
 }, 30000);

@@ -18,7 +18,6 @@ use crate::observe::gauges::{Gauges, InBlocks};
 use crate::observe::room::{Rooms, ShortNodes};
 use crate::observe::snapshot::StateSnapshot;
 use crate::plan::{Action, Plan, next_due, plan};
-use crate::state::ledger::LeakEntry;
 
 /// A pool.
 pub struct PoolView {
@@ -318,22 +317,6 @@ impl StateSnapshot<'_> {
             cache.owner_text(slot).and_then(|owner| matches(&owner)),
         ];
         names.into_iter().flatten().max()
-    }
-
-    /// Returns the known leaks with their allocations, in no particular order.
-    fn leaked(&self) -> impl Iterator<Item = (&CachedBlock, &Slot, &LeakEntry)> {
-        self.ledger.leaks().filter_map(|(cidr, ordinal, entry)| {
-            let (_, block) = self.view.cache.block_of(cidr)?;
-            Some((block, block.slot(ordinal)?, entry))
-        })
-    }
-
-    /// Returns the number of leaks in a state.
-    pub fn leaks_in_state(&self, state: LeakState) -> usize {
-        let gauges = self.gauges();
-        self.leaked()
-            .filter(|(block, slot, entry)| gauges.state(block, slot, entry) == state)
-            .count()
     }
 
     /// Returns the number of addresses whose release the circuit breaker holds back, by pool and

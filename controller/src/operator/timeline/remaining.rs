@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam_accounting::Time;
 use ipam_accounting::schedule::LeakState;
+use ipam_inspect::diagnosis::{Facts, Fate, Step};
+use serde::Serialize;
 
-use crate::clocks::Now;
+use super::HeldLeak;
 use crate::execute::event::ActionEvent;
-use crate::observe::gauges::Gauges;
-use crate::operator::Operator;
-use crate::state::brake::{BrakeState, Counted, Limit};
+use crate::observe::snapshot::StateSnapshot;
+use crate::plan::brake::is_counted_by_brake;
+use crate::state::brake::BrakeState;
 use crate::state::policy::Mode;
 
 /// The leaks that a simulation has left.
@@ -17,47 +18,80 @@ use crate::state::policy::Mode;
 pub struct Remaining {
     /// Number of leaked addresses in each state.
     pub(super) by_state: BTreeMap<LeakState, u64>,
-    /// Set if the circuit breaker is engaged, or would engage on a change to enforce mode.
-    pub(super) breaker: Option<ExceededLimit>,
+    /// The addresses that the circuit breaker holds back, or would in enforce mode.
+    pub(crate) braked: Vec<HeldLeak>,
 }
 
-/// The limit of the circuit breaker, and the numbers that exceed it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ExceededLimit {
-    pub(super) limit: Limit,
-    pub(super) counted: Counted,
+/// The releases that the circuit breaker holds back, and the numbers that exceed its limit.
+#[derive(Clone, Debug, Serialize)]
+pub struct BreakerHold {
+    /// Number of addresses that it holds back.
+    pub held: u64,
+    /// Number of addresses that were released within its window.
+    pub released: u64,
+    /// Number of allocated addresses of pods and VMs.
+    pub total: u64,
+    /// The value of `brake.maxShare`.
+    pub limit: f64,
+    /// What to do about it on a cluster.
+    pub steps: Vec<Step>,
 }
 
 impl Remaining {
     /// Examines an operator whose simulation has ended with these events.
-    pub(crate) fn new(operator: &Operator, events: &[ActionEvent], now: Time) -> Self {
-        let policy = operator.policy();
-        let gauges = Gauges::new(&operator.view, &operator.ledger, &policy, Now::both(now));
+    pub(crate) fn new(state: &StateSnapshot<'_>, events: &[ActionEvent]) -> Self {
+        let cache = &state.view.cache;
+        let gauges = state.gauges();
+        let breaker_holds = breaker_holds(state);
+        let why = match state.policy.mode {
+            Mode::Enforce => "the circuit breaker holds back its release",
+            Mode::Audit => "in enforce mode, the circuit breaker would hold back its release",
+        };
         let previews = events.iter().filter(|event| event.preview);
         let previewed: BTreeSet<_> = previews.filter_map(|event| event.ip).collect();
         let mut by_state = BTreeMap::new();
-        for (cidr, ordinal, entry) in operator.ledger.leaks() {
-            if let Some((_, block)) = operator.view.cache.block_of(cidr)
-                && let Some(slot) = block.slot(ordinal)
+        let mut braked = Vec::new();
+        for (block, slot, entry) in state.leaked() {
+            let ip = block.ip(slot);
+            // A tunnel address waits for the rest of its node, which only the mode keeps.
+            let leak_state = if previewed.contains(&ip) {
+                LeakState::Audit
+            } else {
+                gauges.state(block, slot, entry)
+            };
+            *by_state.entry(leak_state).or_default() += 1;
+            if breaker_holds
+                && matches!(leak_state, LeakState::Audit | LeakState::Brake)
+                && is_counted_by_brake(state.view, state.ledger, slot)
             {
-                // A tunnel address waits for the rest of its node, which only the mode keeps.
-                let state = if previewed.contains(&block.ip(slot)) {
-                    LeakState::Audit
-                } else {
-                    gauges.state(block, slot, entry)
-                };
-                *by_state.entry(state).or_default() += 1;
+                let handle = slot.handle().map(|h| cache.handle_text(h).into());
+                braked.push(HeldLeak { ip, handle, why });
             }
         }
-        let brake = &operator.ledger.brake;
-        let holds_back = match policy.mode {
-            Mode::Enforce => brake.state() == BrakeState::Engaged,
-            Mode::Audit => brake.counted.holds(&policy.brake, policy.allow, now),
-        };
-        let breaker = holds_back.then_some(ExceededLimit {
-            limit: policy.brake,
-            counted: brake.counted,
-        });
-        Self { by_state, breaker }
+        Self { by_state, braked }
+    }
+}
+
+impl BreakerHold {
+    /// Returns what the circuit breaker holds back at the end of a simulation.
+    pub(crate) fn of(state: &StateSnapshot<'_>, facts: &Facts<'_>) -> Option<Self> {
+        let counted = state.ledger.brake.counted;
+        breaker_holds(state).then(|| Self {
+            held: counted.due,
+            released: counted.released,
+            total: counted.total,
+            limit: state.policy.brake.share,
+            steps: facts.forecast().steps(Fate::Breaker),
+        })
+    }
+}
+
+/// Returns whether the circuit breaker is engaged, or would engage on a change to enforce mode.
+fn breaker_holds(state: &StateSnapshot<'_>) -> bool {
+    let brake = &state.ledger.brake;
+    let policy = state.policy;
+    match policy.mode {
+        Mode::Enforce => brake.state() == BrakeState::Engaged,
+        Mode::Audit => (brake.counted).holds(&policy.brake, policy.allow, state.now.wall),
     }
 }

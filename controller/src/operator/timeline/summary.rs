@@ -4,8 +4,8 @@ use ipam_accounting::VerdictKind;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 
-use super::Document;
-use super::remaining::ExceededLimit;
+use super::text::steps;
+use super::{BreakerHold, Document};
 use crate::execute::event::ActionKind;
 use crate::state::policy::Mode;
 
@@ -29,9 +29,9 @@ pub(super) fn lines(document: &Document) -> Vec<String> {
         let problems = quantity(document.findings.len(), "other problem", "other problems");
         lines.push(row("Findings", &format!("{problems}, listed above")));
     }
-    if let Some(exceeded) = document.remaining.breaker {
+    if let Some(hold) = &summary.breaker {
         lines.push(String::new());
-        lines.extend(breaker(exceeded, summary.mode));
+        lines.extend(breaker(hold, document));
     } else if summary.stopped {
         lines.push(String::new());
         lines.push("The simulation ends after one day; further actions are due later.".into());
@@ -53,12 +53,14 @@ fn totals(document: &Document) -> Vec<String> {
         let count = document.summary.actions.get(kind.as_str());
         count.copied().unwrap_or_default()
     };
-    let releases = actions(ActionKind::ReleaseAddress);
+    let mut releases = actions(ActionKind::ReleaseAddress);
     let mut leaked = with_verdict(document, VerdictKind::Leaked);
     let mut label = "Would release";
     if document.summary.mode == Mode::Enforce {
         leaked += releases;
         label = "Released";
+    } else {
+        releases = releases.saturating_sub(document.remaining.braked.len() as u64);
     }
     let in_use = with_verdict(document, VerdictKind::InUse);
     let allocated = leaked + in_use + with_verdict(document, VerdictKind::Unknown);
@@ -102,25 +104,25 @@ fn cause(state: LeakState) -> &'static str {
     }
 }
 
-fn breaker(exceeded: ExceededLimit, mode: Mode) -> [String; 4] {
-    let ExceededLimit { limit, counted } = exceeded;
-    let subject = match mode {
+fn breaker(hold: &BreakerHold, document: &Document) -> Vec<String> {
+    let subject = match document.summary.mode {
         Mode::Enforce => "The circuit breaker holds",
         Mode::Audit => "In enforce mode, the circuit breaker would hold",
     };
-    [
+    let mut lines = vec![
         format!(
             "{subject} back {}.",
-            quantity(counted.due, "release", "releases")
+            quantity(hold.held, "release", "releases")
         ),
         format!(
             "{} of {} addresses of pods and VMs would be released, and brake.maxShare is {}.",
-            counted.due + counted.released,
-            counted.total + counted.released,
-            limit.share
+            hold.held + hold.released,
+            hold.total + hold.released,
+            hold.limit
         ),
         "To simulate without the circuit breaker, try --brake-max-share 1".into(),
-        "On a cluster, check that the leaks are real, then permit their release with brake.allow."
-            .into(),
-    ]
+        "On a cluster, it holds them until a person acts:".into(),
+    ];
+    lines.extend(steps(&hold.steps, &document.target, "  "));
+    lines
 }

@@ -1,10 +1,12 @@
 //! A simulation as text for people: the actions, what needs attention, and the summary.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
+use ipam_inspect::diagnosis::{Area, Step, Target};
 use ipam_objects::text::to_rfc3339;
 
 use super::{Document, summary};
@@ -39,12 +41,17 @@ impl Document {
             .iter()
             .filter(|e| e.action == ActionKind::ReleaseHost);
         let departed: BTreeSet<&str> = cleanups.filter_map(|e| e.node.as_deref()).collect();
+        let braked: BTreeSet<IpAddr> = self.remaining.braked.iter().map(|leak| leak.ip).collect();
         for events in self.events.chunk_by(|a, b| a.at == b.at) {
-            section(&moment(events[0].at, start), actions(events, &departed));
+            section(
+                &moment(events[0].at, start),
+                actions(events, &departed, &braked),
+            );
         }
         let failures = self.summary.failures.iter();
         section("Failed", failures.map(|text| format!("  {text}")).collect());
-        let held = self.held.iter();
+        // The summary has one line for what the circuit breaker holds back.
+        let held = self.held.iter().filter(|leak| !braked.contains(&leak.ip));
         let held = held.map(|leak| format!("  {}: {}", leak.ip, leak.why));
         section("Leaked, but kept", held.collect());
         let findings = self.findings.iter().map(|finding| {
@@ -54,9 +61,32 @@ impl Document {
             format!("  {severity}: {object}: {} ({kind})", finding["message"])
         });
         section("Findings", findings.collect());
+        section("What the operator leaves to you", self.remedies());
         section("Summary", summary::lines(self));
         out
     }
+
+    /// Returns the problems with their steps. Why leaks are kept is a subject of the summary.
+    fn remedies(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for problem in self.problems.iter().filter(|p| p.area != Area::Leaks) {
+            lines.push(format!("  {}", problem.cause));
+            lines.extend(steps(&problem.steps, &self.target, "    "));
+        }
+        lines
+    }
+}
+
+/// Returns the lines of steps, with each command on a line of its own.
+pub(super) fn steps(steps: &[Step], target: &Target, indent: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for step in steps {
+        lines.push(format!("{indent}{}", step.instruction()));
+        if let Some(command) = &step.command {
+            lines.push(format!("{indent}  {}", command.line(target)));
+        }
+    }
+    lines
 }
 
 fn moment(at: Time, start: Time) -> String {
@@ -84,7 +114,11 @@ fn duration(span: TimeDelta) -> String {
 
 /// Returns the lines for the events of one moment. The ends of cooldowns only follow from earlier
 /// releases, so they share a line.
-fn actions(events: &[ActionEvent], departed: &BTreeSet<&str>) -> Vec<String> {
+fn actions(
+    events: &[ActionEvent],
+    departed: &BTreeSet<&str>,
+    braked: &BTreeSet<IpAddr>,
+) -> Vec<String> {
     let mut lines = Vec::new();
     let cooled: usize = events.iter().map(|event| event.ips.len()).sum();
     if events.iter().any(|e| e.action == ActionKind::CollectCold) {
@@ -104,11 +138,11 @@ fn actions(events: &[ActionEvent], departed: &BTreeSet<&str>) -> Vec<String> {
     let others = events
         .iter()
         .filter(|e| e.action != ActionKind::CollectCold);
-    lines.extend(others.map(|event| action(event, departed)));
+    lines.extend(others.map(|event| action(event, departed, braked)));
     lines
 }
 
-fn action(event: &ActionEvent, departed: &BTreeSet<&str>) -> String {
+fn action(event: &ActionEvent, departed: &BTreeSet<&str>, braked: &BTreeSet<IpAddr>) -> String {
     let node = event.node.as_deref();
     let subject = match (event.ip, &event.block) {
         (Some(ip), _) => ip.to_string(),
@@ -118,6 +152,7 @@ fn action(event: &ActionEvent, departed: &BTreeSet<&str>) -> String {
     let verb = match event.action {
         ActionKind::ReleaseHost if event.preview => "would clean up",
         ActionKind::ReleaseHost => "cleaned up",
+        _ if event.preview && event.ip.is_some_and(|ip| braked.contains(&ip)) => "would hold back",
         _ if event.preview => "would release",
         _ => "released",
     };

@@ -96,6 +96,16 @@ pub enum Lock {
     },
 }
 
+impl Lock {
+    /// Describes who has locked the datastore, and why.
+    pub fn origin(lock_reason: &Option<String>) -> String {
+        match lock_reason {
+            Some(reason) => format!("by {reason}"),
+            None => "by a program that gave no reason".into(),
+        }
+    }
+}
+
 /// Whether a lock may be lifted. Calico's migration to `projectcalico.org/v3` locks on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unlock {

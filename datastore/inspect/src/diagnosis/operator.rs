@@ -6,6 +6,7 @@ use crate::brake::{Allowance, Counted, Limit};
 
 /// Whether the operator is installed, and what it does.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a diagnosis has one")]
 pub enum Operator {
     /// It could not be looked for, for this reason, such as "a dump does not show it".
     Unknown(String),

@@ -1,0 +1,158 @@
+//! The overview below its verdict: totals, pools, blocks, and the first rows of the other pages.
+
+use chrono::TimeDelta;
+use ipam::audit::Severity;
+use ipam_accounting::plural::quantity;
+use maud::{Markup, html};
+
+use super::rows::{PoolView, describe, span};
+use super::table::PageQuery;
+use super::{SQUARES, events, parts};
+use crate::observe::diagnosis::Outlook;
+use crate::observe::snapshot::StateSnapshot;
+use crate::observe::status::PassSummary;
+use crate::state::policy::Mode;
+
+/// Maximum number of rows of each list.
+const FEW: usize = 5;
+/// Number of blocks that the stylesheet shows on a narrow screen.
+const FEW_SQUARES: usize = 200;
+
+/// Renders the overview.
+pub fn overview(
+    state: &StateSnapshot<'_>,
+    query: &PageQuery,
+    report: &PassSummary,
+    outlook: Outlook,
+) -> Markup {
+    let pools = state.pools();
+    let blocks = state.blocks(None, None);
+    let sum = |f: fn(&PoolView) -> u128| parts::number(pools.iter().map(f).sum());
+    let leaks = state.ledger.leaks().count();
+    html! {
+        div.sums {
+            div { b { (sum(|r| r.counts.in_use)) } span { "in use" } }
+            div { b { (sum(|r| r.counts.cooling)) } span { "cooling" } }
+            div { b { (blocks.len()) } span { "block" @if blocks.len() != 1 { "s" } } }
+            div { b.leak[leaks > 0] { (leaks) } span { a href="/leaks" { "leaked" } } }
+            (releases_tile(state, outlook))
+            (findings_tile(state))
+        }
+        h2 { "Pools" }
+        (parts::legend())
+        (parts::pools(pools, query, "/"))
+        h2 { a href="/blocks" { "Blocks" } }
+        p.note { "Each square is a block: " (parts::SQUARES_KEY) "." }
+        div.first-blocks { (parts::grid(&blocks[..blocks.len().min(SQUARES)])) }
+        (show_all("/blocks", blocks.len(), FEW_SQUARES))
+        h2 { "Next pass" }
+        (next_pass(state, report, outlook))
+        h2 { a href="/leaks" { "Leaks" } }
+        @if leaks == 0 { p.note { "None." } } @else {
+            (parts::addresses(state.leaks(FEW), state, &PageQuery::default(), "/leaks"))
+        }
+        (show_all("/leaks", leaks, FEW))
+        h2 { a href="/releases" { "Recent actions" } }
+        (released(state))
+        (events(state, FEW, &PageQuery::default()))
+        (show_all("/releases", state.recent.len(), FEW))
+    }
+}
+
+/// Links to the whole of a list of which only some items are shown.
+fn show_all(path: &str, all: usize, shown: usize) -> Markup {
+    html! { @if all > shown { p.note { a href=(path) { "Show all " (all) } } } }
+}
+
+/// Renders the number of leaks that nothing keeps but their wait, the mode or a pause.
+fn releases_tile(state: &StateSnapshot<'_>, outlook: Outlook) -> Markup {
+    let when = if state.policy.mode == Mode::Audit {
+        " in enforce mode"
+    } else if state.policy.paused {
+        " after the pause"
+    } else {
+        ""
+    };
+    html! { div { b { (outlook.released) } span { "to be released" (when) } } }
+}
+
+/// Renders the number of errors if there are any, and otherwise that of all findings.
+fn findings_tile(state: &StateSnapshot<'_>) -> Markup {
+    let audit = state.index_repair;
+    let count = |severity| {
+        let findings = audit.findings();
+        findings.filter(|f| f.kind.severity() == severity).count()
+    };
+    let all = audit.findings().count();
+    let errors = count(Severity::Error);
+    let link = |text: &str| html! { span { a href="/findings" { (text) } } };
+    html! {
+        @if audit.at.is_none() {
+            div { b.soft { "?" } (link("no audit yet")) }
+        } @else if errors > 0 {
+            div.bad {
+                b { (quantity(errors, "error", "errors")) }
+                (link(&format!("in {}", quantity(all, "finding", "findings"))))
+            }
+        } @else {
+            div {
+                b.leak[count(Severity::Warning) > 0] { (all) }
+                (link(if all == 1 { "finding" } else { "findings" }))
+            }
+        }
+    }
+}
+
+/// Renders the number of addresses that this process has released.
+fn released(state: &StateSnapshot<'_>) -> Markup {
+    let count: u64 = state.ledger.reclaimed.values().sum();
+    let who = if state.view.is_live() {
+        "This replica"
+    } else {
+        "The simulation"
+    };
+    html! {
+        @if count > 0 { p.note {
+            (who) " has released " (quantity(count, "address", "addresses")) " since its start."
+        } }
+    }
+}
+
+/// Renders the actions planned for the next pass.
+fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary, outlook: Outlook) -> Markup {
+    let Some((at, plan)) = state.next_plan() else {
+        return html! { p.note { "No action is due." } };
+    };
+    let idle = if report.paused {
+        "paused"
+    } else if !report.active {
+        "standby"
+    } else {
+        state.policy.mode.as_str()
+    };
+    html! {
+        p.note {
+            "The next pass is due in " (span((at - state.now.steady).max(TimeDelta::zero()))) ". "
+            @if !state.policy.writes() { "No changes are made (" (idle) "). " }
+            @if !state.policy.writes() && outlook.braked > 0 {
+                "Otherwise, the circuit breaker would hold back "
+                (quantity(outlook.braked, "release", "releases")) ". "
+            }
+            @if plan.actions.is_empty() { "No actions are planned." }
+        }
+        @if !plan.actions.is_empty() {
+            div.scroll tabindex="0" { table {
+                thead { tr { th { "Action" } th { "Object" } th { "Reason" } } }
+                tbody { @for action in plan.actions.iter().take(FEW).map(describe) { tr {
+                    td data-label="Action" { (action.what) }
+                    td data-label="Object" { span.mono { (action.object) } }
+                    td data-label="Reason" { (action.why) }
+                } } }
+            } }
+        }
+        @if plan.actions.len() > FEW { p.note { "… and " (plan.actions.len() - FEW) " more." } }
+        @if plan.waiting > 0 { p.note {
+            "Addresses that wait for the circuit breaker or the rate limit: " (plan.waiting)
+        } }
+    }
+}

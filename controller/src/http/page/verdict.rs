@@ -1,0 +1,144 @@
+//! The top of the overview: whether IPAM is healthy, and what to do next.
+
+use ipam_accounting::plural::quantity;
+use ipam_inspect::diagnosis::{Command, Diagnosis, Line, Problem, Status, Step, Target};
+use maud::{Markup, html};
+
+use super::rows::span;
+use crate::observe::snapshot::StateSnapshot;
+use crate::state::view::NotReady;
+
+/// Maximum number of problems that are listed.
+const PROBLEMS: usize = 6;
+/// Maximum number of names of those whom a problem affects.
+const NAMES: usize = 5;
+
+/// Renders a diagnosis, or why there is none.
+pub fn verdict(
+    diagnosis: &Result<Diagnosis, NotReady>,
+    state: &StateSnapshot<'_>,
+    target: &Target,
+) -> Markup {
+    let doctor = html! { code { (Command::ipamctl("doctor").line(target)) } };
+    let Ok(diagnosis) = diagnosis else {
+        return html! { section.verdict.incomplete {
+            h1 { "No verdict: the operator does not know the whole cluster." }
+            p.note { (doctor) " reads the cluster itself." }
+        } };
+    };
+    let problems = &diagnosis.problems;
+    let mut shown = problems.iter().take(PROBLEMS).peekable();
+    let worst = shown.next_if(|problem| problem.needs_person);
+    html! {
+        section.verdict.(diagnosis.verdict.as_str()) {
+            h1 { (diagnosis.headline()) }
+            div.sides {
+                @if !problems.is_empty() { div {
+                    @if let Some(worst) = worst {
+                        h2 { (sentence(&worst.cause)) }
+                        (details(worst, target))
+                    }
+                    @for problem in shown { (folded(problem, target)) }
+                    @if problems.len() > PROBLEMS { p.note {
+                        "… and " (quantity(problems.len() - PROBLEMS, "more problem", "more problems")) "."
+                    } }
+                } }
+                ul.lines { @for line in &diagnosis.lines { (area(line)) } }
+            }
+            p.note {
+                @if let Some(at) = state.index_repair.at {
+                    "Findings are those of the last audit, " (span(state.now.wall - at)) " ago. "
+                }
+                (doctor) " checks everything now, and tries each waiting pod."
+            }
+        }
+    }
+}
+
+/// Renders the line of an area. Its mark says in a word what its colour does.
+fn area(line: &Line) -> Markup {
+    let mark = match line.status {
+        Status::Ok => "ok",
+        Status::Attention => "note",
+        Status::Problem => "problem",
+        Status::NotChecked => "unknown",
+    };
+    html! {
+        li {
+            span.mark.(line.status.as_str()) { (mark) }
+            span { strong { (line.area.title()) ": " } (with_code(&line.text)) }
+        }
+    }
+}
+
+/// Renders a problem of which only the cause shows at first.
+fn folded(problem: &Problem, target: &Target) -> Markup {
+    html! {
+        details {
+            summary {
+                (sentence(&problem.cause))
+                @if !problem.needs_person { span.soft { " Needs nobody now." } }
+            }
+            (details(problem, target))
+        }
+    }
+}
+
+fn details(problem: &Problem, target: &Target) -> Markup {
+    html! {
+        @if !problem.affected.names.is_empty() {
+            p.note { "Affected: " (problem.affected.phrase(NAMES)) }
+        }
+        @for clause in &problem.evidence { p.note { (with_code(clause)) } }
+        @if !problem.steps.is_empty() {
+            ol { @for one in &problem.steps { li { (step(one, target)) } } }
+        }
+    }
+}
+
+fn step(step: &Step, target: &Target) -> Markup {
+    html! {
+        (sentence(&step.instruction()))
+        @if let Some(command) = &step.command {
+            @if !command.placeholders.is_empty() {
+                " Replace " (command.placeholders.join(" and ")) "."
+            }
+            pre { (command.line(target)) }
+        }
+    }
+}
+
+/// Renders a clause as a sentence. A name at its start keeps its spelling.
+fn sentence(clause: &str) -> Markup {
+    let first_word = clause.split([' ', ',', ':']).next().unwrap_or_default();
+    let mut text = clause.to_owned();
+    if !first_word.is_empty() && first_word.bytes().all(|byte| byte.is_ascii_lowercase()) {
+        text[..1].make_ascii_uppercase();
+    }
+    html! { (with_code(&text)) "." }
+}
+
+/// Renders a text, with the parts between backticks as code.
+pub fn with_code(text: &str) -> Markup {
+    html! {
+        @for (at, part) in text.split('`').enumerate() {
+            @if at % 2 == 0 { (part) } @else { code { (part) } }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clause_becomes_a_sentence_and_stays_text() {
+        for (clause, want) in [
+            ("set `mode` to <b>", "Set <code>mode</code> to &lt;b&gt;."),
+            ("calico-node is down", "calico-node is down."),
+            ("ü `<i>", "ü <code>&lt;i&gt;</code>."),
+        ] {
+            assert_eq!(sentence(clause).into_string(), want);
+        }
+    }
+}

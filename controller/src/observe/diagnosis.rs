@@ -1,0 +1,161 @@
+//! The diagnosis of the cluster, from the cache and the last audit. It takes about as long as a few
+//! full scans, so it is made only when somebody asks.
+
+use ipam::Row;
+use ipam::audit::{AnyFinding, IpamScope, MissingKinds};
+use ipam::model::{Config, PoolKind};
+use ipam_inspect::diagnosis::{
+    Breaker, Condition, Diagnosis, Facts, Fate, Health, Lock, Operator, OperatorState, Unlock,
+    diagnose,
+};
+use ipam_objects::ApiGroup;
+
+use crate::observe::snapshot::StateSnapshot;
+use crate::observe::status::PassSummary;
+use crate::state::brake::BrakeState;
+use crate::state::opt_outs::ActiveOptOuts;
+use crate::state::policy::Mode;
+use crate::state::view::{Gate, NotReady, View};
+
+/// The state of the operator, and what [`Facts`] borrows beside it.
+pub(crate) struct Known<'a> {
+    state: StateSnapshot<'a>,
+    pools: Vec<Row<PoolKind>>,
+    config: Option<Config>,
+    scope: IpamScope,
+    lock: Lock,
+    operator: Operator,
+    /// `None` before the first audit.
+    findings: Option<Vec<AnyFinding>>,
+}
+
+/// What becomes of the leaks if the operator writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Outlook {
+    /// Number of leaks that it releases when their waits are over.
+    pub released: usize,
+    /// Number of leaks that the circuit breaker holds back.
+    pub braked: usize,
+}
+
+impl<'a> Known<'a> {
+    /// Collects what is known.
+    pub fn of(state: &StateSnapshot<'a>, report: &PassSummary) -> Self {
+        let view = state.view;
+        let is_canal = view.capabilities().is_canal();
+        let audit = state.index_repair;
+        Self {
+            state: *state,
+            pools: view.pools().cloned().collect(),
+            config: view.known_config(),
+            scope: IpamScope::of(&view.cache, MissingKinds::default(), is_canal),
+            lock: lock(view),
+            operator: Operator::Present(operator_state(state, report)),
+            findings: audit.at.map(|_| audit.findings().cloned().collect()),
+        }
+    }
+
+    /// Returns the input of a diagnosis. The cache lacks what waiting pods request.
+    pub fn facts(&self) -> Facts<'_> {
+        let StateSnapshot {
+            view, policy, now, ..
+        } = self.state;
+        Facts {
+            cache: &view.cache,
+            now: policy.server_time(now).unwrap_or(now.wall),
+            pools: &self.pools,
+            config: self.config.as_ref(),
+            calico: view.capabilities(),
+            group: view.group.unwrap_or(ApiGroup::V1),
+            scope: &self.scope,
+            opt_outs: ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs),
+            lock: &self.lock,
+            operator: &self.operator,
+            findings: self.findings.as_deref(),
+            requests: None,
+            gaps: &[],
+        }
+    }
+
+    /// Diagnoses the cluster.
+    ///
+    /// # Errors
+    /// The cache may be incomplete or outdated.
+    pub fn diagnosis(&self) -> Result<Diagnosis, NotReady> {
+        let view = self.state.view;
+        view.at(Gate::ApiGroupStable)?;
+        view.at(Gate::Synced)?;
+        let facts = self.facts();
+        Ok(diagnose(&facts, view.survey(facts.now)))
+    }
+
+    /// Returns what becomes of the leaks in enforce mode and without a pause.
+    pub fn outlook(&self) -> Outlook {
+        let writing = Operator::Present(OperatorState {
+            enforces: true,
+            paused: false,
+            health: Health::Working,
+            ..self.operator.state().cloned().unwrap_or_default()
+        });
+        let facts = Facts {
+            operator: &writing,
+            ..self.facts()
+        };
+        let forecast = facts.forecast();
+        let count = |fate| forecast.leaks().iter().filter(|l| l.fate == fate).count();
+        Outlook {
+            released: count(Fate::Released),
+            braked: count(Fate::Breaker),
+        }
+    }
+}
+
+fn lock(view: &View) -> Lock {
+    let Some(Ok(cluster)) = view.cluster() else {
+        return Lock::Unknown;
+    };
+    if cluster.ready != Some(false) {
+        return Lock::Open;
+    }
+    // Only `ipamctl lock` gives a reason.
+    let unlock = if view.lock_reason.is_none() && view.capabilities().can_migrate() {
+        Unlock::Unsure
+    } else {
+        Unlock::Safe
+    };
+    Lock::Locked {
+        origin: Lock::origin(&view.lock_reason),
+        unlock,
+    }
+}
+
+fn operator_state(state: &StateSnapshot<'_>, report: &PassSummary) -> OperatorState {
+    let policy = state.policy;
+    let brake = &state.ledger.brake;
+    let abnormal = report.conditions.bad().map(|(kind, condition)| Condition {
+        name: kind.as_str().into(),
+        message: condition.message.clone(),
+    });
+    let conditions = Vec::from_iter(abnormal);
+    let health = if policy.active {
+        Health::of_leader(report.unready.as_deref(), &conditions)
+    } else {
+        Health::Unverified("this replica is a standby".into())
+    };
+    OperatorState {
+        namespace: report.namespace.clone(),
+        enforces: policy.mode == Mode::Enforce,
+        paused: policy.paused,
+        grace: policy.limits,
+        breaker: Breaker {
+            limit: policy.brake,
+            allow: policy.allow.map(|allow| brake.rest_of(allow)),
+            engaged: (brake.state() == BrakeState::Engaged).then_some(brake.counted),
+            released: brake.counted.released,
+        },
+        repairs_index: state.repairs_index,
+        health,
+        conditions,
+        ..OperatorState::default()
+    }
+}
