@@ -8,6 +8,7 @@ use crate::commands::collect::CollectArgs;
 use crate::commands::completion::{CompletionArgs, ManArgs};
 use crate::commands::configure::ConfigureArgs;
 use crate::commands::diff::DiffArgs;
+use crate::commands::doctor::DoctorArgs;
 use crate::commands::drain::DrainArgs;
 use crate::commands::explain::ExplainArgs;
 use crate::commands::lock::{LockArgs, UnlockArgs};
@@ -46,13 +47,15 @@ pub struct Cli {
 /// Commands of `ipamctl`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Say whether IPAM is healthy, and what to do next. Run this first.
+    Doctor(DoctorArgs),
     /// Show the utilization of pools, blocks or nodes, or the owner of an address.
     Show(ShowArgs),
     /// Find leaked addresses and inconsistent IPAM objects.
     Check(CheckArgs),
     /// Explain the state of an address, pod, node or handle, and what would change the state.
     Explain(ExplainArgs),
-    /// List pods that wait for an address, each with the reason.
+    /// List pods that have waited a minute for an address or report a failure, by cause.
     Stuck(StuckArgs),
     /// Show how many more pods get an address on each node, and what limits that.
     Room(RoomArgs),

@@ -5,6 +5,7 @@ pub mod collect;
 pub mod completion;
 pub mod configure;
 pub mod diff;
+pub mod doctor;
 pub mod drain;
 pub mod explain;
 pub mod lock;

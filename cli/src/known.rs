@@ -1,11 +1,15 @@
 //! Turns the loaded objects into the input of a diagnosis.
 
-use ipam::Row;
 use ipam::audit::IpamScope;
+use ipam::capacity::Capacity;
 use ipam::model::{Config, PoolKind};
+use ipam::{Row, StoreError};
 use ipam_accounting::Time;
-use ipam_inspect::diagnosis::{Facts, Lock, Operator, Target};
+use ipam_client::networks::networks;
+use ipam_inspect::diagnosis::{Facts, Lock, Operator, Requests, Target};
+use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
 use ipam_objects::ApiGroup;
+use ipam_objects::requests::add_networks;
 use ipam_objects::wire::ClusterDetails;
 
 use crate::args::{ClusterArgs, InputArgs};
@@ -21,6 +25,8 @@ pub(crate) struct Known<'a> {
     scope: IpamScope,
     lock: Lock,
     operator: Operator,
+    capacity: Option<Capacity>,
+    events: Option<Vec<SandboxFailure>>,
 }
 
 impl<'a> Known<'a> {
@@ -34,10 +40,25 @@ impl<'a> Known<'a> {
             scope: loaded.scope(),
             lock: lock(loaded),
             operator,
+            capacity: None,
+            events: None,
         }
     }
 
-    /// Returns the facts without findings, requests and gaps, which the caller may add.
+    /// Adds what the trial of waiting pods and of remedies needs. `events` is `None` if they are
+    /// unknown.
+    ///
+    /// # Errors
+    /// The blocks cannot be read.
+    pub fn with_requests(self, events: Option<Vec<SandboxFailure>>) -> Result<Self, StoreError> {
+        Ok(Self {
+            capacity: Some(self.loaded.capacity()?),
+            events,
+            ..self
+        })
+    }
+
+    /// Returns the facts without findings and gaps, which the caller may add.
     pub fn facts(&self) -> Facts<'_> {
         let loaded = self.loaded;
         Facts {
@@ -52,8 +73,44 @@ impl<'a> Known<'a> {
             lock: &self.lock,
             operator: &self.operator,
             findings: None,
-            requests: None,
+            requests: self.capacity.as_ref().map(|capacity| Requests {
+                dump: &loaded.dump,
+                capacity,
+                events: self.events.as_deref(),
+            }),
             gaps: &[],
+        }
+    }
+}
+
+impl Loaded {
+    /// Returns whether a pod needs a sandbox.
+    pub(crate) fn has_waiting_pods(&self) -> bool {
+        self.dump.requests.waiting().next().is_some()
+    }
+
+    /// Returns the last sandbox failure of each pod; `None` if files have no Events. Those of a
+    /// cluster are listed only if a pod waits.
+    pub(crate) fn sandbox_failures(&self) -> Result<Option<Vec<SandboxFailure>>, StoreError> {
+        match &self.cluster {
+            None => Ok(self.sandbox_failures_in_files()),
+            Some(_) if !self.has_waiting_pods() => Ok(None),
+            Some(cluster) => cluster.wait(sandbox_failures(&cluster.store)).map(Some),
+        }
+    }
+
+    /// Does the same without a request: the Events of a cluster stay unknown.
+    pub(crate) fn sandbox_failures_in_files(&self) -> Option<Vec<SandboxFailure>> {
+        sandbox_failures_in_files(&self.dump)
+    }
+
+    /// Adds the CNI configurations of a cluster, if they can be read. Most clusters store none, so a
+    /// diagnosis never counts on them.
+    pub(crate) fn read_cni_configs(&mut self) {
+        if let Some(cluster) = &self.cluster
+            && let Ok(found) = cluster.wait(networks(&cluster.store))
+        {
+            add_networks(&mut self.dump.requests, found);
         }
     }
 }

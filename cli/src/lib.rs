@@ -37,7 +37,6 @@ pub mod compat;
 mod error;
 mod files;
 pub mod help;
-#[allow(dead_code)]
 mod known;
 mod leading;
 pub mod operator_state;
@@ -59,8 +58,8 @@ use ipam_objects::text::one_line;
 pub use crate::command_line as command;
 use crate::command_line::{Cli, Command};
 pub use crate::commands::{
-    check, collect, completion, configure, diff, drain, explain, lock, release, repair, room, show,
-    simulate, split, status, stuck, top, version,
+    check, collect, completion, configure, diff, doctor, drain, explain, lock, release, repair,
+    room, show, simulate, split, status, stuck, top, version,
 };
 pub use crate::error::Error;
 use crate::output::{CommandResult, note_lines, print};
@@ -80,6 +79,7 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
         Command::Completion(args) => Ok(completion::run(args, Cli::command())),
         Command::Configure(args) => configure::run(args),
         Command::Diff(args) => diff::run(args),
+        Command::Doctor(args) => doctor::run(args),
         Command::Drain(args) => drain::run(args),
         Command::Explain(args) => explain::run(args),
         Command::Lock(args) => lock::lock(args),

@@ -1,6 +1,7 @@
 //! Output of all commands: tables for people, and one form of JSON and YAML for programs.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::fmt::Display;
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 
@@ -200,6 +201,14 @@ impl Screen {
         self.wide
     }
 
+    /// Returns a text in a colour, if the screen has colours.
+    pub(crate) fn paint(&self, text: &str, colour: Color) -> String {
+        style(text)
+            .fg(colour)
+            .force_styling(self.colour)
+            .to_string()
+    }
+
     /// Breaks a text into lines that fit the screen, each with this indentation. The text may
     /// come from a cluster.
     pub fn fold(&self, text: &str, indent: usize) -> String {
@@ -288,9 +297,9 @@ const FOLDED: usize = 20;
 /// Returns the colour of a cell with this text.
 fn colour(text: &str) -> Option<Color> {
     match text {
-        "leaked" | "error" | "Failed" => Some(Color::Red),
+        "leaked" | "error" | "Failed" | "FAIL" | "unhealthy" | "unreadable" => Some(Color::Red),
         "unknown" | "warning" | "disabled" | "masked" | "deleting" => Some(Color::Yellow),
-        "in-use" | "released" => Some(Color::Green),
+        "in-use" | "released" | "healthy" => Some(Color::Green),
         _ => None,
     }
 }
@@ -499,7 +508,25 @@ fn printable(text: &str) -> String {
 
 /// Writes one line to standard error. The text may come from a cluster.
 pub fn note(text: impl Display) {
-    note_lines(&one_line(&text.to_string()));
+    let text = match cluster_of_thread() {
+        Some(cluster) => format!("{cluster}: {text}"),
+        None => text.to_string(),
+    };
+    note_lines(&one_line(&text));
+}
+
+thread_local! {
+    static CLUSTER: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Says that this thread reads one of several clusters: its notes begin with the name, and it shows
+/// no progress.
+pub(crate) fn name_notes_of_thread(cluster: &str) {
+    CLUSTER.set(Some(cluster.into()));
+}
+
+pub(crate) fn cluster_of_thread() -> Option<String> {
+    CLUSTER.with_borrow(Clone::clone)
 }
 
 /// Writes a table or another finished text to standard error. Nothing can be done if that fails.

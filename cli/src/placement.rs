@@ -13,6 +13,7 @@ use ipam::{Row, Time};
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, TUNNEL_TYPES};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::requests::PodRequest;
 use ipam_objects::text::{cidr, pool_name};
 use ipnet::IpNet;
@@ -20,7 +21,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Error;
-use crate::commands::stuck::named_pools;
 use crate::progress::Progress;
 
 /// Both families, in the order of all arrays with an entry for each.
@@ -239,7 +239,7 @@ impl Placement {
         n: usize,
     ) -> Vec<IpAddr> {
         let names = &pods.pools[usize::from(family == Family::V6)];
-        let named = match named_pools(&self.pools, names) {
+        let named = match cidrs_of_pools(&self.pools, names) {
             Ok(named) => named,
             Err(name) => {
                 let why = format!("an annotation names pool {name}, which does not exist");

@@ -6,6 +6,8 @@ use std::time::Duration;
 use indicatif::style::ProgressTracker;
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
 
+use crate::output::cluster_of_thread;
+
 /// Time after which the progress of a command is shown.
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 
@@ -21,6 +23,9 @@ impl Progress {
     /// Starts a step, such as `objects read`. The number of processed objects is shown before the
     /// text, if there is one.
     pub fn new(step: &'static str) -> Self {
+        if cluster_of_thread().is_some() {
+            return Self(ProgressBar::hidden());
+        }
         let line = move |state: &ProgressState, out: &mut dyn Write| {
             let count = state.pos();
             let elapsed = state.elapsed();

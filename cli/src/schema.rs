@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::commands::check::{CheckSummary, Problem};
 use crate::commands::diff::ChangedAddress;
+use crate::commands::doctor::DiagnosedCluster;
 use crate::commands::drain::{DrainSummary, Resident};
 use crate::commands::explain::ExplainedAddress;
 use crate::commands::lock::DatastoreLock;
@@ -60,6 +61,7 @@ pub fn schema() -> Value {
         list::<Setting>(g, None),
         list::<ExplainedAddress>(g, None),
         list::<StuckPod>(g, None),
+        list::<DiagnosedCluster>(g, None),
         list::<RoomOfNode>(g, Some(rooms)),
         list::<Usage>(g, None),
         list::<ChangedAddress>(g, None),

@@ -14,7 +14,7 @@ use crate::args::ClusterArgs;
 use crate::snapshot::ClusterClient;
 
 /// Why v1 must stay locked, and what to do instead.
-pub(crate) const LEFT_BEHIND: &str = "Calico's migration to projectcalico.org/v3 leaves \
+const LEFT_BEHIND: &str = "Calico's migration to projectcalico.org/v3 leaves \
     crd.projectcalico.org/v1 locked on purpose, because nodes could otherwise assign an address \
     twice: use --api-group projectcalico.org/v3";
 

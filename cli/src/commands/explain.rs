@@ -78,13 +78,14 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
         .collect();
     let cache = &loaded.cache;
     let now = args.judging.now();
+    let named = args.source.target();
     let pods: Vec<StuckPod> = match &target {
         ExplainTarget::Pod(pod) => {
-            waiting(&loaded, now, |name, _, _| name == cache.pod_text(*pod))?.collect()
+            waiting(&loaded, now, &named, |name, _| name == cache.pod_text(*pod))?
         }
-        ExplainTarget::Node(node) => {
-            waiting(&loaded, now, |_, name, _| name == cache.node_text(*node))?.collect()
-        }
+        ExplainTarget::Node(node) => waiting(&loaded, now, &named, |_, name| {
+            name == cache.node_text(*node)
+        })?,
         _ => Vec::new(),
     };
     if let (ExplainTarget::Address(ip), Some(item)) = (&target, items.first_mut())

@@ -16,7 +16,7 @@ use crate::args::ClusterArgs;
 use crate::output::{CommandResult, Item, OutputArgs};
 pub use crate::snapshot::origin;
 use crate::snapshot::{ClusterClient, Loaded};
-use crate::write_guard::{LEFT_BEHIND, is_our_lock};
+use crate::write_guard::is_our_lock;
 
 /// Arguments of `lock`.
 #[derive(Debug, Args)]
@@ -89,17 +89,11 @@ pub(crate) fn may_unlock(loaded: &Loaded) -> Unlock {
     *loaded.may_unlock.get_or_init(|| judge_lock(loaded))
 }
 
-/// Returns what to do about a locked datastore.
-pub(crate) fn lock_remedy(loaded: &Loaded) -> &'static str {
-    match may_unlock(loaded) {
-        Unlock::Safe => "run `ipamctl unlock` when the datastore need not be locked any more",
-        Unlock::Unsure => {
-            "find out who has locked the datastore, and check `kubectl get \
-        datastoremigrations`: Calico's migration to projectcalico.org/v3 locks both API groups \
-        while it runs, and crd.projectcalico.org/v1 must stay locked after it"
-        }
-        Unlock::Never => LEFT_BEHIND,
-    }
+/// Returns who has locked the datastore, and why, if it is locked.
+pub(crate) fn locked_by(loaded: &Loaded) -> Option<String> {
+    let information = loaded.information()?;
+    let is_locked = information.value.ready == Some(false);
+    is_locked.then(|| origin(&ClusterDetails::of(&information).lock_reason))
 }
 
 fn judge_lock(loaded: &Loaded) -> Unlock {

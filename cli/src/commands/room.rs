@@ -12,6 +12,7 @@ use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
 use ipam_inspect::Kinds;
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::narrow::Subject;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{POOLS, PodRequest};
@@ -21,7 +22,6 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
-use crate::commands::stuck::named_pools;
 use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, note};
 use crate::snapshot::{About, Leaks, Loaded, Need, OF_ASSIGNMENTS, Order, Question, Read, Source};
 use crate::watch::{WatchArgs, watched};
@@ -202,7 +202,7 @@ fn namespace_request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Er
     if let PodRequest::Any { pools, families } = asked.map_err(|e| refused(e.to_string()))? {
         request.families = families;
         for (at, names) in pools.iter().enumerate() {
-            request.pools[at] = named_pools(&loaded.pools(), names).map_err(|pool| {
+            request.pools[at] = cidrs_of_pools(&loaded.pools(), names).map_err(|pool| {
                 let key = POOLS[at];
                 refused(format!(
                     "its annotation {key} names pool {pool:?}, which does not exist"

@@ -1,35 +1,33 @@
-//! The command `stuck`: lists pods that wait for an address, each with the reason.
-//!
-//! The reason is found by assigning an address to the pod in a copy of the IPAM objects, by the
-//! same rules as in a cluster. Nothing is written to the cluster.
-
-mod cause;
-mod trial;
+//! The command `stuck`: lists the pods that wait for an address, grouped by their cause.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use chrono::TimeDelta;
 use clap::Args;
 use ipam::model::NodeKind;
 use ipam::pools::{Family, PoolRequest, Use, qualify};
-use ipam_accounting::facts::{Lookup, UnixSeconds};
+use ipam_accounting::Time;
 use ipam_accounting::inventory::{BlockOwner, Trust};
-use ipam_accounting::{Evidence as _, Time};
+use ipam_accounting::plural::quantity;
 use ipam_inspect::Kinds;
-use ipam_inspect::sandboxes::sandbox_failures;
+use ipam_inspect::diagnosis::{Operator, STUCK_AFTER_SECONDS, Step, Target, Waiting, WaitingPod};
+use ipam_inspect::named_pools::cidrs_of_pools;
+use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::PodRequest;
-use ipam_objects::text::quoted;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use self::cause::{Cause, describe};
-use self::trial::{Trial, Waiting};
-pub(crate) use self::trial::{locked_by, named_pools};
-use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
+use crate::commands::doctor::steps_text;
+use crate::commands::lock::locked_by;
+use crate::known::Known;
+use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen};
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, OF_ASSIGNMENTS, Order, Read, Source};
+use crate::{Error, operator_state};
+
+/// Maximum number of pods that are named for an address, and for a cause.
+const MAX_NAMED_PODS: usize = 10;
 
 /// Arguments of `stuck`.
 #[derive(Debug, Args)]
@@ -70,8 +68,6 @@ pub struct StuckPod {
     /// Last event of the kubelet about the pod's sandbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<String>,
-    #[serde(skip)]
-    created: Option<UnixSeconds>,
     /// Whether failed attempts to start the pod have left addresses behind.
     #[serde(skip)]
     pub(crate) leaks: bool,
@@ -85,106 +81,62 @@ impl Item for StuckPod {
     }
 }
 
-/// Time for which a pod may be without an address before it counts as stuck, unless an event
-/// reports a failure earlier.
-const STUCK_AFTER: TimeDelta = TimeDelta::minutes(1);
-
 impl StuckPod {
+    fn new(waiting: &Waiting, pod: &WaitingPod, target: &Target) -> Self {
+        Self {
+            namespace: pod.namespace.clone(),
+            pod: pod.name.clone(),
+            node: pod.node.clone(),
+            shortage: pod.is_shortage,
+            reason: pod.reason.clone(),
+            remedy: Step::joined(waiting.steps(pod), target),
+            event: pod.event.clone(),
+            leaks: pod.has_left_addresses,
+        }
+    }
+
     /// Returns the namespace and name of the pod.
     pub fn full_name(&self) -> String {
         format!("{}/{}", self.namespace, self.pod)
     }
-
-    fn is_old(&self, now: Time) -> bool {
-        let age = self.created.zip(UnixSeconds::of(now));
-        age.is_none_or(|(created, now)| i64::from(now.since(created)) >= STUCK_AFTER.num_seconds())
-    }
 }
 
-/// Returns the cause for a pod whose sandbox fails again and again. `next` is the cause that the
-/// next attempt would meet.
-fn failing_sandbox(pod: &Waiting<'_>, attempts: usize, next: Cause) -> Cause {
-    let target = quoted(&format!("pod/{}/{}", pod.namespace, pod.name));
-    let further = if next.is_shortage {
-        format!("; the next attempt gets no address: {}", next.reason)
-    } else {
-        String::new()
-    };
-    Cause {
-        reason: format!(
-            "its sandbox fails repeatedly, and {attempts} attempts still hold their addresses{further}"
-        ),
-        remedy: format!(
-            "find the cause in the events of the pod with `{}`; `ipamctl explain {target}` shows \
-             which addresses can be released",
-            describe(pod)
-        ),
-        ..next
+/// Tries the waiting pods that `select` accepts. `operator` is called only if there is one.
+fn find(
+    loaded: &Loaded,
+    now: Time,
+    events: Option<Vec<SandboxFailure>>,
+    operator: impl FnOnce() -> Operator,
+    select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
+) -> Result<Waiting, Error> {
+    if !Waiting::has_pods(&loaded.cache, &loaded.dump, &select) {
+        return Ok(Waiting::default());
     }
+    let known = Known::of(loaded, now, operator()).with_requests(events)?;
+    Ok(Waiting::find(&known.facts(), select))
 }
 
 /// Finds the pods that wait for an address, sorted by name, each with the reason as of `now`.
-/// `select` is called with the name of a pod, as `namespace/name`, its node, and its request if that
-/// is valid. Each reason is found when the iterator reaches the pod.
+/// `select` is called with the name of a pod, as `namespace/name`, and its node.
 ///
 /// # Errors
 /// The blocks cannot be read.
-pub fn waiting<'a>(
-    loaded: &'a Loaded,
+pub fn waiting(
+    loaded: &Loaded,
     now: Time,
-    select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
-) -> Result<impl Iterator<Item = StuckPod> + 'a, Error> {
-    let cache = &loaded.cache;
-    let requests = &loaded.dump.requests;
-    let pods = requests.waiting().filter_map(|(namespace, name)| {
-        let id = cache.pod_id(namespace, name)?;
-        let Lookup::Seen(facts) = cache.pod(id) else {
-            return None;
-        };
-        let node = facts.node?;
-        let request = requests.of(namespace, name);
-        let is_selected = select(
-            cache.pod_text(id),
-            cache.node_text(node),
-            request.as_ref().ok(),
-        );
-        is_selected.then_some(Waiting {
-            id,
-            namespace,
-            name,
-            node,
-            facts,
-            request,
-        })
-    });
-    let pods: Vec<Waiting<'a>> = pods.collect();
-    let mut trial = if pods.is_empty() {
-        None
-    } else {
-        Some(Trial::new(loaded, now)?)
-    };
-    Ok(pods.into_iter().filter_map(move |pod| {
-        let attempts = cache.start_attempts(pod.id);
-        let mut cause = trial.as_mut()?.cause(&pod, attempts);
-        if attempts > 1 {
-            cause = failing_sandbox(&pod, attempts, cause);
-        }
-        Some(StuckPod {
-            namespace: pod.namespace.into(),
-            pod: pod.name.into(),
-            node: cache.node_text(pod.node).into(),
-            shortage: cause.is_shortage,
-            reason: cause.reason,
-            remedy: cause.remedy,
-            event: None,
-            created: pod.facts.created,
-            leaks: attempts > 1,
-        })
-    }))
+    target: &Target,
+    select: impl Fn(&str, &str) -> bool,
+) -> Result<Vec<StuckPod>, Error> {
+    let operator = || operator_state::read(loaded, None);
+    let events = loaded.sandbox_failures_in_files();
+    let waiting = find(loaded, now, events, operator, |pod, node, _| {
+        select(pod, node)
+    })?;
+    let pods = waiting.pods.iter();
+    Ok(pods
+        .map(|pod| StuckPod::new(&waiting, pod, target))
+        .collect())
 }
-
-/// Maximum number of pods that are named for an address.
-const MAX_NAMED_PODS: usize = 10;
 
 /// Returns pods for which IPAM has no address, and that could receive this one if it were free.
 ///
@@ -206,7 +158,7 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
             }
             _ => return false,
         };
-        let Ok(named) = named_pools(&pools, requested) else {
+        let Ok(named) = cidrs_of_pools(&pools, requested) else {
             return false;
         };
         let (namespace, _) = pod.split_once('/').unwrap_or_default();
@@ -231,11 +183,12 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
         let mut blocks = loaded.cache.blocks_with(ip);
         is_in_its_pools && blocks.all(|(_, block)| may_use(block.owner))
     };
-    let pods = waiting(loaded, now, could_receive)?.filter(|pod| pod.shortage);
-    Ok(pods
-        .take(MAX_NAMED_PODS)
-        .map(|pod| pod.full_name())
-        .collect())
+    // No remedy is shown, so the operator plays no part.
+    let operator = || Operator::Unknown(String::new());
+    let pods = find(loaded, now, None, operator, could_receive)?.pods;
+    let pods = pods.iter().filter(|pod| pod.is_shortage);
+    let names = pods.map(|pod| format!("{}/{}", pod.namespace, pod.name));
+    Ok(names.take(MAX_NAMED_PODS).collect())
 }
 
 /// Returns which pods may wait without being listed. The reason of a listed pod names its own doubts.
@@ -248,33 +201,85 @@ fn unseen_pods(loaded: &Loaded, scope: &NamespaceArgs) -> NotJudged {
     loaded.not_judged(&["Pod"])
 }
 
-fn text(pods: &[StuckPod], unseen: &NotJudged, screen: &Screen) -> String {
-    if pods.is_empty() {
-        return match unseen.sentence() {
-            None => "No pod waits for an address.\n".into(),
-            Some(_) => "No pod that was read waits for an address.\n".into(),
-        };
-    }
-    let mut parts = Vec::new();
-    for pod in pods {
-        let StuckPod {
-            namespace,
-            pod: name,
-            node,
-            reason,
-            remedy,
-            event,
-            ..
-        } = pod;
-        let mut part = screen.fold(&format!("{namespace}/{name} on node {node}"), 0);
-        part += &screen.fold(&format!("Reason: {reason}"), 2);
-        part += &screen.fold(&format!("Remedy: {remedy}"), 2);
-        if let Some(event) = event {
-            part += &screen.fold(&format!("Event: {event}"), 2);
+/// The waiting pods of the selected namespaces.
+struct Listing<'a> {
+    waiting: &'a Waiting,
+    stuck: Vec<&'a WaitingPod>,
+    /// Those that may just be starting.
+    young: Vec<&'a WaitingPod>,
+    target: Target,
+}
+
+impl Listing<'_> {
+    fn text(&self, unseen: &NotJudged, screen: &Screen) -> String {
+        let mut by_group = BTreeMap::<usize, Vec<&WaitingPod>>::new();
+        for pod in &self.stuck {
+            by_group.entry(pod.group).or_default().push(pod);
         }
-        parts.push(part);
+        let groups = by_group.values().map(|pods| self.group(pods, screen));
+        let mut parts = Vec::from_iter(groups);
+        let total = match (self.stuck.len(), self.young.len(), unseen.sentence()) {
+            (0, 0, None) => "No pod waits for an address.".into(),
+            (0, 0, Some(_)) => "No pod that was read waits for an address.".into(),
+            (0, ..) => format!("No pod has waited for {STUCK_AFTER_SECONDS} s yet."),
+            (pods, ..) => format!(
+                "{} for an address, with {}.",
+                quantity(pods, "pod waits", "pods wait"),
+                quantity(by_group.len(), "cause", "causes")
+            ),
+        };
+        parts.push(screen.fold(&(total + &self.about_young_pods()), 0));
+        parts.join("\n")
     }
-    parts.join("\n")
+
+    fn about_young_pods(&self) -> String {
+        if self.young.is_empty() {
+            return String::new();
+        }
+        let pods = quantity(self.young.len(), "younger pod has", "younger pods have");
+        match self.young.iter().filter(|pod| pod.is_shortage).count() {
+            0 => format!(" Not listed: {pods} no address, and may just be starting."),
+            short => format!(
+                " Not listed: {pods} no address, and IPAM refuses {short}: see `{}`.",
+                ipam_inspect::diagnosis::Command::ipamctl("doctor").line(&self.target)
+            ),
+        }
+    }
+
+    /// Formats the pods that have one cause.
+    fn group(&self, pods: &[&WaitingPod], screen: &Screen) -> String {
+        let [first, ..] = pods else {
+            return String::new();
+        };
+        let group = &self.waiting.groups[first.group];
+        let named = if screen.is_wide() {
+            pods.len()
+        } else {
+            MAX_NAMED_PODS
+        };
+        let mut out = String::new();
+        for pod in pods.iter().take(named) {
+            let line = format!("{}/{} on node {}", pod.namespace, pod.name, pod.node);
+            out += &screen.fold(&line, 0);
+        }
+        if let others @ 1.. = pods.len().saturating_sub(named) {
+            out += &screen.fold(&format!("and {others} more, which -o wide lists"), 0);
+        }
+        let is_shared = pods.iter().all(|pod| pod.reason == first.reason);
+        let reason = if is_shared {
+            &first.reason
+        } else {
+            &group.summary
+        };
+        out += &screen.fold(&format!("Reason: {reason}"), 2);
+        if let Some(event) = pods.iter().find_map(|pod| pod.event.as_ref()) {
+            out += &screen.fold(&format!("Event: {event}"), 2);
+        }
+        for note in &group.notes {
+            out += &screen.fold(&format!("Note: {note}"), 2);
+        }
+        out + &steps_text(self.waiting.steps(first), &self.target, 2, screen)
+    }
 }
 
 /// Runs the command.
@@ -293,30 +298,32 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
     let now = args.judging.now();
     loaded.cache.set_time(Some(now));
-    let failures = match &loaded.cluster {
-        Some(cluster) => cluster.wait(sandbox_failures(&cluster.store))?,
-        None => Vec::new(),
-    };
-    let mut events = BTreeMap::new();
-    for failure in failures {
-        let pod = format!("{}/{}", failure.namespace, failure.pod);
-        events.insert(pod, failure.message);
+    let events = loaded.sandbox_failures()?;
+    if loaded.has_waiting_pods() {
+        loaded.read_cni_configs();
+        // A release frees no address that is opted out. `check` warns of mistakes in opt-outs.
+        drop(OptOutArgs::default().apply(&mut loaded)?);
     }
     loaded.note_unknown(&args.scope);
     loaded.note_scope();
-    let pods: Vec<StuckPod> = waiting(&loaded, now, |_, _, _| true)?
-        .map(|pod| StuckPod {
-            event: events.remove(&pod.full_name()),
-            ..pod
-        })
-        .filter(|pod| pod.event.is_some() || pod.is_old(now))
-        .filter(|pod| args.scope.selects(Some(&pod.namespace)))
-        .collect();
+    let operator = || operator_state::read(&loaded, None);
+    let waiting = find(&loaded, now, events, operator, |_, _, _| true)?;
+    let selected = waiting.pods.iter();
+    let selected = selected.filter(|pod| args.scope.selects(Some(&pod.namespace)));
+    let (stuck, young) = selected.partition(|pod| pod.is_stuck);
+    let listing = Listing {
+        waiting: &waiting,
+        stuck,
+        young,
+        target: args.source.target(),
+    };
+    let pods = listing.stuck.iter();
+    let pods = Vec::from_iter(pods.map(|pod| StuckPod::new(&waiting, pod, &listing.target)));
     let unseen = unseen_pods(&loaded, &args.scope);
     let result = CommandResult {
         text: args
             .output
-            .render(&pods, |screen| text(&pods, &unseen, screen))?,
+            .render(&pods, |screen| listing.text(&unseen, screen))?,
         problems: pods.iter().any(|pod| pod.shortage || pod.leaks),
     };
     Ok(unseen.append_to(result, &args.output))

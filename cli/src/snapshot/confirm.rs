@@ -62,14 +62,9 @@ impl Loaded {
         let calico = self.capabilities();
         let config = self.known_config();
         let named = NamedPools::of(&self.dump.requests);
-        Ok(all_findings(
-            &snapshot,
-            &self.cache,
-            &named,
-            calico,
-            config,
-            now,
-        ))
+        let findings = all_findings(&snapshot, &self.cache, &named, calico, config, now);
+        self.audited.get_or_init(|| snapshot.into_capacity());
+        Ok(findings)
     }
 
     /// Audits the objects as of `now`. One second read confirms both the leaks and the findings of

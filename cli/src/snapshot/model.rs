@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
+use ipam::capacity::Capacity;
 use ipam::model::{ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
 use ipam::{HandleId, Row};
 use ipam_accounting::explain::{Explanation, UNREPORTED};
@@ -53,6 +54,8 @@ pub struct Loaded {
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
     capabilities: OnceLock<Capabilities>,
+    /// What assignments read, if an audit has read it.
+    pub(super) audited: OnceLock<Capacity>,
     pub(crate) may_unlock: OnceLock<Unlock>,
     pub(crate) by_name: ByName,
 }
@@ -70,6 +73,7 @@ impl Loaded {
             installed: None,
             review: OptOutReview::default(),
             capabilities: OnceLock::new(),
+            audited: OnceLock::new(),
             may_unlock: OnceLock::new(),
             by_name: ByName::default(),
         }

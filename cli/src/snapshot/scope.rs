@@ -44,7 +44,10 @@ impl Loaded {
 
     /// Returns what decides whether a node gets an address from this cluster's Calico.
     pub(crate) fn capacity(&self) -> Result<Capacity, StoreError> {
-        let capacity = block_on(Capacity::read(&self.rows(), self.dump.bad.clone()))?;
+        let capacity = match self.audited.get() {
+            Some(capacity) => capacity.clone(),
+            None => block_on(Capacity::read(&self.rows(), self.dump.bad.clone()))?,
+        };
         let takes_over = self.capabilities().has(Feature::EmptyBlockTakeOver);
         Ok(capacity
             .with_config(self.config())

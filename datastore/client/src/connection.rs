@@ -65,6 +65,20 @@ pub struct Access {
     pub context: Option<String>,
 }
 
+/// Returns the names of all contexts of the kubeconfig, sorted.
+///
+/// # Errors
+/// The kubeconfig cannot be read.
+pub fn context_names(access: &Access) -> Result<Vec<String>, ConnectError> {
+    let file = sources::Source::find(access).read();
+    let file = file.map_err(|e| ConnectError::new(ipam::error::chain(&e)))?;
+    let contexts = file.into_iter().flat_map(|file| file.contexts);
+    let mut names = Vec::from_iter(contexts.map(|context| context.name));
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
 /// Names of the API server in the configuration from which a connection was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {

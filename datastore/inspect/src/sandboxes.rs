@@ -10,6 +10,8 @@ use ipam::store::Freshness;
 use ipam_accounting::inventory::Services;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
+use ipam_dump::Dump;
+use ipam_objects::requests::sandbox_events;
 use ipam_objects::services;
 use serde_json::Value;
 
@@ -43,9 +45,20 @@ pub async fn sandbox_failures(store: &KubeStore) -> Result<Vec<SandboxFailure>, 
             &mut take,
         )
         .await?;
+    Ok(last_of_each_pod(failures))
+}
+
+/// Does the same as [`sandbox_failures`] for files. Returns `None` if they have no Events at all.
+pub fn sandbox_failures_in_files(dump: &Dump) -> Option<Vec<SandboxFailure>> {
+    let events = sandbox_events(&dump.requests);
+    let has_events = !events.is_empty() || dump.counts.contains_key("Event");
+    has_events.then(|| last_of_each_pod(events.iter().filter_map(failure).collect()))
+}
+
+fn last_of_each_pod(mut failures: Vec<SandboxFailure>) -> Vec<SandboxFailure> {
     failures.sort_by(|a, b| (&a.namespace, &a.pod, b.last).cmp(&(&b.namespace, &b.pod, a.last)));
     failures.dedup_by(|a, b| (&a.namespace, &a.pod) == (&b.namespace, &b.pod));
-    Ok(failures)
+    failures
 }
 
 /// Returns the addresses that Services use, each with the Service as `namespace/name`.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam_accounting::facts::PodFacts;
+use serde_json::{Map, Value};
 
 use crate::capabilities::Capabilities;
 use crate::facts::{CoreObject, NETWORKS};
@@ -159,6 +160,8 @@ pub struct PodRequests {
     templates: BTreeSet<Template>,
     pub(crate) networks: Networks,
     has_undecodable_namespace: bool,
+    /// The Events of files that report a failed sandbox.
+    sandbox_events: Vec<Value>,
 }
 
 /// A character that no valid name contains.
@@ -291,6 +294,25 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
 /// Records that the annotations of a namespace are unknown.
 pub fn add_undecodable_namespace(requests: &mut PodRequests) {
     requests.has_undecodable_namespace = true;
+}
+
+/// Reason of the Event with which the kubelet reports that it could not create a sandbox.
+pub const SANDBOX_FAILED: &str = "FailedCreatePodSandBox";
+
+/// Returns whether an object is an Event about a failed sandbox.
+pub fn is_sandbox_event(object: &Map<String, Value>) -> bool {
+    let has = |field: &str, text: &str| object.get(field).is_some_and(|value| value == text);
+    has("apiVersion", "v1") && has("kind", "Event") && has("reason", SANDBOX_FAILED)
+}
+
+/// Records an Event about a failed sandbox.
+pub fn add_sandbox_event(requests: &mut PodRequests, event: Map<String, Value>) {
+    requests.sandbox_events.push(event.into());
+}
+
+/// Returns the Events about failed sandboxes that the files of a dump contain.
+pub fn sandbox_events(requests: &PodRequests) -> &[Value] {
+    &requests.sandbox_events
 }
 
 /// Records CNI configurations.

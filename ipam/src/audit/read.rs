@@ -60,6 +60,12 @@ impl AuditSnapshot {
         Ok(snapshot)
     }
 
+    /// Returns what assignments read, with the default configuration. This saves a caller that
+    /// needs both another read of all blocks.
+    pub fn into_capacity(self) -> Capacity {
+        self.capacity
+    }
+
     /// Does the same as [`Self::read`] without the confirmation: for a store that does not change,
     /// or a caller that confirms the findings itself.
     ///

@@ -4,18 +4,11 @@ use ipam_accounting::inventory::Trust;
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
+use ipam_inspect::diagnosis::LACKS_OWNER;
 
 use super::{CheckedAllocation, FilterArgs, Part};
 use crate::output::note;
 use crate::snapshot::{Loaded, NotJudged};
-
-/// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
-const LACKS_OWNER: [Unknown; 4] = [
-    Unknown::PodUnsure,
-    Unknown::PodUnclear,
-    Unknown::NodeUnsure,
-    Unknown::VmUnsure,
-];
 
 /// Counts the addresses whose owner could not be read.
 pub(super) struct UncertainOwners {

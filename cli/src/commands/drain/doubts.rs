@@ -5,11 +5,11 @@ use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
+use ipam_inspect::diagnosis::Target;
 use ipam_objects::networks::Networks;
 
 use super::pool::Drained;
-use crate::commands::lock::lock_remedy;
-use crate::commands::stuck::locked_by;
+use crate::commands::lock::{locked_by, may_unlock};
 use crate::snapshot::Loaded;
 
 /// Returns the doubts, each as a clause with its remedy.
@@ -21,7 +21,7 @@ pub(super) fn doubts(loaded: &Loaded, pool: &Drained) -> Vec<String> {
     doubts.extend(locked_by(loaded).map(|origin| {
         format!(
             "the datastore is locked ({origin}), so no pod can move: {}",
-            lock_remedy(loaded)
+            may_unlock(loaded).step().clause(&Target::default())
         )
     }));
     for other in loaded.pools().iter().filter(|row| row.key != pool.name) {

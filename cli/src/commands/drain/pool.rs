@@ -6,6 +6,7 @@ use ipam::Row;
 use ipam::model::{Pool, PoolKind};
 use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
 use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::networks::secondary_addresses;
@@ -17,7 +18,6 @@ use serde_json::Value;
 
 use super::DrainArgs;
 use crate::Error;
-use crate::commands::stuck::named_pools;
 use crate::placement::{FAMILIES, find_pool};
 use crate::snapshot::Loaded;
 
@@ -104,7 +104,7 @@ impl Drained {
     /// Returns whether all entries of a list of pools name an enabled one.
     pub fn are_enabled(&self, entries: &[String]) -> bool {
         let is_enabled = |cidr: &IpNet| self.enabled.contains(&cidr.trunc());
-        named_pools(&self.pools, entries).is_ok_and(|cidrs| cidrs.iter().all(is_enabled))
+        cidrs_of_pools(&self.pools, entries).is_ok_and(|cidrs| cidrs.iter().all(is_enabled))
     }
 
     /// Returns whether annotations request a certain address of the pool.

@@ -9,6 +9,7 @@ use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Labels;
 use ipam::{Row, Time};
 use ipam_accounting::facts::NodeId;
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
 use schemars::JsonSchema;
@@ -18,7 +19,6 @@ use super::pool::{Drained, allows};
 use super::residents::Moves;
 use crate::Error;
 use crate::commands::check::Problem;
-use crate::commands::stuck::named_pools;
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
 use crate::snapshot::Loaded;
 
@@ -80,7 +80,7 @@ fn other_family(
     drained: Family,
 ) -> Option<Shortfall> {
     let family = *pods.families.iter().find(|family| **family != drained)?;
-    let named = named_pools(pools, &pods.pools[usize::from(family == Family::V6)]).ok()?;
+    let named = cidrs_of_pools(pools, &pods.pools[usize::from(family == Family::V6)]).ok()?;
     let request = host.request(Use::Workload).pools(family, &named);
     let request = request.namespace(pods.namespace.clone());
     let room = survey.node(&request, family, host.labels.clone());

@@ -11,6 +11,7 @@ use ipam::selector::Labels;
 use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
 use ipam_accounting::plural::{quantity, readable};
 use ipam_accounting::{Evidence as _, Inventory, judge};
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::requests::RequestAnnotations;
 use schemars::JsonSchema;
@@ -23,7 +24,6 @@ use super::plan::Plan;
 use super::refused;
 use crate::Error;
 use crate::commands::check::Problem;
-use crate::commands::stuck::named_pools;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, note, number, text as column};
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source};
@@ -268,7 +268,7 @@ impl<'a> Population<'a> {
     ) -> usize {
         let mut namespace = NamespaceRequest::default();
         let named =
-            |names: &Vec<String>| named_pools(capacity.pool_rows(), names).unwrap_or_default();
+            |names: &Vec<String>| cidrs_of_pools(capacity.pool_rows(), names).unwrap_or_default();
         namespace.name.clone_from(&args.namespace);
         namespace.labels.clone_from(&self.request.namespace);
         namespace.pools = self.request.pools.each_ref().map(named);

@@ -11,7 +11,10 @@ use ipam_objects::facts::{CoreObject, NETWORKS, stray_keys_of_object};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::{Networks, may_configure};
 use ipam_objects::opt_out::{OptOut, stray_keys_of_pool};
-use ipam_objects::requests::{Requester, add_networks, add_requester, add_template};
+use ipam_objects::requests::{
+    Requester, SANDBOX_FAILED, add_networks, add_requester, add_sandbox_event, add_template,
+    is_sandbox_event,
+};
 use ipam_objects::resources::of_kind;
 use ipam_objects::services;
 use ipam_objects::update::{ControllerSettings, ResourceKind, Update, stray_keys_update};
@@ -137,7 +140,8 @@ fn core_object(
     let may_request = has_template(core.kind.as_deref()?)
         && (text.contains("cni.projectcalico.org") || text.contains(NETWORKS))
         || may_configure(core.kind.as_deref()?, name.unwrap_or_default());
-    (!is_row && !is_list && !is_service && !may_request).then_some(core)
+    let is_failure = core.kind.as_deref() == Some("Event") && text.contains(SANDBOX_FAILED);
+    (!is_row && !is_list && !is_service && !may_request && !is_failure).then_some(core)
 }
 
 fn decode_object(
@@ -147,6 +151,11 @@ fn decode_object(
     if let Some(networks) = Networks::from_object(&object) {
         return Ok(DecodedObject::other(move |loader| {
             add_networks(&mut loader.requests, networks)
+        }));
+    }
+    if is_sandbox_event(&object) {
+        return Ok(DecodedObject::other(move |loader| {
+            add_sandbox_event(&mut loader.requests, object)
         }));
     }
     let Some(template) = read_template(&object) else {

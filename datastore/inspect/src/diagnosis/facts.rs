@@ -4,11 +4,12 @@ use ipam::audit::{AnyFinding, IpamScope};
 use ipam::capacity::Capacity;
 use ipam::model::{Config, PoolKind};
 use ipam::{Inventory, Row, Time};
+use ipam_accounting::plural::quantity;
 use ipam_dump::Dump;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
 
-use super::{Area, Forecast, Operator};
+use super::{Area, Forecast, Lock, Operator};
 use crate::opt_outs::ActiveOptOuts;
 use crate::release_rules::ReleaseRules;
 use crate::sandboxes::SandboxFailure;
@@ -52,6 +53,32 @@ impl<'a> Facts<'a> {
         Forecast::new(self.cache, rules, self.operator, self.now)
     }
 
+    /// Returns all that cannot be checked with these facts.
+    pub(super) fn all_gaps(&self, forecast: &Forecast<'_>) -> Vec<Gap> {
+        let mut gaps = self.gaps.to_vec();
+        if self.findings.is_none() {
+            gaps.push(Gap::new(Area::Conflicts, "there has been no audit yet"));
+        }
+        if let count @ 1.. = forecast.uncertain() {
+            let addresses = quantity(count, "address", "addresses");
+            gaps.push(Gap::new(
+                Area::Leaks,
+                format!("{addresses} with an uncertain owner"),
+            ));
+        }
+        if self.config.is_none() {
+            gaps.push(Gap::new(Area::Nodes, "the IPAM configuration is unknown"));
+        }
+        if *self.lock == Lock::Unknown {
+            gaps.push(Gap::new(
+                Area::Lock,
+                "there is no usable ClusterInformation",
+            ));
+        }
+        gaps.extend(self.operator.gap());
+        gaps
+    }
+
     /// Returns the name of a resource of Calico for kubectl, such as `ippools.projectcalico.org`.
     pub fn resource(&self, plural: &str) -> String {
         let group = self.group.api_version().split('/').next();
@@ -80,39 +107,10 @@ pub struct Gap {
     pub why: String,
 }
 
-/// State of the datastore lock.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lock {
-    /// There is no usable cluster information.
-    Unknown,
-    /// The datastore is not locked.
-    Open,
-    /// The datastore is locked.
-    Locked {
-        /// Who has locked it, and why, as a phrase that begins with "by".
-        origin: String,
-        /// Whether the lock may be lifted.
-        unlock: Unlock,
-    },
-}
-
-impl Lock {
-    /// Describes who has locked the datastore, and why.
-    pub fn origin(lock_reason: &Option<String>) -> String {
-        match lock_reason {
-            Some(reason) => format!("by {reason}"),
-            None => "by a program that gave no reason".into(),
-        }
+impl Gap {
+    /// Returns a gap of an area.
+    pub fn new(area: Area, why: impl Into<String>) -> Self {
+        let why = why.into();
+        Self { area, why }
     }
-}
-
-/// Whether a lock may be lifted. Calico's migration to `projectcalico.org/v3` locks on purpose.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unlock {
-    /// The lock is not that of the migration.
-    Safe,
-    /// The lock may be that of the migration.
-    Unsure,
-    /// The migration has left this API group behind, and it must stay locked.
-    Never,
 }

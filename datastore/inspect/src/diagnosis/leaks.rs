@@ -1,16 +1,26 @@
 //! What will happen to the leaks of a cluster, and what a user must do about them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam_accounting::inventory::AllocRef;
+use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
-use ipam_accounting::schedule::{GracePeriods, HeldBy, Wait};
-use ipam_accounting::{Inventory, Time};
+use ipam_accounting::schedule::{GracePeriods, Wait};
+use ipam_accounting::{Inventory, Time, Verdict};
 
-use super::{Affected, Area, Command, Health, Operator, Problem, Severity, Step};
+use super::{Affected, Area, Command, Health, Operator, Problem, Severity, Step, Target};
 use crate::brake::{self, Counted};
+use crate::departures::mass_departure;
 use crate::release_rules::{Decision, Obstacle, ReleaseRules};
+
+/// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
+pub const LACKS_OWNER: [Unknown; 4] = [
+    Unknown::PodUnsure,
+    Unknown::PodUnclear,
+    Unknown::NodeUnsure,
+    Unknown::VmUnsure,
+];
 
 /// What happens to a leak if nobody acts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +43,9 @@ pub enum Fate {
     UnknownOperator,
     /// The same, but the circuit breaker of an operator would by default hold it back.
     UnknownOperatorBreaker,
+    /// No operator releases it, and so many nodes are gone with its own that `release
+    /// --all-leaked` does not either.
+    MassDeparture,
     /// An [`Obstacle`] keeps it from the operator and from `ipamctl`.
     Kept,
 }
@@ -52,7 +65,8 @@ impl Fate {
             Self::UnknownOperatorBreaker => {
                 "even in enforce mode, an operator's circuit breaker holds back so many releases"
             }
-            Self::Kept => "something keeps the address from every release",
+            Self::MassDeparture => "so many nodes are gone that it may be a mistake",
+            Self::Kept => "a rule or an opt-out forbids the release",
         }
     }
 }
@@ -68,6 +82,15 @@ pub struct Leak {
     pub obstacle: Option<Obstacle>,
     /// What happens to it if nobody acts.
     pub fate: Fate,
+    /// Whether its node has left in a mass departure.
+    has_left_en_masse: bool,
+}
+
+impl Leak {
+    /// Returns whether [`Forecast::release_all`] releases it.
+    pub fn can_be_released(&self) -> bool {
+        self.obstacle.is_none() && !self.has_left_en_masse
+    }
 }
 
 /// The leaks of a cluster, each with its fate. That depends on all of them, because of the circuit
@@ -78,6 +101,7 @@ pub struct Forecast<'a> {
     /// Sorted by allocation.
     leaks: Vec<Leak>,
     breaker: Option<Counted>,
+    uncertain: usize,
 }
 
 impl<'a> Forecast<'a> {
@@ -88,14 +112,19 @@ impl<'a> Forecast<'a> {
         operator: &'a Operator,
         now: Time,
     ) -> Self {
-        let found = find_leaks(cache, rules, now);
+        let (found, uncertain) = find_leaks(cache, rules, now);
         let open = found.iter().filter(|leak| leak.obstacle.is_none());
         let breaker = breaker_hold(cache, open.map(|leak| leak.at), operator, now);
         let leaks = found.into_iter().map(|leak| Leak {
             at: leak.at,
             ip: leak.ip,
             obstacle: leak.obstacle,
-            fate: leak.fate(operator, breaker.is_some(), now),
+            fate: match leak.fate(operator, breaker.is_some(), now) {
+                fate @ (Fate::Released | Fate::Kept) => fate,
+                _ if leak.has_left_en_masse => Fate::MassDeparture,
+                fate => fate,
+            },
+            has_left_en_masse: leak.has_left_en_masse,
         });
         let mut leaks = Vec::from_iter(leaks);
         leaks.sort_by_key(|leak| leak.at);
@@ -103,12 +132,18 @@ impl<'a> Forecast<'a> {
             operator,
             leaks,
             breaker,
+            uncertain,
         }
     }
 
     /// Returns all leaks.
     pub fn leaks(&self) -> &[Leak] {
         &self.leaks
+    }
+
+    /// Returns the number of addresses whose owner could not be read, and that may be leaked.
+    pub(super) fn uncertain(&self) -> usize {
+        self.uncertain
     }
 
     /// Returns the leak of an allocation; `None` if it is not leaked.
@@ -152,6 +187,13 @@ impl<'a> Forecast<'a> {
                 "see what keeps each of them",
                 Command::ipamctl("check --only leaked"),
             )],
+            Fate::MassDeparture => vec![
+                Step::run(
+                    "list the addresses, and pass them to the command `release`",
+                    Command::ipamctl("check --only leaked -o name"),
+                )
+                .after_checking("the machines are gone, and not only their Node objects"),
+            ],
             Fate::Breaker | Fate::UnknownOperatorBreaker => {
                 release("release them, or permit the operator to with `brake.allow`")
             }
@@ -163,17 +205,19 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns the fate and the steps as one clause.
-    pub fn advice(&self, fate: Fate, target: &super::Target) -> String {
+    pub fn advice(&self, fate: Fate, target: &Target) -> String {
         match Step::joined(&self.steps(fate), target).as_str() {
             "" => fate.reason().into(),
             steps => format!("{}; {steps}", fate.reason()),
         }
     }
 
-    /// Returns one problem for each fate.
-    pub(super) fn problems(&self, _cache: &Inventory) -> Vec<Problem> {
+    /// Returns one problem for each fate. `are_released` says that a step of another problem
+    /// releases all leaks that it can.
+    pub(super) fn problems(&self, are_released: bool) -> Vec<Problem> {
         let mut by_fate = BTreeMap::<Fate, Vec<&Leak>>::new();
-        for leak in &self.leaks {
+        let is_left = |leak: &&Leak| !(are_released && leak.can_be_released());
+        for leak in self.leaks.iter().filter(is_left) {
             by_fate.entry(leak.fate).or_default().push(leak);
         }
         let problems = by_fate.into_iter();
@@ -186,14 +230,16 @@ impl<'a> Forecast<'a> {
         leaks.sort_by_key(|leak| leak.ip);
         let are_leaked = quantity(leaks.len(), "address is leaked", "addresses are leaked");
         let cause = format!("{are_leaked}: {}", fate.reason());
-        let is_excluded = |leak: &&Leak| {
-            matches!(
-                leak.obstacle,
-                Some(Obstacle::Unit(HeldBy::OptedOut) | Obstacle::NodeOptedOut)
-            )
-        };
+        let obstacles = BTreeSet::from_iter(
+            leaks
+                .iter()
+                .filter_map(|leak| leak.obstacle)
+                .map(Obstacle::reason),
+        );
         Problem {
-            needs_person: fate != Fate::Released && !leaks.iter().all(is_excluded),
+            // An obstacle is an opt-out, ends with a pod, or has a finding of its own.
+            needs_person: !matches!(fate, Fate::Released | Fate::Kept),
+            evidence: obstacles.into_iter().take(3).collect(),
             affected: Affected::of(leaks.iter().map(|leak| leak.ip)),
             steps: self.steps(fate),
             ..Problem::new("leaks", Area::Leaks, Severity::Leak, cause)
@@ -208,6 +254,7 @@ struct Found {
     obstacle: Option<Obstacle>,
     wait: Wait,
     is_counted_by_breaker: bool,
+    has_left_en_masse: bool,
 }
 
 impl Found {
@@ -236,7 +283,8 @@ impl Found {
     }
 }
 
-fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> Vec<Found> {
+/// Returns the leaks, and the number of addresses whose owner could not be read.
+fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Found>, usize) {
     let obstacle_at = |at: AllocRef| {
         let member = |block: &_, slot: &_| cache.member(block, slot, now);
         match rules.decide(&cache.release_unit(at), member, &GracePeriods::default()) {
@@ -245,12 +293,17 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> Vec<Foun
         }
     };
     let is_alias = |node| cache.aliased_node(node).is_some();
+    let departed = mass_departure(cache);
     // A handle may have thousands of addresses.
     let mut by_handle = BTreeMap::new();
     let mut found = Vec::new();
+    let mut uncertain = 0;
     for (id, block) in cache.blocks() {
         for slot in &block.slots {
             let member = cache.member(block, slot, now);
+            if matches!(member.verdict, Verdict::Unknown(why) if LACKS_OWNER.contains(&why)) {
+                uncertain += 1;
+            }
             if member.verdict.leak().is_none() {
                 continue;
             }
@@ -268,10 +321,11 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> Vec<Foun
                 obstacle,
                 wait: member.wait,
                 is_counted_by_breaker: brake::is_counted(cache, slot, is_alias),
+                has_left_en_masse: slot.node().is_some_and(|node| departed.contains(&node)),
             });
         }
     }
-    found
+    (found, uncertain)
 }
 
 /// Returns the numbers on which the circuit breaker holds back the release of these leaks.

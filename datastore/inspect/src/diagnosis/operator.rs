@@ -2,7 +2,13 @@
 
 use ipam_accounting::schedule::GracePeriods;
 
+use super::{Area, Command, Gap, Problem, Severity, Step};
 use crate::brake::{Allowance, Counted, Limit};
+
+/// Conditions for which there is another problem.
+const SHOWN_ELSEWHERE: [&str; 3] = ["BrakeEngaged", "DatastoreReady", "Paused"];
+/// Conditions that end by themselves, or that a person has chosen.
+const PASSING: [&str; 3] = ["BrakeAllowed", "MassDeparture", "OtherCollectorActive"];
 
 /// Whether the operator is installed, and what it does.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +29,76 @@ impl Operator {
             Self::Present(state) => Some(state),
             Self::Unknown(_) | Self::Absent => None,
         }
+    }
+
+    /// Returns the text of its line.
+    pub(super) fn summary(&self) -> String {
+        let state = match self {
+            Self::Unknown(why) => return why.clone(),
+            Self::Absent => return "none is installed".into(),
+            Self::Present(state) => state,
+        };
+        let mode = if state.enforces { "enforce" } else { "audit" };
+        let mut parts = vec![format!("{mode} mode")];
+        if state.paused {
+            parts.push("paused".into());
+        }
+        if state.breaker.engaged.is_some() {
+            parts.push("circuit breaker engaged".into());
+        }
+        match &state.health {
+            Health::Stopped(_) => parts.push("does not work".into()),
+            Health::Unverified(why) => parts.push(why.clone()),
+            Health::Working if state.conditions_unread.is_some() => {
+                parts.push("leads; its conditions cannot be read".into());
+            }
+            Health::Working => {}
+        }
+        parts.join(", ")
+    }
+
+    /// Returns what could not be checked of it.
+    pub(super) fn gap(&self) -> Option<Gap> {
+        let is_checked = match self {
+            Self::Unknown(_) => false,
+            Self::Absent => true,
+            Self::Present(state) => {
+                !matches!(state.health, Health::Unverified(_)) && state.conditions_unread.is_none()
+            }
+        };
+        (!is_checked).then(|| Gap::new(Area::Operator, self.summary()))
+    }
+
+    /// Returns what is wrong with it, apart from the leaks that it keeps.
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let Some(state) = self.state() else {
+            return Vec::new();
+        };
+        let problem = |kind: &str, cause: String| Problem {
+            steps: vec![Step::run("see its state", Command::ipamctl("status"))],
+            ..Problem::new(kind, Area::Operator, Severity::Risk, cause)
+        };
+        if let Health::Stopped(why) = &state.health {
+            let cause = format!("the operator does not work: {why}");
+            return vec![problem("operator-stopped", cause)];
+        }
+        let mut problems = Vec::new();
+        if state.paused {
+            problems.push(Problem {
+                needs_person: false,
+                ..problem("operator-paused", "the operator is paused".into())
+            });
+        }
+        for Condition { name, message } in &state.conditions {
+            if !SHOWN_ELSEWHERE.contains(&name.as_str()) {
+                let cause = format!("the operator reports {name}: {message}");
+                problems.push(Problem {
+                    needs_person: !PASSING.contains(&name.as_str()),
+                    ..problem("operator-condition", cause)
+                });
+            }
+        }
+        problems
     }
 }
 

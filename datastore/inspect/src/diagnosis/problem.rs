@@ -136,6 +136,9 @@ pub struct Problem {
     pub kind: String,
     /// The line on which the problem counts.
     pub area: Area,
+    /// Further lines whose symptoms it explains.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub also: Vec<Area>,
     /// Its harm.
     pub severity: Severity,
     /// Whether it stays until somebody acts. Such a problem makes the cluster unhealthy.
@@ -157,6 +160,7 @@ impl Problem {
         Self {
             kind: kind.into(),
             area,
+            also: Vec::new(),
             severity,
             needs_person: true,
             cause: cause.into(),
@@ -164,6 +168,11 @@ impl Problem {
             evidence: Vec::new(),
             steps: Vec::new(),
         }
+    }
+
+    /// Returns whether the problem counts on the line of an area.
+    pub fn concerns(&self, area: Area) -> bool {
+        self.area == area || self.also.contains(&area)
     }
 }
 
@@ -243,17 +252,23 @@ impl Diagnosis {
     pub(super) fn new(
         mut problems: Vec<Problem>,
         gaps: &[Gap],
-        figures: impl Fn(Area) -> String,
+        figures: impl Fn(Area, &[Problem]) -> String,
     ) -> Self {
-        problems.sort_by_key(|p| (!p.needs_person, p.severity, Reverse(p.affected.count)));
+        // Most other remedies have no effect while the datastore is locked.
+        problems.sort_by_key(|p| {
+            let affected = Reverse(p.affected.count);
+            (!p.needs_person, p.severity, p.area != Area::Lock, affected)
+        });
         let line = |area: Area| {
-            let worst = problems.iter().find(|problem| problem.area == area);
+            let worst = problems.iter().find(|problem| problem.concerns(area));
             let gap = gaps.iter().find(|gap| gap.area == area);
             let (status, text) = match (worst, gap) {
-                (Some(worst), _) if worst.needs_person => (Status::Problem, figures(area)),
+                (Some(worst), _) if worst.needs_person => {
+                    (Status::Problem, figures(area, &problems))
+                }
                 (_, Some(gap)) => (Status::NotChecked, gap.why.clone()),
-                (Some(_), None) => (Status::Attention, figures(area)),
-                (None, None) => (Status::Ok, figures(area)),
+                (Some(_), None) => (Status::Attention, figures(area, &problems)),
+                (None, None) => (Status::Ok, figures(area, &problems)),
             };
             Line { area, status, text }
         };

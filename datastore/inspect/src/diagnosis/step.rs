@@ -131,6 +131,12 @@ impl Command {
         self
     }
 
+    /// Adds several arguments that may come from a cluster.
+    #[must_use]
+    pub fn values<T: ToString>(self, values: impl IntoIterator<Item = T>) -> Self {
+        values.into_iter().fold(self, Self::value)
+    }
+
     /// Sets the standard input, a line of JSON.
     #[must_use]
     pub fn with_input(mut self, input: String) -> Self {

@@ -1,0 +1,126 @@
+//! The command `doctor`: says whether IPAM is healthy, and what to do next.
+
+mod contexts;
+mod report;
+mod text;
+
+use chrono::{DateTime, Utc};
+use clap::{ArgAction, Args};
+use ipam::Clock as _;
+use ipam_dump::CompleteKind;
+use ipam_inspect::diagnosis::{Area, Diagnosis, Facts, Gap, Verdict, diagnose};
+use ipam_inspect::{EVERY_SERVICE, Kinds};
+use ipam_objects::text::time;
+
+use self::contexts::Contexts;
+pub use self::report::DiagnosedCluster;
+pub(crate) use self::text::steps as steps_text;
+use crate::args::InputArgs;
+use crate::known::Known;
+use crate::opt_outs::OptOutArgs;
+use crate::output::{CommandResult, OutputArgs};
+use crate::progress::Progress;
+use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source};
+use crate::{Error, operator_state};
+
+/// Arguments of `doctor`.
+#[derive(Debug, Args)]
+#[command(mut_arg("context", |arg| arg.action(ArgAction::Append).help(
+    "Kubeconfig context to use; repeat the option to compare clusters. Default: the current context")))]
+pub struct DoctorArgs {
+    /// All values of `--context`.
+    #[command(flatten)]
+    pub contexts: Contexts,
+
+    /// Compare the clusters of all contexts of the kubeconfig.
+    #[arg(long, conflicts_with_all = ["context", "from"])]
+    pub all_contexts: bool,
+
+    /// Treat the files as complete for this kind, even if they contain no such objects, or none of
+    /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    pub complete: Vec<CompleteKind>,
+
+    /// Time as of which the addresses are judged, in RFC 3339 format. Default: the current time.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub now: Option<DateTime<Utc>>,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: OptOutArgs,
+
+    /// Source of the objects.
+    #[command(flatten)]
+    pub source: InputArgs,
+
+    /// Output options.
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The only cluster or the files cannot be read.
+pub fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
+    if args.all_contexts || args.contexts.are_several() {
+        return contexts::run(args);
+    }
+    let (name, diagnosis) = examine(args, &args.source)?;
+    let target = args.source.target();
+    let item = DiagnosedCluster::new(name, &diagnosis, &target);
+    Ok(CommandResult {
+        text: args
+            .output
+            .render(&[item], |screen| text::screen(&diagnosis, &target, screen))?,
+        problems: diagnosis.verdict != Verdict::Healthy,
+    })
+}
+
+/// Reads a cluster as `check` does, and diagnoses it. Also returns the name of its context.
+fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis), Error> {
+    // The leaks are confirmed below, in one second read with the findings.
+    let read = Read {
+        kinds: Kinds::ALL.with(EVERY_SERVICE),
+        about: About::Everything,
+        order: Order::Any,
+        leaks: Leaks::Unconfirmed,
+    };
+    let mut loaded = Loaded::read(Source::input(source, &args.complete), read)?;
+    let now = args.now.unwrap_or_else(|| loaded.clock().now());
+    let findings = loaded.audit_and_confirm(now, false)?;
+    args.opt_outs.apply(&mut loaded)?.warn();
+    loaded.read_cni_configs();
+    // Events only explain what is found without them, and many users may not list them.
+    let events = loaded.sandbox_failures().unwrap_or_default();
+    let operator = operator_state::read(&loaded, args.opt_outs.config.as_deref());
+    let _progress = Progress::new("trying remedies");
+    let known = Known::of(&loaded, now, operator).with_requests(events)?;
+    let facts = Facts {
+        findings: Some(&findings),
+        gaps: &gaps(&loaded),
+        ..known.facts()
+    };
+    let connection = loaded.cluster.as_ref().map(|c| c.store.connection());
+    let name = connection.map(|connection| connection.endpoint().context.clone());
+    Ok((name.unwrap_or_default(), diagnose(&facts, None)))
+}
+
+/// Returns the areas that depend on objects that are missing or cannot be decoded.
+fn gaps(loaded: &Loaded) -> Vec<Gap> {
+    let needs: [(Area, &[&str]); 5] = [
+        (Area::Pools, &["IPPool", "IPAMBlock"]),
+        (Area::Pods, &["Pod"]),
+        (Area::Conflicts, NotJudged::AUDITED),
+        (Area::Leaks, &["Pod", "Node", "IPAMBlock"]),
+        (Area::Nodes, &["Node", "IPPool", "IPAMBlock"]),
+    ];
+    let gaps = needs.into_iter().filter_map(|(area, kinds)| {
+        let mut not_judged = loaded.not_judged(kinds);
+        if area == Area::Pools && loaded.were_services_refused() {
+            not_judged.add_cluster_ips();
+        }
+        (!not_judged.0.is_empty()).then(|| Gap::new(area, not_judged.0.join("; ")))
+    });
+    gaps.collect()
+}

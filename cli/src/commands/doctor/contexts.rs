@@ -1,0 +1,172 @@
+//! The diagnoses of several clusters, side by side.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use clap::{ArgMatches, Args, FromArgMatches};
+use ipam_client::Access;
+use ipam_client::connection::context_names;
+use ipam_inspect::diagnosis::{Area, Command, Step, Target};
+
+use super::text::{narrowed, sentence, steps};
+use super::{DiagnosedCluster, DoctorArgs, examine};
+use crate::Error;
+use crate::output::{CommandResult, Screen, TextTable, name_notes_of_thread, text as column};
+use crate::progress::Progress;
+
+/// Number of clusters that are read at once. Each needs the memory of a `check`.
+const AT_ONCE: usize = 8;
+
+/// All values of `--context`. It must come before the options of the cluster, which take the first.
+#[derive(Clone, Debug, Default)]
+pub struct Contexts(Vec<String>);
+
+impl Contexts {
+    pub(super) fn are_several(&self) -> bool {
+        self.0.len() > 1
+    }
+}
+
+impl FromArgMatches for Contexts {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut names = Vec::new();
+        for name in matches.get_many::<String>("context").into_iter().flatten() {
+            if !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        Ok(Self(names))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for Contexts {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
+}
+
+/// Diagnoses each cluster. One that cannot be read is a row like the others.
+pub(super) fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
+    let names = if args.all_contexts {
+        context_names(&Access {
+            kubeconfig: args.source.cluster.kubeconfig.clone(),
+            context: None,
+        })?
+    } else {
+        args.contexts.0.clone()
+    };
+    if names.is_empty() {
+        return Err(Error::Refused("the kubeconfig has no context".into()));
+    }
+    let clusters = examine_all(args, &names);
+    let target = args.source.target();
+    Ok(CommandResult {
+        text: args
+            .output
+            .render(&clusters, |screen| text(&clusters, &target, screen))?,
+        problems: !clusters.iter().all(DiagnosedCluster::is_healthy),
+    })
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "each cluster has its own runtime, and decoding keeps a thread busy"
+)]
+fn examine_all(args: &DoctorArgs, names: &[String]) -> Vec<DiagnosedCluster> {
+    let progress = Progress::new("clusters checked");
+    let next = AtomicUsize::new(0);
+    let done = Mutex::new(Vec::new());
+    let work = || {
+        loop {
+            let at = next.fetch_add(1, Ordering::Relaxed);
+            let Some(name) = names.get(at) else { break };
+            let cluster = examine_one(args, name);
+            progress.add();
+            if let Ok(mut done) = done.lock() {
+                done.push((at, cluster));
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..AT_ONCE.min(names.len()) {
+            scope.spawn(work);
+        }
+    });
+    let mut done = done.into_inner().unwrap_or_default();
+    done.sort_by_key(|(at, _)| *at);
+    done.into_iter().map(|(_, cluster)| cluster).collect()
+}
+
+fn examine_one(args: &DoctorArgs, context: &str) -> DiagnosedCluster {
+    name_notes_of_thread(context);
+    let mut source = args.source.clone();
+    source.cluster.context = Some(context.into());
+    match examine(args, &source) {
+        Ok((_, diagnosis)) => DiagnosedCluster::new(context.into(), &diagnosis, &source.target()),
+        Err(e) => DiagnosedCluster::unreadable(context.into(), ipam::error::chain(&e)),
+    }
+}
+
+fn text(clusters: &[DiagnosedCluster], target: &Target, screen: &Screen) -> String {
+    let mut table = TextTable::new([
+        column("CONTEXT", 0),
+        column("VERDICT", 0),
+        column("POOLS", 1),
+        column("PODS", 1),
+        column("CONFLICTS", 1),
+        column("LEAKS", 2),
+        column("NODES", 2),
+        column("LOCK", 3),
+        column("OPERATOR", 3),
+    ]);
+    for cluster in clusters {
+        let [pools, pods, conflicts, leaks, nodes, lock, operator] =
+            Area::ALL.map(|area| mark(cluster, area).to_owned());
+        let name = cluster.context.clone();
+        let verdict = cluster.verdict.to_owned();
+        table.row([
+            name, verdict, pools, pods, conflicts, leaks, nodes, lock, operator,
+        ]);
+    }
+    let mut out = table.render(screen);
+    let screen = &narrowed(screen);
+    let unwell = Vec::from_iter(clusters.iter().filter(|cluster| !cluster.is_healthy()));
+    if !unwell.is_empty() {
+        out.push('\n');
+    }
+    for cluster in &unwell {
+        let worst = cluster.problems.iter().find(|problem| problem.needs_person);
+        let what = worst.map_or(&cluster.message, |problem| &problem.cause);
+        let text = screen.fold(&format!("{}: {}", cluster.context, sentence(what, '.')), 2);
+        out += text.trim_start_matches(' ');
+    }
+    if let Some(first) = unwell.iter().find(|cluster| !cluster.areas.is_empty()) {
+        let target = Target {
+            context: Some(first.context.clone()),
+            ..target.clone()
+        };
+        let step = Step::run("see the steps for one cluster", Command::ipamctl("doctor"));
+        out += &steps(&[step], &target, 0, screen);
+    }
+    out
+}
+
+/// Returns the state of an area in at most four characters.
+fn mark(cluster: &DiagnosedCluster, area: Area) -> &'static str {
+    let found = cluster.areas.iter().find(|line| line.area == area.as_str());
+    match found.map(|line| line.status) {
+        Some("ok") => "ok",
+        Some("attention") => "note",
+        Some("problem") => "FAIL",
+        _ => "?",
+    }
+}

@@ -1,0 +1,386 @@
+//! Pods, nodes and namespaces that get no address from their pools, or soon will not. All that lack
+//! room in the same pools for the same reason are one problem.
+
+mod bench;
+mod remedy;
+mod shortage;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipam::assign::AutoAssign;
+use ipam::audit::AnyFindingKind;
+use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey, pod_request};
+use ipam::pools::Family;
+use ipam::selector::Labels;
+use ipam_accounting::facts::NodeId;
+use ipam_accounting::plural::quantity;
+use ipnet::IpNet;
+
+use self::shortage::Usage;
+pub(super) use self::shortage::{Key, Lack, Shortage};
+use super::naming::{NamedBy, Naming, Unusable};
+use super::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
+use crate::named_pools::{NamedPools, cidrs_of_pools};
+
+/// Room below which a node is low on it, as by default for the operator.
+const LOW_ROOM: u128 = 10;
+/// Maximum number of shortages whose remedies are tried. Each trial copies all blocks.
+const TRIED: usize = 10;
+
+/// What a pod asks of the pools of one family.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Need {
+    pub node: NodeId,
+    pub family: Family,
+    /// Labels of its namespace.
+    pub namespace: Labels,
+    /// The pools that it names.
+    pub named: Vec<IpNet>,
+}
+
+impl Need {
+    fn is_windows(&self, facts: &Facts<'_>) -> bool {
+        let node = facts.cache.node_facts(self.node);
+        node.is_some_and(|node| node.host.windows)
+    }
+
+    /// Returns the request of the CNI plugin, without the numbers of addresses.
+    pub fn request(&self, facts: &Facts<'_>) -> AutoAssign {
+        pod_request(facts.cache.node_text(self.node), self.is_windows(facts))
+            .namespace(self.namespace.clone())
+            .pools(self.family, &self.named)
+    }
+
+    /// Returns the labels of the node.
+    pub fn labels(&self, facts: &Facts<'_>) -> Labels {
+        let node = facts.cache.node_facts(self.node);
+        node.map(|node| node.host.labels()).unwrap_or_default()
+    }
+}
+
+/// A need, and the list from which its named pools come.
+#[derive(Clone, Debug)]
+pub(super) struct Wish {
+    pub need: Need,
+    pub naming: Option<Naming>,
+    /// The named pool for which the plugin refuses the pod.
+    pub unusable: Option<Unusable>,
+}
+
+impl Wish {
+    pub fn new(
+        facts: &Facts<'_>,
+        node: NodeId,
+        family: Family,
+        namespace: Labels,
+        naming: Option<Naming>,
+    ) -> Self {
+        let named = naming.as_ref().map(|naming| naming.usable(facts, family));
+        let (named, unusable) = match named.unwrap_or(Ok(Vec::new())) {
+            Ok(named) => (named, None),
+            Err(unusable) => (Vec::new(), Some(unusable)),
+        };
+        let need = Need {
+            node,
+            family,
+            namespace,
+            named,
+        };
+        Self {
+            need,
+            naming,
+            unusable,
+        }
+    }
+}
+
+/// The shortages of a cluster, while they are collected.
+pub(super) struct Shortages<'a> {
+    facts: Facts<'a>,
+    survey: Survey,
+    pub all: BTreeMap<Key, Shortage>,
+    /// By the names of the pools.
+    usages: BTreeMap<Vec<String>, Usage>,
+    /// Nodes that have room, but for fewer than [`LOW_ROOM`] pods, each after its room.
+    low: Vec<(u128, NodeId)>,
+}
+
+impl<'a> Shortages<'a> {
+    /// Asks for the next pod of each node, and of each namespace that names its pools.
+    pub fn survey(facts: &Facts<'a>, survey: Survey) -> Self {
+        let mut shortages = Self {
+            facts: *facts,
+            survey,
+            all: BTreeMap::new(),
+            usages: BTreeMap::new(),
+            low: Vec::new(),
+        };
+        let missing = facts.requests.map(|requests| requests.dump.missing);
+        if !missing.is_some_and(|missing| missing.pools || missing.blocks) {
+            shortages.survey_nodes();
+            shortages.survey_namespaces();
+            shortages.survey_families();
+        }
+        shortages
+    }
+
+    fn survey_nodes(&mut self) {
+        let facts = self.facts;
+        let demand = Demand::of(facts.cache, facts.scope, facts.pools);
+        let of_config = [Family::V4, Family::V6].map(|f| Naming::of_cni_config(&facts, f));
+        for node in facts.cache.live_nodes() {
+            for (family, room) in demand.rooms(&mut self.survey, node, &NamespaceRequest::default())
+            {
+                let naming = of_config[usize::from(family == Family::V6)].clone();
+                let wish = Wish::new(&facts, node, family, Labels::new(), naming);
+                let room = match wish.naming {
+                    Some(_) => self.room(&wish.need),
+                    None => room,
+                };
+                // An unknown configuration may have the strict affinity that Windows needs.
+                if facts.config.is_none() && wish.need.is_windows(&facts) {
+                    continue;
+                }
+                let runs_out = demand.runs_out(node, &room);
+                if runs_out && (1..LOW_ROOM).contains(&room.total()) {
+                    self.low.push((room.total(), node));
+                }
+                let is_full = wish.unusable.is_some() || room.total() == 0 && runs_out;
+                self.add_next_pod(&wish, room, is_full);
+            }
+        }
+    }
+
+    fn survey_namespaces(&mut self) {
+        let facts = self.facts;
+        for asked in self.naming_namespaces() {
+            let naming = Naming {
+                by: NamedBy::Namespace(asked.namespace),
+                entries: asked.pools,
+            };
+            let mut nodes = Vec::from_iter(
+                asked
+                    .full_nodes
+                    .iter()
+                    .filter_map(|name| facts.cache.node_id(name)),
+            );
+            let was_full = !nodes.is_empty();
+            if !was_full {
+                // Any node shows whether the pools are nearly full.
+                nodes.extend(facts.cache.live_nodes().next());
+            }
+            for node in nodes {
+                let naming = Some(naming.clone());
+                let wish = Wish::new(&facts, node, asked.family, Labels::new(), naming);
+                let room = self.room(&wish.need);
+                let is_full = was_full && (wish.unusable.is_some() || room.total() == 0);
+                self.add_next_pod(&wish, room, is_full);
+            }
+        }
+    }
+
+    /// Asks for the families that pods use and that had no pool in the audit. The survey of the
+    /// nodes misses one whose blocks are gone as well.
+    fn survey_families(&mut self) {
+        let facts = self.facts;
+        let findings = facts.findings.unwrap_or_default().iter();
+        for finding in findings.filter(|finding| finding.kind == AnyFindingKind::NoPool) {
+            let is_v6 = finding.object.name == "IPv6";
+            let family = if is_v6 { Family::V6 } else { Family::V4 };
+            let nodes = facts.cache.live_nodes();
+            for node in nodes.filter(|node| facts.scope.of_node(*node).is_none()) {
+                let wish = Wish::new(&facts, node, family, Labels::new(), None);
+                let room = self.room(&wish.need);
+                let is_full = room.refusal.is_some();
+                self.add_next_pod(&wish, room, is_full);
+            }
+        }
+    }
+
+    /// Returns the namespaces that name pools. Without their annotations, only those are known that
+    /// had no room in the last audit.
+    fn naming_namespaces(&mut self) -> Vec<NamingNamespace> {
+        let facts = self.facts;
+        if let Some(requests) = facts.requests {
+            let named = NamedPools::of(&requests.dump.requests);
+            let rooms = named.rooms(&mut self.survey, facts.cache, facts.scope, facts.pools);
+            let asked = rooms.into_iter().map(|room| NamingNamespace {
+                namespace: room.namespace,
+                family: room.family,
+                pools: room.pools,
+                full_nodes: room.full_nodes,
+            });
+            return asked.collect();
+        }
+        let findings = facts.findings.unwrap_or_default().iter();
+        let findings = findings.filter(|f| f.kind == AnyFindingKind::NamespaceWithoutRoom);
+        let asked = findings.map(|finding| {
+            let cidrs = cidrs_of_pools(facts.pools, &finding.pools).unwrap_or_default();
+            NamingNamespace {
+                namespace: finding.object.name.clone(),
+                family: cidrs.first().map_or(Family::V4, |cidr| Family::of(*cidr)),
+                pools: finding.pools.clone(),
+                full_nodes: finding.nodes.clone(),
+            }
+        });
+        asked.collect()
+    }
+
+    /// Returns the room for a need, before any waiting pod has got an address.
+    pub fn room(&mut self, need: &Need) -> NodeRoom {
+        let request = need.request(&self.facts);
+        let labels = need.labels(&self.facts);
+        self.survey.node(&request, need.family, labels)
+    }
+
+    fn usage(&mut self, key: &Key) -> Usage {
+        let known = self.usages.entry(key.pools.clone());
+        *known.or_insert_with(|| key.usage(&self.facts))
+    }
+
+    fn entry(&mut self, key: Key, room: NodeRoom) -> &mut Shortage {
+        let usage = self.usage(&key);
+        let entry = self.all.entry(key);
+        entry.or_insert_with(|| Shortage::new(room, usage))
+    }
+
+    /// Records that the next pod gets no address, or that its pools are nearly full.
+    fn add_next_pod(&mut self, wish: &Wish, room: NodeRoom, is_full: bool) {
+        let mut key = Key::of(&self.facts, wish, &room);
+        if !is_full {
+            key.lack = Lack::Full;
+            if wish.unusable.is_some() || !self.usage(&key).is_nearly_full() {
+                return;
+            }
+        }
+        let shortage = self.entry(key, room);
+        shortage.add(wish, 0, None);
+        if is_full {
+            shortage.full_nodes.insert(wish.need.node);
+        }
+    }
+
+    /// Returns the shortage that a wish meets once the room is used up.
+    pub fn key(&mut self, wish: &Wish) -> Key {
+        let room = self.room(&wish.need);
+        Key::of(&self.facts, wish, &room)
+    }
+
+    /// Records a waiting pod, as `namespace/name`, and returns its shortage.
+    pub fn add_pod(&mut self, wish: &Wish, pod: &str, is_stuck: bool) -> Key {
+        let room = self.room(&wish.need);
+        let key = Key::of(&self.facts, wish, &room);
+        let shortage = self.entry(key.clone(), room);
+        shortage.add(wish, 1, pod.split_once('/').map(|(_, name)| name));
+        shortage.pods.push(pod.into());
+        shortage.has_stuck_pod |= is_stuck;
+        key
+    }
+
+    /// Records a pod whose request is unknown, if the next pod of its node gets no address.
+    pub fn add_pod_on(&mut self, node: NodeId, pod: &str) -> bool {
+        let mut all = self.all.values_mut();
+        let Some(shortage) = all.find(|shortage| shortage.full_nodes.contains(&node)) else {
+            return false;
+        };
+        let mut needs = shortage.needs.iter_mut();
+        if let Some((_, count)) = needs.find(|(need, _)| need.node == node) {
+            *count += 1;
+        }
+        shortage.pods.push(pod.into());
+        shortage.has_stuck_pod = true;
+        true
+    }
+
+    /// Returns the problem of each shortage. Pools that are only nearly full have none if they have
+    /// another one, whose remedy covers that.
+    pub fn problems(&self, forecast: &Forecast<'_>) -> BTreeMap<&Key, Problem> {
+        let is_acute =
+            |shortage: &Shortage| !(shortage.pods.is_empty() && shortage.full_nodes.is_empty());
+        let acute = self.all.iter().filter(|(_, shortage)| is_acute(shortage));
+        let acute = BTreeSet::from_iter(acute.map(|(key, _)| &key.pools));
+        let all = self.all.iter();
+        let mut all =
+            Vec::from_iter(all.filter(|(key, s)| is_acute(s) || !acute.contains(&key.pools)));
+        all.sort_by_key(|(_, shortage)| Reverse(shortage.pods.len()));
+        let untried = Facts {
+            requests: None,
+            ..self.facts
+        };
+        let problems = all.into_iter().enumerate().map(|(rank, (key, shortage))| {
+            let facts = if rank < TRIED { &self.facts } else { &untried };
+            (key, shortage.problem(facts, forecast, key))
+        });
+        problems.collect()
+    }
+
+    /// Returns the number of nodes on which some next pod gets no address.
+    pub fn full_nodes(&self) -> usize {
+        let nodes = self.all.values().flat_map(|shortage| &shortage.full_nodes);
+        BTreeSet::from_iter(nodes).len()
+    }
+
+    /// Returns the problem of the nodes that are low on room, and have no shortage.
+    pub fn low_nodes(&self) -> Option<Problem> {
+        let needs = self.all.values().flat_map(|shortage| shortage.needs.keys());
+        let short = BTreeSet::from_iter(needs.map(|need| need.node));
+        let low = self.low.iter().filter(|(_, node)| !short.contains(node));
+        let mut low =
+            Vec::from_iter(low.map(|(room, node)| (*room, self.facts.cache.node_text(*node))));
+        low.sort_unstable();
+        let (room, node) = low.first()?;
+        let pods = quantity(room, "more pod gets", "more pods get");
+        let cause = format!("only {pods} an address on node {node}");
+        Some(Problem {
+            needs_person: false,
+            affected: Affected::of(low.iter().map(|(_, node)| node)),
+            steps: vec![Step::run(
+                "see what limits each node",
+                Command::ipamctl("room"),
+            )],
+            ..Problem::new("low-room", Area::Nodes, Severity::Risk, cause)
+        })
+    }
+}
+
+/// A namespace that names pools of a family.
+struct NamingNamespace {
+    namespace: String,
+    family: Family,
+    pools: Vec<String>,
+    full_nodes: Vec<String>,
+}
+
+/// Returns what gives a node more than its `room` for the pods of a namespace. The remedies are
+/// tried if `facts` has requests.
+pub fn room_steps(
+    facts: &Facts<'_>,
+    forecast: &Forecast<'_>,
+    node: NodeId,
+    family: Family,
+    room: &NodeRoom,
+    namespace: &NamespaceRequest,
+) -> Vec<Step> {
+    let named = &namespace.pools[usize::from(family == Family::V6)];
+    let naming = match &namespace.name {
+        Some(name) if !named.is_empty() => Some(Naming {
+            by: NamedBy::Namespace(name.clone()),
+            entries: named.iter().map(|cidr| pool_name(facts, *cidr)).collect(),
+        }),
+        _ => None,
+    };
+    let wish = Wish::new(facts, node, family, namespace.labels.clone(), naming);
+    let key = Key::of(facts, &wish, room);
+    let mut shortage = Shortage::new(room.clone(), key.usage(facts));
+    // A kubelet accepts far fewer pods than a large pool has addresses.
+    shortage.add(&wish, room.total().min(1000) as usize, None);
+    shortage.full_nodes.insert(node);
+    remedy::plan(facts, forecast, &key, &shortage).steps
+}
+
+/// Returns the name of the pool with a CIDR, or else the CIDR.
+fn pool_name(facts: &Facts<'_>, cidr: IpNet) -> String {
+    let pool = facts.pools.iter().find(|row| row.value.cidr == Ok(cidr));
+    pool.map_or_else(|| cidr.to_string(), |row| row.key.clone())
+}

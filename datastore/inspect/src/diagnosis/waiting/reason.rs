@@ -1,0 +1,85 @@
+//! Why one pod gets no address from its pools, in words.
+
+use ipam::capacity::{Capacity, Shortage};
+use ipam::pools::{PoolRequest, Use, qualify};
+use ipam_objects::capabilities::Feature;
+
+use super::fixed::block_with_owner;
+use crate::diagnosis::Facts;
+use crate::diagnosis::naming::NamedBy;
+use crate::diagnosis::room::{Key, Lack, Need, Wish};
+
+/// Maximum number of empty blocks, and of unused pools, that are named.
+const NAMED: usize = 3;
+
+/// Returns what the assignment for a wish reports. `before` are the objects before the trial.
+pub(super) fn of_shortage(
+    facts: &Facts<'_>,
+    before: &mut Capacity,
+    wish: &Wish,
+    key: &Key,
+    shortage: Option<&Shortage>,
+) -> String {
+    match (&key.lack, shortage) {
+        (Lack::Unusable(unusable), _) => {
+            let subject = match wish.naming.as_ref().map(|naming| &naming.by) {
+                Some(NamedBy::CniConfig) => "the CNI configuration in calico-config names",
+                _ => "the pod requests",
+            };
+            format!("{subject} pool {}, which {}", unusable.entry, unusable.why)
+        }
+        (Lack::SingleBlock, _) => "the block of the node is full: a Windows node gets only one \
+                                   block, because its CNI configuration sets \
+                                   windows_use_single_network"
+            .into(),
+        (_, Some(why @ Shortage::StrictAffinity)) => {
+            format!("{why}{}", empty_blocks(facts, before, &wish.need))
+        }
+        (_, Some(Shortage::Exhausted) | None) => format!(
+            "no IPv{} address is free in {}{}",
+            key.family.number(),
+            key.pools_phrase(),
+            unused_pools(facts, &wish.need)
+        ),
+        (_, Some(why)) => why.to_string(),
+    }
+}
+
+/// Names the empty blocks that a later version of Calico would take over.
+fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, need: &Need) -> String {
+    let Some(needs) = facts.calico.requirement(Feature::EmptyBlockTakeOver) else {
+        return String::new();
+    };
+    let request = need.request(facts);
+    let empty = before.withheld(&request, need.family, need.labels(facts), NAMED, facts.now);
+    let empty = Vec::from_iter(
+        empty
+            .into_iter()
+            .map(|cidr| block_with_owner(facts.cache, cidr)),
+    );
+    if empty.is_empty() {
+        return String::new();
+    }
+    format!(
+        "; taking over an empty block ({}) {needs}",
+        empty.join(", ")
+    )
+}
+
+/// Says why other pools were not used.
+fn unused_pools(facts: &Facts<'_>, need: &Need) -> String {
+    let request = PoolRequest {
+        family: need.family,
+        intended_use: Use::Workload.as_str(),
+        named: &need.named,
+        host: facts.cache.node_text(need.node),
+        node: &need.labels(facts),
+        namespace: Some(&need.namespace),
+        reserve: None,
+    };
+    let unused = qualify(facts.pools, &request).unwrap_or_default().not_taken;
+    let unused = unused.iter().take(NAMED);
+    unused
+        .map(|(pool, why)| format!("; pool {pool} was not used: {why}"))
+        .collect()
+}
