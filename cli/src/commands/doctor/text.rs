@@ -41,7 +41,7 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
     out.extend(diagnosis.lines.iter().map(|line| area(line, screen)));
     let mut shown = 0;
     for problem in &diagnosis.problems {
-        let text = details(shown + 1, problem, target, screen);
+        let text = details(&format!("{}. ", shown + 1), problem, target, screen);
         let is_last = shown + 1 == diagnosis.problems.len();
         let reserved = if is_last { 0 } else { 3 };
         let fits = out.lines().count() + text.lines().count() + 1 + reserved <= HEIGHT;
@@ -82,15 +82,10 @@ fn area(line: &Line, screen: &Screen) -> String {
     )
 }
 
-/// Formats a text with a number before its first line.
-fn numbered(number: usize, text: &str, screen: &Screen) -> String {
-    let label = format!("{number}. ");
-    let text = screen.fold(text, label.len());
-    label + text.trim_start_matches(' ')
-}
-
-fn details(number: usize, problem: &Problem, target: &Target, screen: &Screen) -> String {
-    let mut out = numbered(number, &sentence(&problem.cause, '.'), screen);
+/// Formats a problem with its steps. `label`, such as a number, comes before its first line.
+pub(crate) fn details(label: &str, problem: &Problem, target: &Target, screen: &Screen) -> String {
+    let cause = screen.fold(&sentence(&problem.cause, '.'), label.len());
+    let mut out = format!("{label}{}", cause.trim_start_matches(' '));
     let (names, pieces) = if screen.is_wide() {
         (usize::MAX, usize::MAX)
     } else {
