@@ -209,6 +209,11 @@ impl Screen {
             .to_string()
     }
 
+    /// Returns whether tables have headers.
+    pub(crate) fn has_headers(&self) -> bool {
+        self.headers
+    }
+
     /// Breaks a text into lines that fit the screen, each with this indentation. The text may
     /// come from a cluster.
     pub fn fold(&self, text: &str, indent: usize) -> String {

@@ -1,4 +1,4 @@
-//! Names of version 251a9ad that have been renamed or removed since, and a module that only users of
+//! Names of version 251a9ad that have been renamed or removed since, and modules that only users of
 //! the library still call.
 //!
 //! Each module is re-exported by the module of the same name. Nothing else in the crate uses these
@@ -7,6 +7,7 @@
 #![expect(deprecated, reason = "the old names refer to each other")]
 
 pub mod address_requests;
+pub mod advice;
 
 pub(crate) mod discovery {
     use super::group::Group;

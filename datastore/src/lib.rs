@@ -22,11 +22,10 @@ pub mod live;
 
 pub use ipam_client::KubeStore;
 pub use ipam_dump::{Dump, DumpError, load};
-pub use ipam_inspect::{
-    advice, audit_cluster, brake_allowance, explained, restore_251a9ad, tunnel_pools,
-};
+pub use ipam_inspect::{audit_cluster, brake_allowance, explained, restore_251a9ad, tunnel_pools};
 pub use ipam_objects::{ApiGroup, Update};
 
+pub use self::compat::advice::advice;
 pub use self::compat::group::*;
 pub use self::opt_outs::annotation as opt_out;
 

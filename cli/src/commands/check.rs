@@ -1,15 +1,16 @@
 //! The command `check`: judges every allocated address and audits the IPAM objects.
 
-mod advice;
 mod doubts;
 mod filter;
 mod names;
+mod remedies;
 mod report;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
 use ipam::audit::{AnyFinding, ObjectName, Severity};
@@ -19,16 +20,22 @@ use ipam_accounting::facts::Attrs;
 use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, LeakState};
 use ipam_accounting::{Time, Verdict, VerdictKind};
+use ipam_inspect::diagnosis::{Facts, Lock, Operator, Remedies};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
+use ipam_objects::text::integer;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use self::filter::FilterArgs;
+use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, Item, OutputArgs, as_optional_text, as_text, name_of};
+use crate::output::{
+    CommandResult, Item, OutputArgs, OutputFormat, as_optional_text, as_text, name_of,
+};
 use crate::progress::Progress;
 use crate::releasable::UnitStates;
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source, basic_findings};
@@ -44,6 +51,11 @@ pub struct CheckArgs {
     /// Show all allocated addresses, including those without a problem.
     #[arg(long)]
     pub show_all_ips: bool,
+
+    /// Number of rows of each list of addresses or findings; 0 shows all. Default: 10 on a
+    /// terminal, otherwise all.
+    #[arg(long, value_name = "N", value_parser = integer::<usize>)]
+    pub limit: Option<usize>,
 
     /// Accepted for compatibility with calicoctl: addresses with a problem are always shown.
     #[arg(long, hide = true)]
@@ -196,8 +208,9 @@ pub struct Problem {
     /// Description of the problem.
     pub message: String,
     /// What can be done about the problem.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub advice: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    #[schemars(with = "String")]
+    pub advice: Arc<str>,
     /// The allocation, if the problem concerns an address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allocation: Option<CheckedAllocation>,
@@ -222,18 +235,33 @@ impl Problem {
             },
             object: ObjectName::of_address(a.ip),
             message: a.why.clone(),
-            advice: advice::for_allocation(&a),
+            advice: Arc::default(),
             allocation: Some(a),
         }
     }
 
-    pub(crate) fn of_finding(finding: &AnyFinding) -> Self {
+    /// Describes findings about pools that are only planned, so their advice has no commands.
+    pub(crate) fn of_planned(loaded: &Loaded, findings: &[AnyFinding]) -> Vec<Self> {
+        let operator = Operator::Unknown("it was not looked for".into());
+        let known = Known::of(loaded, loaded.clock().now(), operator);
+        let remedies = Remedies::new(&known.facts());
+        let problem = |finding| {
+            let steps = remedies.steps_for(finding).into_iter();
+            Self::of_finding(
+                finding,
+                &Vec::from_iter(steps.map(|step| step.text)).join("; "),
+            )
+        };
+        findings.iter().map(problem).collect()
+    }
+
+    fn of_finding(finding: &AnyFinding, advice: &str) -> Self {
         Self {
             kind: finding.kind.name(),
             severity: finding.kind.severity(),
             object: finding.object.clone(),
             message: finding.message.clone(),
-            advice: ipam_inspect::advice_for_any(finding.kind),
+            advice: advice.into(),
             allocation: None,
         }
     }
@@ -408,7 +436,7 @@ pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
         let listed = names::listed(args, &checked.problems);
         let summary = &checked.summary;
         let text = args.output.render_with(&listed, Some(summary), |screen| {
-            text::text(&checked.problems, summary, &checked.not_judged, screen)
+            text::Layout::new(screen, &args.source.target(), args.limit).text(&checked)
         })?;
         let problems = checked.has_problems();
         Ok(CommandResult { text, problems })
@@ -424,6 +452,13 @@ pub(crate) struct Checked {
     pub problems: Vec<Problem>,
     pub summary: CheckSummary,
     not_judged: NotJudged,
+    /// Number of addresses by verdict, whatever verdicts the filters select.
+    totals: BTreeMap<&'static str, u64>,
+    address_remedies: Vec<AddressRemedy>,
+    finding_remedies: Vec<FindingRemedy>,
+    is_locked: bool,
+    /// Number of pods that have waited for an address for longer than a start takes.
+    waiting_pods: usize,
 }
 
 impl Checked {
@@ -465,7 +500,12 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         with_problems(&loaded, now, &mut summary)
     };
     let mut uncertain = doubts::UncertainOwners::new(&args.filter);
+    let place = args.filter.by_place();
+    let mut totals = summary.verdicts.clone();
     each_allocation_of(&loaded, &blocks, &limits, now, |_, _, checked| {
+        if place.selects(&loaded, &checked) {
+            *totals.entry(checked.verdict.as_str()).or_default() += 1;
+        }
         uncertain.count(&loaded, &checked);
         if args.filter.selects(&loaded, &checked) {
             summary.count(&checked);
@@ -475,20 +515,58 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         }
     })?;
     problems.sort_by_key(|p| p.allocation.as_ref().map(|a| a.ip));
-    let findings: Vec<AnyFinding> = findings
-        .into_iter()
-        .filter(|finding| args.filter.selects_finding(&loaded, finding))
-        .collect();
-    summary.count_findings(&findings);
-    problems.extend(findings.iter().map(Problem::of_finding));
+    let is_selected = |finding: &&AnyFinding| args.filter.selects_finding(&loaded, finding);
+    let selected: Vec<AnyFinding> = findings.iter().filter(is_selected).cloned().collect();
+    summary.count_findings(&selected);
     let not_judged = uncertain.not_judged(&loaded);
     summary.not_judged.clone_from(&not_judged.0);
+
+    let mut known = Known::of(&loaded, now, operator(args, &loaded, &summary, &selected));
+    if !selected.is_empty() && findings.iter().any(Remedies::needs_survey) {
+        known = known.with_requests(None)?;
+    }
+    let facts = Facts {
+        findings: Some(&findings),
+        ..known.facts()
+    };
+    let adviser = Adviser {
+        facts,
+        filter: &args.filter,
+        target: &args.source.target(),
+    };
+    let address_remedies = adviser.advise_addresses(&mut problems);
+    let finding_remedies = adviser.advise_findings(&selected, &mut problems);
+    let is_locked = matches!(facts.lock, Lock::Locked { .. });
+    let of_calico = loaded
+        .waiting_pods()
+        .filter(|pod| facts.scope.of_node(pod.node).is_none());
+    let waiting_pods = of_calico.filter(|pod| pod.hangs(now)).count();
     Ok(Checked {
         loaded,
-        findings,
+        findings: selected,
         now,
         problems,
         summary,
         not_judged,
+        totals,
+        address_remedies,
+        finding_remedies,
+        is_locked,
+        waiting_pods,
     })
+}
+
+/// Reads the state of the operator, if the advice for the result can depend on it.
+fn operator(
+    args: &CheckArgs,
+    loaded: &Loaded,
+    summary: &CheckSummary,
+    findings: &[AnyFinding],
+) -> Operator {
+    let has_leaks = summary.verdicts.contains_key(VerdictKind::Leaked.as_str());
+    if (has_leaks || !findings.is_empty()) && args.output.output != OutputFormat::Name {
+        crate::operator_state::read(loaded, args.opt_outs.config.as_deref())
+    } else {
+        Operator::Unknown("it was not looked for".into())
+    }
 }

@@ -1,18 +1,21 @@
 //! The command `room`: shows how many more pods get an address on each node, and how many more nodes
 //! get a block of each pool.
 
+mod namespaces;
+mod remedies;
 mod text;
+mod verdict;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use ipam::Time;
-use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, PoolRoom, contests};
+use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, PoolRoom, Survey, contests};
 use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
 use ipam_inspect::Kinds;
-use ipam_inspect::named_pools::cidrs_of_pools;
+use ipam_inspect::diagnosis::{Facts, Lock, Operator};
+use ipam_inspect::named_pools::{NamedPools, NamespaceRoom, cidrs_of_pools};
 use ipam_inspect::narrow::Subject;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{POOLS, PodRequest};
@@ -20,8 +23,11 @@ use ipam_objects::text::{integer, namespace_name, node_name};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use self::namespaces::RoomOfNamespace;
+use self::remedies::{Counted, Remedy};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::known::Known;
 use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, note};
 use crate::snapshot::{About, Leaks, Loaded, Need, OF_ASSIGNMENTS, Order, Question, Read, Source};
 use crate::watch::{WatchArgs, watched};
@@ -42,7 +48,7 @@ pub struct RoomArgs {
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
-    /// Number of rows in the table of nodes; 0 shows all, as the other formats do.
+    /// Number of rows in the tables of nodes and namespaces; 0 shows all, as the other formats do.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = integer::<usize>)]
     pub limit: usize,
 
@@ -61,6 +67,12 @@ pub struct RoomArgs {
     /// Repetition.
     #[command(flatten)]
     pub watch: WatchArgs,
+}
+
+impl RoomArgs {
+    fn is_about_all(&self) -> bool {
+        self.node.is_none() && self.namespace.is_none()
+    }
 }
 
 /// The addresses of one family that a node would get if it alone grew.
@@ -87,6 +99,9 @@ pub struct RoomOfNode {
     /// Its pods that have not finished; missing if a dump may lack some.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<u32>,
+    /// Those of its pods that wait for an address of these pools.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub waiting: usize,
     /// Number of pods that its kubelet accepts, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_pods: Option<u32>,
@@ -103,7 +118,11 @@ pub struct RoomOfNode {
     /// Explanation of the limit.
     pub reason: String,
     /// What gives the node more room.
-    pub remedy: &'static str,
+    pub remedy: String,
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 impl Item for RoomOfNode {
@@ -124,7 +143,7 @@ pub struct RoomOfPool {
     pub cidr: String,
     /// Prefix length of its blocks.
     pub block_size: u8,
-    /// Addresses that some node can get.
+    /// Addresses that some node can get: the free ones, and those whose cooldown has ended.
     pub free: u128,
     /// Blocks that do not exist yet, and are not wholly reserved.
     pub unclaimed_blocks: u128,
@@ -160,6 +179,13 @@ pub struct RoomSummary {
     pub without_pool: Vec<String>,
     /// The enabled pools; with `--node` or `--namespace`, those in `items`.
     pub pools: Vec<RoomOfPool>,
+    /// The namespaces that name their pools, the tightest first; none with `--node` or
+    /// `--namespace`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<RoomOfNamespace>,
+    /// Whether the datastore is locked, so that no pod gets an address whatever the room.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub locked: bool,
     /// What could not be judged, because objects are missing or cannot be decoded. Missing if the
     /// count is complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -239,7 +265,7 @@ fn row(
     demand: &Demand<'_>,
     id: NodeId,
     family: Family,
-    room: NodeRoom,
+    room: &NodeRoom,
 ) -> RoomOfNode {
     let facts = loaded.cache.node_facts(id);
     let has_all_pods = loaded.is_narrow() || loaded.dump.completeness.pods == Trust::Full;
@@ -254,75 +280,155 @@ fn row(
         block_limit: room.refusal.is_none().then_some(room.block_limit),
         pods: has_all_pods.then(|| demand.pods(id)),
         max_pods: facts.and_then(|facts| facts.host.max_pods),
-        runs_out: demand.runs_out(id, &room),
-        contested: demand.needs_block(id, &room, FEW),
+        runs_out: demand.runs_out(id, room),
+        waiting: 0,
+        contested: demand.needs_block(id, room, FEW),
         limit: room.limit.as_str(),
         reason: room.reason(),
-        remedy: room.remedy(),
-        pools: room.pools,
+        remedy: String::new(),
+        pools: room.pools.clone(),
     }
 }
 
 /// The result of the command.
-struct Counted {
+#[derive(Default)]
+struct Rooms {
     rows: Vec<RoomOfNode>,
     summary: RoomSummary,
+    remedies: Vec<Remedy>,
 }
 
-/// Counts the room of the selected nodes, the tightest first.
-fn count(loaded: &Loaded, args: &RoomArgs, now: Time) -> Result<Counted, Error> {
-    let scope = loaded.scope();
-    let mut rows = Vec::new();
-    let mut summary = RoomSummary::default();
-    if scope.of_cluster().is_none() {
+/// Counts the room of the selected nodes and of namespaces, and finds the remedies.
+fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms, Error> {
+    let now = args.judging.now();
+    // Pods that need room now cannot wait for the operator.
+    let known = Known::of(
+        loaded,
+        now,
+        Operator::Unknown("it was not looked for".into()),
+    );
+    let has_other_ipam = known.facts().scope.of_cluster().is_some();
+    if !has_other_ipam {
         check_input(loaded)?;
     }
     let nodes = selected_nodes(loaded, args.node.as_deref())?;
-    if scope.of_cluster().is_some() {
-        return Ok(Counted { rows, summary });
+    if has_other_ipam {
+        return Ok(Rooms::default());
     }
     let namespace = args
         .namespace
         .as_deref()
         .map(|name| namespace_request(loaded, name));
     let namespace = namespace.transpose()?.unwrap_or_default();
-    let demand = Demand::of(&loaded.cache, &scope, &loaded.pools());
+    let known = known.with_requests(None)?;
+    let facts = known.facts();
     let mut survey = loaded.capacity()?.survey(now);
-    let mut needy = Vec::new();
-    for id in nodes.into_iter().filter(|id| scope.of_node(*id).is_none()) {
-        let rooms = demand.rooms(&mut survey, id, &namespace);
-        if rooms.is_empty() {
-            summary.without_pool.push(loaded.cache.node_text(id).into())
-        } else {
-            summary.nodes += 1
-        }
-        summary.without_room += usize::from(rooms.iter().any(|(_, room)| room.total() == 0));
-        for (family, room) in rooms {
-            if demand.needs_block(id, &room, FEW) {
-                needy.push(room.clone());
-            }
-            rows.push(row(loaded, &demand, id, family, room));
-        }
-    }
-    rows.sort_by(|a, b| (a.room, &a.node, &a.family).cmp(&(b.room, &b.node, &b.family)));
-    summary.without_pool.sort_unstable();
-    let mut pools = survey.pools();
-    let contests = contests(&needy, &pools);
-    for row in &mut rows {
-        row.contested &= contests.contains_key(&row.pools);
-    }
-    note_unknown_take_over(loaded, &pools);
-    if args.node.is_some() || args.namespace.is_some() {
-        pools.retain(|pool| rows.iter().any(|row| row.pools.contains(&pool.name)));
-    }
-    summary.pools = pools.into_iter().map(Into::into).collect();
+    let (mut counted, mut summary) = count_nodes(loaded, &facts, &mut survey, nodes, &namespace);
+    summary.locked = matches!(facts.lock, Lock::Locked { .. });
     // Pods show which families a node needs. A selected node is known to be there.
     let kinds: &[&str] = match args.node {
         Some(_) => &["Pod", "IPAMBlock", "IPPool"],
         None => &["Pod", "Node", "IPAMBlock", "IPPool"],
     };
     summary.not_judged = loaded.not_judged_with_config(kinds).0;
-    Ok(Counted { rows, summary })
+    let mut of_namespaces = Vec::new();
+    if !args.is_about_all() {
+        let is_used = |pool: &RoomOfPool| counted.iter().any(|c| c.row.pools.contains(&pool.name));
+        summary.pools.retain(is_used);
+    } else if has_namespaces {
+        let named = NamedPools::of(&loaded.dump.requests);
+        of_namespaces = named.rooms(&mut survey, facts.cache, facts.scope, facts.pools);
+    } else {
+        let phrase = "the pools that namespaces name, because listing namespaces is forbidden";
+        summary.not_judged.push(phrase.into());
+    }
+    of_namespaces.sort_by_key(NamespaceRoom::total);
+    summary.namespaces = of_namespaces.iter().map(Into::into).collect();
+
+    let mut remedies = remedies::for_nodes(&facts, &mut counted, &namespace, &args.source.target());
+    let full = Vec::from_iter(
+        of_namespaces
+            .into_iter()
+            .filter_map(NamespaceRoom::into_finding),
+    );
+    if !full.is_empty() {
+        remedies.extend(remedies::for_namespaces(&facts, &full, survey));
+    }
+    Ok(Rooms {
+        rows: counted.into_iter().map(|counted| counted.row).collect(),
+        summary,
+        remedies,
+    })
+}
+
+/// Counts the room of nodes, the tightest first, and that of all pools.
+fn count_nodes(
+    loaded: &Loaded,
+    facts: &Facts<'_>,
+    survey: &mut Survey,
+    nodes: Vec<NodeId>,
+    namespace: &NamespaceRequest,
+) -> (Vec<Counted>, RoomSummary) {
+    let mut counted = Vec::new();
+    let mut summary = RoomSummary::default();
+    let demand = Demand::of(facts.cache, facts.scope, facts.pools);
+    let waiting = waiting_pods(loaded, namespace);
+    for node in nodes
+        .into_iter()
+        .filter(|id| facts.scope.of_node(*id).is_none())
+    {
+        let rooms = demand.rooms(survey, node, namespace);
+        if rooms.is_empty() {
+            summary
+                .without_pool
+                .push(facts.cache.node_text(node).into())
+        } else {
+            summary.nodes += 1
+        }
+        summary.without_room += usize::from(rooms.iter().any(|(_, room)| room.total() == 0));
+        for (family, room) in rooms {
+            let row = RoomOfNode {
+                waiting: waiting.get(&node).copied().unwrap_or(0),
+                ..row(loaded, &demand, node, family, &room)
+            };
+            counted.push(Counted {
+                row,
+                node,
+                family,
+                room,
+            });
+        }
+    }
+    counted.sort_by(|a, b| {
+        (a.row.room, &a.row.node, a.family).cmp(&(b.row.room, &b.row.node, b.family))
+    });
+    summary.without_pool.sort_unstable();
+    let pools = survey.pools();
+    let needy = counted.iter().filter(|c| c.row.contested);
+    let contests = contests(&Vec::from_iter(needy.map(|c| c.room.clone())), &pools);
+    for Counted { row, .. } in &mut counted {
+        row.contested &= contests.contains_key(&row.pools);
+    }
+    note_unknown_take_over(loaded, &pools);
+    summary.pools = pools.into_iter().map(Into::into).collect();
+    (counted, summary)
+}
+
+/// Counts the pods of each node that wait for an address of the pools that a namespace uses.
+fn waiting_pods(loaded: &Loaded, namespace: &NamespaceRequest) -> BTreeMap<NodeId, usize> {
+    let requests = &loaded.dump.requests;
+    let usual = requests.of(namespace.name.as_deref().unwrap_or_default(), "");
+    let mut counts = BTreeMap::new();
+    for pod in loaded.waiting_pods() {
+        let is_selected = namespace
+            .name
+            .as_deref()
+            .is_none_or(|name| name == pod.namespace);
+        if is_selected && requests.of(pod.namespace, pod.name) == usual {
+            *counts.entry(pod.node).or_default() += 1;
+        }
+    }
+    counts
 }
 
 /// Notes if the count relies on taking over empty blocks, which Calico may be too old for.
@@ -394,16 +500,26 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
         loaded.cache.set_time(Some(args.judging.now()));
         loaded.note_scope();
-        let Counted { mut rows, summary } = count(&loaded, args, args.judging.now())?;
+        let has_namespaces = args.is_about_all() && namespaces::read(&mut loaded)?;
+        let mut rooms = count(&loaded, args, has_namespaces)?;
+        if loaded.is_narrow() && !rooms.remedies.is_empty() {
+            note("note: leaks were not looked for; without --node, the remedy counts them in");
+        } else if loaded.cluster.is_some() && rooms.remedies.iter().any(Remedy::releases) {
+            // The address of a pod that has just started may have looked leaked.
+            loaded.confirm_leaks()?;
+            rooms = count(&loaded, args, has_namespaces)?;
+        }
         if args.output.output == OutputFormat::Name {
             let mut named = BTreeSet::new();
-            rows.retain(|row| named.insert(row.node.clone()));
+            rooms.rows.retain(|row| named.insert(row.node.clone()));
         }
-        let text = |screen: &_| text::text(&rows, &summary, args.limit, screen);
+        let text = |screen: &_| text::text(&rooms, args.limit, &args.source.target(), screen);
+        let Rooms { rows, summary, .. } = &rooms;
         Ok(CommandResult {
-            text: args.output.render_with(&rows, Some(&summary), text)?,
+            text: args.output.render_with(rows, Some(summary), text)?,
             // If no selected node has a pool, no pod can start anywhere among them.
             problems: summary.without_room > 0
+                || summary.namespaces.iter().any(|row| row.room == 0)
                 || rows.is_empty() && !summary.without_pool.is_empty(),
         })
     })

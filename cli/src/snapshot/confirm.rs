@@ -81,7 +81,7 @@ impl Loaded {
     }
 
     /// Confirms the leaks of a cluster. The other leaks are no longer in the objects.
-    pub(super) fn confirm_leaks(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn confirm_leaks(&mut self) -> Result<(), StoreError> {
         self.confirm(Vec::new(), false).map(drop)
     }
 

@@ -7,6 +7,8 @@ use ipam::audit::IpamScope;
 use ipam::capacity::Capacity;
 use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
 use ipam::store::Kind as _;
+use ipam_accounting::facts::{Lookup, NodeId, UnixSeconds};
+use ipam_accounting::{Evidence as _, Time};
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
 use ipam_objects::capabilities::Feature;
@@ -14,6 +16,25 @@ use ipam_objects::capabilities::Feature;
 use super::{ClusterClient, Loaded};
 use crate::Error;
 use crate::output::{CommandResult, Item, OutputArgs, note};
+
+/// Seconds for which a pod without an address counts as just starting.
+const STARTING_SECONDS: u32 = 60;
+
+/// A pod that has no address yet.
+pub(crate) struct WaitingPod<'a> {
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub node: NodeId,
+    created: Option<UnixSeconds>,
+}
+
+impl WaitingPod<'_> {
+    /// Returns whether the pod has waited for longer than a start takes, or its age is unknown.
+    pub fn hangs(&self, now: Time) -> bool {
+        let times = self.created.zip(UnixSeconds::of(now));
+        times.is_none_or(|(created, now)| now.since(created) >= STARTING_SECONDS)
+    }
+}
 
 impl Loaded {
     /// Returns which pods get their addresses from Calico's IPAM.
@@ -31,6 +52,24 @@ impl Loaded {
         if let Some(text) = self.scope().describe(&self.cache) {
             note(format_args!("note: {text}"));
         }
+    }
+
+    /// Returns the pods on a node for which the kubelet tries to set up a sandbox.
+    pub(crate) fn waiting_pods(&self) -> impl Iterator<Item = WaitingPod<'_>> {
+        self.dump
+            .requests
+            .waiting()
+            .filter_map(|(namespace, name)| {
+                let Lookup::Seen(pod) = self.cache.pod(self.cache.pod_id(namespace, name)?) else {
+                    return None;
+                };
+                Some(WaitingPod {
+                    namespace,
+                    name,
+                    node: pod.node?,
+                    created: pod.created,
+                })
+            })
     }
 
     /// Returns the IPAM configuration, unless it cannot be decoded or a dump may have left it out.

@@ -2,6 +2,7 @@
 
 mod all_leaked;
 mod calico;
+mod check_text;
 mod clients;
 mod cluster;
 mod compat;
@@ -35,6 +36,7 @@ mod room;
 mod runbooks;
 mod shell;
 mod simulate;
+mod situations;
 mod values;
 mod version;
 mod waiting;

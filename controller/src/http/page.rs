@@ -18,6 +18,7 @@ use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
+use ipam_inspect::diagnosis::{Remedies, Step};
 use ipam_objects::text::network;
 use ipnet::IpNet;
 use maud::{Markup, html};
@@ -71,7 +72,7 @@ impl PageKind {
             PageKind::Blocks => blocks(state, query),
             PageKind::Block => block(state, query, network(cidr?)?)?,
             PageKind::Leaks => leaks(state, query),
-            PageKind::Findings => findings(state, query),
+            PageKind::Findings => findings(state, query, report),
             PageKind::Releases => releases(state, query),
             PageKind::Search => search(state, query),
         };
@@ -209,10 +210,19 @@ struct FindingRow {
     kind: &'static str,
     object: String,
     message: String,
-    advice: &'static str,
+    advice: String,
 }
 
-fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
+fn findings(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) -> Markup {
+    let known = Known::of(state, report);
+    let facts = known.facts();
+    let mut remedies = Remedies::new(&facts);
+    if state.index_repair.findings().any(Remedies::needs_survey)
+        && let Some(survey) = state.view.survey(facts.now)
+    {
+        remedies = remedies.with_survey(survey);
+    }
+    let target = report.cluster.target();
     let mut rows: Vec<FindingRow> = state
         .index_repair
         .findings()
@@ -221,7 +231,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
             kind: f.kind.name(),
             object: f.object.to_string(),
             message: f.message.clone(),
-            advice: ipam_inspect::advice_for_any(f.kind),
+            advice: Step::joined(&remedies.steps_for(f), &target),
         })
         .collect();
     rows.sort_by_key(|row| std::cmp::Reverse(row.severity));
@@ -253,8 +263,8 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         Column::text(
             "advice",
             "What to do",
-            |r| verdict::with_code(r.advice),
-            |a, b| a.advice.cmp(b.advice),
+            |r| verdict::with_code(&r.advice),
+            |a, b| a.advice.cmp(&b.advice),
         ),
     ];
     html! {

@@ -14,6 +14,7 @@ mod image;
 mod live;
 mod lost_events;
 mod monitoring;
+mod named_pools;
 mod objects;
 mod opt_outs;
 mod packaging;

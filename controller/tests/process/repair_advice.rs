@@ -25,7 +25,7 @@ fn operator_repairs_with_the_settings_that_the_advice_names() {
         FindingKind::AffinityWithoutBlock,
         FindingKind::BlockUnownedEmpty,
     ] {
-        let spans = ipam_inspect::advice(kind).split('`').skip(1).step_by(2);
+        let spans = ipam_datastore::advice(kind).split('`').skip(1).step_by(2);
         let settings: Vec<&str> = spans.filter(|span| span.contains(": ")).collect();
         expect_after_two_audits(&settings, "rows a/10.0.0.4/30");
 

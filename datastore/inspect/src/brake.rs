@@ -3,10 +3,11 @@
 
 use std::collections::HashMap;
 
-use chrono::TimeDelta;
+use chrono::{DateTime, SubsecRound as _, TimeDelta, Utc};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, Slot};
 use ipam_accounting::{Evidence as _, Inventory, Time};
+use ipam_objects::text::to_rfc3339;
 
 /// Threshold of the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -106,6 +107,13 @@ pub fn is_counted(cache: &Inventory, slot: &Slot, is_alias: impl FnOnce(NodeId) 
     let has_departed = |node| cache.node(node).is_absent() && !is_alias(node);
     matches!(slot.class(), OwnerClass::Pod(_) | OwnerClass::Vm(_))
         && !slot.node().is_some_and(has_departed)
+}
+
+/// Returns the setting of the operator that permits the release of a number of addresses for an
+/// hour although the circuit breaker is engaged.
+pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
+    let until = to_rfc3339((now + TimeDelta::hours(1)).trunc_subsecs(0));
+    format!("brake: {{allow: {{upTo: {addresses}, until: \"{until}\"}}}}")
 }
 
 #[cfg(test)]

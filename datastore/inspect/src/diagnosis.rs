@@ -8,11 +8,13 @@
 //! | `facts`, `operator`, `lock` | the input: [`Facts`], [`Operator`] and [`Lock`] |
 //! | `problem`, `step`, `figures` | the output: [`Diagnosis`], [`Problem`], [`Step`] and [`Command`] |
 //! | `leaks` | [`Forecast`]: what will happen to the leaks |
+//! | `findings` | [`Remedies`]: the causes of findings, and their steps |
 //! | `waiting` | [`Waiting`]: why pods have no address |
 //! | `room`, `naming`, `new_pool` | who lacks room, and which remedy helps in a trial |
 
 mod facts;
 mod figures;
+mod findings;
 mod leaks;
 mod lock;
 mod naming;
@@ -28,6 +30,7 @@ use ipam_accounting::plural::quantity;
 
 pub use self::facts::{Facts, Gap, Requests};
 use self::figures::Figures;
+pub use self::findings::{FindingGroup, Remedies, end_borrowing};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
 pub use self::operator::{Breaker, Condition, Health, Operator, OperatorState};
@@ -59,6 +62,7 @@ pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
     };
     let are_leaks_released = problems.iter().any(|p| p.concerns(Area::Leaks));
     problems.extend(forecast.problems(are_leaks_released));
+    problems.extend(findings::problems(facts));
     problems.extend(facts.operator.problems());
     Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))
 }

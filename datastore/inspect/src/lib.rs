@@ -21,11 +21,10 @@
 //! | [`named_pools`] | the room of namespaces that name their pools |
 //! | [`sandboxes`] | the events of pods without a network |
 //! | [`diagnosis`] | the verdict on a cluster, its problems, and what to do about them |
-//! | `audit`, `advice` | the audit of a cluster, and the remedy for each finding |
+//! | `audit` | the findings about a cluster |
 //! | `explained` | the explanation of an address as JSON |
 
 pub mod adoption;
-mod advice;
 mod audit;
 pub mod brake;
 pub mod collect;
@@ -44,8 +43,8 @@ pub mod sandboxes;
 mod selection;
 pub mod snapshot;
 
-pub use advice::{advice, advice_for_any, brake_allowance};
 pub use audit::{all_findings, audit_cluster, tunnel_pools};
+pub use brake::brake_allowance;
 pub use explained::compat::restore_251a9ad;
 pub use explained::explained;
 pub use selection::{EVERY_SERVICE, Kinds};

@@ -69,7 +69,7 @@ impl NamespaceRoom {
     }
 
     /// Returns the finding of a namespace whose next pod gets no address.
-    pub(crate) fn into_finding(self) -> Option<AnyFinding> {
+    pub fn into_finding(self) -> Option<AnyFinding> {
         let nodes = match self.full_nodes.as_slice() {
             [] => return None,
             [node] => format!("node {node}"),
@@ -91,6 +91,7 @@ impl NamespaceRoom {
             name: self.namespace,
         };
         let mut finding = AnyFinding::new(AnyFindingKind::NamespaceWithoutRoom, object, message);
+        finding.family = Some(self.family);
         finding.pools = self.pools;
         finding.nodes = self.full_nodes;
         Some(finding)
@@ -125,18 +126,7 @@ impl NamedPools {
     /// They cannot be listed.
     pub async fn read(store: &KubeStore, calico: &Capabilities) -> Result<Self, StoreError> {
         let mut requests = PodRequests::default();
-        let mut take = |item: &RawValue| {
-            if let Ok(object) = read_object(item, Shape::Core)
-                && let Content::Core(core) = &object.content
-            {
-                let (_, name) = &object.name;
-                add_requester(&mut requests, "", name, Requester::of_namespace(core));
-            }
-        };
-        let (kind, path) = place(ResourceKind::Namespace, store.group());
-        let reader = ObjectReader::new(store);
-        reader.each_item(kind, &path, &mut take).await?;
-        restrict_requests(&mut requests, calico);
+        read_namespaces(store, calico, &mut requests).await?;
         Ok(Self::of(&requests))
     }
 
@@ -184,6 +174,30 @@ impl NamedPools {
         }
         rooms
     }
+}
+
+/// Adds the annotations of the namespaces of a cluster to `requests`.
+///
+/// # Errors
+/// The namespaces cannot be listed.
+pub async fn read_namespaces(
+    store: &KubeStore,
+    calico: &Capabilities,
+    requests: &mut PodRequests,
+) -> Result<(), StoreError> {
+    let mut take = |item: &RawValue| {
+        if let Ok(object) = read_object(item, Shape::Core)
+            && let Content::Core(core) = &object.content
+        {
+            let (_, name) = &object.name;
+            add_requester(requests, "", name, Requester::of_namespace(core));
+        }
+    };
+    let (kind, path) = place(ResourceKind::Namespace, store.group());
+    let reader = ObjectReader::new(store);
+    reader.each_item(kind, &path, &mut take).await?;
+    restrict_requests(requests, calico);
+    Ok(())
 }
 
 /// Returns the CIDRs of the pools that an annotation gives by name or CIDR.

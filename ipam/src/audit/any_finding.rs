@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity};
+use crate::pools::Family;
 
 /// Any kind of inconsistency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,6 +98,8 @@ pub struct AnyFinding {
     pub subject: Option<FindingSubject>,
     /// Namespaces and names of the pods that report the affected address.
     pub pods: Vec<(String, String)>,
+    /// The family of which addresses, blocks or pools are lacking.
+    pub family: Option<Family>,
     /// Names of the pools that a namespace names.
     pub pools: Vec<String>,
     /// Names of further nodes: those on which a namespace has no room, or those with the same
@@ -113,6 +116,7 @@ impl AnyFinding {
             message,
             subject: None,
             pods: Vec::new(),
+            family: None,
             pools: Vec::new(),
             nodes: Vec::new(),
         }
@@ -148,6 +152,7 @@ impl From<Finding> for AnyFinding {
             message: finding.message,
             subject: finding.subject,
             pods: finding.pods,
+            family: None,
             pools: Vec::new(),
             nodes: Vec::new(),
         }

@@ -10,6 +10,7 @@ use ipam_accounting::inventory::BlockOwner;
 use ipam_accounting::plural::quantity;
 use ipnet::IpNet;
 
+use super::any_finding::AnyFindingKind::Basic;
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{Finding, FindingKind};
 use super::hosts::{has_joined, node_finding};
@@ -221,9 +222,11 @@ struct NodeCheck<'a> {
 }
 
 impl NodeCheck<'_> {
-    fn add(&mut self, kind: FindingKind, node: &Node<'_>, message: String) {
-        let kind = AnyFindingKind::Basic(kind);
-        self.findings.push(node_finding(kind, node.name, message));
+    fn add(&mut self, kind: AnyFindingKind, node: &Node<'_>, family: Family, message: String) {
+        self.findings.push(AnyFinding {
+            family: Some(family),
+            ..node_finding(kind, node.name, message)
+        });
     }
 
     fn room(&mut self, node: &Node<'_>, request: &AutoAssign, family: Family) -> Room {
@@ -265,7 +268,12 @@ impl NodeCheck<'_> {
             None => {}
             Some(Shortage::Refused(Error::StrictAffinityRequired)) => {
                 let message = "runs Windows, and gets no address while strictAffinity is false";
-                self.add(FindingKind::StrictAffinityRequired, node, message.into());
+                self.add(
+                    Basic(FindingKind::StrictAffinityRequired),
+                    node,
+                    family,
+                    message.into(),
+                );
             }
             // These are not the fault of the node, and are reported once.
             Some(Shortage::Refused(
@@ -275,7 +283,7 @@ impl NodeCheck<'_> {
             Some(why) => {
                 let why = self.describe_shortage(node, &request, family, &why);
                 let message = format!("the next pod gets no IPv{} address: {why}", family.number());
-                self.add(FindingKind::NodeWithoutRoom, node, message);
+                self.add(Basic(FindingKind::NodeWithoutRoom), node, family, message);
             }
         }
     }
@@ -294,8 +302,7 @@ impl NodeCheck<'_> {
                 family.number(),
                 quantity(count, "borrowed address", "borrowed addresses")
             );
-            let finding = node_finding(AnyFindingKind::NodeBorrows, node.name, message);
-            self.findings.push(finding);
+            self.add(AnyFindingKind::NodeBorrows, node, family, message);
         }
     }
 
@@ -355,7 +362,7 @@ impl NodeCheck<'_> {
                 Some(why) => {
                     let why = self.describe_shortage(node, &request, family, &why);
                     let message = format!("needs an address as {kind}, and gets none: {why}");
-                    self.add(FindingKind::TunnelWithoutRoom, node, message);
+                    self.add(Basic(FindingKind::TunnelWithoutRoom), node, family, message);
                 }
             }
         }

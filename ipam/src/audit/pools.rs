@@ -82,7 +82,10 @@ pub(super) fn families_without_pool(
         let name = format!("IPv{}", family.number());
         let message = format!("pods use {name}, which has no pool, so no new pod can start");
         let object = ObjectName::new("IPFamily", name);
-        findings.push(AnyFinding::new(AnyFindingKind::NoPool, object, message));
+        findings.push(AnyFinding {
+            family: Some(family),
+            ..AnyFinding::new(AnyFindingKind::NoPool, object, message)
+        });
     }
     findings
 }

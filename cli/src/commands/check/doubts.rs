@@ -6,7 +6,7 @@ use ipam_accounting::plural::quantity;
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
 use ipam_inspect::diagnosis::LACKS_OWNER;
 
-use super::{CheckedAllocation, FilterArgs, Part};
+use super::{CheckedAllocation, FilterArgs};
 use crate::output::note;
 use crate::snapshot::{Loaded, NotJudged};
 
@@ -20,13 +20,8 @@ pub(super) struct UncertainOwners {
 
 impl UncertainOwners {
     pub fn new(filter: &FilterArgs) -> Self {
-        let filter = FilterArgs {
-            kind: Vec::new(),
-            only: filter.only.filter(|part| *part == Part::Findings),
-            ..filter.clone()
-        };
         Self {
-            filter,
+            filter: filter.by_place(),
             addresses: 0,
             of_services: 0,
         }

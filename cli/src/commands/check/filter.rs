@@ -2,8 +2,10 @@
 
 use clap::Args;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, SubjectRow};
+use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::{BlockOwner, NO_POOL};
-use ipam_accounting::{Verdict, VerdictKind};
+use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
+use ipam_inspect::diagnosis::Command;
 use ipam_objects::names::cidr_name;
 use ipam_objects::text::{node_name, pool_name};
 use ipnet::IpNet;
@@ -67,6 +69,33 @@ impl FilterArgs {
         names.into_iter().all(Option::is_none) && self.kind.is_empty() && self.only.is_none()
     }
 
+    /// Returns the options that select by node, namespace and pool, and not by verdict.
+    pub(super) fn by_place(&self) -> Self {
+        Self {
+            kind: Vec::new(),
+            only: self.only.filter(|part| *part == Part::Findings),
+            ..self.clone()
+        }
+    }
+
+    /// Adds the options that `release --all-leaked` needs to select the same leaks.
+    pub(super) fn append_to(&self, mut command: Command) -> Command {
+        let options = [
+            ("--node", &self.node),
+            ("--namespace", &self.scope.namespace),
+            ("--pool", &self.pool),
+        ];
+        for (option, value) in options {
+            if let Some(value) = value {
+                command = command.words(option).value(value);
+            }
+        }
+        if !self.kind.is_empty() {
+            command = command.words("--kind").value(self.kind.join(","));
+        }
+        command
+    }
+
     /// Requires that the selected node and pool are known: with a misspelled name, `check` would
     /// find no problem.
     ///
@@ -126,10 +155,15 @@ impl FilterArgs {
 
     fn selects_namespace_of(&self, finding: &AnyFinding) -> bool {
         let mut namespaces = finding.pods.iter().map(|(namespace, _)| namespace.as_str());
-        self.scope.selects(None) || namespaces.any(|name| self.scope.selects(Some(name)))
+        let object = &finding.object;
+        let is_the_namespace = object.kind == "Namespace" && self.scope.selects(Some(&object.name));
+        self.scope.selects(None)
+            || is_the_namespace
+            || namespaces.any(|name| self.scope.selects(Some(name)))
     }
 
-    /// Returns whether a finding is about the selected node, or one of its affinities or blocks.
+    /// Returns whether a finding is about the selected node, or one of its pods, affinities or
+    /// blocks.
     fn selects_node_of(&self, loaded: &Loaded, finding: &AnyFinding, blocks: &[IpNet]) -> bool {
         let Some(node) = self.node.as_deref() else {
             return true;
@@ -140,7 +174,19 @@ impl FilterArgs {
         };
         let is_the_node = finding.object.kind == "Node" && finding.object.name == node;
         let is_its_block = |cidr: &IpNet| owning_node(loaded, *cidr).as_deref() == Some(node);
-        is_its_affinity || is_the_node || blocks.iter().any(is_its_block)
+        let is_named = finding.nodes.iter().any(|name| name == node);
+        let runs_its_pod = finding
+            .pods
+            .iter()
+            .any(|pod| node_of(loaded, pod) == Some(node));
+        // No node starts a pod without a pool.
+        let is_of_all = finding.kind == AnyFindingKind::NoPool;
+        is_its_affinity
+            || is_the_node
+            || is_named
+            || runs_its_pod
+            || is_of_all
+            || blocks.iter().any(is_its_block)
     }
 
     /// Returns whether a finding is about the selected pool, or one of its blocks.
@@ -150,7 +196,17 @@ impl FilterArgs {
         };
         let is_the_pool = finding.object.kind == "IPPool" && finding.object.name == pool;
         let is_its_block = |cidr: &IpNet| loaded.cache.pool_text(*cidr) == pool;
-        is_the_pool || blocks.iter().any(is_its_block)
+        let is_named = finding.pools.iter().any(|name| name == pool);
+        is_the_pool || is_named || blocks.iter().any(is_its_block)
+    }
+}
+
+/// Returns the node of a pod.
+fn node_of<'a>(loaded: &'a Loaded, (namespace, name): &(String, String)) -> Option<&'a str> {
+    let cache = &loaded.cache;
+    match cache.pod(cache.pod_id(namespace, name)?) {
+        Lookup::Seen(pod) => Some(cache.node_text(pod.node?)),
+        _ => None,
     }
 }
 

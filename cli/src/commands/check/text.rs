@@ -1,17 +1,24 @@
 //! The result of a check as text for people.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
-use ipam::audit::Severity;
+use ipam::audit::{AnyFinding, Severity};
 use ipam_accounting::VerdictKind;
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
+use ipam_inspect::diagnosis::{Affected, Command, Target};
 
-use super::{CheckSummary, CheckedAllocation, Problem, is_shown};
+use super::remedies::{AddressRemedy, FindingRemedy};
+use super::{Checked, CheckedAllocation, Problem, is_shown};
+use crate::commands::doctor::steps_text;
 use crate::output::{Screen, TextTable, WIDE, folded, number, text as column};
-use crate::snapshot::NotJudged;
+
+/// Number of rows of each list on a terminal.
+const ROWS_ON_A_TERMINAL: usize = 10;
+
+/// Maximum number of addresses that are named beside their remedy.
+const MAX_NAMED: usize = 3;
 
 /// Returns the number of problems, without mere information.
 pub(super) fn count(problems: &[Problem]) -> usize {
@@ -21,131 +28,290 @@ pub(super) fn count(problems: &[Problem]) -> usize {
         .count()
 }
 
-/// Formats the totals by reason, then the addresses, then the findings.
-pub(super) fn text(
-    problems: &[Problem],
-    summary: &CheckSummary,
-    not_judged: &NotJudged,
-    screen: &Screen,
-) -> String {
-    let mut parts = Vec::new();
-    if !summary.verdicts.is_empty() {
-        parts.push(totals(summary, screen));
+/// How a result is laid out.
+pub(super) struct Layout<'a> {
+    screen: &'a Screen,
+    target: &'a Target,
+    /// Maximum number of rows of each list.
+    rows: usize,
+}
+
+impl<'a> Layout<'a> {
+    /// A terminal gets a short result, and a pipe one that is complete line by line.
+    pub fn new(screen: &'a Screen, target: &'a Target, limit: Option<usize>) -> Self {
+        let rows = match limit {
+            None if screen.width.is_some() => ROWS_ON_A_TERMINAL,
+            None | Some(0) => usize::MAX,
+            Some(rows) => rows,
+        };
+        Self {
+            screen,
+            target,
+            rows,
+        }
     }
-    parts.push(reasons(problems, screen));
-    parts.push(addresses(problems, screen));
-    parts.push(remedies(problems, screen));
-    parts.push(findings(problems, screen));
-    parts.retain(|part| !part.is_empty());
-    let found = quantity(count(problems), "problem", "problems");
-    parts.push(match not_judged.sentence() {
-        None => format!("Check complete; found {found}.\n"),
-        Some(rest) => screen.fold(&format!("Check incomplete; found {found}. {rest}"), 0),
-    });
-    parts.join("\n")
+
+    fn is_terminal(&self) -> bool {
+        self.screen.width.is_some()
+    }
+
+    /// Formats the verdict, the totals, the findings and the addresses, each with its remedy.
+    pub fn text(&self, checked: &Checked) -> String {
+        let problems = &checked.problems;
+        let allocations = Vec::from_iter(problems.iter().filter_map(|p| p.allocation.as_ref()));
+        let mut parts = Vec::new();
+        if self.is_terminal() {
+            parts.push(self.screen.fold(&verdict(checked), 0));
+        }
+        if !checked.totals.is_empty() {
+            parts.push(self.totals(&checked.totals));
+        }
+        parts.extend(
+            checked
+                .finding_remedies
+                .iter()
+                .map(|group| self.findings(group)),
+        );
+        parts.push(self.reasons(&allocations));
+        parts.extend(self.addresses(&allocations));
+        parts.extend(
+            checked
+                .address_remedies
+                .iter()
+                .map(|remedy| self.remedy(remedy)),
+        );
+        parts.push(self.screen.fold(&self.last_line(checked), 0));
+        parts.retain(|part| !part.is_empty());
+        parts.join("\n")
+    }
+
+    fn last_line(&self, checked: &Checked) -> String {
+        let found = quantity(count(&checked.problems), "problem", "problems");
+        let mut line = match checked.not_judged.sentence() {
+            None => format!("Check complete; found {found}."),
+            Some(rest) => format!("Check incomplete; found {found}. {rest}"),
+        };
+        let waiting = quantity(checked.waiting_pods, "pod waits", "pods wait");
+        let outage = match (checked.is_locked, checked.waiting_pods) {
+            (false, 0) => return line,
+            (false, _) => format!("{waiting} for an address"),
+            (true, 0) => "the datastore is locked".into(),
+            (true, _) => format!("the datastore is locked, and {waiting} for an address"),
+        };
+        let doctor = Command::ipamctl("doctor").line(self.target);
+        line += &format!(" Also, {outage}: run `{doctor}`.");
+        line
+    }
+
+    fn totals(&self, totals: &BTreeMap<&'static str, u64>) -> String {
+        let total = |verdict: VerdictKind| {
+            let total = totals.get(verdict.as_str());
+            total.copied().unwrap_or(0).to_string()
+        };
+        let mut table = TextTable::new([
+            number("ALLOCATED", 0),
+            number("IN USE", 0),
+            number("LEAKED", 0),
+            number("COOLING", 0),
+            number("UNKNOWN", 0),
+        ]);
+        table.row([
+            totals.values().sum::<u64>().to_string(),
+            total(VerdictKind::InUse),
+            total(VerdictKind::Leaked),
+            total(VerdictKind::Cooling),
+            total(VerdictKind::Unknown),
+        ]);
+        table.render(self.screen)
+    }
+
+    /// Formats the number of leaked and unknown addresses by rule, the largest first.
+    fn reasons(&self, allocations: &[&CheckedAllocation]) -> String {
+        let mut counts = BTreeMap::<&str, RuleCount<'_>>::new();
+        for a in allocations.iter().filter(|a| is_shown(a)) {
+            // After the meaning of the rule, the reason may describe the single address.
+            let meaning = a.why.split([';', '(']).next().unwrap_or_default();
+            let first = RuleCount {
+                meaning: meaning.trim_end(),
+                count: 0,
+            };
+            counts.entry(a.rule).or_insert(first).count += 1;
+        }
+        if counts.is_empty() {
+            return String::new();
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, row)| std::cmp::Reverse(row.count));
+        let mut table =
+            TextTable::new([number("COUNT", 0), column("RULE", 0), folded("MEANING", 1)]);
+        for (rule, row) in &counts {
+            table.row([row.count.to_string(), (*rule).into(), row.meaning.into()]);
+        }
+        let mut text = table.render(self.screen);
+        if counts
+            .iter()
+            .any(|(_, row)| row.meaning.contains("departed"))
+        {
+            text += &self
+                .screen
+                .fold("A node has departed if its Node object was deleted.", 0);
+        }
+        text
+    }
+
+    /// Formats the addresses. A terminal gets a table for each verdict, in place of a column that
+    /// would take the room of the node.
+    fn addresses(&self, allocations: &[&CheckedAllocation]) -> Vec<String> {
+        if !self.is_terminal() {
+            let shown = &allocations[..allocations.len().min(self.rows)];
+            return vec![self.table(allocations) + &state_legend(shown, self.screen)];
+        }
+        let titles = [
+            (VerdictKind::Leaked, "Leaked"),
+            (VerdictKind::Unknown, "Unknown"),
+            (VerdictKind::InUse, "In use"),
+            (VerdictKind::Cooling, "Cooling"),
+        ];
+        let mut tables = Vec::new();
+        for (verdict, title) in titles {
+            let mut rows = allocations.to_vec();
+            rows.retain(|a| a.verdict == verdict);
+            if !rows.is_empty() {
+                tables.push(format!("{title}:\n{}", self.table(&rows)));
+            }
+        }
+        tables
+    }
+
+    fn table(&self, allocations: &[&CheckedAllocation]) -> String {
+        let not_on_a_terminal = if self.is_terminal() { WIDE } else { 0 };
+        let mut table = TextTable::new([
+            column("ADDRESS", 0),
+            column("VERDICT", not_on_a_terminal),
+            column("RULE", 3),
+            column("OWNER", 1),
+            column("STATE", not_on_a_terminal),
+            column("NODE", 2),
+            column("REASON", not_on_a_terminal),
+            column("ATTRIBUTES", WIDE),
+        ]);
+        for a in allocations.iter().take(self.rows) {
+            table.row([
+                a.ip.to_string(),
+                a.verdict.to_string(),
+                a.rule.into(),
+                a.owner.clone().unwrap_or_default(),
+                a.state.map_or("", LeakState::as_str).into(),
+                a.node.clone().unwrap_or_default(),
+                a.why.clone(),
+                if self.screen.is_wide() {
+                    attributes(a)
+                } else {
+                    String::new()
+                },
+            ]);
+        }
+        if table.is_empty() {
+            return String::new();
+        }
+        table.render(self.screen) + &self.rest(allocations.len())
+    }
+
+    /// Says how many rows of a list were left out.
+    fn rest(&self, all: usize) -> String {
+        match all.saturating_sub(self.rows) {
+            0 => String::new(),
+            more => format!("... and {more} more; --limit 0 shows all.\n"),
+        }
+    }
+
+    fn remedy(&self, remedy: &AddressRemedy) -> String {
+        let which = match remedy.addresses.len() {
+            ..=MAX_NAMED => Affected::of(&remedy.addresses).phrase(MAX_NAMED),
+            count => format!("{count} of these addresses"),
+        };
+        let outlook = format!("For {which}: {}.", remedy.outlook);
+        self.screen.fold(&outlook, 0) + &steps_text(&remedy.steps, self.target, 3, self.screen)
+    }
+
+    fn findings(&self, group: &FindingRemedy) -> String {
+        let shown = group.findings.iter().take(self.rows);
+        let lines: String = shown.map(|finding| self.finding(finding)).collect();
+        lines
+            + &self.rest(group.findings.len())
+            + &steps_text(&group.steps, self.target, 3, self.screen)
+    }
+
+    fn finding(&self, finding: &AnyFinding) -> String {
+        let severity = finding.kind.severity();
+        let kind = finding.kind.name();
+        let line = format!(
+            "{severity}: {kind}: {}: {}",
+            finding.object, finding.message
+        );
+        self.screen.fold(&line, 0)
+    }
 }
 
-fn totals(summary: &CheckSummary, screen: &Screen) -> String {
-    let total = |verdict: VerdictKind| {
-        summary
-            .verdicts
-            .get(verdict.as_str())
-            .copied()
-            .unwrap_or(0)
-            .to_string()
-    };
-    let mut table = TextTable::new([
-        number("ALLOCATED", 0),
-        number("IN USE", 0),
-        number("LEAKED", 0),
-        number("COOLING", 0),
-        number("UNKNOWN", 0),
-    ]);
-    let all: u64 = summary.verdicts.values().sum();
-    table.row([
-        all.to_string(),
-        total(VerdictKind::InUse),
-        total(VerdictKind::Leaked),
-        total(VerdictKind::Cooling),
-        total(VerdictKind::Unknown),
-    ]);
-    table.render(screen)
-}
-
-struct ReasonCount<'a> {
-    reason: &'a str,
+struct RuleCount<'a> {
     meaning: &'a str,
     count: usize,
 }
 
-/// Formats the number of problems by reason, the largest first.
-fn reasons(problems: &[Problem], screen: &Screen) -> String {
-    let mut counts: Vec<ReasonCount<'_>> = Vec::new();
-    for problem in problems {
-        let (reason, meaning) = match &problem.allocation {
-            // After the meaning of the rule, the reason may describe the single address.
-            Some(a) if is_shown(a) => {
-                let meaning = a.why.split([';', '(']).next().unwrap_or_default();
-                (a.rule, meaning.trim_end())
-            }
-            Some(_) => continue,
-            None => (problem.kind, problem.advice),
+/// Says what the problems are, the worst first.
+fn verdict(checked: &Checked) -> String {
+    let problems = &checked.problems;
+    if count(problems) == 0 {
+        let reservation = match checked.not_judged.sentence() {
+            _ if checked.is_locked => ", but the datastore is locked",
+            _ if checked.waiting_pods > 0 => ", but pods wait for an address",
+            Some(_) => ", but not everything could be judged",
+            None => "",
         };
-        match counts.iter_mut().find(|known| known.reason == reason) {
-            Some(known) => known.count += 1,
-            None => counts.push(ReasonCount {
-                reason,
-                meaning,
-                count: 1,
-            }),
-        }
+        return format!("Found no problem{reservation}.");
     }
-    if counts.is_empty() {
-        return String::new();
-    }
-    counts.sort_by_key(|row| (std::cmp::Reverse(row.count), row.reason));
-    let mut table = TextTable::new([
-        number("COUNT", 0),
-        column("REASON", 0),
-        folded("MEANING OR REMEDY", 1),
-    ]);
-    for row in counts {
-        table.row([row.count.to_string(), row.reason.into(), row.meaning.into()]);
-    }
-    table.render(screen)
+    let findings = problems.iter().filter(|p| p.allocation.is_none());
+    let of_severity = |severity| findings.clone().filter(|p| p.severity == severity).count();
+    let errors = of_severity(Severity::Error);
+    let warnings = of_severity(Severity::Warning);
+    let leaks = count(problems) - errors - warnings;
+    let parts = [
+        (errors, "error", "errors"),
+        (warnings, "warning", "warnings"),
+        (leaks, "leaked address", "leaked addresses"),
+    ];
+    let parts = parts.into_iter().filter(|(count, ..)| *count > 0);
+    let parts = Vec::from_iter(parts.map(|(count, one, many)| quantity(count, one, many)));
+    let found = quantity(count(problems), "problem", "problems");
+    format!("Found {found}: {}.", parts.join(", "))
 }
 
-fn addresses(problems: &[Problem], screen: &Screen) -> String {
-    let mut table = TextTable::new([
-        column("ADDRESS", 0),
-        column("VERDICT", 0),
-        column("RULE", 2),
-        column("OWNER", 1),
-        column("STATE", 3),
-        column("NODE", 4),
-        column("REASON", 5),
-        column("ATTRIBUTES", WIDE),
-    ]);
-    for a in problems.iter().filter_map(|p| p.allocation.as_ref()) {
-        table.row([
-            a.ip.to_string(),
-            a.verdict.to_string(),
-            a.rule.into(),
-            a.owner.clone().unwrap_or_default(),
-            a.state.map_or("", LeakState::as_str).into(),
-            a.node.clone().unwrap_or_default(),
-            a.why.clone(),
-            if screen.is_wide() {
-                attributes(a)
-            } else {
-                String::new()
-            },
-        ]);
-    }
-    if table.is_empty() {
+/// Explains the values of the column `STATE`.
+fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
+    let meanings = [
+        (LeakState::Grace, "waits for its grace period"),
+        (LeakState::Due, "needs no further wait"),
+        (
+            LeakState::WithNode,
+            "goes with the last address of its node",
+        ),
+        (
+            LeakState::HandleHeld,
+            "is kept with the other addresses of its handle or sandbox",
+        ),
+        (LeakState::OptedOut, "is excluded from releases"),
+        (LeakState::GcOff, "is kept because the grace period is 0"),
+    ];
+    let occurs = |state: LeakState| allocations.iter().any(|a| a.state == Some(state));
+    let used = meanings.into_iter().filter(|(state, _)| occurs(*state));
+    let used = Vec::from_iter(used.map(|(state, text)| format!("{} {text}", state.as_str())));
+    if used.is_empty() || !screen.has_headers() {
         return String::new();
     }
-    table.render(screen)
+    format!(
+        "STATE, for an operator that releases: {}.\n",
+        used.join("; ")
+    )
 }
 
 /// Formats the handle and all attributes of an allocation, as calicoctl does.
@@ -160,40 +326,6 @@ fn attributes(a: &CheckedAllocation) -> String {
     let active = list(&a.attributes);
     let alternate = list(&a.alternate);
     format!("Main:{handle} Extra:{active} Alternate:{alternate}")
-}
-
-/// Maximum number of addresses that are named beside their remedy.
-const MAX_NAMED: usize = 3;
-
-/// Formats what can be done about the shown addresses, the most frequent remedy first.
-fn remedies(problems: &[Problem], screen: &Screen) -> String {
-    let mut remedies = BTreeMap::<&str, Vec<IpAddr>>::new();
-    for problem in problems {
-        if let Some(a) = &problem.allocation
-            && !problem.advice.is_empty()
-        {
-            remedies.entry(problem.advice).or_default().push(a.ip);
-        }
-    }
-    let mut remedies: Vec<(&str, Vec<IpAddr>)> = remedies.into_iter().collect();
-    remedies.sort_by_key(|(_, ips)| std::cmp::Reverse(ips.len()));
-    let line = |(advice, ips): (&str, Vec<IpAddr>)| {
-        let which = if ips.len() <= MAX_NAMED {
-            let ips: Vec<String> = ips.iter().map(ToString::to_string).collect();
-            ips.join(", ")
-        } else {
-            format!("{} of these addresses", ips.len())
-        };
-        screen.fold(&format!("Remedy for {which}: {advice}"), 0)
-    };
-    remedies.into_iter().map(line).collect()
-}
-
-fn findings(problems: &[Problem], screen: &Screen) -> String {
-    let findings = problems.iter().filter(|p| p.allocation.is_none());
-    findings
-        .map(|finding| finding.finding_text(screen))
-        .collect()
 }
 
 impl Problem {

@@ -139,7 +139,7 @@ fn harmful_pools(
     // A pool that cannot assign addresses does no harm, and shows as a lack of room.
     findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
     findings.retain(|f| successors.iter().any(|p| p.name == f.object.name));
-    findings.iter().map(Problem::of_finding).collect()
+    Problem::of_planned(loaded, &findings)
 }
 
 /// Moves everything in a copy of the IPAM objects. Returns `None` if the pool is disabled, and

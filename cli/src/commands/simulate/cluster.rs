@@ -420,7 +420,7 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
         },
         reclaimed: allocations.reclaimed,
         first_failure: shortfalls.into_iter().next(),
-        findings: findings.iter().map(Problem::of_finding).collect(),
+        findings: Problem::of_planned(&loaded, &findings),
     };
     let pools = side_by_side(&after, old, new);
     let text = |screen: &Screen| {

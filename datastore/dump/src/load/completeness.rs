@@ -90,10 +90,13 @@ impl Loader<'_> {
             // For a dump, `has` above requires at least one object of the kind.
             not_if_empty: self.is_live(),
         };
-        let missing: Vec<&str> = OWNERS.into_iter().filter(|k| self.misses(k)).collect();
+        // Most clusters have no KubeVirt, and no address that depends on it.
+        let names_vms = !self.owners.named.vms.is_empty();
+        let matters = |kind: &&str| names_vms || !kind.starts_with("VirtualMachine");
+        let owners = OWNERS.into_iter().filter(matters);
+        let missing: Vec<&str> = owners.filter(|k| self.misses(k)).collect();
         if self.is_live() {
-            // Most clusters have no KubeVirt, and no address that depends on it.
-            if !missing.is_empty() && !self.owners.named.vms.is_empty() {
+            if !missing.is_empty() && names_vms {
                 self.notes.push(format!(
                     "the cluster serves no {}: allocations that depend on them are kept",
                     missing.join(", no ")

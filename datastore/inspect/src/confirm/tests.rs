@@ -1,6 +1,8 @@
 //! Tests the second read, and the dump of `collect`, with a server whose objects change between
 //! its responses.
 
+mod nodes;
+
 use futures::executor::block_on;
 use ipam::audit::{AuditSnapshot, audit};
 use ipam_client::fake::{self, ReceivedRequest, Server, absent, page, refusal, row};

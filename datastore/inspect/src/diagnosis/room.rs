@@ -352,14 +352,13 @@ struct NamingNamespace {
     full_nodes: Vec<String>,
 }
 
-/// Returns what gives a node more than its `room` for the pods of a namespace. The remedies are
-/// tried if `facts` has requests.
+/// Returns what gives nodes more than their room for the pods of a namespace. They must meet the
+/// same limit in the same pools, the tightest first. The remedies are tried if `facts` has requests.
 pub fn room_steps(
     facts: &Facts<'_>,
     forecast: &Forecast<'_>,
-    node: NodeId,
+    nodes: &[(NodeId, &NodeRoom)],
     family: Family,
-    room: &NodeRoom,
     namespace: &NamespaceRequest,
 ) -> Vec<Step> {
     let named = &namespace.pools[usize::from(family == Family::V6)];
@@ -370,12 +369,36 @@ pub fn room_steps(
         }),
         _ => None,
     };
-    let wish = Wish::new(facts, node, family, namespace.labels.clone(), naming);
-    let key = Key::of(facts, &wish, room);
+    let wishes = nodes.iter().map(|(node, room)| {
+        let wish = Wish::new(
+            facts,
+            *node,
+            family,
+            namespace.labels.clone(),
+            naming.clone(),
+        );
+        (wish, (*room).clone())
+    });
+    steps_for(facts, forecast, &Vec::from_iter(wishes))
+}
+
+/// Returns what leaves room for all of these wishes, once the first has used up its own.
+pub(super) fn steps_for(
+    facts: &Facts<'_>,
+    forecast: &Forecast<'_>,
+    wishes: &[(Wish, NodeRoom)],
+) -> Vec<Step> {
+    let Some((first, room)) = wishes.first() else {
+        return Vec::new();
+    };
+    let key = Key::of(facts, first, room);
     let mut shortage = Shortage::new(room.clone(), key.usage(facts));
     // A kubelet accepts far fewer pods than a large pool has addresses.
-    shortage.add(&wish, room.total().min(1000) as usize, None);
-    shortage.full_nodes.insert(node);
+    shortage.add(first, room.total().min(1000) as usize, None);
+    for (wish, _) in wishes {
+        shortage.add(wish, 0, None);
+        shortage.full_nodes.insert(wish.need.node);
+    }
     remedy::plan(facts, forecast, &key, &shortage).steps
 }
 

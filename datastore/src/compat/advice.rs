@@ -1,52 +1,11 @@
-//! What a user can do about each kind of finding, and about an engaged circuit breaker.
+//! A general sentence for each kind of finding, which only users of the library still ask for. The
+//! programs give the steps of a diagnosis, which name the objects.
 
-use chrono::{DateTime, SubsecRound as _, TimeDelta, Utc};
-use ipam::audit::{AnyFindingKind, FindingKind};
-use ipam_objects::text::to_rfc3339;
+use ipam::audit::FindingKind;
 
 /// Advice for findings that index repair corrects.
 const REPAIR: &str = "run `ipamctl repair`; the operator repairs this only with `mode: enforce` \
                       and `gc.indexRepair: repair`";
-
-/// Returns what can be done about a finding of any kind.
-pub fn advice_for_any(kind: AnyFindingKind) -> &'static str {
-    match kind {
-        AnyFindingKind::Basic(kind) => advice(kind),
-        AnyFindingKind::ServiceAddressUsed => {
-            "add the Service CIDR of the cluster to an IPReservation, then restart the pod; for a \
-             tunnel, remove its annotation from the Node and restart calico-node there"
-        }
-        AnyFindingKind::PoolContainsServices => {
-            "add the Service CIDR of the cluster to an IPReservation"
-        }
-        AnyFindingKind::NoPool => {
-            "create the pool again, with the CIDR and block size that it had, so that the addresses \
-             of running pods are routed again"
-        }
-        AnyFindingKind::NamespaceWithoutRoom => {
-            "release the leaked addresses of these pools, or add a pool and also add it to the \
-             annotation of the namespace: its pods use no other"
-        }
-        AnyFindingKind::TunnelMissing => {
-            "read the log of calico-node on the node, correct what keeps it from starting, and \
-             restart it: it assigns the tunnel address"
-        }
-        AnyFindingKind::OtherPlugin => {
-            "on the node, make Calico's file the first in /etc/cni/net.d, and only then restart \
-             the pods: until then, they get such an address again"
-        }
-        AnyFindingKind::NodeNotReady => {
-            "nothing, if the machine comes back; if it is gone for good, delete its Node, and its \
-             addresses become leaks that can be released"
-        }
-        AnyFindingKind::NodeBorrows => {
-            "nothing is urgent, but each borrowed address needs a route of its own: add a pool, \
-             so that the node gets a block"
-        }
-        // A test requires advice for every kind.
-        _ => "",
-    }
-}
 
 /// Returns what can be done about a finding.
 pub fn advice(kind: FindingKind) -> &'static str {
@@ -123,25 +82,6 @@ pub fn advice(kind: FindingKind) -> &'static str {
         FindingKind::ServiceGone => {
             "check that calico-kube-controllers runs its controller `loadbalancer`, which releases \
              the address; or run `ipamctl release --unowned` with the address"
-        }
-    }
-}
-
-/// Returns the setting of the operator that permits the release of a number of addresses for an
-/// hour although the circuit breaker is engaged.
-pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
-    let until = to_rfc3339((now + TimeDelta::hours(1)).trunc_subsecs(0));
-    format!("brake: {{allow: {{upTo: {addresses}, until: \"{until}\"}}}}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_kind_of_finding_has_advice() {
-        for kind in AnyFindingKind::all() {
-            assert_ne!(advice_for_any(kind), "", "{}", kind.name());
         }
     }
 }

@@ -1,0 +1,154 @@
+//! Asks the diagnosis what to do about the addresses and findings that a check shows.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ipam::audit::AnyFinding;
+use ipam_accounting::VerdictKind;
+use ipam_inspect::diagnosis::{Command, Facts, Fate, Forecast, Remedies, Step, Target};
+
+use super::{FilterArgs, Problem};
+
+/// What to do about some of the shown addresses.
+pub(super) struct AddressRemedy {
+    pub addresses: Vec<IpAddr>,
+    /// What happens if nobody acts.
+    pub outlook: &'static str,
+    pub steps: Vec<Step>,
+}
+
+/// Findings that have one cause, and what to do about them.
+pub(super) struct FindingRemedy {
+    pub findings: Vec<AnyFinding>,
+    pub steps: Vec<Step>,
+}
+
+/// Addresses of one class have the same remedy.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    Leaked(Fate),
+    Unknown,
+}
+
+impl Class {
+    fn outlook(self) -> &'static str {
+        match self {
+            Self::Leaked(fate) => fate.reason(),
+            Self::Unknown => "an uncertain address counts as in use, and is never released",
+        }
+    }
+}
+
+/// Gives advice for the result of one check.
+pub(super) struct Adviser<'a> {
+    pub facts: Facts<'a>,
+    pub filter: &'a FilterArgs,
+    pub target: &'a Target,
+}
+
+impl Adviser<'_> {
+    /// Fills in the advice of the problems, which are addresses. Returns each remedy once, the most
+    /// frequent first.
+    pub fn advise_addresses(&self, problems: &mut [Problem]) -> Vec<AddressRemedy> {
+        if !problems
+            .iter()
+            .flat_map(|p| &p.allocation)
+            .any(super::is_shown)
+        {
+            return Vec::new();
+        }
+        let forecast = self.facts.forecast();
+        let mut classes = BTreeMap::<Class, Vec<(IpAddr, &mut Problem)>>::new();
+        for problem in problems {
+            if let Some((ip, class)) = self.classify(problem, &forecast) {
+                classes.entry(class).or_default().push((ip, problem));
+            }
+        }
+        let mut remedies = Vec::new();
+        for (class, members) in classes {
+            let addresses: Vec<IpAddr> = members.iter().map(|(ip, _)| *ip).collect();
+            let steps = |ip| self.steps(class, ip, &forecast);
+            let first_steps = steps(addresses[0]);
+            let shared = self.advice(class, &first_steps);
+            for (ip, problem) in members {
+                problem.advice = match class {
+                    Class::Unknown | Class::Leaked(Fate::Kept) => self.advice(class, &steps(ip)),
+                    Class::Leaked(_) => shared.clone(),
+                };
+            }
+            remedies.push(AddressRemedy {
+                addresses,
+                outlook: class.outlook(),
+                steps: first_steps,
+            });
+        }
+        remedies.sort_by_key(|remedy| std::cmp::Reverse(remedy.addresses.len()));
+        remedies
+    }
+
+    fn classify(&self, problem: &Problem, forecast: &Forecast<'_>) -> Option<(IpAddr, Class)> {
+        let allocation = problem.allocation.as_ref()?;
+        let ip = allocation.ip;
+        match allocation.verdict {
+            VerdictKind::Unknown => Some((ip, Class::Unknown)),
+            VerdictKind::Leaked => {
+                let mut slots = self.facts.cache.allocations_at(ip);
+                // An address has several allocations if blocks overlap.
+                let cidr: ipnet::IpNet = allocation.block.parse().ok()?;
+                let (at, _, _) = slots.find(|(_, block, _)| block.cidr == cidr)?;
+                Some((ip, Class::Leaked(forecast.leak(at)?.fate)))
+            }
+            _ => None,
+        }
+    }
+
+    fn steps(&self, class: Class, ip: IpAddr, forecast: &Forecast<'_>) -> Vec<Step> {
+        let explain = |text| vec![Step::run(text, Command::ipamctl("explain").value(ip))];
+        match class {
+            Class::Unknown => explain("see what is uncertain"),
+            Class::Leaked(Fate::Kept) => explain("see what keeps it"),
+            Class::Leaked(fate) => {
+                let steps = forecast.steps(fate).into_iter();
+                steps.map(|step| self.narrowed(step)).collect()
+            }
+        }
+    }
+
+    /// Confines a release of all leaks to those that the check has selected.
+    fn narrowed(&self, mut step: Step) -> Step {
+        if step.command == Some(Forecast::release_all()) {
+            step.command = Some(self.filter.append_to(Forecast::release_all()));
+        }
+        step
+    }
+
+    fn advice(&self, class: Class, steps: &[Step]) -> Arc<str> {
+        match Step::joined(steps, self.target).as_str() {
+            "" => class.outlook().into(),
+            steps => format!("{}; {steps}", class.outlook()).into(),
+        }
+    }
+
+    /// Appends a problem for each finding. Returns each remedy once, the most urgent first.
+    pub fn advise_findings(
+        &self,
+        findings: &[AnyFinding],
+        problems: &mut Vec<Problem>,
+    ) -> Vec<FindingRemedy> {
+        let mut remedies = Remedies::new(&self.facts);
+        if let Some(requests) = self.facts.requests {
+            remedies = remedies.with_survey(requests.capacity.survey(self.facts.now));
+        }
+        for finding in findings {
+            let advice = Step::joined(&remedies.steps_for(finding), self.target);
+            problems.push(Problem::of_finding(finding, &advice));
+        }
+        let groups = remedies.groups(findings).into_iter();
+        let groups = groups.map(|group| FindingRemedy {
+            findings: group.findings.into_iter().cloned().collect(),
+            steps: group.steps,
+        });
+        groups.collect()
+    }
+}

@@ -1,0 +1,56 @@
+//! The room of the namespaces that name their pools.
+
+use ipam::StoreError;
+use ipam_inspect::named_pools::{NamespaceRoom, read_namespaces};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::Error;
+use crate::snapshot::Loaded;
+
+/// The addresses of one family that the pods of a namespace would get from the pools that it names.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RoomOfNamespace {
+    /// Name of the namespace.
+    pub namespace: String,
+    /// `IPv4` or `IPv6`.
+    pub family: String,
+    /// The pools that its annotation names.
+    pub pools: Vec<String>,
+    /// Number of further pods that get an address on the tightest node that has pods of the
+    /// namespace, or on any node if it has no pods.
+    pub room: u128,
+    /// Number of such nodes on which its next pod gets no address.
+    pub nodes_without_room: usize,
+    /// Explanation of the limit.
+    pub reason: String,
+}
+
+impl From<&NamespaceRoom> for RoomOfNamespace {
+    fn from(room: &NamespaceRoom) -> Self {
+        Self {
+            namespace: room.namespace.clone(),
+            family: format!("IPv{}", room.family.number()),
+            pools: room.pools.clone(),
+            room: room.total(),
+            nodes_without_room: room.full_nodes.len(),
+            reason: room.reason(),
+        }
+    }
+}
+
+/// Adds the annotations of a cluster's namespaces. Returns whether they are known: a role for this
+/// command need not allow their list.
+pub(super) fn read(loaded: &mut Loaded) -> Result<bool, Error> {
+    let calico = loaded.capabilities().clone();
+    let Some(cluster) = &loaded.cluster else {
+        return Ok(true);
+    };
+    let requests = &mut loaded.dump.requests;
+    match cluster.wait(read_namespaces(&cluster.store, &calico, requests)) {
+        Ok(()) => Ok(true),
+        Err(StoreError::Forbidden(_)) => Ok(false),
+        Err(e) => Err(e.into()),
+    }
+}

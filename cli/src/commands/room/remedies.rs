@@ -1,0 +1,150 @@
+//! Asks the diagnosis what gives nodes and namespaces more room.
+
+use std::collections::BTreeMap;
+
+use ipam::audit::AnyFinding;
+use ipam::capacity::{NamespaceRequest, NodeRoom, Survey};
+use ipam::pools::Family;
+use ipam_accounting::facts::NodeId;
+use ipam_inspect::diagnosis::{
+    Affected, Facts, Forecast, Remedies, Step, Target, end_borrowing, room_steps,
+};
+
+use super::RoomOfNode;
+
+/// A row, and what it was made from.
+pub(super) struct Counted {
+    pub row: RoomOfNode,
+    pub node: NodeId,
+    pub family: Family,
+    pub room: NodeRoom,
+}
+
+/// A limit that is worth a remedy.
+pub(super) struct Remedy {
+    /// Who meets which limit.
+    pub cause: String,
+    pub steps: Vec<Step>,
+}
+
+impl Remedy {
+    /// Returns whether a step releases leaks.
+    pub fn releases(&self) -> bool {
+        let release = Some(Forecast::release_all());
+        self.steps.iter().any(|step| step.command == release)
+    }
+}
+
+/// How a node stands with its limit, the worst first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Standing {
+    /// It has met the limit, or will before its kubelet is full.
+    RunsOut,
+    /// All of its room is in the blocks of others.
+    Borrows,
+    Fine,
+}
+
+/// Nodes with equal keys have one remedy.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    standing: Standing,
+    limit: &'static str,
+    reason: String,
+    pools: Vec<String>,
+    family: Family,
+}
+
+impl Counted {
+    fn key(&self) -> Key {
+        let row = &self.row;
+        let standing = if row.runs_out || row.room == 0 {
+            Standing::RunsOut
+        } else if row.own == 0 && row.claimable == 0 {
+            Standing::Borrows
+        } else {
+            Standing::Fine
+        };
+        Key {
+            standing,
+            limit: row.limit,
+            reason: row.reason.clone(),
+            pools: row.pools.clone(),
+            family: self.family,
+        }
+    }
+}
+
+/// Fills in the remedy of each row, which must be sorted by room. Returns those that are needed.
+pub(super) fn for_nodes(
+    facts: &Facts<'_>,
+    counted: &mut [Counted],
+    namespace: &NamespaceRequest,
+    target: &Target,
+) -> Vec<Remedy> {
+    let mut groups = BTreeMap::<Key, Vec<&mut Counted>>::new();
+    for node in counted {
+        groups.entry(node.key()).or_default().push(node);
+    }
+    let forecast = facts.forecast();
+    // A trial is not worth its time for nodes that never meet their limit.
+    let untried = Facts {
+        requests: None,
+        ..*facts
+    };
+    let mut remedies = Vec::new();
+    for (key, members) in groups {
+        let nodes = Vec::from_iter(members.iter().map(|member| (member.node, &member.room)));
+        let steps = match key.standing {
+            Standing::RunsOut => room_steps(facts, &forecast, &nodes, key.family, namespace),
+            Standing::Borrows if namespace.pools.iter().all(Vec::is_empty) => {
+                vec![end_borrowing(facts, key.family, &key.pools, nodes.len())]
+            }
+            _ => room_steps(&untried, &forecast, &nodes[..1], key.family, namespace),
+        };
+        let names = Affected::of(members.iter().map(|member| &member.row.node)).phrase(2);
+        let cause = match key.standing {
+            Standing::RunsOut if members.iter().all(|member| member.row.room == 0) => {
+                Some(key.reason)
+            }
+            Standing::RunsOut => Some(format!("once the room is used up, {}", key.reason)),
+            Standing::Borrows => Some("no block is left, so further pods borrow addresses".into()),
+            Standing::Fine => None,
+        };
+        let remedy = Step::joined(&steps, target);
+        for member in members {
+            member.row.remedy.clone_from(&remedy);
+        }
+        if let Some(cause) = cause {
+            let cause = format!("{} ({names}): {cause}", key.limit);
+            remedies.push(Remedy { cause, steps });
+        }
+    }
+    remedies
+}
+
+/// Returns the remedies for the findings about namespaces without room.
+pub(super) fn for_namespaces(
+    facts: &Facts<'_>,
+    full: &[AnyFinding],
+    survey: Survey,
+) -> Vec<Remedy> {
+    let facts = Facts {
+        findings: Some(full),
+        ..*facts
+    };
+    let groups = Remedies::new(&facts).with_survey(survey).groups(full);
+    let remedies = groups.into_iter().filter_map(|group| {
+        let first = group.findings.first()?;
+        let mut cause = format!("Namespace {} {}", first.object.name, first.message);
+        let others = group.findings[1..]
+            .iter()
+            .map(|finding| &finding.object.name);
+        if group.findings.len() > 1 {
+            cause += &format!("; likewise {}", Affected::of(others).phrase(3));
+        }
+        let steps = group.steps;
+        Some(Remedy { cause, steps })
+    });
+    remedies.collect()
+}

@@ -1,0 +1,197 @@
+//! The steps that give pods and tunnels other addresses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipam::audit::AnyFinding;
+use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::{Lookup, OwnerClass, PodId};
+use ipam_objects::facts::TUNNELS;
+
+use super::Remedies;
+use super::cause::address;
+use crate::diagnosis::{Affected, Command, Step};
+
+/// Maximum number of commands of one sort, and of the names in one command.
+pub(super) const MOST_COMMANDS: usize = 5;
+pub(super) const MOST_NAMES: usize = 10;
+
+/// Prefix of the names of the pods in which KubeVirt runs VMs.
+const LAUNCHER: &str = "virt-launcher-";
+
+/// Returns the first steps, and one that stands for the others.
+pub(super) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
+    let mut steps: Vec<Step> = steps.into_iter().take(MOST_COMMANDS + 1).collect();
+    if steps.len() > MOST_COMMANDS {
+        let again = Command::ipamctl("check --only findings");
+        steps[MOST_COMMANDS] = Step::run("get the commands for the others", again);
+    }
+    steps
+}
+
+/// Returns the steps that restart calico-node on nodes. `purpose` follows the name of the node.
+pub(super) fn restart_calico<'n>(
+    nodes: impl IntoIterator<Item = &'n str>,
+    purpose: &str,
+) -> Vec<Step> {
+    first_steps(BTreeSet::from_iter(nodes).into_iter().map(|node| {
+        let command = Command::kubectl("delete pod -A -l k8s-app=calico-node --field-selector")
+            .value(format!("spec.nodeName={node}"));
+        Step::run(format!("restart calico-node on {node}, {purpose}"), command)
+    }))
+}
+
+impl Remedies<'_> {
+    /// Returns the pods that findings name.
+    pub(super) fn pods_of(&self, findings: &[&AnyFinding]) -> Vec<PodId> {
+        let names = findings.iter().flat_map(|finding| &finding.pods);
+        let cache = self.facts.cache;
+        names
+            .filter_map(|(namespace, name)| cache.pod_id(namespace, name))
+            .collect()
+    }
+
+    /// Returns the steps that give pods new sandboxes. `which` describes the pods.
+    pub(super) fn restart_pods(&self, pods: Vec<PodId>, which: &str) -> Vec<Step> {
+        let cache = self.facts.cache;
+        let mut fixed = BTreeSet::new();
+        let mut mirrors = BTreeSet::new();
+        let mut by_namespace = BTreeMap::<&str, BTreeSet<&str>>::new();
+        for pod in pods {
+            let Lookup::Seen(facts) = cache.pod(pod) else {
+                continue;
+            };
+            if facts.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam) {
+                fixed.insert(cache.pod_text(pod));
+            } else if facts.mirror {
+                mirrors.insert(cache.pod_text(pod));
+            } else {
+                let (namespace, name) = cache.pod_name(pod);
+                by_namespace.entry(namespace).or_default().insert(name);
+            }
+        }
+        let mut deletions = Vec::new();
+        for (namespace, names) in by_namespace {
+            for names in Vec::from_iter(names).chunks(MOST_NAMES) {
+                let command = Command::kubectl("delete pod -n").value(namespace);
+                let command = names.iter().fold(command, Command::value);
+                let pods = Affected::of(names.iter().map(|name| format!("{namespace}/{name}")));
+                let text = if deletions.is_empty() {
+                    format!("restart {}, {which}", pods.phrase(2))
+                } else {
+                    format!("likewise restart {}", pods.phrase(2))
+                };
+                deletions.push(Step::run(text, command));
+            }
+        }
+        let mut steps = first_steps(deletions);
+        if let Some(first) = steps.first_mut() {
+            let mut that = "a controller will replace each pod".to_owned();
+            if self.lacks_room {
+                that += ", and that new pods get addresses again";
+            }
+            first.first = Some(that);
+        }
+        if !fixed.is_empty() {
+            steps.push(Step::say(format!(
+                "give {} another address in the annotation ipAddrsNoIpam: a restart alone changes \
+                 nothing",
+                Affected::of(fixed).phrase(MOST_NAMES)
+            )));
+        }
+        if !mirrors.is_empty() {
+            steps.push(Step::say(format!(
+                "restart the static pod {} by moving its manifest away and back: kubectl deletes \
+                 only its mirror",
+                Affected::of(mirrors).phrase(MOST_NAMES)
+            )));
+        }
+        steps
+    }
+
+    /// Returns the steps that move everybody but the owner off shared addresses.
+    pub(super) fn restart_strangers(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let cache = self.facts.cache;
+        let mut pods = Vec::new();
+        let mut nodes = Vec::new();
+        for ip in findings.iter().copied().filter_map(address) {
+            pods.extend(cache.reporters(ip).filter(|pod| !self.owns(*pod, ip)));
+            let tunnel_of = |node| {
+                let mut slots = cache.allocations_at(ip);
+                slots.any(|(_, _, slot)| slot.tunnel().is_some() && slot.node() == Some(node))
+            };
+            let others = cache.node_reporters(ip).iter().filter(|n| !tunnel_of(**n));
+            nodes.extend(others.map(|node| cache.node_text(*node)));
+        }
+        let which = "to which the address is not allocated; a restart of the owner would free an \
+                     address that is still in use";
+        let mut steps = self.restart_pods(pods, which);
+        steps.extend(restart_calico(
+            nodes,
+            "which then takes a tunnel address of its own",
+        ));
+        steps
+    }
+
+    /// Returns whether an address is allocated to a pod, or to the VM that the pod may run.
+    fn owns(&self, pod: PodId, ip: IpAddr) -> bool {
+        let cache = self.facts.cache;
+        let (namespace, name) = cache.pod_name(pod);
+        let mut slots = cache.allocations_at(ip);
+        slots.any(|(_, _, slot)| match slot.class() {
+            OwnerClass::Pod(owner) => owner == pod,
+            OwnerClass::Vm(Some(vm)) => {
+                let (vm_namespace, vm_name) = cache.vm_name(vm);
+                let launched = name.strip_prefix(LAUNCHER);
+                vm_namespace == namespace && launched.is_some_and(|n| n.starts_with(vm_name))
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns the steps that move all users off addresses, which must be reserved by then.
+    pub(super) fn vacate(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let cache = self.facts.cache;
+        let mut steps =
+            self.restart_pods(self.pods_of(findings), "which then gets another address");
+        let mut tunnels = Vec::new();
+        for ip in findings.iter().copied().filter_map(address) {
+            for &node in cache.node_reporters(ip) {
+                let reported = cache.node_facts(node).into_iter().flat_map(|f| &f.tunnels);
+                let keys = reported.filter(|tunnel| tunnel.ip == ip);
+                let keys = keys.filter_map(|tunnel| TUNNELS.get(usize::from(tunnel.tunnel)));
+                tunnels.extend(keys.map(|key| (cache.node_text(node), key)));
+            }
+        }
+        steps.extend(first_steps(tunnels.iter().map(|(node, key)| {
+            let command = Command::kubectl("annotate node").value(node);
+            let text = format!("take the tunnel address from node {node}");
+            Step::run(text, command.value(format!("{key}-")))
+        })));
+        let nodes = tunnels.iter().map(|(node, _)| *node);
+        steps.extend(restart_calico(nodes, "which then takes another one"));
+        steps
+    }
+
+    /// Returns the nodes to which the addresses of findings are allocated.
+    pub(super) fn holders(&self, findings: &[&AnyFinding]) -> Vec<&str> {
+        let cache = self.facts.cache;
+        let ips = findings.iter().copied().filter_map(address);
+        let slots = ips.flat_map(|ip| cache.allocations_at(ip));
+        let nodes = slots.filter_map(|(_, _, slot)| slot.node());
+        nodes.map(|node| cache.node_text(node)).collect()
+    }
+
+    /// Returns the pods whose addresses lie in the blocks that findings are about.
+    pub(super) fn pods_in_blocks(&self, findings: &[&AnyFinding]) -> Vec<PodId> {
+        let cache = self.facts.cache;
+        let cidrs = findings.iter().filter_map(|f| f.object.name.parse().ok());
+        let blocks = cidrs.filter_map(|cidr| cache.block_of(cidr));
+        let slots = blocks.flat_map(|(_, block)| block.slots.iter());
+        let owners = slots.filter_map(|slot| match slot.class() {
+            OwnerClass::Pod(pod) => Some(pod),
+            _ => None,
+        });
+        owners.collect()
+    }
+}
