@@ -3,6 +3,7 @@
 use clap::{Parser, Subcommand};
 use ipam_objects::program::version_and_revision;
 
+use crate::commands::adopt::AdoptArgs;
 use crate::commands::check::CheckArgs;
 use crate::commands::collect::CollectArgs;
 use crate::commands::completion::{CompletionArgs, ManArgs};
@@ -69,6 +70,8 @@ pub enum Command {
     Diff(DiffArgs),
     /// Release leaked addresses.
     Release(ReleaseArgs),
+    /// Allocate addresses again that pods and tunnels use, but that IPAM calls free.
+    Adopt(AdoptArgs),
     /// Repair handles and affinities that contradict the blocks.
     Repair(RepairArgs),
     /// Change the IPAM configuration.

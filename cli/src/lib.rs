@@ -74,6 +74,7 @@ pub const PROBLEMS: u8 = 2;
 fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
     compat::selected()?;
     match &cli.command {
+        Command::Adopt(args) => commands::adopt::run(args),
         Command::Check(args) => without_calico::<check::Problem>(compat::check(args), &args.output),
         Command::Collect(args) => collect::run(args),
         Command::Completion(args) => Ok(completion::run(args, Cli::command())),

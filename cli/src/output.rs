@@ -117,6 +117,18 @@ impl CommandResult {
             problems: false,
         }
     }
+
+    /// Ends a result for people with a warning. With other formats, it goes to standard error.
+    pub(crate) fn with_warning(mut self, warning: Option<String>, output: &OutputArgs) -> Self {
+        match (warning, output.output) {
+            (None, _) => {}
+            (Some(text), OutputFormat::Table | OutputFormat::Wide) => {
+                self.text += &Screen::of(output).fold(&text, 0);
+            }
+            (Some(text), _) => note(text),
+        }
+        self
+    }
 }
 
 impl OutputArgs {

@@ -4,6 +4,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
+use crate::commands::adopt::{AdoptionResult, AdoptionSummary};
 use crate::commands::check::{CheckSummary, Problem};
 use crate::commands::diff::ChangedAddress;
 use crate::commands::doctor::DiagnosedCluster;
@@ -51,6 +52,7 @@ pub fn schema() -> Value {
     let rooms = RoomSummary::json_schema(g);
     let simulation = SimulationSummary::json_schema(g);
     let drain = DrainSummary::json_schema(g);
+    let adoption = AdoptionSummary::json_schema(g);
     let lists = [
         list::<Problem>(g, Some(summary)),
         list::<PoolRow>(g, None),
@@ -66,6 +68,7 @@ pub fn schema() -> Value {
         list::<Usage>(g, None),
         list::<ChangedAddress>(g, None),
         list::<ReleaseResult>(g, None),
+        list::<AdoptionResult>(g, Some(adoption)),
         list::<RepairResult>(g, None),
         list::<DatastoreLock>(g, None),
         list::<PoolPart>(g, None),

@@ -6,6 +6,7 @@
 //! | `read` | `Loaded::read`, the one way to read objects, and `Read`, which says what it reads |
 //! | `narrow` | its steps for a question about one address, pod, node or handle |
 //! | `confirm` | the second read, which confirms leaks and findings |
+//! | `unprotected` | addresses that are in use without an allocation |
 //! | `model`, `scope`, `not_judged` | [`Loaded`], and what it shows or cannot show |
 
 mod confirm;
@@ -15,6 +16,7 @@ mod narrow;
 mod not_judged;
 mod read;
 mod scope;
+mod unprotected;
 
 pub(crate) use self::confirm::{basic_findings, note_changed};
 pub use self::connection::ClusterClient;

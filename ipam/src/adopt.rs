@@ -47,7 +47,8 @@ pub enum Adopted {
     Unchanged,
     /// Another owner has the address.
     Held,
-    /// The address was not adopted. After [`Error::UnknownOutcome`], it may have been.
+    /// The address was not adopted. After [`Error::UnknownOutcome`], it may have been. Its handle
+    /// may count it, until the next attempt or index repair.
     Failed(Error),
 }
 

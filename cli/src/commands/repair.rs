@@ -19,7 +19,7 @@ use crate::Error;
 use crate::args::{ClusterArgs, Given, WriteArgs};
 use crate::commands::release::confirmed;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note_lines};
+use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note, note_lines};
 use crate::snapshot::{ClusterClient, Loaded, Read, Source};
 use crate::watch::pause;
 
@@ -205,15 +205,19 @@ pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, E
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.write.dry_run)?;
     let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
     let problems = args.opt_outs.apply(&mut loaded)?;
+    let warning = adoption_warning(args, &loaded)?;
     let mut found = repairable(&loaded)?;
     problems.accept(args.force || args.write.dry_run || found.is_empty())?;
     // Blocks come first, so that they share a reading of the pods.
     found.sort_by_key(|finding| finding.deleted_block().is_none());
     if args.write.dry_run || found.is_empty() {
         let result = render_results(args, &with_status(&found, RepairStatus::WouldRepair))?;
+        let result = result.with_warning(warning, &args.output);
         let not_judged = loaded.not_judged(crate::snapshot::NotJudged::AUDITED);
         return Ok(not_judged.append_to(result, &args.output));
     }
+    // The warning is urgent, and the wait is long.
+    warning.into_iter().for_each(note);
     let basis = Basis::new(&loaded, args)?;
     let wait = basis.wait(args)?;
     if !args.write.yes && !ask_to_repair(args, &found)? {
@@ -234,6 +238,16 @@ pub fn run_with(args: &RepairArgs, timer: &dyn Timer) -> Result<CommandResult, E
         results.extend(rest.map(|finding| result(finding, RepairStatus::Failed, &why)));
     }
     render_results(args, &results)
+}
+
+/// Returns the warning about addresses in use without an allocation, which a repair does not help.
+fn adoption_warning(args: &RepairArgs, loaded: &Loaded) -> Result<Option<String>, Error> {
+    let cases = loaded.unprotected()?;
+    let warning = Loaded::unprotected_sentence(&cases, &args.cluster.target());
+    Ok(warning.map(|text| {
+        text + " A repair changes no allocation, and keeps the handles and the affinity of a lost \
+                block that is in use."
+    }))
 }
 
 /// Shows what is to be repaired, and returns whether the user agrees.

@@ -515,12 +515,14 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         }
         let text = |screen: &_| text::text(&rooms, args.limit, &args.source.target(), screen);
         let Rooms { rows, summary, .. } = &rooms;
-        Ok(CommandResult {
+        let result = CommandResult {
             text: args.output.render_with(rows, Some(summary), text)?,
             // If no selected node has a pool, no pod can start anywhere among them.
             problems: summary.without_room > 0
                 || summary.namespaces.iter().any(|row| row.room == 0)
                 || rows.is_empty() && !summary.without_pool.is_empty(),
-        })
+        };
+        let warning = Loaded::unprotected_sentence(&loaded.unprotected()?, &args.source.target());
+        Ok(result.with_warning(warning, &args.output))
     })
 }

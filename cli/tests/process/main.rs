@@ -1,5 +1,6 @@
 //! Tests the output and exit status of the built program.
 
+mod adopt;
 mod all_leaked;
 mod calico;
 mod check_text;

@@ -15,7 +15,7 @@ use tokio::time::interval;
 use crate::shell::{GROUPS, session};
 
 /// Commands with their names in the table. Each finds something to do.
-const COMMANDS: [(&str, &str); 17] = [
+const COMMANDS: [(&str, &str); 18] = [
     ("check", "check"),
     ("collect", "collect /dev/null"),
     ("diff", "diff examples/leaky-cluster.v3.yaml"),
@@ -28,6 +28,7 @@ const COMMANDS: [(&str, &str); 17] = [
     ("drain", "drain default-v4"),
     ("version", "version"),
     ("configure", "configure --ip-cooldown-seconds 5"),
+    ("adopt", "adopt --yes"),
     ("release", "release 10.48.7.10 --yes"),
     ("lock", "lock --reason test"),
     ("repair", "repair --yes --wait 0s"),
@@ -112,6 +113,9 @@ async fn permissions_of_every_command_are_documented() {
     // Several commands read the whole cluster, as `check` does.
     let (mut known, mut all) = (0, BTreeSet::new());
     for (name, command) in COMMANDS {
+        if name == "adopt" {
+            crate::adopt::add_unallocated_pods(&plane).await;
+        }
         let text = session(&[command], &["--kubeconfig", &kubeconfig], None);
         assert!(!text.contains("[exit status 1]"), "{text}");
         let mut verbs = requests(&plane, &mut known).await;

@@ -36,7 +36,7 @@ pub use self::case::{Case, Obstacle, PodUser, User, UserKind};
 pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
 pub use self::restarts::restart_steps;
 pub use self::second_read::{confirm, plan};
-pub use self::survey::{Survey, case_of, survey, survey_of};
+pub use self::survey::{Survey, case_of, needs_rows, survey, survey_of};
 pub use self::users::{Found, Users, Wanted};
 
 /// Time within which the kubelet usually reports the end of a sandbox.

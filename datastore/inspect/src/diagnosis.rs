@@ -9,6 +9,7 @@
 //! | `problem`, `step`, `figures` | the output: [`Diagnosis`], [`Problem`], [`Step`] and [`Command`] |
 //! | `leaks` | [`Forecast`]: what will happen to the leaks |
 //! | `findings` | [`Remedies`]: the causes of findings, and their steps |
+//! | `unprotected` | addresses that are in use without an allocation |
 //! | `waiting` | [`Waiting`]: why pods have no address |
 //! | `room`, `naming`, `new_pool` | who lacks room, and which remedy helps in a trial |
 
@@ -23,6 +24,7 @@ mod operator;
 mod problem;
 mod room;
 mod step;
+mod unprotected;
 mod waiting;
 
 use ipam::capacity::Survey;
@@ -63,6 +65,7 @@ pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
     let are_leaks_released = problems.iter().any(|p| p.concerns(Area::Leaks));
     problems.extend(forecast.problems(are_leaks_released));
     problems.extend(findings::problems(facts));
+    problems.extend(unprotected::problems(facts));
     problems.extend(facts.operator.problems());
     Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))
 }

@@ -337,12 +337,17 @@ impl<'a> ActiveOptOuts<'a> {
     }
 
     /// Returns whether a finding must not be repaired: its objects are opted out, or the repair would
-    /// delete a block although a pod or node reports one of its addresses.
+    /// delete a block, or what is left of a lost one, although a pod or node reports one of its
+    /// addresses.
     pub fn keeps(&self, finding: &Finding) -> bool {
         let block = finding
             .deleted_block()
             .and_then(|cidr| self.cache.block_of(cidr.net()));
         if block.is_some_and(|(_, block)| self.cache.needs_block(block)) {
+            return true;
+        }
+        let is_needed = |subject| crate::adoption::needs_rows(self.cache, subject);
+        if finding.subject.as_ref().is_some_and(is_needed) {
             return true;
         }
         match finding.subject.as_ref().map(|subject| &subject.row) {

@@ -36,7 +36,8 @@ pub fn advice(kind: FindingKind) -> &'static str {
             "correct the object with `kubectl edit`; until then, nothing related to it is released"
         }
         FindingKind::UsedUnallocated => {
-            "restart the pod soon: another pod may receive the same address"
+            "run `ipamctl adopt` before any pod is restarted: another pod may receive the same \
+             address"
         }
         FindingKind::UsedByOther | FindingKind::UsedTwice => {
             "restart the pod to which the address is not allocated; a restart of the owner would \

@@ -1,5 +1,6 @@
 //! Calls of the library on a store in memory.
 
+mod adoption;
 mod affinity_states;
 mod assign;
 mod assign_limits;

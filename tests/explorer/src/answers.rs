@@ -186,6 +186,11 @@ fn holds(before: &Stored, after: &Stored, op: Op, answer: &Answer) -> bool {
     match (op, answer) {
         (Op::ClaimA, Ok(Success::Claimed(true))) => after.is_of(at, "a"),
         (Op::ClaimB, Ok(Success::Claimed(true))) => after.is_of(at, "b"),
+        (Op::Adopt, Ok(_)) => {
+            let is_adopted = after.held().contains(&("s".into(), ip(HELD.0)));
+            is_adopted
+                && (before.blocks.contains_key(&at) || after.is_of(at, "a") || after.is_of(at, "b"))
+        }
         (Op::EnsureB, Ok(_)) => after.blocks.keys().any(|at| after.is_of(*at, "b")),
         (_, Ok(Success::Assigned(0, _))) if op.is_all_or_nothing() => {
             // Addresses that were taken and freed again have no cooldown.

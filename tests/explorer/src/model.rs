@@ -53,6 +53,7 @@ impl Model<'_> {
             Op::ClaimB => self.claim("b"),
             Op::ClaimA => self.claim("a"),
             Op::Collect => self.collect(),
+            Op::Adopt | Op::AdoptAndUndo => self.adopt(),
         }
     }
 
@@ -387,6 +388,13 @@ impl Model<'_> {
         self.readable(Bad::Affinity(host))
             .map_err(|e| Error::Claim(Vec::new(), Box::new(e)))?;
         Ok(Success::Claimed(true))
+    }
+
+    fn adopt(&self) -> Answer {
+        match self.stored.slot(ip(HELD.0)) {
+            Some(Slot::Held(held)) if held.handle != "s" => Err(Error::AlreadyAssigned(ip(HELD.0))),
+            _ => Ok(Success::Done),
+        }
     }
 
     fn collect(&self) -> Answer {

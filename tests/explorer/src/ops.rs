@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use ipam::adopt::{Adopt, Adopted, Adoption};
 use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::model::Config;
 use ipam::owners::{OwnerRef, OwnerUpdate, Side};
@@ -164,6 +165,10 @@ ops! {
     ClaimA,
     /// Reclaims addresses whose cooldown is over.
     Collect,
+    /// Adopts the first address of the block for `s` on host `a`.
+    Adopt,
+    /// As `Adopt`, and then undoes it, as for a pod that has ended meanwhile.
+    AdoptAndUndo,
 }
 
 impl Seed {
@@ -173,6 +178,7 @@ impl Seed {
         use Op::*;
         Some(match self {
             Seed::Limited => &[AssignA, AssignB, AssignIp, ReleaseHost, EnsureB, ClaimB],
+            Seed::Lost => &[AssignA, ReleaseHandle],
             Seed::Dual => &[AssignBoth, AssignA, ReleaseAffinity, ReleaseSecond],
             Seed::LastOfOthers => &[TwoOrNone, ReleaseHandle],
             Seed::DualLast => &[BothOrNone, AssignB, Release],
@@ -212,6 +218,12 @@ impl Op {
         matches!(self, Op::BothOrNone | Op::TwoOrNone)
     }
 
+    /// Returns whether the operation adopts an address, which assumes that it has lost its
+    /// allocation some time ago.
+    pub fn adopts(self) -> bool {
+        matches!(self, Op::Adopt | Op::AdoptAndUndo)
+    }
+
     /// Returns the handles that the operation releases or renames, so that no client owns them.
     pub fn ends(self) -> &'static [&'static str] {
         match self {
@@ -226,6 +238,7 @@ impl Op {
             Op::AssignA | Op::AssignBoth | Op::BothOrNone => &["h1"],
             Op::AssignB => &["h2"],
             Op::AssignMore | Op::TwoOrNone | Op::Reuse => &["s"],
+            Op::Adopt | Op::AdoptAndUndo => &["s"],
             Op::AssignOne => &["h3"],
             Op::AssignIp => &["h4"],
             Op::Move => &["h5"],
@@ -241,7 +254,7 @@ impl Op {
             Op::AssignB => B | AA | AB | handle("h2"),
             // With an injected fault, the operation releases the address of `h2`.
             Op::TwoOrNone => B | AA | AB | handle("s") | handle("h2"),
-            Op::AssignMore => B | AA | AB | handle("s"),
+            Op::AssignMore | Op::Adopt | Op::AdoptAndUndo => B | AA | AB | handle("s"),
             Op::AssignOne => B | AA | AB | handle("h3"),
             Op::AssignIp => B | AB | handle("h4"),
             Op::Release | Op::ReleaseHandle => B | handle("s"),
@@ -289,8 +302,58 @@ impl Op {
             Op::ClaimA => claim(ipam, "a").boxed_local(),
             Op::ClaimB => claim(ipam, "b").boxed_local(),
             Op::Collect => collect(ipam).boxed_local(),
+            Op::Adopt => async move { adopt(&ipam).await.0 }.boxed_local(),
+            Op::AdoptAndUndo => adopt_and_undo(ipam).boxed_local(),
         }
     }
+}
+
+/// Also returns the release that undoes the adoption.
+async fn adopt(ipam: &Lib) -> (OperationResult, Option<Release>) {
+    let at = ip(HELD.0);
+    let mut request = Adopt::default();
+    request.add(Adoption::pod(at, "a", "ns", "s", "s"));
+    let mut report = match ipam.adopt(&request).await {
+        Ok(report) => report,
+        Err(e) => return (OperationResult::new(Err(e)), None),
+    };
+    let of_affinity = report.blocks.into_iter().find_map(|block| block.error);
+    let (error, undo) = match report.outcomes.remove(&at) {
+        Some(Adopted::Recorded(undo)) => (of_affinity, Some(undo)),
+        Some(Adopted::Unchanged) => (of_affinity, None),
+        Some(Adopted::Held) => (Some(Error::AlreadyAssigned(at)), None),
+        Some(Adopted::Failed(e)) => (Some(e), None),
+        other => panic!("{other:?}"),
+    };
+    let has_failed = error
+        .as_ref()
+        .is_some_and(|e| *e != Error::AlreadyAssigned(at));
+    let result = OperationResult {
+        owns: of_s(undo.is_some().then_some(&at)),
+        // After a failure, the count stays for the next attempt.
+        behind: has_failed || !report.handles_behind.is_empty(),
+        ..OperationResult::new(error.map_or(Ok(Success::Done), Err))
+    };
+    (result, undo)
+}
+
+async fn adopt_and_undo(ipam: Lib) -> OperationResult {
+    let (mut result, undo) = adopt(&ipam).await;
+    let Some(undo) = undo else { return result };
+    let report = ipam.without_cleanup().release_ips(&[undo]).await;
+    let report = report.expect("only reads of blocks, handles and affinities fail");
+    result.behind |= !report.handles_behind.is_empty();
+    let undone = OperationResult::new(Ok(Success::Outcomes(report.outcomes)));
+    match undone.errors().pop() {
+        Some(e) if !undone.unknown => result.answer = Err(e),
+        // After a lost reply, the address may be free.
+        error => {
+            result.owns.clear();
+            result.answer = error.map_or(result.answer, Err);
+        }
+    }
+    result.unknown |= undone.unknown;
+    result
 }
 
 async fn release_handle(ipam: Lib) -> OperationResult {

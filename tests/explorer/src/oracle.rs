@@ -48,7 +48,12 @@ pub(super) fn judge(world: &World<'_>, clean: &mut HashSet<u64>) -> Result<(), S
     }
     unowned(rows, world, &stored, &owners)?;
     if clean.insert(world.gate.contents()) {
-        counted(rows, &world.store)?;
+        // The plugin deletes the handle of a sandbox that has ended, if its block does not exist. It
+        // cannot notice that an adoption relies on that row, whose caller must therefore undo it.
+        let adopts = world.ops.iter().any(|op| op.adopts());
+        if !(adopts && world.ops.contains(&Op::ReleaseHandle)) {
+            counted(rows, &world.store)?;
+        }
         untouched(rows, &world.store)?;
         repaired(rows, &world.store)?;
         untouched(rows, &world.store).map_err(|why| format!("after index repair, {why}"))?;

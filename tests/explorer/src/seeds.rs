@@ -90,6 +90,8 @@ seeds! {
     BadHandle,
     /// As `Used`, and the affinity of `a` cannot be decoded.
     BadAffinity,
+    /// As `Used`, but the block was deleted. Its affinity and the handle of `s` are left.
+    Lost,
 }
 
 /// Rows of a seed.
@@ -296,6 +298,7 @@ fn handles(seed: Seed) -> &'static [&'static str] {
         | Seed::Stale
         | Seed::HalfDeletedHandle
         | Seed::HandleMissing
+        | Seed::Lost
         | Seed::BadHandle
         | Seed::BadAffinity => &["s"],
         Seed::Last
@@ -342,6 +345,10 @@ pub fn rows(seed: Seed) -> SeedRows {
         Seed::DualFull => rows.second_family(&["u"; 4], 60),
         Seed::Stale => rows.affinity("b", Confirmed, false),
         Seed::HandleMissing => rows.handles.clear(),
+        Seed::Lost => {
+            rows.blocks.clear();
+            rows.held.clear();
+        }
         Seed::HalfDeletedHandle => {
             let value = Handle {
                 id: "h1".into(),

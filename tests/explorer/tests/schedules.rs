@@ -74,9 +74,10 @@ fn pairs(all: &[Op]) -> Vec<Vec<Op>> {
         .collect()
 }
 
-/// Returns the operations that need neither an IPv6 block nor an almost full pool.
+/// Returns the operations that need neither an IPv6 block nor an almost full pool, nor a lost
+/// allocation.
 fn single_family() -> Vec<Op> {
-    let all = Op::ALL.iter().copied();
+    let all = Op::ALL.iter().copied().filter(|op| !op.adopts());
     all.filter(|op| !matches!(op, Op::AssignBoth | Op::ReleaseSecond) && !op.is_all_or_nothing())
         .collect()
 }
@@ -132,6 +133,34 @@ fn an_incomplete_request_frees_only_its_own_allocations() {
         "incomplete triples",
         &triples,
         &[Seed::LastOfOthers],
+        FaultLimit::None,
+    );
+}
+
+/// Explores an adoption while a plugin assigns addresses, the sandbox is deleted, a release that was
+/// decided before the loss arrives, the block changes its owner, or a second adoption runs.
+#[test]
+fn an_adoption_keeps_the_invariants() {
+    use Op::{Adopt, AdoptAndUndo, AssignA, AssignB, Release, ReleaseAffinity, ReleaseHandle};
+    let others = [
+        AssignA,
+        AssignB,
+        ReleaseHandle,
+        Release,
+        ReleaseAffinity,
+        Adopt,
+    ];
+    let mut pairs = others.map(|op| vec![Adopt, op]).to_vec();
+    pairs.extend([AssignA, ReleaseHandle].map(|op| vec![AdoptAndUndo, op]));
+    let seeds = [Seed::Lost, Seed::Nothing, Seed::Free, Seed::LastOfOthers];
+    report("pairs with an adoption", &pairs, &seeds, FaultLimit::One);
+    let seeds = [Seed::Pending, Seed::HalfDeletedBlock, Seed::Unowned];
+    report("pairs with an adoption", &pairs, &seeds, FaultLimit::None);
+    let triple = [vec![AdoptAndUndo, AssignA, ReleaseHandle]];
+    report(
+        "triples with an adoption",
+        &triple,
+        &[Seed::Lost],
         FaultLimit::None,
     );
 }

@@ -5,6 +5,7 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, SubjectRow};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::{BlockOwner, NO_POOL};
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
+use ipam_inspect::adoption::Case;
 use ipam_inspect::diagnosis::Command;
 use ipam_objects::names::cidr_name;
 use ipam_objects::text::{node_name, pool_name};
@@ -140,6 +141,23 @@ impl FilterArgs {
                 .scope
                 .selects(a.attributes.get("namespace").map(String::as_str))
             && self.selects_any_kind(&[a.verdict.as_str(), a.rule])
+    }
+
+    /// Returns whether an address is selected that is not allocated to its user.
+    pub(crate) fn selects_case(&self, loaded: &Loaded, case: &Case) -> bool {
+        let mut kinds = vec![case.finding_kind().name()];
+        if case.is_unprotected() {
+            kinds.push(FindingKind::UsedUnallocated.name());
+        }
+        let blocks = loaded.cache.blocks_with(case.ip);
+        let owners = blocks.filter_map(|(_, block)| owning_node(loaded, block.cidr));
+        let mut nodes = owners.chain(case.users.iter().map(|user| user.node.clone()));
+        let mut namespaces = (case.users.iter()).map(|user| Some(user.pod()?.namespace.as_str()));
+        self.only != Some(Part::Leaked)
+            && self.selects_any_kind(&kinds)
+            && is_wanted(&self.pool, Some(case.pool.as_deref().unwrap_or(NO_POOL)))
+            && nodes.any(|node| is_wanted(&self.node, Some(&node)))
+            && namespaces.any(|namespace| self.scope.selects(namespace))
     }
 
     /// Returns whether a finding is selected.

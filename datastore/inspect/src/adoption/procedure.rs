@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipam::adopt::{Adopt, Adopted as Written, Adoption};
 use ipam::error::chain;
-use ipam::{BlockCidr, Clock, Datastore, Error, IpNet, Ipam, Release, StoreError};
+use ipam::{BlockCidr, Clock, Datastore, Error, HandleId, IpNet, Ipam, Release, StoreError};
 use ipam_accounting::facts::WINDOWS_HANDLE;
 use ipam_objects::facts::PodNetwork;
 
@@ -13,6 +13,7 @@ use super::case::{Case, Obstacle, User, UserKind};
 use super::second_read::plan_with_users;
 use super::survey::Survey;
 use super::users::{Found, Users, Wanted};
+use crate::diagnosis::Affected;
 
 /// What has happened to an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +57,8 @@ pub struct Report {
     pub addresses: Vec<Adopted>,
     /// The blocks that were restored.
     pub blocks: Vec<BlockResult>,
+    /// Number of unprotected addresses that were not wanted.
+    pub left_out: usize,
     /// Failures that leave every address protected, one line each.
     pub notes: Vec<String>,
 }
@@ -71,6 +74,12 @@ impl Survey {
         let cases = self.cases.iter();
         let cases = cases.filter(|case| is_wanted(case) || is_restored(case));
         cases.cloned().collect()
+    }
+
+    /// Returns the number of unprotected addresses other than the [selected](Self::selected) ones.
+    pub fn left_out(&self, selected: &[Case]) -> usize {
+        let count = |cases: &[Case]| cases.iter().filter(|case| case.is_unprotected()).count();
+        count(&self.cases) - count(selected)
     }
 }
 
@@ -93,7 +102,10 @@ pub async fn adopt<S: Datastore, C: Clock>(
     }
     let (plan, before) = plan_with_users(ipam.store(), users, survey).await?;
     let cases = plan.selected(|case| results.contains_key(&case.ip));
-    let mut report = Report::default();
+    let mut report = Report {
+        left_out: plan.left_out(&cases),
+        ..Report::default()
+    };
     let mut written = BTreeMap::new();
     if !plan.unfinished.is_empty() || cases.iter().any(|case| case.obstacle.is_none()) {
         let done = ipam.adopt(&request(&cases, &before)).await?;
@@ -105,10 +117,7 @@ pub async fn adopt<S: Datastore, C: Clock>(
                 error: block.error,
             });
         }
-        for (handle, why) in done.handles_behind {
-            let note = format!("the count of handle {handle} may be wrong: {why}");
-            report.notes.push(note);
-        }
+        report.notes.extend(note_on_handles(&done.handles_behind));
     }
     let mut recorded = Vec::new();
     for mut case in cases {
@@ -128,6 +137,14 @@ pub async fn adopt<S: Datastore, C: Clock>(
     }
     report.addresses = results.into_values().collect();
     Ok(report)
+}
+
+fn note_on_handles(behind: &[(HandleId, String)]) -> Option<String> {
+    let (_, why) = behind.first()?;
+    let handles = Affected::of(behind.iter().map(|(handle, _)| handle)).phrase(1);
+    Some(format!(
+        "`ipamctl repair` corrects the counts of handles that may be wrong now ({handles}): {why}"
+    ))
 }
 
 fn request(cases: &[Case], found: &Found) -> Adopt {
@@ -220,8 +237,9 @@ fn is_other_sandbox(ip: IpAddr, before: &PodNetwork, now: &PodNetwork) -> bool {
     if now.facts.mirror && before.uid != now.uid {
         return !now.status.is_empty() && !now.status.contains(&ip);
     }
-    // The plugin writes its annotations before the kubelet writes the status.
-    let plugin_has_left = (now.lacks_network && !before.lacks_network)
+    // The plugin writes its annotations before the kubelet writes the status. Rolled back ones
+    // are cleared by a repeated deletion of the earlier sandbox, which says nothing about this one.
+    let plugin_has_left = (now.lacks_network && before.annotated.contains(&ip))
         || (now.container != before.container && !now.annotated.contains(&ip));
     before.uid != now.uid || !now.has_sandbox() || !now.status.contains(&ip) || plugin_has_left
 }
@@ -282,11 +300,7 @@ async fn undo_ended<S: Datastore, C: Clock>(
             return Vec::new();
         }
     };
-    for (handle, why) in report.handles_behind {
-        notes.push(format!(
-            "the count of handle {handle} was not lowered: {why}"
-        ));
-    }
+    notes.extend(note_on_handles(&report.handles_behind));
     let mut undone = Vec::new();
     for (ip, outcome) in report.outcomes {
         let why = match outcome {

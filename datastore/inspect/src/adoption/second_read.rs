@@ -191,10 +191,16 @@ impl Rows {
         }
         let wanted = rows.places.values().chain(&survey.unfinished);
         let wanted = BTreeSet::from_iter(wanted.copied());
-        rows.blocks = if wanted.len() <= by_name {
-            Blocks::read_by_name(store, &wanted, &rows.places).await?
-        } else {
-            Blocks::scan(store, &wanted, &rows.places).await?
+        let mut read = None;
+        if wanted.len() <= by_name {
+            read = Some(Blocks::read_by_name(store, &wanted, &rows.places).await);
+        }
+        rows.blocks = match read {
+            // A user may have the permission to list, and not to get.
+            None | Some(Err(StoreError::Forbidden(_))) => {
+                Blocks::scan(store, &wanted, &rows.places).await?
+            }
+            Some(blocks) => blocks?,
         };
         let bypasses = |case: &Case| case.obstacle == Some(Obstacle::NoIpam);
         if survey.cases.iter().any(bypasses) {

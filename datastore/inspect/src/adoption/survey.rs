@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam::BlockCidr;
-use ipam::audit::{IpamScope, MissingKinds};
+use ipam::audit::{FindingSubject, IpamScope, MissingKinds, OtherIpam, SubjectRow};
 use ipam::handle_ids;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId};
 use ipam_accounting::inventory::{BlockOwner, RowState, Slot};
@@ -111,6 +111,31 @@ pub fn case_of(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case>
     Case::decide(ip, pool_of(cache, ip), users, holder)
 }
 
+/// Returns whether the subject of a finding is a handle or affinity of a lost block that is still in
+/// use. An adoption learns from them who had the block and its addresses, and nodes route to the
+/// block only as long as the affinity exists.
+pub fn needs_rows(cache: &Inventory, subject: &FindingSubject) -> bool {
+    let blocks = match &subject.row {
+        SubjectRow::Handle(_, blocks) => blocks.as_slice(),
+        SubjectRow::Affinity(_, cidr) => std::slice::from_ref(cidr),
+        SubjectRow::Block(_) => return false,
+    };
+    let needs_allocation = |pod| match cache.pod(pod) {
+        Lookup::Seen(facts) => !facts.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam),
+        Lookup::Absent | Lookup::Unsure => true,
+    };
+    let is_unprotected = |ip| {
+        (cache.reporters(ip).any(needs_allocation) || !cache.node_reporters(ip).is_empty())
+            && cache.blocks_with(ip).next().is_none()
+    };
+    let mut lost = blocks.iter().filter(|b| cache.block_of(b.net()).is_none());
+    lost.any(|cidr| {
+        (0..cidr.size())
+            .filter_map(|n| cidr.ip(n))
+            .any(is_unprotected)
+    })
+}
+
 /// Returns whether an allocated address has one user, who owns it. That is true of nearly all.
 fn is_only_of_its_owner(cache: &Inventory, ip: IpAddr, slot: &Slot) -> bool {
     let mut pods = cache.reporters(ip);
@@ -136,7 +161,7 @@ fn pod_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, pod: PodId) -> Opt
     let node = facts.node.map_or("", |node| cache.node_text(node));
     let mut user = User::of_facts(ip, cache.pod_name(pod), node, facts);
     let of_node = facts.node.and_then(|node| cache.node_facts(node));
-    let is_virtual = |node| scope.of_node(node) == Some(ipam::audit::OtherIpam::VirtualNode);
+    let is_virtual = |node| scope.of_node(node) == Some(OtherIpam::VirtualNode);
     user.is_foreign = scope.is_foreign(cache, facts.node, ip)
         || facts.node.is_some_and(is_virtual)
         || of_node.is_some_and(|node| node.migrating);

@@ -259,6 +259,7 @@ impl Diagnosis {
             let affected = Reverse(p.affected.count);
             (!p.needs_person, p.severity, p.area != Area::Lock, affected)
         });
+        problems.sort_by_key(|problem| problem.kind != super::unprotected::KIND);
         let line = |area: Area| {
             let worst = problems.iter().find(|problem| problem.concerns(area));
             let gap = gaps.iter().find(|gap| gap.area == area);

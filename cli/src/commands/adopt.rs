@@ -1,0 +1,165 @@
+//! The command `adopt`: records addresses again that pods and tunnels use without an allocation.
+//!
+//! The rules and their guarantees are those of [`ipam_inspect::adoption`].
+
+mod result;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use clap::Args;
+use futures::executor::block_on;
+use ipam::Ipam;
+use ipam_accounting::plural::quantity;
+use ipam_inspect::Kinds;
+use ipam_inspect::adoption::{self, Case, Outcome, SETTLED, Survey};
+
+use self::result::Results;
+pub use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
+use crate::Error;
+use crate::args::{InputArgs, WriteArgs};
+use crate::commands::check::FilterArgs;
+use crate::commands::release::confirmed;
+use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
+use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
+use crate::watch::pause;
+
+/// Arguments of `adopt`.
+#[derive(Debug, Args)]
+#[command(mut_arg("only", |a| a.hide(true)))]
+#[command(after_long_help = "\
+After a restore of etcd, the deletion of a block or a wrong release, pods and tunnels use addresses \
+     that IPAM may assign again. The command allocates each such address to its user. It never \
+     takes an address from another owner, and says which pods to restart instead. It asks for \
+     confirmation, and reads all pods again before it writes. A lost block is restored with all of \
+     its addresses, whatever the filters. The command needs no lock, and can be run again at any \
+     time.")]
+pub struct AdoptArgs {
+    /// Confirmation.
+    #[command(flatten)]
+    pub write: WriteArgs,
+
+    /// The cluster, or files for a dry run.
+    #[command(flatten)]
+    pub source: InputArgs,
+
+    /// Selection of the addresses.
+    #[command(flatten)]
+    pub filter: FilterArgs,
+
+    /// Output options.
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The kinds that decide about an adoption. The second read lists the handles, if it needs them.
+const KINDS: Kinds = Kinds::BLOCKS
+    .with(Kinds::AFFINITIES)
+    .with(Kinds::POOLS)
+    .with(Kinds::PODS)
+    .with(Kinds::NODES);
+
+fn read(args: &AdoptArgs) -> Result<Loaded, Error> {
+    let source = if args.source.from.is_empty() {
+        let cluster = ClusterClient::connect_to_write(&args.source.cluster, args.write.dry_run)?;
+        Source::connected(cluster)
+    } else if args.write.dry_run {
+        Source::input(&args.source, &[])
+    } else {
+        let why = "files cannot be changed: add --dry-run, or leave out --from";
+        return Err(Error::Refused(why.into()));
+    };
+    let read = Read {
+        kinds: KINDS.with(args.filter.scope.kinds()),
+        about: About::Everything,
+        order: Order::Any,
+        leaks: Leaks::Unconfirmed,
+    };
+    Loaded::read(source, read)
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The objects cannot be read, or the adoption cannot be confirmed.
+pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
+    let loaded = read(args)?;
+    args.filter.require_known(&loaded)?;
+    loaded.note_scope();
+    if loaded.pools().is_empty() {
+        note("note: there is no IP pool, and only the addresses of a pool can be adopted");
+    }
+    let survey = loaded.survey_users();
+    let is_selected = |case: &Case| args.filter.selects_case(&loaded, case);
+    let results = match &loaded.cluster {
+        None => {
+            let plan = block_on(adoption::plan(&loaded.rows(), &loaded.dump, survey))?;
+            Results::of_plan(&plan, is_selected, AdoptionStatus::WouldAdopt)
+        }
+        Some(cluster) => match on_cluster(args, &loaded, cluster, survey, is_selected)? {
+            Some(results) => results,
+            None => return Ok(CommandResult::done("Nothing was adopted.\n")),
+        },
+    };
+    let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
+    results.render(args, not_judged)
+}
+
+/// Plans or makes the adoption. Returns `None` if the user does not agree.
+fn on_cluster(
+    args: &AdoptArgs,
+    loaded: &Loaded,
+    cluster: &ClusterClient,
+    survey: Survey,
+    is_selected: impl Fn(&Case) -> bool,
+) -> Result<Option<Results>, Error> {
+    let store = &cluster.store;
+    let mut cases = survey.cases.iter().filter(|case| is_selected(case));
+    if cases.any(|case| case.obstacle.is_none()) && !args.write.dry_run {
+        cluster.wait(pause(SETTLED.saturating_sub(loaded.dump.age())));
+    }
+    let mut shown = BTreeSet::new();
+    if !args.write.yes {
+        let plan = cluster.wait(adoption::plan(store, store, survey.clone()))?;
+        let status = if args.write.dry_run {
+            AdoptionStatus::WouldAdopt
+        } else {
+            AdoptionStatus::Unallocated
+        };
+        let planned = Results::of_plan(&plan, &is_selected, status);
+        if args.write.dry_run || !planned.has_writes() {
+            return Ok(Some(planned));
+        }
+        if !ask_to_adopt(args, &planned)? {
+            return Ok(None);
+        }
+        shown.extend(planned.addresses());
+    }
+    let cases = survey.cases.iter();
+    let wanted: BTreeSet<IpAddr> = if args.write.yes {
+        let selected = cases.filter(|case| is_selected(case));
+        selected.map(|case| case.ip).collect()
+    } else {
+        shown.clone()
+    };
+    let ipam = Ipam::new(store.clone(), loaded.clock());
+    let is_wanted = |case: &Case| wanted.contains(&case.ip);
+    let mut report = cluster.wait(adoption::adopt(&ipam, store, survey, &is_wanted))?;
+    for text in &report.notes {
+        note(format_args!("note: {text}"));
+    }
+    // On a busy cluster, the first read always shows some pods that were just starting or ending.
+    report
+        .addresses
+        .retain(|row| row.outcome != Outcome::Changed || shown.contains(&row.case.ip));
+    Ok(Some(Results::of_report(report)))
+}
+
+/// Shows what is to be adopted, and returns whether the user agrees.
+fn ask_to_adopt(args: &AdoptArgs, planned: &Results) -> Result<bool, Error> {
+    note_lines(&planned.list(&Screen::of(&args.output)));
+    confirmed(&match planned.count(AdoptionStatus::Unallocated) {
+        0 => "Complete the interrupted adoption?".into(),
+        count => format!("Adopt {}?", quantity(count, "address", "addresses")),
+    })
+}

@@ -1,0 +1,100 @@
+//! The problem of addresses that are in use although IPAM calls them free.
+
+use std::collections::BTreeMap;
+
+use ipam::audit::{AnyFinding, FindingKind};
+use ipam_accounting::plural::quantity;
+
+use super::{Affected, Area, Command, Facts, Problem, Severity, Step};
+use crate::adoption::{Case, UserKind, case_of, restart_steps};
+
+/// Kind of the problem, which comes before all others: every restart that these advise may hand out
+/// one of its addresses.
+pub(super) const KIND: &str = "used-unallocated";
+
+/// Number of steps for restarts, beyond which the command is named that lists them all.
+const MOST_RESTARTS: usize = 4;
+
+/// Returns the problem, if the findings show it.
+pub(super) fn problems(facts: &Facts<'_>) -> Option<Problem> {
+    let cases = cases(facts, facts.findings?);
+    let first = cases.first()?;
+    let count = quantity(cases.len(), "address is", "addresses are");
+    let cause = format!("{count} in use without an allocation, so a new pod may get the same one");
+    let user = first.users.first()?;
+    let mut evidence = vec![format!(
+        "{user} reports {}, which IPAM calls free",
+        first.ip
+    )];
+    let is_lost = |case: &&Case| facts.cache.blocks_with(case.ip).next().is_none();
+    let lost = cases.iter().filter(is_lost).count();
+    if lost > 0 {
+        let lost = quantity(lost, "address lies", "addresses lie");
+        evidence.push(format!(
+            "{lost} in no block, as after a restore of etcd or the deletion of a block"
+        ));
+    }
+    let mut users = Vec::from_iter(cases.iter().flat_map(|case| &case.users).map(|user| {
+        let pod = user.pod();
+        pod.map_or(user.node.clone(), |p| format!("{}/{}", p.namespace, p.name))
+    }));
+    users.sort_unstable();
+    users.dedup();
+    Some(Problem {
+        affected: Affected::of(users),
+        evidence,
+        steps: steps_for(&cases),
+        ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause)
+    })
+}
+
+/// Returns the cases of the findings that the cache still shows, with the workloads if known.
+fn cases<'a>(facts: &Facts<'_>, findings: impl IntoIterator<Item = &'a AnyFinding>) -> Vec<Case> {
+    let is_ours = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
+    let findings = findings.into_iter().filter(is_ours);
+    let ips = findings.filter_map(|finding| finding.object.name.parse().ok());
+    let mut cases = Vec::from_iter(ips.filter_map(|ip| case_of(facts.cache, facts.scope, ip)));
+    cases.retain(|case| case.holder.is_none());
+    cases.sort_by_key(|case| case.ip);
+    cases.dedup_by_key(|case| case.ip);
+    add_workloads(facts, &mut cases);
+    cases
+}
+
+/// Adds the workloads of the pods whose addresses cannot be adopted.
+fn add_workloads(facts: &Facts<'_>, cases: &mut [Case]) {
+    let refused = cases.iter_mut().filter(|case| case.obstacle.is_some());
+    let mut pods = BTreeMap::<String, BTreeMap<String, Vec<_>>>::new();
+    for user in refused.flat_map(|case| &mut case.users) {
+        if let UserKind::Pod(pod) = &mut user.kind {
+            let of_namespace = pods.entry(pod.namespace.clone()).or_default();
+            of_namespace.entry(pod.name.clone()).or_default().push(pod);
+        }
+    }
+    for (group, names) in facts.requests.iter().flat_map(|r| r.dump.requests.groups()) {
+        let Some(of_namespace) = pods.get_mut(&group.namespace) else {
+            continue;
+        };
+        for name in names {
+            for pod in of_namespace.get_mut(name).into_iter().flatten() {
+                pod.workload.clone_from(&group.workload);
+            }
+        }
+    }
+}
+
+fn steps_for(cases: &[Case]) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if cases.iter().any(|case| case.obstacle.is_none()) {
+        let text = "allocate the addresses to their users again, before any pod is restarted";
+        steps.push(Step::run(text, Command::ipamctl("adopt")));
+    }
+    let restarts = restart_steps(cases);
+    if restarts.len() <= MOST_RESTARTS {
+        steps.extend(restarts);
+    } else {
+        let text = "restart the pods whose addresses cannot be adopted, as this list says";
+        steps.push(Step::run(text, Command::ipamctl("adopt --dry-run")));
+    }
+    steps
+}
