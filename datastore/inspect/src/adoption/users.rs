@@ -74,28 +74,31 @@ fn name_of(object: &CoreObject) -> Option<Name> {
 impl Found {
     /// Keeps a pod if it is wanted.
     pub fn add_pod(&mut self, wanted: &Wanted, pod: &CoreObject) {
-        let Some(name) = name_of(pod) else { return };
-        let facts = pod.pod();
-        let reports = |ranges: &Ranges| facts.ips.iter().any(|ip| ranges.contains(*ip));
-        if wanted.pods.contains(&name) || wanted.addresses.as_ref().is_some_and(reports) {
-            self.pods.insert(name, PodNetwork::new(pod, facts));
-        }
+        self.add(wanted, "Pod", pod);
     }
 
     /// Keeps a node if it is wanted.
     pub fn add_node(&mut self, wanted: &Wanted, node: &CoreObject) {
-        if let Some(name) = name_of(node)
-            && (wanted.addresses.is_some() || wanted.nodes.contains(&name))
-        {
-            self.nodes.insert(name.1, node.node());
-        }
+        self.add(wanted, "Node", node);
     }
 
     fn add(&mut self, wanted: &Wanted, kind: &str, object: &CoreObject) {
-        match kind {
-            "Pod" => self.add_pod(wanted, object),
-            "Node" => self.add_node(wanted, object),
-            _ => {}
+        if let Some(name) = name_of(object) {
+            self.add_named(wanted, kind, &name, object);
+        }
+    }
+
+    /// Keeps an object if it is wanted. The items of a list no longer contain their names.
+    fn add_named(&mut self, wanted: &Wanted, kind: &str, name: &Name, object: &CoreObject) {
+        if kind == "Pod" {
+            let facts = object.pod();
+            let reports = |ranges: &Ranges| facts.ips.iter().any(|ip| ranges.contains(*ip));
+            if wanted.pods.contains(name) || wanted.addresses.as_ref().is_some_and(reports) {
+                let pod = PodNetwork::new(object, facts);
+                self.pods.insert(name.clone(), pod);
+            }
+        } else if kind == "Node" && (wanted.addresses.is_some() || wanted.nodes.contains(name)) {
+            self.nodes.insert(name.1.clone(), object.node());
         }
     }
 
@@ -234,7 +237,7 @@ impl KindRead<'_> {
                 return;
             };
             match &object.content {
-                Content::Core(core) => found.add(self.wanted, kind, core),
+                Content::Core(core) => found.add_named(self.wanted, kind, &object.name, core),
                 _ => drop(found.unsure.insert(object.name.clone())),
             }
             if self.names.contains(&object.name) {

@@ -171,3 +171,23 @@ fn the_futures_can_be_sent() {
     block_on(sent(adopt(&cluster.lab.ipam, &users, confirmed, &|_| true))).expect("readable");
     assert_eq!(cluster.held(), [WEB]);
 }
+
+/// A pod that a list seems to lack would have its adoption undone.
+#[tokio::test(start_paused = true)]
+async fn many_pods_are_read_with_one_list() {
+    use ipam_client::fake::{Server, page};
+
+    let pods = Vec::from_iter((0..40).map(|n| pod(&format!("p{n}"), &[&format!("10.0.0.{n}")])));
+    let survey = Cluster::new(pods.clone()).survey();
+    let wanted = Wanted::named(survey.cases.iter().flat_map(|case| &case.users));
+    let mut server = Server::new();
+    let store = server.store();
+    let answers = vec![(200, page("1", "", &pods[1..]))];
+    let (found, _) = server
+        .answering(answers, Users::read(&store, &wanted))
+        .await;
+    let found = found.expect("listed");
+    let is_gone = |case: &&Case| found.pod_of(&case.users[0]).is_none();
+    let gone = Vec::from_iter(survey.cases.iter().filter(is_gone).map(|case| case.ip));
+    assert_eq!(gone, [ip("10.0.0.0")]);
+}
