@@ -54,8 +54,8 @@ Block 10.0.0.8/29 is to be restored, with its affinity.
 Dry run: 3 would be adopted, and 1 refused; nothing was written.
 
 For the refused addresses, once all others are adopted:
-  restart 1 pod of StatefulSet ns/web
-    kubectl delete pod -n ns web-1
+  Restart 1 pod of StatefulSet ns/web:
+      kubectl delete pod -n ns web-1
 ";
     assert!(found.starts_with(want), "{found}");
     assert!(found.contains("[exit status 2]"), "{found}");
@@ -104,6 +104,26 @@ fn room_does_not_call_used_addresses_free() {
         found.contains(warning) && found.contains("`ipamctl adopt`"),
         "{found}"
     );
+}
+
+#[test]
+fn doctor_says_first_to_adopt_and_then_what_to_restart() {
+    let twin = restored().pod("twin", "a", "10.0.0.1");
+    let locked = twin.change(
+        "ClusterInformation",
+        json!({"spec": {"datastoreReady": false}}),
+    );
+    let (clusters, _, code) = locked.run(&["doctor"]);
+    let first = &clusters[0]["problems"][0];
+    let steps = first["steps"].as_array().expect("a list").iter();
+    let commands = Vec::from_iter(steps.map(|step| text(&step["command"])));
+    let want = [
+        "ipamctl adopt",
+        "kubectl delete pod -n ns web-2",
+        "kubectl delete pod -n ns twin",
+    ];
+    assert_eq!((text(&first["kind"]), code), ("used-unallocated", 2));
+    assert_eq!(commands, want);
 }
 
 const PODS: &str = "/api/v1/namespaces/default/pods";

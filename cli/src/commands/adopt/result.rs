@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::AdoptArgs;
 use crate::Error;
+use crate::commands::doctor::steps_text;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, folded, text as column};
 use crate::snapshot::NotJudged;
 
@@ -317,7 +318,7 @@ impl Results {
         text
     }
 
-    fn steps_text(&self, screen: &Screen, target: &Target) -> String {
+    fn restarts(&self, screen: &Screen, target: &Target) -> String {
         if self.steps.is_empty() {
             return String::new();
         }
@@ -327,17 +328,8 @@ impl Results {
         } else {
             "For the refused addresses:"
         };
-        let mut text = format!("\n{}", screen.fold(heading, 0));
-        let width = screen.width.map_or(usize::MAX, |w| w.saturating_sub(6));
-        for step in &self.steps {
-            text += &screen.fold(&step.instruction(), 2);
-            let lines = step.command.iter().flat_map(|c| c.lines(target, width));
-            for (at, line) in lines.enumerate() {
-                let indent = if at == 0 { 4 } else { 6 };
-                text += &format!("{:indent$}{line}\n", "");
-            }
-        }
-        text
+        let steps = steps_text(&self.steps, target, 2, screen);
+        format!("\n{}{steps}", screen.fold(heading, 0))
     }
 
     pub fn render(&self, args: &AdoptArgs, not_judged: NotJudged) -> Result<CommandResult, Error> {
@@ -354,7 +346,7 @@ impl Results {
         };
         let text = |screen: &Screen| {
             let totals = screen.fold(&self.totals(args.write.dry_run), 0);
-            self.list(screen) + &totals + &self.steps_text(screen, &target)
+            self.list(screen) + &totals + &self.restarts(screen, &target)
         };
         let result = CommandResult {
             text: args.output.render_with(&self.rows, Some(&summary), text)?,
