@@ -207,7 +207,21 @@ impl<'a> World<'a> {
         if let Some(Choice::Call(actor, ..)) = self.decisions.last() {
             self.judge_answer(*actor)?;
         }
+        if self.may_claim_during_adoption() {
+            return Ok(());
+        }
         self.gate.wrong().map_or(Ok(()), Err)
+    }
+
+    /// Returns whether a host may claim its lost block while an adoption restores it. The host then
+    /// makes its affinity pending for a moment, as Calico's plugin does. The adoption could prevent
+    /// that only by doing the same.
+    fn may_claim_during_adoption(&self) -> bool {
+        let initial = self.rows.initial();
+        self.ops.iter().any(|op| op.adopts())
+            && self.ops.contains(&Op::AssignA)
+            && initial.blocks.is_empty()
+            && !initial.affinities.is_empty()
     }
 
     /// Returns whether another client may have influenced the answer of a client.

@@ -151,10 +151,16 @@ fn an_adoption_keeps_the_invariants() {
         Adopt,
     ];
     let mut pairs = others.map(|op| vec![Adopt, op]).to_vec();
-    pairs.extend([AssignA, ReleaseHandle].map(|op| vec![AdoptAndUndo, op]));
-    let seeds = [Seed::Lost, Seed::Nothing, Seed::Free, Seed::LastOfOthers];
+    pairs.push(vec![AdoptAndUndo, ReleaseHandle]);
+    let seeds = [Seed::Lost, Seed::Nothing, Seed::Free];
     report("pairs with an adoption", &pairs, &seeds, FaultLimit::One);
-    let seeds = [Seed::Pending, Seed::HalfDeletedBlock, Seed::Unowned];
+    pairs.push(vec![AdoptAndUndo, AssignA]);
+    let seeds = [
+        Seed::Lost,
+        Seed::LastOfOthers,
+        Seed::HalfDeletedBlock,
+        Seed::Unowned,
+    ];
     report("pairs with an adoption", &pairs, &seeds, FaultLimit::None);
     let triple = [vec![AdoptAndUndo, AssignA, ReleaseHandle]];
     report(

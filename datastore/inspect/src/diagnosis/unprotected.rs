@@ -1,6 +1,7 @@
 //! The problem of addresses that are in use although IPAM calls them free.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam_accounting::plural::quantity;
@@ -17,7 +18,9 @@ const MOST_RESTARTS: usize = 4;
 
 /// Returns the problem, if the findings show it.
 pub(super) fn problems(facts: &Facts<'_>) -> Option<Problem> {
-    let cases = cases(facts, facts.findings?);
+    let is_ours = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
+    let findings = facts.findings?.iter().filter(is_ours);
+    let cases = cases(facts, findings.filter_map(address));
     let first = cases.first()?;
     let count = quantity(cases.len(), "address is", "addresses are");
     let cause = format!("{count} in use without an allocation, so a new pod may get the same one");
@@ -48,11 +51,18 @@ pub(super) fn problems(facts: &Facts<'_>) -> Option<Problem> {
     })
 }
 
-/// Returns the cases of the findings that the cache still shows, with the workloads if known.
-fn cases<'a>(facts: &Facts<'_>, findings: impl IntoIterator<Item = &'a AnyFinding>) -> Vec<Case> {
-    let is_ours = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
-    let findings = findings.into_iter().filter(is_ours);
-    let ips = findings.filter_map(|finding| finding.object.name.parse().ok());
+/// Returns what to do about findings of such addresses, or of what is left of their lost blocks.
+pub(super) fn steps(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
+    let ips = findings.iter().filter_map(|finding| address(finding));
+    steps_for(&cases(facts, ips))
+}
+
+fn address(finding: &AnyFinding) -> Option<IpAddr> {
+    finding.object.name.parse().ok()
+}
+
+/// Returns the cases of the addresses that the cache still shows, with the workloads if known.
+fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
     let mut cases = Vec::from_iter(ips.filter_map(|ip| case_of(facts.cache, facts.scope, ip)));
     cases.retain(|case| case.holder.is_none());
     cases.sort_by_key(|case| case.ip);
@@ -71,6 +81,9 @@ fn add_workloads(facts: &Facts<'_>, cases: &mut [Case]) {
             of_namespace.entry(pod.name.clone()).or_default().push(pod);
         }
     }
+    if pods.is_empty() {
+        return;
+    }
     for (group, names) in facts.requests.iter().flat_map(|r| r.dump.requests.groups()) {
         let Some(of_namespace) = pods.get_mut(&group.namespace) else {
             continue;
@@ -85,7 +98,7 @@ fn add_workloads(facts: &Facts<'_>, cases: &mut [Case]) {
 
 fn steps_for(cases: &[Case]) -> Vec<Step> {
     let mut steps = Vec::new();
-    if cases.iter().any(|case| case.obstacle.is_none()) {
+    if cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none()) {
         let text = "allocate the addresses to their users again, before any pod is restarted";
         steps.push(Step::run(text, Command::ipamctl("adopt")));
     }

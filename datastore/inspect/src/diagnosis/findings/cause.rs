@@ -150,7 +150,12 @@ impl Remedies<'_> {
 
     fn cause_in_index(&self, finding: &AnyFinding) -> Cause {
         let basic = finding.to_basic();
-        if basic.is_some_and(|finding| self.facts.opt_outs.keeps(&finding)) {
+        let is_needed = |subject| crate::adoption::needs_rows(self.facts.cache, subject);
+        if self.facts.scope.of_cluster().is_none()
+            && finding.subject.as_ref().is_some_and(is_needed)
+        {
+            Cause::Unallocated
+        } else if basic.is_some_and(|finding| self.facts.opt_outs.keeps(&finding)) {
             Cause::IndexKept
         } else if is_problem(finding) {
             Cause::Index

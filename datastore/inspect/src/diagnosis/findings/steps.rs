@@ -28,10 +28,7 @@ impl Remedies<'_> {
     pub(super) fn steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
         match cause {
             Cause::SharedAddress => self.restart_strangers(findings),
-            Cause::Unallocated => vec![Step::run(
-                "record the addresses again, before other pods get them",
-                Command::ipamctl("adopt"),
-            )],
+            Cause::Unallocated => crate::diagnosis::unprotected::steps(&self.facts, findings),
             Cause::Unreserved => vec![self.reserve_addresses(findings)],
             Cause::NodeNetwork { .. } => {
                 self.reserve_network("nodes", "the network of the nodes", findings)
