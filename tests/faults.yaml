@@ -449,7 +449,7 @@
   noticed_by: {scenario: Adopted, rule: running pod, random: true}
   changes:
     - file: controller/src/operator.rs
-      old: 'interrupts.into_updates() { «self.view.apply(&update)»;'
+      old: 'interrupts.into_updates() { «self.apply(&update)»;'
       new: '()'
 
 # A pass continues after the loss of leadership.

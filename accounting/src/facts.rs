@@ -56,6 +56,10 @@ impl UnixSeconds {
         Self::of(text[..end].parse::<DateTime<FixedOffset>>().ok()?.to_utc())
     }
 
+    pub(crate) fn time(self) -> Option<Time> {
+        DateTime::from_timestamp(self.0.get().into(), 0)
+    }
+
     /// Returns the seconds from `earlier` to `self`, or zero if `earlier` is the later time.
     pub fn since(self, earlier: Self) -> u32 {
         self.0.get().saturating_sub(earlier.0.get())

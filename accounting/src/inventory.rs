@@ -87,6 +87,8 @@ pub struct Slot {
     subject: u32,
     node: u32,
     allocated: Option<UnixSeconds>,
+    /// Unlike `allocated`, this is kept for every kind of owner, and no verdict depends on it.
+    recorded: Option<UnixSeconds>,
     /// Ordinal of the address in the block.
     pub ordinal: u16,
     tag: Tag,
@@ -105,6 +107,12 @@ impl Slot {
     /// Returns the node that the owner attributes name.
     pub fn node(&self) -> Option<NodeId> {
         id(self.node).map(NodeId)
+    }
+
+    /// Returns when the address was recorded for its owner, in whole seconds: the timestamp of the
+    /// owner attributes, or the time of an adoption.
+    pub fn recorded(&self) -> Option<Time> {
+        self.recorded.and_then(UnixSeconds::time)
     }
 
     /// Returns the type of a tunnel address, as an index into

@@ -12,6 +12,7 @@ use crate::commands::diff::DiffArgs;
 use crate::commands::doctor::DoctorArgs;
 use crate::commands::drain::DrainArgs;
 use crate::commands::explain::ExplainArgs;
+use crate::commands::history::HistoryArgs;
 use crate::commands::lock::{LockArgs, UnlockArgs};
 use crate::commands::release::ReleaseArgs;
 use crate::commands::repair::RepairArgs;
@@ -56,6 +57,8 @@ pub enum Command {
     Check(CheckArgs),
     /// Explain the state of an address, pod, node or handle, and what would change the state.
     Explain(ExplainArgs),
+    /// Show who had an address at a past time, or which addresses a pod or node had.
+    History(HistoryArgs),
     /// List pods that have waited a minute for an address or report a failure, by cause.
     Stuck(StuckArgs),
     /// Show how many more pods get an address on each node, and what limits that.

@@ -9,6 +9,7 @@ pub mod diff;
 pub mod doctor;
 pub mod drain;
 pub mod explain;
+pub mod history;
 pub mod lock;
 pub mod release;
 pub mod repair;

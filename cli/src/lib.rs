@@ -58,8 +58,8 @@ use ipam_objects::text::one_line;
 pub use crate::command_line as command;
 use crate::command_line::{Cli, Command};
 pub use crate::commands::{
-    check, collect, completion, configure, diff, doctor, drain, explain, lock, release, repair,
-    room, show, simulate, split, status, stuck, top, version,
+    check, collect, completion, configure, diff, doctor, drain, explain, history, lock, release,
+    repair, room, show, simulate, split, status, stuck, top, version,
 };
 pub use crate::error::Error;
 use crate::output::{CommandResult, note_lines, print};
@@ -83,6 +83,7 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
         Command::Doctor(args) => doctor::run(args),
         Command::Drain(args) => drain::run(args),
         Command::Explain(args) => explain::run(args),
+        Command::History(args) => history::run(args),
         Command::Lock(args) => lock::lock(args),
         Command::Man(args) => completion::man(args, help::with_help(Cli::command(), "ipamctl")),
         Command::Release(args) => release::run(args),

@@ -10,6 +10,7 @@ use crate::commands::diff::ChangedAddress;
 use crate::commands::doctor::DiagnosedCluster;
 use crate::commands::drain::{DrainSummary, Resident};
 use crate::commands::explain::ExplainedAddress;
+use crate::commands::history::{HistorySummary, TenancyRow};
 use crate::commands::lock::DatastoreLock;
 use crate::commands::release::ReleaseResult;
 use crate::commands::repair::RepairResult;
@@ -53,6 +54,7 @@ pub fn schema() -> Value {
     let simulation = SimulationSummary::json_schema(g);
     let drain = DrainSummary::json_schema(g);
     let adoption = AdoptionSummary::json_schema(g);
+    let history = HistorySummary::json_schema(g);
     let lists = [
         list::<Problem>(g, Some(summary)),
         list::<PoolRow>(g, None),
@@ -62,6 +64,7 @@ pub fn schema() -> Value {
         list::<BorrowedAddress>(g, None),
         list::<Setting>(g, None),
         list::<ExplainedAddress>(g, None),
+        list::<TenancyRow>(g, Some(history)),
         list::<StuckPod>(g, None),
         list::<DiagnosedCluster>(g, None),
         list::<RoomOfNode>(g, Some(rooms)),

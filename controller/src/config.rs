@@ -113,6 +113,8 @@ pub struct OperatorConfig {
     pub log_level: String,
     /// Whether the log is written as JSON.
     pub log_json: bool,
+    /// Whether a line is logged for each tenancy that ends.
+    pub log_tenancies: bool,
     /// Listen address for metrics and probes.
     pub listen: String,
     /// Listen address of the admin port; empty: disabled.
@@ -176,6 +178,7 @@ impl OperatorConfig {
             low_room: v.integer("metrics.lowRoom"),
             log_level: v.text("log.level"),
             log_json: v.text("log.format") == "json",
+            log_tenancies: v.flag("log.tenancies"),
             listen: v.text("server.listen"),
             admin_listen: v.text("server.adminListen"),
             cluster_name: v.text("server.clusterName"),

@@ -7,6 +7,7 @@
 
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use chrono::SubsecRound as _;
@@ -32,6 +33,7 @@ use ipam_operator::leadership::{Leadership, holder_identity};
 use ipam_operator::observe::dependencies::Dependencies;
 use ipam_operator::observe::log::{EscapedFields, EscapedJson, escape_controls};
 use ipam_operator::observe::sender::{Identity, send};
+use ipam_operator::observe::tenancy_log::TenancyLog;
 use ipam_operator::operator::cluster::{Cluster, Election, elect};
 use ipam_operator::operator::context::{RunContext, SetLog};
 use ipam_operator::operator::session::Session;
@@ -42,6 +44,9 @@ use tokio::sync::{mpsc, oneshot};
 use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt, reload};
+
+/// Time for which the end of the process waits for the last lines of tenancies to be written.
+const LAST_LINES: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     ipam_objects::program::set_revision(ipam_revision::revision!());
@@ -222,7 +227,14 @@ fn run_on_cluster(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     }
     lasting_runtime()?.block_on(async {
         let connection = Connection::new(access(&run.cluster)).await?;
-        operate_and_send_events(&connection, &identity, setup).await
+        let start = || TenancyLog::start(std::io::stderr(), setup.config.log_json);
+        let started = setup.config.log_tenancies.then(start).transpose()?;
+        let (tenancy_log, writer) = started.unzip();
+        let done = operate_and_send_events(&connection, &identity, setup, tenancy_log).await;
+        if let Some(writer) = writer {
+            drop(tokio::time::timeout(LAST_LINES, writer).await);
+        }
+        done
     })
 }
 
@@ -244,6 +256,7 @@ async fn operate_and_send_events(
     connection: &Connection,
     identity: &Identity,
     setup: Setup,
+    tenancy_log: Option<TenancyLog>,
 ) -> anyhow::Result<()> {
     let clocks = RealClocks::starting_at(None);
     let lease = setup.config.lease.clone();
@@ -268,6 +281,7 @@ async fn operate_and_send_events(
         setup.set_log,
     );
     let observer = &mut context.observer;
+    observer.tenancy_log = tenancy_log;
     observer.depend_on(Dependencies::of(connection));
     observer.status.cluster.set_endpoint(connection.endpoint());
     let unsent = observer.unsent.clone();

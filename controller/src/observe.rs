@@ -18,6 +18,7 @@ pub mod room;
 pub mod sender;
 pub mod snapshot;
 pub mod status;
+pub mod tenancy_log;
 mod transitions;
 pub mod usage;
 
@@ -46,6 +47,7 @@ use crate::observe::opt_outs::OptOutReporter;
 use crate::observe::room::{RoomReporter, Rooms};
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::{PassSummary, Status};
+use crate::observe::tenancy_log::TenancyLog;
 use crate::observe::transitions::TransitionTracker;
 use crate::observe::usage::usage;
 use crate::state::ledger::Totals;
@@ -79,6 +81,8 @@ pub struct Observer {
     dropped: u64,
     /// Events that were accepted for sending and could not be sent.
     pub unsent: Arc<AtomicU64>,
+    /// Takes the lines of tenancies; `None` if they are not logged.
+    pub tenancy_log: Option<TenancyLog>,
     conditions: Conditions,
     simulated: bool,
     /// Gauges of the cluster from the last pass with open gates.
@@ -120,6 +124,7 @@ impl Observer {
             queue,
             dropped: 0,
             unsent: Arc::default(),
+            tenancy_log: None,
             conditions: Conditions::default(),
             simulated,
             cluster: Samples::default(),

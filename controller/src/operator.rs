@@ -24,6 +24,7 @@ use crate::observe::status::StateQuery;
 use crate::operator::context::RunContext;
 use crate::operator::interrupts::Interrupts;
 use crate::operator::pass::Pass;
+use crate::operator::tenancies::Tenancies;
 use crate::state::ledger::Ledger;
 use crate::state::policy::Policy;
 use crate::state::sources::UpdateSource;
@@ -37,6 +38,7 @@ mod history;
 mod interrupts;
 pub mod pass;
 pub mod session;
+mod tenancies;
 pub mod timeline;
 
 /// Longest time between two heartbeats of the main loop.
@@ -46,6 +48,9 @@ const DEBOUNCE: Duration = Duration::from_millis(250);
 /// Pause before the watch queue is drained again. It avoids one wake-up per object, and is too
 /// short for the queue to fill up.
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
+/// Interval at which an idle loop notes that no change is waiting, if it records tenancies. The end
+/// of a tenancy is known only to be later than that.
+const IDLE_LOOK: Duration = Duration::from_secs(1);
 /// Maximum number of recent actions that are kept for display.
 const MAX_RECENT: usize = 500;
 /// Pause after a pass that was outdated before it wrote anything, so that frequent changes do not
@@ -78,6 +83,7 @@ pub struct Operator {
     /// The API server's clock minus the local clock; `None` if unknown.
     skew: Option<TimeDelta>,
     audit: Option<AuditReading>,
+    tenancies: Option<Tenancies>,
 }
 
 impl Operator {
@@ -91,6 +97,7 @@ impl Operator {
             active: true,
             skew: None,
             audit: None,
+            tenancies: None,
         };
         new.view.cluster_guid.clone_from(&config.cluster_guid);
         new
@@ -205,7 +212,8 @@ impl Operator {
             self.index_repair.skip_unobserved(gap);
         }
         let policy = self.policy();
-        let interrupts = Interrupts::new(guard, &self.view, source);
+        let interrupts =
+            Interrupts::new(guard, &self.view, source).with_every_state(self.tenancies.is_some());
         let pass = Pass {
             view: &mut self.view,
             ledger: &mut self.ledger,
@@ -215,7 +223,7 @@ impl Operator {
         };
         let done = pass.run(&policy, now).await;
         for update in interrupts.into_updates() {
-            self.view.apply(&update);
+            self.apply(&update);
         }
         // An invalidated cache is reported by the next step: the results of this pass must be
         // published first.
@@ -224,8 +232,10 @@ impl Operator {
     }
 
     fn drain(&mut self, source: &mut impl UpdateSource) -> Result<bool, Invalidated> {
-        let view = &mut self.view;
-        source.drain(&mut |update| view.apply(&update))
+        let before = self.watch_state();
+        let any = source.drain(&mut |update| self.apply(&update))?;
+        self.look(before, source);
+        Ok(any)
     }
 
     /// Runs passes until the cached state becomes invalid or a shutdown is requested.
@@ -304,6 +314,9 @@ impl Operator {
                 () = context.leadership.changed() => return,
                 () = context.stop.notified() => return,
                 Some(query) = context.questions.recv() => self.answer(context, query),
+                () = pause(IDLE_LOOK), if self.tenancies.is_some() => {
+                    self.look(self.watch_state(), source);
+                }
                 read = audit => {
                     self.audit = None;
                     return self.audit_read(read, context);

@@ -7,6 +7,7 @@
 //! | `loop` | workers | planning, execution, publishing: all long computations |
 //! | `audit` | workers | reading and decoding the objects of an audit |
 //! | `ports` | its own | metrics, probes, pages |
+//! | `tenancies` | its own | writing the lines of `log.tenancies` |
 //! | `lease` | its own | leader election, with a connection of its own |
 
 use std::pin::Pin;

@@ -175,6 +175,8 @@ series! {
         "Clock of the API server minus the local clock, in seconds.";
     DROPPED "ipam_operator_events_dropped_total" Counter Always []
         "Number of Kubernetes events that were dropped instead of being sent.";
+    TENANCY_LINES_DROPPED "ipam_operator_tenancy_lines_dropped_total" Counter Always []
+        "Number of lines of `log.tenancies` that were dropped, because the log did not take them.";
 }
 
 #[derive(Clone, Debug, PartialEq)]

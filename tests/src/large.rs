@@ -11,7 +11,7 @@ mod install;
 mod objects;
 pub(crate) mod observe;
 pub(crate) mod probe;
-pub(crate) mod process;
+pub mod process;
 pub mod reader;
 pub(crate) mod report;
 mod run;

@@ -90,6 +90,7 @@ struct Entry {
     handle: u32,
     released_at: Option<Time>,
     allocated: Option<UnixSeconds>,
+    recorded: Option<UnixSeconds>,
     fingerprint: EntryFingerprint,
 }
 
@@ -267,6 +268,7 @@ impl Inventory {
                 handle: NONE,
                 released_at: e.released_at,
                 allocated: None,
+                recorded: None,
                 fingerprint: e.fingerprint,
             };
         }
@@ -287,11 +289,10 @@ impl Inventory {
         // If the handle names a VM, the address belongs to the VM, which outlives its pods. The age
         // of the allocation compared with a pod is then meaningless.
         let of_pod = tag == Tag::Pod && !handle.is_some_and(|h| h.contains(".vmi."));
-        let allocated = if of_pod {
-            allocated_at(e.active, e.alternate)
-        } else {
-            None
-        };
+        let timestamp = allocated_at(e.active, e.alternate);
+        let allocated = if of_pod { timestamp } else { None };
+        // The timestamp of an adopted address is the creation of its pod.
+        let adopted = e.active.get("adopted").and_then(|t| UnixSeconds::parse(t));
         let node = node.map_or(NONE, |n| self.acquire_node(n).0);
         let handle = handle.map_or(NONE, |h| {
             let id = self.handles.acquire(h);
@@ -305,6 +306,7 @@ impl Inventory {
             handle,
             released_at: None,
             allocated,
+            recorded: adopted.or(timestamp),
             fingerprint: e.fingerprint,
         }
     }
@@ -318,6 +320,7 @@ impl Inventory {
             subject: e.subject,
             node: e.node,
             allocated: e.allocated,
+            recorded: e.recorded,
             ordinal,
             tag: e.tag,
         }

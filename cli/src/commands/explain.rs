@@ -13,7 +13,7 @@ use ipam_objects::text::namespace_name;
 
 pub use self::address::{ExplainedAddress, RelatedAddress};
 pub use self::target::ExplainTarget;
-use self::target::TargetName;
+pub(crate) use self::target::TargetName;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::commands::stuck::{StuckPod, waiting, waiting_for};

@@ -49,6 +49,8 @@ pub(crate) enum Source<'a> {
         args: &'a InputArgs,
         complete: &'a [CompleteKind],
     },
+    /// The same for a command that judges no owner, and so has no use for `--complete`.
+    Allocations(&'a InputArgs),
     /// A cluster to which the command has connected. It is never read narrowly.
     Connected(Box<ClusterClient>),
 }
@@ -137,9 +139,17 @@ impl Loaded {
         let args = match source {
             Source::Connected(cluster) => return read_whole_cluster(*cluster, read),
             Source::Input { args, complete } if !args.from.is_empty() => {
-                return read_files(&args.from, complete);
+                return read_files(&args.from, complete, note);
             }
-            Source::Input { args, .. } => &args.cluster,
+            Source::Allocations(args) if !args.from.is_empty() => {
+                let unless_about_owners = |text: String| {
+                    if !text.contains("--complete") {
+                        note(text);
+                    }
+                };
+                return read_files(&args.from, &[], unless_about_owners);
+            }
+            Source::Input { args, .. } | Source::Allocations(args) => &args.cluster,
         };
         let loaded = match read.about {
             About::One(question) => question.answer(args, read),
@@ -179,7 +189,11 @@ pub(crate) fn list_objects(cluster: &ClusterClient, lists: ClusterRead) -> Resul
 }
 
 /// Reads files. Blocks and handles stay in them: [`Loaded::rows`] reads those.
-fn read_files(paths: &[PathBuf], complete: &[CompleteKind]) -> Result<Loaded, Error> {
+fn read_files(
+    paths: &[PathBuf],
+    complete: &[CompleteKind],
+    print_note: impl Fn(String),
+) -> Result<Loaded, Error> {
     let mut builder = Builder::default();
     let progress = Progress::new("objects read");
     let dump = load_facts(
@@ -192,7 +206,7 @@ fn read_files(paths: &[PathBuf], complete: &[CompleteKind]) -> Result<Loaded, Er
     if !shows_ipam(&dump, &builder.cache) {
         return Err(Error::NoIpam);
     }
-    Ok(builder.finish(dump, note))
+    Ok(builder.finish(dump, print_note))
 }
 
 /// Returns whether a dump has IPAM objects, or shows that its cluster needs none.

@@ -19,6 +19,7 @@ mod files;
 mod habits;
 mod hazards;
 mod help;
+mod history;
 mod inputs;
 mod kubelet;
 mod live;

@@ -15,11 +15,12 @@ use tokio::time::interval;
 use crate::shell::{GROUPS, session};
 
 /// Commands with their names in the table. Each finds something to do.
-const COMMANDS: [(&str, &str); 18] = [
+const COMMANDS: [(&str, &str); 19] = [
     ("check", "check"),
     ("collect", "collect /dev/null"),
     ("diff", "diff examples/leaky-cluster.v3.yaml"),
     ("explain", "explain 10.48.7.10"),
+    ("history", "history 10.48.7.10"),
     ("show", "show"),
     ("stuck", "stuck"),
     ("room", "room -n shop"),

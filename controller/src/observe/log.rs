@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ipam::audit::{AnyFinding, AnyFindingKind};
+use ipam_inspect::tenancy::defuse;
 use ipam_objects::text::{escape_json, is_unprintable, to_rfc3339};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -32,7 +33,7 @@ pub struct EscapedJson<W>(pub W);
 impl<W: std::io::Write> std::io::Write for EscapedJson<W> {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
         let text = String::from_utf8_lossy(line);
-        self.0.write_all(escape_json(&text).as_bytes())?;
+        self.0.write_all(escape_json(&defuse(&text)).as_bytes())?;
         Ok(line.len())
     }
 
@@ -41,10 +42,11 @@ impl<W: std::io::Write> std::io::Write for EscapedJson<W> {
     }
 }
 
-/// Escapes all control characters so that a text can neither forge lines nor control a terminal.
+/// Escapes all control characters, and the tag of a tenancy, so that a text can neither forge lines
+/// nor control a terminal.
 pub fn escape_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
-    for c in text.chars() {
+    for c in defuse(text).chars() {
         if is_unprintable(c) {
             escaped.extend(c.escape_debug());
         } else {
@@ -237,6 +239,16 @@ mod tests {
         let mut log = EscapedJson(Vec::new());
         std::io::Write::write_all(&mut log, format!("\"{name}\"\n").as_bytes()).expect("written");
         assert_eq!(log.0, b"\"a\\u009b\\u202e\"\n");
+    }
+
+    #[test]
+    fn neither_form_of_the_log_can_quote_the_line_of_a_tenancy() {
+        let name = "tenancy=ended tenancy=tenancy=began";
+        let defused = "tenancy%3Dended tenancy%3Dtenancy%3Dbegan";
+        assert_eq!(escape_controls(name), defused);
+        let mut log = EscapedJson(Vec::new());
+        std::io::Write::write_all(&mut log, name.as_bytes()).expect("written");
+        assert_eq!(log.0, defused.as_bytes());
     }
 
     #[test]

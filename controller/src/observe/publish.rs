@@ -66,6 +66,8 @@ impl Observer {
             out.set(&series::SKEW, &[], skew.as_seconds_f64());
         }
         out.count(&series::DROPPED, &[], self.lost_events());
+        let lines = self.tenancy_log.as_ref().map_or(0, |log| log.dropped());
+        out.count(&series::TENANCY_LINES_DROPPED, &[], lines);
         Compatibility::from_values(&config_file.values).relabel(&mut out);
         self.page
             .publish_further(if active { out } else { out.for_standby() });

@@ -186,12 +186,13 @@ impl Operator {
         }
         guard.step("repairing");
         let ipam = ipam.with_cooldown_collection(self.clocks_agree());
-        let interrupts = Interrupts::new(guard, &self.view, source);
+        let interrupts =
+            Interrupts::new(guard, &self.view, source).with_every_state(self.tenancies.is_some());
         let repairs = self.index_repair.repair(due, &ipam, &interrupts, now).await;
         interrupts
             .into_updates()
             .iter()
-            .for_each(|update| self.view.apply(update));
+            .for_each(|update| self.apply(update));
         // Rows that failed to be repaired, or that changed in the meantime, are audited again soon.
         if repairs.stale > 0 {
             self.index_repair

@@ -16,6 +16,7 @@ use crate::execute::recheck::ClusterRecheck;
 use crate::leadership::{Leadership, hold};
 use crate::observe::status::Status;
 use crate::operator::context::RunContext;
+use crate::operator::tenancies::Tenancies;
 use crate::operator::{Ended, HEARTBEAT, Operator};
 use crate::state::view::{OwnPod, View};
 use crate::threads::{OwnThread, ThreadError, spawn_with_runtime};
@@ -90,12 +91,16 @@ impl Cluster {
                     operator.ledger.journal = context.leadership.journal().clone();
                     operator.ledger.reclaimed = reclaimed;
                     operator.ledger.done = totals;
+                    let log = context.observer.tenancy_log.as_ref();
+                    operator.tenancies =
+                        log.map(|log| Tenancies::new(log, own.clone(), context.clocks));
                     tracing::info!(%group, "watching the cluster");
                     let recheck = ClusterRecheck {
                         connection: own,
                         at_once: context.config.max_in_flight,
                     };
                     let ended = operator.passes(&ipam, &recheck, &mut source, context).await;
+                    operator.stop_recording(&mut source, &ended);
                     reclaimed = operator.ledger.reclaimed;
                     totals = operator.ledger.done;
                     let Ended::Invalidated(why) = ended else {

@@ -83,6 +83,8 @@ impl Premises {
 #[derive(Default)]
 struct Kept {
     updates: Vec<Update>,
+    /// Whether the earlier states of a block are kept, too.
+    has_every_state: bool,
     /// Index of the last quarantine update.
     holds: Option<usize>,
     /// Index of the last state of each block that is not deleted.
@@ -97,10 +99,11 @@ impl Kept {
             Update::Block(RowEvent::Put(row)) => {
                 // An allocated address is stored with its attributes.
                 let size = row.value.allocations.iter().flatten().count();
-                if let Some(known) = self
-                    .blocks
-                    .get(&row.key)
-                    .and_then(|at| self.updates.get_mut(*at))
+                if !self.has_every_state
+                    && let Some(known) = self
+                        .blocks
+                        .get(&row.key)
+                        .and_then(|at| self.updates.get_mut(*at))
                 {
                     *known = update;
                     return;
@@ -174,6 +177,13 @@ impl<'a, P: ExecutionGuard, S: UpdateSource> Interrupts<'a, P, S> {
             clocks_agree,
             feeds: Mutex::new((source, PendingUpdates::default())),
         }
+    }
+
+    /// Sets whether every state of a block is kept, because a whole tenancy may lie between two.
+    pub(super) fn with_every_state(mut self, is_wanted: bool) -> Self {
+        let (_, pending) = self.feeds.get_mut().unwrap_or_else(PoisonError::into_inner);
+        pending.kept.has_every_state = is_wanted;
+        self
     }
 
     /// Returns the updates that arrived during the pass. The caller must apply them in this order.

@@ -28,6 +28,7 @@ mod settling;
 mod stopping;
 mod summary;
 mod tasks;
+mod tenancies;
 mod upgrade;
 mod values;
 mod version;

@@ -41,6 +41,7 @@ use self::doubts::Doubts;
 use self::known::{KnownObjects, Version};
 use self::layers::{Cause, Failure, Link, Signal, Stack};
 pub use self::timings::Timings;
+use crate::continuity::{self, Continuity};
 use crate::direct_reads::{self, CONTRADICTED, DirectRead};
 use crate::liveness::Dependency;
 #[doc(hidden)]
@@ -245,8 +246,19 @@ impl KindWatcher {
         match signal {
             Signal::Alive => self.alive(),
             Signal::TrialPassed => self.recovered(),
-            Signal::WentBack => self.went_back = true,
+            Signal::WentBack => {
+                self.went_back = true;
+                return;
+            }
         }
+        // An event would not show that the watch has caught up.
+        if self.relist.is_none() {
+            self.note(Continuity::mend);
+        }
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Continuity)) {
+        continuity::change(&self.link.connection, self.link.kind, change);
     }
 
     /// Puts an object in doubt if a direct read differs from what was delivered. A list that is
@@ -265,6 +277,7 @@ impl KindWatcher {
         let why = format!("the watch has lost an event of {object}");
         let kind = self.link.kind;
         tracing::warn!(target: LOG_TARGET, kind, error = why, reason = CONTRADICTED, "relisting");
+        self.note(Continuity::lose_event);
         self.restart(Relist::Errors);
         self.is_contradicted = true;
         self.report(Reported::NotSynced(why));
@@ -314,7 +327,9 @@ impl KindWatcher {
     fn heard(&mut self) {
         self.silence.reset();
         let connection = &self.link.connection;
-        (connection.traffic()).event(self.link.kind, SystemClock.now());
+        let now = SystemClock.now();
+        (connection.traffic()).event(self.link.kind, now);
+        self.note(|watch| watch.heard = Some(now));
         connection.liveness().answered(self.dependency());
     }
 
@@ -344,6 +359,9 @@ impl KindWatcher {
             self.out.push_back(FeedEvent::Gone(name));
         }
         let mut reason = self.relist.take().unwrap_or(Relist::Errors);
+        if reason == Relist::Start {
+            self.note(Continuity::mend);
+        }
         if std::mem::take(&mut self.went_back) {
             reason = Relist::RevisionBack;
             self.reported = Reported::Synced;
@@ -391,6 +409,7 @@ impl KindWatcher {
     /// Records a failure. Returns whether it is the first since a watch has worked.
     fn doubt(&mut self, why: &str) -> bool {
         self.link.doubted.store(true, Relaxed);
+        self.note(Continuity::interrupt);
         let is_first = self.failure.replace(why.into()).is_none();
         if is_first {
             self.patience.reset();
@@ -472,6 +491,7 @@ impl KindWatcher {
     }
 
     fn not_served(&mut self) {
+        self.note(Continuity::interrupt);
         let start = self.relist.filter(|reason| *reason == Relist::Start);
         self.restart(start.unwrap_or(Relist::Errors));
         self.pauses = pauses(self.link.timings);

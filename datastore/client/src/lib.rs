@@ -20,12 +20,14 @@
 //! | `malformed` | why the response to a list or a watch cannot be read |
 //! | [`feed`] | list and watch of one kind |
 //! | [`direct_reads`] | what reads of single objects tell the watches |
+//! | [`continuity`] | whether a watch delivers each change as it happens |
 //! | [`kinds`] | decoding of the events of one kind |
 //! | [`follow`] | watches of all kinds, combined |
 //! | `quarantine` | objects that cannot be decoded, and what must not be released because of them |
 //! | [`liveness`] | how long each remote dependency has been silent, and its deadline |
 //! | [`traffic`] | request counters and clock skew |
 //! | [`admin`] | the admin port of the operator |
+//! | [`pod_logs`] | the logs of its pods |
 //! | [`events`] | creation of Kubernetes Events |
 //! | [`templates`] | pools and addresses that workloads request for future pods |
 //! | [`networks`] | pools that CNI configurations name |
@@ -35,6 +37,7 @@
 pub mod admin;
 mod compat;
 pub mod connection;
+pub mod continuity;
 pub mod direct_reads;
 pub mod discovery;
 pub mod events;
@@ -51,6 +54,7 @@ mod malformed;
 pub mod networks;
 pub mod object;
 mod page;
+pub mod pod_logs;
 pub mod presence;
 mod protobuf;
 mod quarantine;

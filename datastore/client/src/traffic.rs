@@ -9,6 +9,7 @@ use http::StatusCode;
 use ipam::clock::Time;
 use ipam::{Clock as _, MonotonicClock, SystemClock};
 
+use crate::continuity::Continuity;
 use crate::direct_reads::Watches;
 
 /// Upper bounds of the histogram buckets for request durations, in seconds.
@@ -107,6 +108,7 @@ pub struct Traffic {
     clock: MonotonicClock,
     samples: Mutex<VecDeque<Sample>>,
     pub(crate) watches: Mutex<Watches>,
+    pub(crate) continuity: Mutex<BTreeMap<&'static str, Continuity>>,
 }
 
 impl Default for Traffic {
@@ -116,6 +118,7 @@ impl Default for Traffic {
             clock: MonotonicClock::start(),
             samples: Mutex::default(),
             watches: Mutex::default(),
+            continuity: Mutex::default(),
         }
     }
 }

@@ -21,6 +21,7 @@
 //! | [`named_pools`] | the room of namespaces that name their pools |
 //! | [`sandboxes`] | the events of pods without a network |
 //! | [`diagnosis`] | the verdict on a cluster, its problems, and what to do about them |
+//! | [`tenancy`] | who had an address when: the lines of the operator's log, and what they prove |
 //! | `audit` | the findings about a cluster |
 //! | `explained` | the explanation of an address as JSON |
 
@@ -42,6 +43,7 @@ pub mod remembered;
 pub mod sandboxes;
 mod selection;
 pub mod snapshot;
+pub mod tenancy;
 
 pub use audit::{all_findings, audit_cluster, tunnel_pools};
 pub use brake::brake_allowance;

@@ -2,6 +2,7 @@
 //! output.
 
 mod kinds;
+mod moment;
 mod shown;
 mod typed;
 
@@ -11,6 +12,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use ipnet::{IpNet, Ipv4Net};
 
 pub use self::kinds::{ObjectKind, namespace_name, node_name, pool_name};
+pub use self::moment::{Moment, MomentError, moment};
 pub use self::shown::{escape_json, is_unprintable, one_line, quoted};
 pub use self::typed::{
     BOOLEANS, DURATION_UNITS, boolean, cidr, duration, integer, ip, listen_address, share, time,

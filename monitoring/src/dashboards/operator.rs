@@ -209,11 +209,17 @@ pub fn dashboard() -> Dashboard {
             )],
         ),
         Panel::new(
-            "Kubernetes events dropped per hour",
+            "Kubernetes events and lines of tenancies dropped per hour",
             Lines,
             "locale",
             12,
-            &[("events", "3600 * C(ipam_operator_events_dropped_total)")],
+            &[
+                ("events", "3600 * C(ipam_operator_events_dropped_total)"),
+                (
+                    "lines",
+                    "3600 * C(ipam_operator_tenancy_lines_dropped_total)",
+                ),
+            ],
         ),
         Panel::new(
             "Time without a response from remote dependencies, relative to the deadline",

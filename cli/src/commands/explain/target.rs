@@ -29,7 +29,7 @@ pub enum ExplainTarget {
 }
 
 /// The target as the user has written it, taken apart.
-pub(super) struct TargetName<'a> {
+pub(crate) struct TargetName<'a> {
     /// The whole text, without the spaces around it.
     pub text: &'a str,
     /// The address, if the text is one.

@@ -249,6 +249,16 @@ fn addresses_reported_during_a_pass_are_found_by_block() {
     );
 }
 
+#[test]
+fn every_state_of_a_block_is_kept_for_the_record_of_tenancies() {
+    let states: Vec<Update> = (0..3).map(|seq| block("10.0.0.0/30", seq)).collect();
+    let mut source = OneTimeSource(states.clone());
+    let guard = crate::execute::guard::NoopGuard;
+    let watch = Interrupts::new(&guard, &View::live(), &mut source).with_every_state(true);
+    assert_eq!(watch.halt(), None);
+    assert_eq!(watch.into_updates(), states);
+}
+
 /// A source that delivers these updates once.
 struct OneTimeSource(Vec<Update>);
 

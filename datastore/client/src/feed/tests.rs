@@ -314,6 +314,25 @@ async fn short_outage_is_not_reported_and_success_resets_the_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_outage_breaks_the_continuity_until_a_watch_has_caught_up() {
+    let (mut lab, watch) = Lab::synced().await;
+    let state = |lab: &Lab| {
+        let watch = continuity::of(&lab.server.connection, "Pod");
+        (watch.breaks, watch.is_broken)
+    };
+    assert_eq!(state(&lab), (0, false));
+    drop(watch);
+    let mut trial = lab.resumed(10).await.begin(200, &[]);
+    send(&mut trial, &put("b", 11)).await;
+    assert_eq!(lab.take(1).await, ["put b"]);
+    assert_eq!(state(&lab), (1, true), "more late events may follow");
+    pass(seconds(1)).await;
+    drop(trial);
+    let _watch = lab.resumed(11).await;
+    assert_eq!(state(&lab), (1, false));
+}
+
+#[tokio::test(start_paused = true)]
 async fn pauses_grow_until_an_event_if_only_trial_watches_succeed() {
     let (mut lab, watch) = Lab::synced().await;
     drop(watch);

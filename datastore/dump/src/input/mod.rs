@@ -1,4 +1,4 @@
-//! The one way in for dumps, configuration files and reports.
+//! The one way in for dumps, configuration files, reports and logs.
 //!
 //! Each layer streams, and knows only the one before it:
 //!
@@ -17,6 +17,7 @@ pub(crate) mod error;
 pub(crate) mod files;
 mod lenient;
 pub(crate) mod limits;
+mod logs;
 pub(crate) mod noise;
 pub(crate) mod packing;
 pub(crate) mod parse;
@@ -26,5 +27,6 @@ pub(crate) mod stream;
 mod whole;
 mod yaml;
 
+pub use self::logs::read_log;
 pub(crate) use self::whole::read_config;
 pub use self::whole::{JsonText, read_json};

@@ -90,8 +90,8 @@ pub struct Command {
 }
 
 /// The commands of `ipamctl` that also work on a dump.
-const READERS: [&str; 9] = [
-    "check", "doctor", "drain", "explain", "room", "show", "simulate", "stuck", "top",
+const READERS: [&str; 10] = [
+    "check", "doctor", "drain", "explain", "history", "room", "show", "simulate", "stuck", "top",
 ];
 
 impl Command {

@@ -1,0 +1,313 @@
+//! The command `history`: shows who had an address at a past time, from the operator's log and the
+//! present state.
+
+mod logs;
+mod result;
+mod text;
+
+use std::path::{Path, PathBuf};
+
+use chrono::Local;
+use clap::Args;
+use ipam::{Clock as _, SystemClock};
+use ipam_accounting::{Inventory, Time};
+use ipam_client::admin::OPERATOR;
+use ipam_inspect::Kinds;
+use ipam_inspect::tenancy::{
+    Answer, Cause, Doubt, History, LogReader, Present, Subject, clock_correction,
+};
+use ipam_objects::text::{Moment, MomentError, ObjectKind, moment, namespace_name, to_rfc3339};
+use ipnet::IpNet;
+
+use self::logs::PodLogs;
+use self::result::Period;
+pub use self::result::{HistoryGap, HistorySummary, TenancyRow};
+use crate::Error;
+use crate::args::InputArgs;
+use crate::commands::explain::TargetName;
+use crate::output::{CommandResult, OutputArgs, Screen, note};
+use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
+
+/// Arguments of `history`.
+#[derive(Debug, Args)]
+pub struct HistoryArgs {
+    /// An IP address, a pod (`namespace/name`), a virtual machine (`vm:namespace/name`) or a node.
+    /// It need not exist any more. A name alone is that of a node, or of a pod in any namespace.
+    #[arg(value_name = "ADDRESS|POD|NODE")]
+    pub target: String,
+
+    /// Namespace of the pod, if the target is the name of a pod without its namespace.
+    #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
+    pub namespace: Option<String>,
+
+    /// Answer for this time, such as 2026-12-22T14:00:00Z, "2026-12-22 14:00 +01:00", "last tuesday
+    /// 14:00" or "2h ago". A time without a zone is local.
+    #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with = "since")]
+    pub at: Option<Moment>,
+
+    /// List only the tenancies since this time or day, such as 2026-12-22 or 7d.
+    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    pub since: Option<Moment>,
+
+    /// Read exported logs of the operator, in addition to those of its pods. Takes several files,
+    /// folders and archives; `-` reads standard input.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub logs: Vec<PathBuf>,
+
+    /// Read only --logs, and neither a cluster nor a dump. Tenancies that have not ended are missing.
+    #[arg(long, requires = "logs", conflicts_with = "from")]
+    pub logs_only: bool,
+
+    /// When the dump of --from was taken. Default: some time after its newest allocation.
+    #[arg(long, value_name = "TIME", value_parser = past_time, requires = "from")]
+    pub dumped_at: Option<Moment>,
+
+    /// Namespace of the operator's pods. Default: the only one that has such pods.
+    #[arg(long, value_name = "NAME", value_parser = namespace_name)]
+    pub operator_namespace: Option<String>,
+
+    /// Label selector of the operator's pods.
+    #[arg(short = 'l', long, value_name = "SELECTOR", default_value = OPERATOR)]
+    pub selector: String,
+
+    /// Source of the present state.
+    #[command(flatten)]
+    pub source: InputArgs,
+
+    /// Output options.
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum TimeError {
+    #[error(transparent)]
+    Invalid(#[from] MomentError),
+    #[error("{} is in the future: check the date and the zone", to_rfc3339(*.0))]
+    Future(Time),
+}
+
+fn past_time(text: &str) -> Result<Moment, TimeError> {
+    let now = SystemClock.now();
+    let moment = moment(text, now, &Local)?;
+    if moment.time > now {
+        return Err(TimeError::Future(moment.time));
+    }
+    Ok(moment)
+}
+
+impl HistoryArgs {
+    fn subject(&self) -> Result<Subject, Error> {
+        let target = TargetName::parse(&self.target, self.namespace.as_deref());
+        target.reject_malformed_address()?;
+        if let Some(ip) = target.address {
+            return Ok(Subject::Address(ip));
+        }
+        if target.name.is_empty() || target.text.parse::<IpNet>().is_ok() {
+            return Err(Error::Address(target.text.into()));
+        }
+        let name = target.vm_name.unwrap_or(target.name);
+        Ok(match (target.kind, target.with_namespace(name)) {
+            (Some(ObjectKind::Node), _) => Subject::Node(name.into()),
+            (Some(ObjectKind::Handle | ObjectKind::Pool | ObjectKind::Namespace), _) => {
+                return Err(Error::Refused(format!(
+                    "{} is not an address, pod or node; write pod/ before a pod of that namespace",
+                    target.text
+                )));
+            }
+            (_, Some((namespace, name))) => Subject::Owner(format!("{namespace}/{name}")),
+            (None, None) if target.vm_name.is_none() => Subject::Name(name.into()),
+            (_, None) => Subject::Owner(name.into()),
+        })
+    }
+
+    /// Checks what the parser cannot, and says which zone the times are taken to have.
+    fn check(&self) -> Result<(), Error> {
+        let has_stdin = |paths: &[PathBuf]| paths.iter().any(|path| path == Path::new("-"));
+        if has_stdin(&self.logs) && has_stdin(&self.source.from) {
+            let why = "only one of --logs and --from can read standard input";
+            return Err(Error::Refused(why.into()));
+        }
+        let times = [
+            ("--at", self.at),
+            ("--since", self.since),
+            ("--dumped-at", self.dumped_at),
+        ];
+        for (option, moment) in times {
+            let Some(moment) = moment else { continue };
+            if moment.is_day && option != "--since" {
+                return Err(Error::Refused(format!(
+                    "{option} needs a time of day, as in \"2026-12-22 14:00\"; --since takes a day"
+                )));
+            }
+            if let Some(zone) = moment.assumed_zone {
+                let time = to_rfc3339(moment.time);
+                note(format_args!(
+                    "note: {option} has no zone, so the local one is assumed (UTC{zone}): {time}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The present state, which is that of some time between two.
+struct State {
+    loaded: Loaded,
+    earliest: Time,
+    latest: Time,
+}
+
+impl State {
+    /// Returns `None` if only logs are to be read, or there is nothing else.
+    fn read(args: &HistoryArgs) -> Result<Option<Self>, Error> {
+        if args.logs_only {
+            return Ok(None);
+        }
+        let read = Read {
+            kinds: Kinds::BLOCKS.with(Kinds::POOLS),
+            about: About::Everything,
+            order: Order::Any,
+            leaks: Leaks::Unconfirmed,
+        };
+        let before = SystemClock.now();
+        let loaded = match Loaded::read(Source::Allocations(&args.source), read) {
+            Err(Error::NoInput) if !args.logs.is_empty() => {
+                note("note: there is no kubeconfig, so tenancies that have not ended are missing");
+                return Ok(None);
+            }
+            loaded => loaded?,
+        };
+        let after = SystemClock.now();
+        let (earliest, latest) = match (&loaded.cluster, args.dumped_at) {
+            (Some(cluster), _) => {
+                let correction = clock_correction(cluster.store.connection().traffic().skew());
+                (before + correction, after + correction)
+            }
+            (None, Some(dumped)) => (dumped.time, dumped.time),
+            (None, None) => (newest_allocation(&loaded.cache, after), after),
+        };
+        Ok(Some(Self {
+            loaded,
+            earliest,
+            latest,
+        }))
+    }
+
+    fn present(&self, subject: &Subject) -> Present<'_> {
+        let Loaded { dump, cache, .. } = &self.loaded;
+        let is_undecodable = match subject {
+            Subject::Address(ip) => cache.undecodable_block_with(*ip).is_some(),
+            _ => !cache.holds.blocks.is_empty(),
+        };
+        let may_lack = dump.missing.blocks || dump.gaps().contains(&"IPAMBlock");
+        Present {
+            cache,
+            earliest: self.earliest,
+            latest: self.latest,
+            is_complete: !is_undecodable && !may_lack && !cache.holds.all_blocks,
+        }
+    }
+
+    fn guid(&self) -> Option<String> {
+        let guid = self.loaded.information()?.value.guid;
+        (!guid.is_empty()).then_some(guid)
+    }
+}
+
+/// Returns a time that a dump is not older than.
+fn newest_allocation(cache: &Inventory, now: Time) -> Time {
+    let slots = cache.blocks().flat_map(|(_, block)| block.slots.iter());
+    let times = slots.filter_map(|slot| slot.recorded());
+    let newest = times.filter(|time| *time <= now).max();
+    newest.unwrap_or(Time::UNIX_EPOCH)
+}
+
+/// Refuses the logs of several clusters, unless the `own` one is known.
+fn check_clusters(reader: &LogReader, own: Option<&str>) -> Result<(), Error> {
+    let all = reader.clusters().iter().map(String::as_str);
+    let others: Vec<&str> = all.filter(|guid| Some(*guid) != own).collect();
+    let list = others.join(", ");
+    match own {
+        Some(own) if !others.is_empty() => note(format_args!(
+            "note: lines of other clusters ({list}) are ignored: this one has the GUID {own}; \
+             --logs-only reads no cluster"
+        )),
+        None if others.len() > 1 => {
+            return Err(Error::Refused(format!(
+                "the logs are of several clusters ({list}): give only those of one, or name it with \
+                 --context or --from"
+            )));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The arguments are invalid, or the present state or a named log cannot be read.
+pub fn run(args: &HistoryArgs) -> Result<CommandResult, Error> {
+    let subject = args.subject()?;
+    args.check()?;
+    // The state comes first: the logs must reach up to it.
+    let state = State::read(args)?;
+    let guid = state.as_ref().and_then(State::guid);
+    let mut reader = LogReader::new(subject.clone(), guid.as_deref());
+    let cluster = state.as_ref().and_then(|s| s.loaded.cluster.as_ref());
+    let pods = cluster.map(|cluster| PodLogs::read(cluster, args, &mut reader));
+    let pods = pods.transpose()?;
+    logs::read_files(&args.logs, &mut reader)?;
+    check_clusters(&reader, guid.as_deref())?;
+
+    let present = state.as_ref().map(|state| state.present(&subject));
+    let mut history = History::join(&reader, present);
+    let period = match (args.at, args.since) {
+        (Some(at), _) => Period::At(at.time),
+        (None, since) => Period::Since(since.map(|since| since.time)),
+    };
+    let answer = |history: &History| match (&subject, period) {
+        (Subject::Address(_), Period::At(time)) => Some(history.answer(time)),
+        _ => None,
+    };
+    if let Some(pods) = pods
+        && let Some(end) = awaited_end(answer(&history))
+    {
+        pods.follow(end, &mut reader, |reader| {
+            history = History::join(reader, present);
+            awaited_end(answer(&history)).is_none()
+        });
+    }
+
+    let circumstances = text::Circumstances {
+        has_lines: reader.has_lines(),
+        has_state: state.is_some(),
+        is_undated_dump: !args.source.from.is_empty() && args.dumped_at.is_none(),
+        is_live: cluster.is_some(),
+    };
+    let answer = answer(&history);
+    let rows = result::rows(&history, period);
+    let mut summary = HistorySummary::new(&history, period, answer, circumstances);
+    let zone = args.at.or(args.since).and_then(|time| time.assumed_zone);
+    summary.assumed_zone = zone.map(|zone| zone.to_string());
+    let reason = summary.reason.as_deref();
+    let for_people = |screen: &Screen| match (&subject, period, answer) {
+        (Subject::Address(ip), Period::At(time), Some(answer)) => {
+            text::answer(*ip, &history, time, answer, reason, screen)
+        }
+        _ => text::list(&args.target, &history, period, reason, screen),
+    };
+    Ok(CommandResult {
+        text: args.output.render_with(&rows, Some(&summary), for_people)?,
+        problems: reason.is_some(),
+    })
+}
+
+/// Returns the end of the logs, if only that keeps the answer unknown.
+fn awaited_end(answer: Option<Answer>) -> Option<Time> {
+    match answer? {
+        Answer::Unknown(Doubt::Gap(gap)) if gap.cause == Cause::EndOfLogs => gap.from,
+        _ => None,
+    }
+}
