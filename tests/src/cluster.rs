@@ -16,6 +16,7 @@ pub mod machines;
 pub mod operators;
 pub mod plugin;
 pub mod scenario;
+mod settings;
 pub mod soak;
 mod taints;
 pub mod view;
@@ -241,6 +242,17 @@ impl TestCluster {
             access = self.proxy.get_or_init(start).await.access();
         }
         self.operators().allow(access.kubeconfig.expect("a file"));
+    }
+
+    /// Removes the operator and its Lease, so that another one can be installed.
+    pub async fn uninstall(&self) {
+        let uninstall = ["uninstall", NAME, "--namespace", NAMESPACE];
+        self.plane.read().await.helm(&uninstall);
+        self.operators().forbid();
+        let has_ended = async || self.checker().pods(&format!("{NAMESPACE}/"), |_| true) == 0;
+        self.until("the operator has ended", has_ended).await;
+        let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases");
+        self.send(Method::DELETE, &leases, json!({})).await;
     }
 
     /// Returns the proxy between the operator and the API server.

@@ -10,7 +10,7 @@ mod fixture;
 mod install;
 mod objects;
 pub(crate) mod observe;
-pub(crate) mod probe;
+pub mod probe;
 pub mod process;
 pub mod reader;
 pub(crate) mod report;

@@ -139,12 +139,30 @@ impl Agents {
         &self.plugin
     }
 
-    /// Reacts to a write of a pod or a node.
+    /// Lets a kubelet forget the sandbox of a running pod without a call of the network plugin, as
+    /// after a power cut. The pod keeps its phase and its annotations, and needs a new sandbox.
+    /// `prefix` is the beginning of its `namespace/name`.
+    ///
+    /// # Errors
+    /// There is no such pod, or the request failed.
+    pub async fn lose_sandbox(&self, prefix: &str) -> Result<(), String> {
+        let path = {
+            let mut state = self.state();
+            let pod = state.pods.values_mut().find(|p| p.name.starts_with(prefix));
+            let pod = pod.ok_or("no such pod")?;
+            pod.sandbox = Sandbox::Absent;
+            path(&pod.name)
+        };
+        let none = json!({ "status": { "podIP": null, "podIPs": null } });
+        self.patch(&format!("{path}/status"), none).await
+    }
+
+    /// Reacts to a write.
     pub fn apply(self: &Arc<Self>, write: &Write, tasks: &mut JoinSet<()>) {
         match write.kind {
             WrittenKind::Pod => self.pod(&write.name, write.object.as_ref(), tasks),
             WrittenKind::Node => self.node(&write.name, write.object.as_ref(), tasks),
-            _ => {}
+            _ => self.plugin.apply(write),
         }
     }
 
@@ -260,7 +278,7 @@ impl Agents {
         let sandbox = match step {
             Step::SetUp => match self.set_up(name, pod).await {
                 Ok(sandbox) => sandbox,
-                Err(why) => return self.report_stuck(&path, pod).await.and(Err(why)),
+                Err(why) => return self.report_stuck(&path, pod, &why).await.and(Err(why)),
             },
             Step::Report(network) => {
                 self.report(&path, &network.ips, &network.container).await?;
@@ -384,11 +402,13 @@ impl Agents {
         self.patch(path, change).await
     }
 
-    /// Shows in the status of a pod that the network plugin has failed.
-    async fn report_stuck(&self, path: &str, pod: &Value) -> Result<(), String> {
+    /// Shows in an event and in the status of a pod that the network plugin has failed.
+    async fn report_stuck(&self, path: &str, pod: &Value, why: &str) -> Result<(), String> {
         if Pod::decode(pod).stuck {
             return Ok(());
         }
+        // A kubelet drops the events that it cannot send.
+        drop(self.client.request_text(sandbox_event(pod, why)).await);
         let spec = &pod["spec"]["containers"][0];
         let container = json!({ "name": spec["name"], "image": spec["image"], "ready": false,
             "restartCount": 0, "state": { "waiting": { "reason": CREATING } } });
@@ -476,6 +496,22 @@ fn next_step(
         _ => return None,
     };
     Some((object.clone(), step))
+}
+
+/// Returns the request that creates a kubelet's event about a failed call of the network plugin.
+fn sandbox_event(pod: &Value, why: &str) -> http::Request<Vec<u8>> {
+    let metadata = &pod["metadata"];
+    let about = json!({ "kind": "Pod", "namespace": metadata["namespace"],
+        "name": metadata["name"], "uid": metadata["uid"] });
+    let message =
+        format!("Failed to create pod sandbox: plugin type=\"calico\" failed (add): {why}");
+    let event = json!({ "metadata": { "name": metadata["uid"] }, "type": "Warning",
+        "reason": "FailedCreatePodSandBox", "message": message, "involvedObject": about });
+    let namespace = metadata["namespace"].as_str().unwrap_or_default();
+    http::Request::post(format!("/api/v1/namespaces/{namespace}/events"))
+        .header("content-type", "application/json")
+        .body(event.to_string().into_bytes())
+        .expect("a request")
 }
 
 fn done(result: Result<String, kube::Error>) -> Result<(), String> {

@@ -158,7 +158,7 @@ impl Checker {
                     self.disturb();
                 }
             }
-            WrittenKind::ConfigMap => {}
+            WrittenKind::ConfigMap | WrittenKind::Namespace | WrittenKind::ClusterInformation => {}
         }
     }
 

@@ -108,6 +108,11 @@ impl Operators {
         self.kubeconfig = Some(kubeconfig);
     }
 
+    /// Forgets that access: no process starts until there is a new one.
+    pub fn forbid(&mut self) {
+        self.kubeconfig = None;
+    }
+
     /// Reacts to a write of a pod, the configuration or the Lease.
     pub fn apply(&mut self, write: &Write) {
         let object = write.object.as_ref();
@@ -250,6 +255,12 @@ impl Operators {
     /// Returns the ports for metrics and for the status page of the leader.
     pub fn leader(&self) -> Option<(u16, u16)> {
         self.leading().map(|c| (c.ports[0], c.ports[1]))
+    }
+
+    /// Returns the admin port of a pod, which is given by its name without the namespace.
+    pub fn admin_port(&self, pod: &str) -> Option<u16> {
+        let mut containers = self.containers.values();
+        containers.find(|c| c.pod_name() == pod).map(|c| c.ports[1])
     }
 
     /// Returns the port for the status page of the leader; `None` while no replica acts.

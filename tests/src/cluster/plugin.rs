@@ -17,7 +17,9 @@ use serde_json::Value;
 
 use super::faults::PluginFault;
 use super::machines;
+use super::settings::Settings;
 use super::view::Pod;
+use super::writes::Write;
 use crate::proxy::{Proxy, Spoil};
 
 /// The library, as a network plugin uses it.
@@ -53,6 +55,9 @@ struct State {
     random: fastrand::Rng,
     /// One client per node, like one process per node.
     nodes: BTreeMap<String, Library>,
+    settings: Settings,
+    /// Whether the configuration of the plugin lacks `assign_ipv6`.
+    only_ipv4: bool,
 }
 
 /// The network plugins of all nodes.
@@ -76,6 +81,16 @@ impl Plugin {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets later calls assign no IPv6 address.
+    pub fn assign_only_ipv4(&self) {
+        self.state().only_ipv4 = true;
+    }
+
+    /// Reacts to a write of an object that the plugin reads before an assignment.
+    pub(super) fn apply(&self, write: &Write) {
+        self.state().settings.apply(write);
     }
 
     pub(super) fn library(&self, node: &str) -> Library {
@@ -112,14 +127,15 @@ impl Plugin {
     /// Assigns the addresses of a new sandbox of a pod.
     ///
     /// # Errors
-    /// No address is free, a request failed, or the plugin crashed.
+    /// No address is free, the datastore is locked, a request failed, or the plugin crashed.
     pub async fn add(
         &self,
         name: &str,
         object: &Value,
         fault: Option<PluginFault>,
     ) -> Result<Network, String> {
-        let pod = Pod::decode(object);
+        let mut pod = Pod::decode(object);
+        pod.pools = self.state().settings.admit(object)?;
         let container = {
             let random = &mut self.state().random;
             format!("{:032x}{:032x}", random.u128(..), random.u128(..))
@@ -202,7 +218,9 @@ impl Plugin {
         }
         if pod.fixed.is_empty() {
             let (v4, v6): (Vec<_>, _) = pod.pools.iter().partition(|net| net.addr().is_ipv4());
-            let request = AutoAssign::new(&pod.node, Use::Workload).v4(1).v6(1);
+            let only_ipv4 = self.state().only_ipv4;
+            let request = AutoAssign::new(&pod.node, Use::Workload).v4(1);
+            let request = if only_ipv4 { request } else { request.v6(1) };
             let request = request
                 .pools(Family::V4, &v4)
                 .pools(Family::V6, &v6)
@@ -215,7 +233,7 @@ impl Plugin {
                 .map_err(|e| e.to_string())?;
             let mut ips = Vec::new();
             for (family, got) in [(Family::V4, got.v4), (Family::V6, got.v6)] {
-                let got = got.ok_or("no address of the second family was requested")?;
+                let Some(got) = got else { continue };
                 if let Some(missing) = got.shortfall(family) {
                     return Err(missing);
                 }

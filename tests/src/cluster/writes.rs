@@ -10,9 +10,11 @@ use kube::Client;
 use serde_json::{Value, json};
 
 /// Kinds whose writes are observed, by the part of the etcd key that names them.
-const KINDS: [(&str, WrittenKind); 9] = [
+const KINDS: [(&str, WrittenKind); 11] = [
     ("/pods/", WrittenKind::Pod),
     ("/minions/", WrittenKind::Node),
+    ("/registry/namespaces/", WrittenKind::Namespace),
+    ("/clusterinformations/", WrittenKind::ClusterInformation),
     ("/ippools/", WrittenKind::Pool),
     ("/ipamblocks/", WrittenKind::Block),
     ("/blockaffinities/", WrittenKind::Affinity),
@@ -29,6 +31,10 @@ pub enum WrittenKind {
     Pod,
     /// Nodes.
     Node,
+    /// Namespaces.
+    Namespace,
+    /// Calico's ClusterInformation.
+    ClusterInformation,
     /// IP pools.
     Pool,
     /// IPAM blocks.
