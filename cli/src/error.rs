@@ -8,8 +8,8 @@ pub enum Error {
     Dump(#[from] ipam_dump::DumpError),
     /// The input files contain no IPAM objects.
     #[error(
-        "the files contain no IPAM objects of Calico: write them with `ipamctl collect`, or include \
-         the output of `kubectl get -o yaml` for ippools, ipamblocks, ipamhandles, blockaffinities, \
+        "the files contain no IPAM objects of Calico: write them with `ipamctl collect FILE`, or \
+         include the output of `kubectl get -o yaml` for ippools, ipamblocks, ipamhandles, blockaffinities, \
          ipreservations, clusterinformations and ipamconfigs (ipamconfigurations in v3), \
          each with the suffix .crd.projectcalico.org (.projectcalico.org after a migration to v3)"
     )]

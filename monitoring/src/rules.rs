@@ -78,19 +78,18 @@ alerts! {
          M(ipam_ippool_allocatable) == 1) == 0"
         "No IPv{{ $labels.ip_version }} addresses are left for pods"
         "Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run \
-         `ipamctl show` to see what uses the addresses, then add a pool.";
+         `ipamctl doctor` to see what frees or adds addresses.";
     IPAMAddressConflict Critical "10m"
         "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used\"}) > 0"
         "Several pods or nodes may use the same address"
         "Addresses that are used by a pod or node other than their owner, or by several of \
          them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. \
-         Run `ipamctl check` to list them.";
+         Run `ipamctl doctor` to see which pods to restart.";
     IPAMPoolFull Warning "10m"
         "M(ipam_ippool_available) == 0 and on (cluster, ippool) M(ipam_ippool_allocatable) == 1"
         "IP pool {{ $labels.ippool }} is full"
         "New pods that must use pool {{ $labels.ippool }} get no address and stay in \
-         ContainerCreating. Run `ipamctl stuck` to list these pods. Let them use another pool, or \
-         add one.";
+         ContainerCreating. Run `ipamctl doctor` to see these pods, and what gives them addresses.";
     IPAMPoolNearlyFull Warning "15m"
         "ippool:ipam_fill:ratio > 0.9 and on (cluster, ippool) M(ipam_ippool_size) >= 64 and on \
          (cluster, ippool) M(ipam_ippool_allocatable) == 1 and on (cluster, ippool) \
@@ -151,15 +150,15 @@ alerts! {
         "Many of the allocated addresses are leaked"
         "No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. \
          Either pods end without releasing their addresses, or ipam-operator does not see all \
-         pods. Examine some addresses with `ipamctl explain`.";
+         pods. Examine some addresses with `ipamctl explain ADDRESS`.";
     IPAMReleasesBraked Warning "5m"
         "M(ipam_operator_condition{condition=\"BrakeEngaged\"}) == 1 and on (cluster) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
         "The circuit breaker stops the release of leaked addresses"
         "More addresses of pods and virtual machines are due for release, or were released \
          recently, than `brake.maxShare` permits. This may indicate a mistake. Examine some of \
-         them with `ipamctl explain`. If their release is correct, permit it: `ipamctl status` \
-         shows the numbers and the necessary `brake.allow`.";
+         them with `ipamctl explain ADDRESS`. If their release is correct, permit it: \
+         `ipamctl status` shows the numbers and the necessary `brake.allow`.";
     IPAMHandlesHeld Info "24h"
         "M(ipam_gc_held_handles{reason!~\"opted[-_]out\"}) > 0"
         "{{ $value }} IPAM handles with leaked addresses are kept ({{ $labels.reason }})"
@@ -175,7 +174,7 @@ alerts! {
         "M(ipam_findings{severity=~\"warning|error\", kind!~\"used-by-other|used-twice|node-address-used\"}) > 0"
         "Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }})"
         "IPAM objects contradict each other, or the addresses that pods and nodes report. Running \
-         pods are usually not affected. Run `ipamctl check` to list the inconsistencies.";
+         pods are usually not affected. Run `ipamctl doctor` to see the causes and remedies.";
     IPAMOperatorAbsent Warning "15m"
         "absent(up{$sel} == 1)"
         "ipam-operator is down or cannot be scraped"

@@ -10,7 +10,7 @@ groups:
     record: ippool:ipam_fill:ratio
   - alert: IPAMNoAddressesLeft
     annotations:
-      description: Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run `ipamctl show` to see what uses the addresses, then add a pool.
+      description: Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run `ipamctl doctor` to see what frees or adds addresses.
       runbook_url: docs/runbooks.md#ipamnoaddressesleft
       summary: No IPv{{ $labels.ip_version }} addresses are left for pods{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (ippool) (max without (instance, pod, container, endpoint, service) (ipam_ippool_available{job="ipam-operator"}) * on (cluster, ippool) group_left (ip_version) max without (instance, pod, container, endpoint, service) (ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"}) and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 1) == 0
@@ -19,7 +19,7 @@ groups:
       severity: critical
   - alert: IPAMAddressConflict
     annotations:
-      description: 'Addresses that are used by a pod or node other than their owner, or by several of them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl check` to list them.'
+      description: 'Addresses that are used by a pod or node other than their owner, or by several of them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl doctor` to see which pods to restart.'
       runbook_url: docs/runbooks.md#ipamaddressconflict
       summary: Several pods or nodes may use the same address{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"}) > 0
@@ -28,7 +28,7 @@ groups:
       severity: critical
   - alert: IPAMPoolFull
     annotations:
-      description: New pods that must use pool {{ $labels.ippool }} get no address and stay in ContainerCreating. Run `ipamctl stuck` to list these pods. Let them use another pool, or add one.
+      description: New pods that must use pool {{ $labels.ippool }} get no address and stay in ContainerCreating. Run `ipamctl doctor` to see these pods, and what gives them addresses.
       runbook_url: docs/runbooks.md#ipampoolfull
       summary: IP pool {{ $labels.ippool }} is full{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_ippool_available{job="ipam-operator"}) == 0 and on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 1
@@ -109,7 +109,7 @@ groups:
       severity: info
   - alert: IPAMLeaksHigh
     annotations:
-      description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain`.
+      description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain ADDRESS`.
       runbook_url: docs/runbooks.md#ipamleakshigh
       summary: Many of the allocated addresses are leaked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service) (ipam_allocations_in_use{job="ipam-operator"}))
@@ -118,7 +118,7 @@ groups:
       severity: warning
   - alert: IPAMReleasesBraked
     annotations:
-      description: 'More addresses of pods and virtual machines are due for release, or were released recently, than `brake.maxShare` permits. This may indicate a mistake. Examine some of them with `ipamctl explain`. If their release is correct, permit it: `ipamctl status` shows the numbers and the necessary `brake.allow`.'
+      description: 'More addresses of pods and virtual machines are due for release, or were released recently, than `brake.maxShare` permits. This may indicate a mistake. Examine some of them with `ipamctl explain ADDRESS`. If their release is correct, permit it: `ipamctl status` shows the numbers and the necessary `brake.allow`.'
       runbook_url: docs/runbooks.md#ipamreleasesbraked
       summary: The circuit breaker stops the release of leaked addresses{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_operator_condition{job="ipam-operator", condition="BrakeEngaged"}) == 1 and on (cluster) max without (instance, pod, container, endpoint, service) (ipam_operator_mode{job="ipam-operator", mode="enforce"}) == 1
@@ -145,7 +145,7 @@ groups:
       severity: warning
   - alert: IPAMFindings
     annotations:
-      description: IPAM objects contradict each other, or the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl check` to list the inconsistencies.
+      description: IPAM objects contradict each other, or the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl doctor` to see the causes and remedies.
       runbook_url: docs/runbooks.md#ipamfindings
       summary: Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: max without (instance, pod, container, endpoint, service) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"}) > 0

@@ -139,7 +139,7 @@ fn read_templates(args: &DrainArgs, loaded: &Loaded) -> Templates {
     let unread = match &loaded.cluster {
         None if loaded.dump.is_complete(POD_TEMPLATE) => None,
         None => Some(
-            "the dump may lack templates of workloads that name the pool: `ipamctl collect` \
+            "the dump may lack templates of workloads that name the pool: `ipamctl collect FILE` \
              includes them once a pool is disabled"
                 .into(),
         ),

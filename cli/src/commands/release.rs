@@ -78,7 +78,7 @@ pub struct ReleaseArgs {
         value_parser = duration, default_value = "2m")]
     pub second_read_after: TimeDelta,
 
-    /// Release the leaked addresses and handles of a report that `ipamctl check --report` or
+    /// Release the leaked addresses and handles of a report that `ipamctl check --report FILE` or
     /// `calicoctl ipam check -o` has written. With several reports, only what all of them list as
     /// leaked is released. The datastore must be locked.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["addresses", "ip"])]

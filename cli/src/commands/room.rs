@@ -251,7 +251,7 @@ fn check_input(loaded: &Loaded) -> Result<(), Error> {
     if let Some((kind, _)) = lacking.into_iter().find(|(_, lacks)| *lacks) {
         return Err(Error::Refused(format!(
             "the room cannot be counted, because objects of kind {kind} are missing: `ipamctl \
-             collect` writes a dump with all that are needed"
+             collect FILE` writes a dump with all that are needed"
         )));
     }
     if loaded.known_config().is_none() {

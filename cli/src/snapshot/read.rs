@@ -268,7 +268,7 @@ pub(super) fn why_nothing_is_released(update: &Update) -> Option<String> {
         Update::Config(Ok(RowEvent::Put(row))) => row.value.validate().err().map(|e| {
             format!(
                 "the IPAM configuration is invalid, so the operator releases nothing: {e}; \
-                 correct the configuration with `ipamctl configure`"
+                 to correct it, see `ipamctl configure --help`"
             )
         }),
         Update::Cluster(Ok(RowEvent::Put(row))) if row.value.ready == Some(false) => Some(format!(

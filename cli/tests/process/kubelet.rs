@@ -21,6 +21,17 @@ const PORT: u16 = 9095;
 /// Starts a kubelet in whose pod `pod`, given as `namespace/name`, a server answers each GET of
 /// `path` with `body`. Returns the port of the kubelet on loopback.
 pub async fn start(pod: &'static str, path: &'static str, body: String) -> u16 {
+    let answer = move |asked_pod: &str, asked_path: &str| {
+        assert_eq!(asked_pod, pod);
+        (asked_path == path).then(|| body.clone())
+    };
+    start_with(answer).await
+}
+
+/// Does the same with a function that returns the body for a pod and a path, or `None` for an error.
+pub async fn start_with(
+    answer: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static,
+) -> u16 {
     let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let key = PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der());
     let config = ServerConfig::builder_with_provider(ring::default_provider().into())
@@ -38,7 +49,7 @@ pub async fn start(pod: &'static str, path: &'static str, body: String) -> u16 {
         loop {
             let (stream, _) = listener.accept().await.expect("a connection");
             let stream = acceptor.accept(stream).await.expect("TLS");
-            forward(stream, pod, path, &body).await;
+            forward(stream, &answer).await;
         }
     });
     tasks.detach_all();
@@ -47,10 +58,12 @@ pub async fn start(pod: &'static str, path: &'static str, body: String) -> u16 {
 
 /// Forwards one connection. Each message starts with the number of its channel: 0 for data, and 1
 /// for errors. The first message of a channel contains the port.
-async fn forward(stream: TlsStream<TcpStream>, pod: &str, path: &str, body: &str) {
+async fn forward(stream: TlsStream<TcpStream>, answer: impl Fn(&str, &str) -> Option<String>) {
+    let mut pod = String::new();
     #[expect(clippy::result_large_err, reason = "the crate defines the type")]
     let accept = |request: &Request, mut response: Response| -> Result<Response, ErrorResponse> {
-        assert_eq!(request.uri().path(), format!("/portForward/{pod}"));
+        let name = request.uri().path().strip_prefix("/portForward/");
+        pod = name.expect("a port-forward").into();
         let protocol = HeaderValue::from_static("v4.channel.k8s.io");
         response
             .headers_mut()
@@ -70,13 +83,18 @@ async fn forward(stream: TlsStream<TcpStream>, pod: &str, path: &str, body: &str
         assert_eq!(data.first(), Some(&0), "the channel for data");
         request.extend_from_slice(&data[1..]);
     }
-    let status = if request.starts_with(format!("GET {path} ").as_bytes()) {
-        "200 OK"
-    } else {
-        "404 Not Found"
+    let request = String::from_utf8(request).expect("text");
+    let path = request
+        .strip_prefix("GET ")
+        .and_then(|r| r.split(' ').next());
+    let response = match answer(&pod, path.expect("a GET request")) {
+        Some(body) => format!("\0HTTP/1.0 200 OK\r\n\r\n{body}"),
+        None => "\0HTTP/1.0 404 Not Found\r\n\r\n".into(),
     };
-    let response = format!("\0HTTP/1.0 {status}\r\n\r\n{body}").into_bytes();
-    socket.send(Message::binary(response)).await.expect("sent");
+    socket
+        .send(Message::binary(response.into_bytes()))
+        .await
+        .expect("sent");
     socket.close(None).await.expect("closed");
     while let Some(Ok(_)) = socket.next().await {}
 }

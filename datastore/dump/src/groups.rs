@@ -125,7 +125,7 @@ fn survey(inputs: &[Input]) -> [Contents; 2] {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "belongs to {found}, but the objects before it to {chosen}: write the dump with \
-     `ipamctl collect`"
+     `ipamctl collect FILE`"
 )]
 pub(crate) struct MixedGroups {
     found: ApiGroup,

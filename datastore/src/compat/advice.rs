@@ -73,7 +73,7 @@ pub fn advice(kind: FindingKind) -> &'static str {
         }
         FindingKind::NodeWithoutRoom | FindingKind::TunnelWithoutRoom => {
             "release leaked addresses, or add a pool that selects the node; at the limit of \
-             blocks, raise it with `ipamctl configure --max-blocks-per-host`, which requires strict \
+             blocks, raise it with `ipamctl configure --max-blocks-per-host NUMBER`, which requires strict \
              affinity; a Windows node gets only one block, so see `ipamctl room` for its remedy"
         }
         FindingKind::StrictAffinityRequired => "run `ipamctl configure --strictaffinity=true`",
@@ -82,7 +82,7 @@ pub fn advice(kind: FindingKind) -> &'static str {
         }
         FindingKind::ServiceGone => {
             "check that calico-kube-controllers runs its controller `loadbalancer`, which releases \
-             the address; or run `ipamctl release --unowned` with the address"
+             the address; or run `ipamctl release --unowned ADDRESS`"
         }
     }
 }

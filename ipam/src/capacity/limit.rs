@@ -61,7 +61,7 @@ impl Limit {
                 reason: "at its limit of blocks, a node neither claims nor borrows",
                 remedy: "run `ipamctl check --only leaked` to find addresses that can be \
                          released, move to a pool with larger blocks, or raise the limit with \
-                         `ipamctl configure --max-blocks-per-host`, which requires strict \
+                         `ipamctl configure --max-blocks-per-host NUMBER`, which requires strict \
                          affinity",
             },
             Self::StrictAffinity => LimitTexts {
@@ -96,7 +96,7 @@ impl Limit {
             Self::Configuration => LimitTexts {
                 name: "configuration",
                 reason: "the IPAM configuration refuses its requests",
-                remedy: "correct the IPAM configuration with `ipamctl configure`",
+                remedy: "correct the IPAM configuration: see `ipamctl configure --help`",
             },
             Self::Undecodable => LimitTexts {
                 name: "undecodable",

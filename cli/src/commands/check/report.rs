@@ -301,7 +301,7 @@ pub(super) fn write(
         let remedy = match loaded.cluster {
             _ if loaded.has_invalid_config() => "correct the cause in the note above",
             Some(_) => "correct the cause in the warning above",
-            None => "write the dump with `ipamctl collect`, or follow the notes above",
+            None => "write the dump with `ipamctl collect FILE`, or follow the notes above",
         };
         note(format_args!(
             "warning: the report lists every address as in use, because {why}: {remedy}"

@@ -61,7 +61,7 @@ pub(super) fn unseen_requests(loaded: &Loaded, pool: &Drained, networks: &Networ
     if pool.allows(Use::LoadBalancer) && !unread.contains(&"Service") && lacks_services(loaded) {
         doubts.push(
             "the pool is for load balancers, and the dump may lack Services or their annotations: \
-             use the cluster, or a new dump of `ipamctl collect`"
+             use the cluster, or a new dump of `ipamctl collect FILE`"
                 .into(),
         );
     }
@@ -120,7 +120,7 @@ fn missing(loaded: &Loaded, pool: &Drained) -> Option<String> {
     kinds.dedup();
     let remedy = match loaded.cluster {
         Some(_) => "check what the API server lists",
-        None => "use the cluster, or a whole dump of `ipamctl collect`",
+        None => "use the cluster, or a whole dump of `ipamctl collect FILE`",
     };
     if !kinds.is_empty() {
         return Some(format!(

@@ -194,13 +194,13 @@ mod addresses {
 
     pub const KEPT: RemedyText = RemedyText {
         name: "kept",
-        instruction: "Neither the operator nor `ipamctl release` releases these leaked addresses. \
+        instruction: "Neither the operator nor ipamctl releases these leaked addresses. \
                       Find out what keeps them, and remove the cause",
     };
 
     pub const UNKNOWN: RemedyText = RemedyText {
         name: "unknown",
         instruction: "Find out what uses the addresses without a known owner. If nothing does, \
-                      `ipamctl release --unowned` releases them",
+                      `ipamctl release --unowned ADDRESS...` releases them",
     };
 }

@@ -317,7 +317,7 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
         let kind = if missing.pools { "IPPool" } else { "IPAMBlock" };
         return refused(format!(
             "the dump lacks objects of kind {kind}, so it is unknown which addresses are free: \
-             write it with `ipamctl collect`, or plan without a cluster with --new-cluster"
+             write it with `ipamctl collect FILE`, or plan without a cluster with --new-cluster"
         ));
     }
     if let Some(other) = loaded.scope().of_cluster() {

@@ -33,7 +33,7 @@ impl Plan<'_> {
         let description = format!(
             "Make room first: add a pool{place} that selects the same nodes and has the same \
              encapsulation, NAT and allowed uses. A pool for pods belongs within the cluster CIDR \
-             of Kubernetes. `ipamctl simulate` tries such changes."
+             of Kubernetes. `ipamctl simulate --help` shows how to try such changes."
         );
         step(description, [])
     }
