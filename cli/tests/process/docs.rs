@@ -93,6 +93,21 @@ fn inline_commands_of_the_page_are_valid() {
 }
 
 #[test]
+fn the_readme_begins_with_doctor_and_its_screen() {
+    let text = std::fs::read_to_string(repo("README.md")).expect("found");
+    let (_, commands) = text.split_once("```sh\n").expect("commands");
+    let first = commands.lines().next().expect("a command");
+    let arguments = first.strip_prefix("cargo run -p ipamctl -- ");
+    let arguments = Vec::from_iter(arguments.expect("a call of ipamctl").split(' '));
+    assert_eq!(arguments[0], "doctor");
+    let (screen, notes, status) = run(&arguments);
+    assert_eq!((notes.as_str(), status), ("", Some(2)));
+    let (before, rest) = text.split_once("```text\n").expect("a screen");
+    let (_, after) = rest.split_once("```").expect("an end");
+    golden([("README.md", format!("{before}```text\n{screen}```{after}"))]);
+}
+
+#[test]
 fn schema_is_up_to_date() {
     let schema = format!("{:#}\n", ipamctl::schema::schema());
     golden([("docs/ipamctl.schema.json", schema)]);

@@ -112,11 +112,11 @@ impl Shell {
             ipamctl.exists(),
             "cargo test --workspace builds ipamctl, too"
         );
-        // Status 2 of `check` means that it found problems, and the example has some.
+        // Status 2 of `check` and `doctor` means that they found problems, and the example has some.
         shell.script(
             "ipamctl",
             &format!(
-                "'{}' \"$@\" || [[ $? == 2 && $1 == check ]]",
+                "'{}' \"$@\" || [[ $? == 2 && $1 =~ ^(check|doctor)$ ]]",
                 ipamctl.display()
             ),
         );

@@ -1,7 +1,7 @@
 //! Runs the first commands of the README as they are written, with Rust alone.
 //!
 //! A script takes the place of `cargo`, and starts the operator that was built for the tests.
-//! `commands.rs` runs the other commands, which need a cluster.
+//! The tests of `ipamctl` run the very first, and `commands.rs` those that need a cluster.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -79,18 +79,18 @@ fn output(command: &mut Command) -> String {
 }
 
 #[test]
-fn the_first_command_reclaims_leaks_and_ends_with_the_summary_that_is_shown() {
-    let text = output(&mut Shell::new().command(&command(0)));
+fn the_second_command_reclaims_leaks_and_ends_with_the_summary_that_is_shown() {
+    let text = output(&mut Shell::new().command(&command(1)));
     assert!(text.contains("  released 10.48.46.137 "), "{text}");
     // The tunnel address of a node that exists.
     assert!(!text.contains("10.48.46.135"), "{text}");
-    let shown = blocks("text").into_iter().next().expect("a summary");
+    let shown = blocks("text").into_iter().nth(1).expect("a summary");
     assert!(shown.starts_with("Summary:\n"), "{shown}");
     assert!(text.ends_with(&shown), "{text}");
 }
 
 #[test]
-fn the_second_command_serves_the_page_and_the_metrics() {
+fn the_third_command_serves_the_page_and_the_metrics() {
     let defaults = OperatorConfig::default();
     for url in [
         format!("<http://{}>", defaults.admin_listen),
@@ -100,7 +100,7 @@ fn the_second_command_serves_the_page_and_the_metrics() {
     }
     // A program of the developer may be using the default ports.
     let shell = Shell::new();
-    let mut command = shell.command(&command(1));
+    let mut command = shell.command(&command(2));
     command.env("IPAM_OPERATOR_LISTEN", "127.0.0.1:0");
     command.env("IPAM_OPERATOR_ADMIN_LISTEN", "127.0.0.1:0");
     let mut running = Running::start(&mut command);
@@ -116,9 +116,9 @@ fn the_second_command_serves_the_page_and_the_metrics() {
 }
 
 #[test]
-fn the_third_command_is_the_one_of_ci_and_names_the_quick_tier() {
+fn the_fourth_command_is_the_one_of_ci_and_names_the_quick_tier() {
     let shell = Shell::new();
-    let line = command(2);
+    let line = command(3);
     // `tests/run` cannot run inside itself, so this copy only shows how it is called.
     let copy = tempfile::tempdir().expect("a folder");
     write_script(&copy.path().join("tests/run"), "echo \"gate($*)\"");
