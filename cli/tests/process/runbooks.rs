@@ -1,5 +1,6 @@
 //! Runs the commands of the runbooks, each in the situation that its alert reports, and compares
-//! the output with the document. The examples of `docs/ipamctl.md` follow, and change the cluster.
+//! the output with the document. What `doctor` and `status` say of the operator in these situations
+//! is in a golden file. The examples of `docs/ipamctl.md` follow, and change the cluster.
 //!
 //! The API server has the objects of an example cluster. Pods of it stand for the replicas of
 //! the operator: the API server forwards their ports to the state of a simulated operator.
@@ -82,6 +83,14 @@ const SITUATIONS: [(&str, &str); 15] = [
     ("IPAMOtherCollectorActive", "controllers 15m"),
     ("IPAMReclaimingDisabled", "controllers 0s"),
     ("IPAMReleasesBraked", "brake 0.05 4 1h\nwait 15m"),
+];
+
+/// Further alerts, whose situations [`operator`] and [`replicas`] create.
+const OTHER_SITUATIONS: [&str; 4] = [
+    "IPAMOperatorAPIGroupUnstable",
+    "IPAMOperatorDependencySilent",
+    "IPAMOperatorLeaderless",
+    "IPAMOperatorNotSynced",
 ];
 
 /// Returns the commands that create the example cluster. Its only enabled pool is full: 43 of the
@@ -224,7 +233,7 @@ fn container(alert: &str, replica: usize) -> Value {
         Some(reason) => json!({ "waiting": { "reason": reason } }),
         None => json!({ "running": {} }),
     };
-    json!({ "name": "operator", "image": "", "imageID": "", "ready": waiting.is_none(),
+    json!({ "name": "ipam-operator", "image": "", "imageID": "", "ready": waiting.is_none(),
         "restartCount": restarts, "state": state })
 }
 
@@ -273,6 +282,7 @@ impl Example {
         for namespace in ["shop", "batch", "ipam-operator"] {
             create_namespace(&client, namespace).await;
         }
+        let workload = json!({ "name": "x", "image": "x" });
         for line in script.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["node", name] => {
@@ -283,13 +293,14 @@ impl Example {
                 ["pod", pod, "on", node, "ips", ip] => {
                     let status =
                         json!({ "phase": "Running", "podIP": ip, "podIPs": [{ "ip": ip }] });
-                    self.create_pod(pod, node, &status).await;
+                    self.create_pod(pod, node, &status, &workload).await;
                 }
                 _ => {}
             }
         }
         let pending = json!({ "phase": "Pending" });
-        self.create_pod("shop/web-32", "worker-1", &pending).await;
+        self.create_pod("shop/web-32", "worker-1", &pending, &workload)
+            .await;
         let event = json!({ "apiVersion": "v1", "kind": "Event", "type": "Warning",
             "metadata": { "name": "web-32.1" }, "reason": "FailedCreatePodSandBox",
             "message": "failed to request 1 IPv4 addresses. IPAM allocated only 0",
@@ -297,13 +308,13 @@ impl Example {
         create(&client, "/api/v1/namespaces/shop/events", &event).await;
     }
 
-    async fn create_pod(&self, pod: &str, node: &str, status: &Value) {
+    async fn create_pod(&self, pod: &str, node: &str, status: &Value, container: &Value) {
         let (namespace, name) = pod.split_once('/').expect("a namespace");
         let labels = json!({ "app.kubernetes.io/name": namespace });
         let object = json!({ "apiVersion": "v1", "kind": "Pod",
             "metadata": { "name": name, "labels": labels }, "spec": { "nodeName": node,
             "hostNetwork": namespace == "ipam-operator",
-            "containers": [{ "name": "operator", "image": "x" }] } });
+            "containers": [container] } });
         let path = format!("/api/v1/namespaces/{namespace}/pods");
         create(&self.plane.client().await, &path, &object).await;
         self.set_status(&format!("{path}/{name}"), status).await;
@@ -335,7 +346,10 @@ impl Example {
             let path = format!("/api/v1/nodes/{node}");
             self.set_status(&path, &kubelet).await;
             let status = json!({ "phase": "Running", "containerStatuses": [container(alert, n)] });
-            self.create_pod(pod, node, &status).await;
+            // There is no Lease, so replicas that elect a leader have none.
+            let args = json!(["run", format!("--leader-elect={}", !leads)]);
+            let spec = json!({ "name": "ipam-operator", "image": "x", "args": args });
+            self.create_pod(pod, node, &status, &spec).await;
         }
     }
 
@@ -423,16 +437,28 @@ async fn with_current_output(example: &Example, path: &str) -> String {
         let alert = section.unwrap_or_default().to_owned();
         example.start_operator(&alert).await;
         let output = with_fixed_server(&example.run(command));
-        let mut output = crate::version::with_fixed_revision(&output);
+        let output = crate::version::with_fixed_revision(&output);
         example.stop_operator(&alert).await;
-        if command == "ipamctl status" && alert.starts_with("IPAM") && replicas(&alert).len() == 1 {
-            // The runbooks show only the conditions, which follow the line about the last pass.
-            let lines = output.split_inclusive('\n');
-            let lines = lines.skip_while(|line| !line.starts_with("The leader finished"));
-            output = lines.skip(1).collect();
-            assert!(!output.is_empty(), "{alert}: no condition is shown");
-        }
         made += &format!("```console\n$ {command}\n{output}```{after}");
+    }
+    made
+}
+
+/// Returns what `doctor` and `status` say of the operator in the situation of each alert.
+async fn operator_in_each_situation(example: &Example) -> String {
+    let doctor = r"ipamctl doctor -o wide | grep -E '^(Operator|[0-9]+\. .*operator)'";
+    let status = r"ipamctl status | sed -n '/^REPLICA/,$p'";
+    let alerts = SITUATIONS.map(|(alert, _)| alert);
+    let mut made = String::new();
+    for alert in alerts.into_iter().chain(OTHER_SITUATIONS) {
+        example.start_operator(alert).await;
+        let _ = writeln!(
+            made,
+            "# {alert}\n{}{}",
+            example.run(doctor),
+            example.run(status)
+        );
+        example.stop_operator(alert).await;
     }
     made
 }
@@ -442,7 +468,8 @@ async fn with_current_output(example: &Example, path: &str) -> String {
 #[ignore = "needs tests/tools"]
 async fn documents_show_what_their_commands_print() {
     let example = Example::start().await;
-    let mut made = Vec::new();
+    let situations = operator_in_each_situation(&example).await;
+    let mut made = vec![("cli/tests/golden/live/alerts.txt", situations)];
     for path in ["docs/runbooks.md", "docs/ipamctl.md"] {
         made.push((path, with_current_output(&example, path).await));
     }
