@@ -84,7 +84,7 @@ impl ClusterArgs {
 /// Source of the objects: files or a cluster.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InputArgs {
-    /// Read the objects from files written by `ipamctl collect` or `kubectl get -o yaml` instead
+    /// Read the objects from files written by `ipamctl collect FILE` or `kubectl get -o yaml` instead
     /// of from a cluster. Takes several files, folders, archives and support bundles; `-` reads
     /// standard input.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["kubeconfig", "context", "api_group"])]

@@ -62,7 +62,7 @@ pub struct CheckArgs {
     pub show_problem_ips: bool,
 
     /// Also write a report of all addresses to this file, in the format of `calicoctl ipam check
-    /// -o`. Both `ipamctl release` and `calicoctl ipam release` accept the file.
+    /// -o`. The command `release` of both programs accepts the file.
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
 
