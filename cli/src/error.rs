@@ -55,6 +55,11 @@ pub enum Error {
     /// There is no object of this name.
     #[error("{0} was not found")]
     NotFound(String),
+    /// No pod of the operator has these labels. The second text is the command `doctor`.
+    #[error(
+        "a pod with the labels {0} was not found; `{1}` checks the cluster without an operator"
+    )]
+    NoOperator(String, String),
     /// A request is invalid, or a condition for it does not hold. Nothing was written.
     #[error("{0}")]
     Refused(String),

@@ -121,6 +121,10 @@ impl Reader<'_> {
         if let Election::Read(Some(lease)) = &election {
             add_history(&mut state, lease, self.now);
         }
+        // A leader that is being stopped still answers.
+        if installation.is_scaled_down {
+            return Operator::Present(state);
+        }
         let port = values.admin_port();
         match self.status(&installation.namespace, leader, port).await {
             Ok(status) => add_status(&mut state, &status),

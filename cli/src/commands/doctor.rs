@@ -14,7 +14,7 @@ use ipam_objects::text::time;
 
 use self::contexts::Contexts;
 pub use self::report::DiagnosedCluster;
-pub(crate) use self::text::steps as steps_text;
+pub(crate) use self::text::{details as problem_text, steps as steps_text};
 use crate::args::InputArgs;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;

@@ -1,4 +1,4 @@
-//! The command `status`: shows the state of the operator in a cluster.
+//! The command `status`: shows the state of the operator in a cluster, and its verdict on IPAM.
 
 use clap::Args;
 use ipam::{Clock as _, SystemClock};
@@ -7,15 +7,20 @@ use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
 use ipam_inspect::brake_allowance;
+use ipam_inspect::diagnosis::{Area, Command, Diagnosis, Target, Verdict};
 use ipam_objects::text::{integer, namespace_name, url};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 
 use crate::Error;
 use crate::args::ClusterArgs;
+use crate::commands::doctor::problem_text;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text as column};
 use crate::snapshot::ClusterClient;
+
+/// Path of the status. Earlier versions ignore the parameter.
+const STATUS: &str = "/status?diagnosis=true";
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -75,7 +80,8 @@ pub struct Replica {
     /// Why the state could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// State as the operator reports it at `/status` of its admin port.
+    /// State as the operator reports it at `/status` of its admin port. That of the leader has
+    /// the field `diagnosis`, if it could make one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<Value>,
 }
@@ -112,6 +118,11 @@ impl Replica {
         conditions.filter(|condition| condition["reason"] != "AsExpected")
     }
 
+    /// Returns the diagnosis of the leader, unless its version has none or another form of it.
+    fn diagnosis(&self) -> Option<Diagnosis> {
+        Diagnosis::deserialize(&self.status.as_ref()?["diagnosis"]).ok()
+    }
+
     /// Formats the passes of the leader, and everything that is not normal.
     fn details(&self, status: &Value, screen: &Screen) -> String {
         let name = &self.replica;
@@ -124,7 +135,10 @@ impl Replica {
             ));
         }
         if self.is_leader() && self.bad_conditions().next().is_none() {
-            lines.push("All conditions are normal.".into());
+            lines.push(match self.diagnosis().map(|found| found.verdict) {
+                Some(Verdict::Unhealthy) => "The operator itself has no problem.".into(),
+                _ => "All conditions are normal.".into(),
+            });
         }
         if self.is_leader()
             && let Some(note) = status["note"].as_str()
@@ -154,6 +168,24 @@ impl Replica {
     fn is_leader(&self) -> bool {
         self.status.as_ref().is_some_and(|s| s["leader"] == true)
     }
+}
+
+/// Formats the verdict of the leader on the cluster, with the worst problem.
+fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
+    let doctor = Command::ipamctl("doctor").line(target);
+    let Some(diagnosis) = replicas.iter().find_map(Replica::diagnosis) else {
+        return format!("For a verdict on pools and pods, run `{doctor}`.\n");
+    };
+    let mut text = screen.fold(&diagnosis.headline(), 0);
+    // The problems of the operator follow below the table.
+    let mut problems = diagnosis.problems.iter();
+    if let Some(worst) = problems.find(|p| p.needs_person && p.area != Area::Operator) {
+        text += &problem_text("", worst, target, screen);
+    }
+    if diagnosis.verdict != Verdict::Healthy {
+        text += &format!("For a check of everything as it is now, run `{doctor}`.\n");
+    }
+    text
 }
 
 fn text(replicas: &[Replica], screen: &Screen) -> String {
@@ -241,7 +273,7 @@ pub fn run(args: &StatusArgs) -> Result<CommandResult, Error> {
                 .enable_all()
                 .build()
                 .map_err(Error::Runtime)?;
-            let status = runtime.block_on(read_admin_address(address, "/status"));
+            let status = runtime.block_on(read_admin_address(address, STATUS));
             vec![Replica::new(address.into(), String::new(), status)]
         }
         None => in_cluster(args)?,
@@ -250,10 +282,13 @@ pub fn run(args: &StatusArgs) -> Result<CommandResult, Error> {
         && replicas
             .iter()
             .all(|r| r.error.is_none() && r.bad_conditions().next().is_none());
+    let target = args.cluster.target();
+    let whole = |screen: &Screen| {
+        let verdict = verdict(&replicas, &target, screen);
+        format!("{verdict}\n{}", text(&replicas, screen))
+    };
     Ok(CommandResult {
-        text: args
-            .output
-            .render(&replicas, |screen| text(&replicas, screen))?,
+        text: args.output.render(&replicas, whole)?,
         problems: !healthy,
     })
 }
@@ -263,14 +298,12 @@ fn in_cluster(args: &StatusArgs) -> Result<Vec<Replica>, Error> {
     let namespace = args.namespace.as_deref();
     let pods = cluster.wait(operator_pods(&cluster.store, namespace, &args.selector))?;
     if pods.is_empty() {
-        return Err(Error::NotFound(format!(
-            "a pod with the labels {}",
-            args.selector
-        )));
+        let doctor = Command::ipamctl("doctor").line(&args.cluster.target());
+        return Err(Error::NoOperator(args.selector.clone(), doctor));
     }
     let connection = cluster.store.connection();
     let read = |pod: &OperatorPod| {
-        let status = cluster.wait(read_admin_port(connection, pod, args.port, "/status"));
+        let status = cluster.wait(read_admin_port(connection, pod, args.port, STATUS));
         let name = format!("{}/{}", pod.namespace, pod.name);
         Replica::new(name, pod.phase.clone(), status)
     };

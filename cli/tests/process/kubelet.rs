@@ -23,7 +23,7 @@ const PORT: u16 = 9095;
 pub async fn start(pod: &'static str, path: &'static str, body: String) -> u16 {
     let answer = move |asked_pod: &str, asked_path: &str| {
         assert_eq!(asked_pod, pod);
-        (asked_path == path).then(|| body.clone())
+        (asked_path.split('?').next() == Some(path)).then(|| body.clone())
     };
     start_with(answer).await
 }

@@ -496,7 +496,7 @@ fn status_shows_the_state_that_the_operator_reports() {
     let (mut stream, _) = listener.accept().expect("asked");
     let mut request = [0; 256];
     let n = stream.read(&mut request).expect("a request");
-    assert!(request[..n].starts_with(b"GET /status "));
+    assert!(request[..n].starts_with(b"GET /status?diagnosis=true "));
     let body = json!({
         "mode": "enforce", "paused": false, "leader": true, "note": "pods get their addresses elsewhere",
         "lastPass": "2026-11-30T11:59:58Z", "nextDue": "2026-11-30T12:00:00Z",

@@ -2,11 +2,12 @@
 //! full scans, so it is made only when somebody asks.
 
 use ipam::Row;
-use ipam::audit::{AnyFinding, IpamScope, MissingKinds};
+use ipam::audit::{AnyFinding, IpamScope};
 use ipam::model::{Config, PoolKind};
+use ipam_accounting::inventory::Trust;
 use ipam_inspect::diagnosis::{
-    Breaker, Condition, Diagnosis, Facts, Fate, Health, Lock, Operator, OperatorState, Unlock,
-    diagnose,
+    Area, Breaker, Condition, Diagnosis, Facts, Fate, Gap, Health, Lock, Operator, OperatorState,
+    Unlock, diagnose,
 };
 use ipam_objects::ApiGroup;
 
@@ -27,6 +28,7 @@ pub(crate) struct Known<'a> {
     operator: Operator,
     /// `None` before the first audit.
     findings: Option<Vec<AnyFinding>>,
+    gaps: Vec<Gap>,
 }
 
 /// What becomes of the leaks if the operator writes.
@@ -48,10 +50,11 @@ impl<'a> Known<'a> {
             state: *state,
             pools: view.pools().cloned().collect(),
             config: view.known_config(),
-            scope: IpamScope::of(&view.cache, MissingKinds::default(), is_canal),
+            scope: IpamScope::of(&view.cache, view.missing, is_canal),
             lock: lock(view),
             operator: Operator::Present(operator_state(state, report)),
             findings: audit.at.map(|_| audit.findings().cloned().collect()),
+            gaps: gaps(view),
         }
     }
 
@@ -73,7 +76,7 @@ impl<'a> Known<'a> {
             operator: &self.operator,
             findings: self.findings.as_deref(),
             requests: None,
-            gaps: &[],
+            gaps: &self.gaps,
         }
     }
 
@@ -108,6 +111,30 @@ impl<'a> Known<'a> {
             braked: count(Fate::Breaker),
         }
     }
+}
+
+/// Returns the areas that depend on kinds of which the cache may lack objects.
+fn gaps(view: &View) -> Vec<Gap> {
+    use Area::{Conflicts, Leaks, Nodes, Pods, Pools};
+
+    let complete = view.cache.completeness();
+    let empty = view.cache.empty_kinds();
+    let missing = view.missing;
+    let mut gaps = Vec::new();
+    let mut add = |may_lack: bool, kind: &str, areas: &[Area]| {
+        if may_lack {
+            let gap = |area: &Area| Gap::new(*area, format!("{kind} may be missing"));
+            gaps.extend(areas.iter().map(gap));
+        }
+    };
+    let lacks_pods = complete.pods != Trust::Full || empty.pods;
+    add(lacks_pods, "pods", &[Pods, Conflicts, Leaks]);
+    add(!complete.nodes || empty.nodes, "nodes", &[Nodes, Leaks]);
+    add(missing.blocks, "blocks", &[Pools, Conflicts, Leaks, Nodes]);
+    add(missing.pools, "pools", &[Pools, Nodes]);
+    add(missing.handles, "handles", &[Conflicts]);
+    add(missing.affinities, "block affinities", &[Conflicts]);
+    gaps
 }
 
 fn lock(view: &View) -> Lock {

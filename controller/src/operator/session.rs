@@ -68,6 +68,7 @@ impl Session {
         view.cache.set_services(dump.services.clone());
         view.named_pools = NamedPools::of(&dump.requests);
         view.group = dump.group;
+        view.missing = dump.missing;
         let feed = MemFeed::of(&dump);
         Ok(Self {
             dump,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, AuditSnapshot};
+use ipam::audit::{AnyFinding, AuditSnapshot, MissingKinds};
 use ipam::capacity::{RoomCache, Survey};
 use ipam::model::{ClusterInfo, Config, PoolKind};
 use ipam::store::{Kind, Row, RowEvent};
@@ -174,6 +174,8 @@ pub struct View {
     pub me: Option<OwnPod>,
     /// API group of the IPAM objects, if it is known.
     pub group: Option<ApiGroup>,
+    /// Kinds of rows that a dump lacks.
+    pub(crate) missing: MissingKinds,
     /// Why the datastore is locked, if a reason was given.
     pub(crate) lock_reason: Option<String>,
     /// Whether the view follows a live cluster, not a dump.
@@ -363,7 +365,8 @@ impl View {
     /// of them is missing or cannot be decoded.
     pub(crate) fn survey(&self, now: Time) -> Option<Survey> {
         let holds = &self.cache.holds;
-        if holds.unknown_pools || holds.all_blocks || (!self.live && self.pools.is_empty()) {
+        if holds.unknown_pools || holds.all_blocks || (self.missing.pools && self.pools.is_empty())
+        {
             return None;
         }
         self.at(Gate::Synced).ok()?;

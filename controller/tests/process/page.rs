@@ -130,7 +130,6 @@ fn status_page_links_to_every_page() {
         "batch/leaked-2",
         "due in ",
         "free addresses after cooldown",
-        "would release address",
         "Simulation: no cluster is changed",
         "<span class=\"soft\">examples/leaky-cluster.yaml</span>",
         "The simulation has released 3 addresses",
@@ -139,6 +138,8 @@ fn status_page_links_to_every_page() {
     ] {
         assert!(overview.contains(part), "{part}: {overview}");
     }
+    let (_, actions) = page(&admin, "/releases");
+    assert!(actions.contains("would release address"), "{actions}");
     let (mut seen, mut next) = (BTreeSet::new(), VecDeque::from(["/".to_owned()]));
     while let Some(path) = next.pop_front() {
         if seen.len() < 400 && seen.insert(path.clone()) {

@@ -5,7 +5,7 @@ use ipam::audit::Severity;
 use ipam_accounting::plural::quantity;
 use maud::{Markup, html};
 
-use super::rows::{PoolView, describe, span};
+use super::rows::{BlockView, describe, span};
 use super::table::PageQuery;
 use super::{SQUARES, events, parts};
 use crate::observe::diagnosis::Outlook;
@@ -27,7 +27,8 @@ pub fn overview(
 ) -> Markup {
     let pools = state.pools();
     let blocks = state.blocks(None, None);
-    let sum = |f: fn(&PoolView) -> u128| parts::number(pools.iter().map(f).sum());
+    // A block may have no pool.
+    let sum = |f: fn(&BlockView) -> u128| parts::number(blocks.iter().map(f).sum());
     let leaks = state.ledger.leaks().count();
     html! {
         div.sums {

@@ -59,9 +59,9 @@ pub fn verdict(
 fn area(line: &Line) -> Markup {
     let mark = match line.status {
         Status::Ok => "ok",
-        Status::Attention => "note",
+        Status::Attention => "attention",
         Status::Problem => "problem",
-        Status::NotChecked => "unknown",
+        Status::NotChecked => "not checked",
     };
     html! {
         li {
@@ -77,7 +77,7 @@ fn folded(problem: &Problem, target: &Target) -> Markup {
         details {
             summary {
                 (sentence(&problem.cause))
-                @if !problem.needs_person { span.soft { " Needs nobody now." } }
+                @if !problem.needs_person { span.soft { " No action is needed." } }
             }
             (details(problem, target))
         }
@@ -89,7 +89,7 @@ fn details(problem: &Problem, target: &Target) -> Markup {
         @if !problem.affected.names.is_empty() {
             p.note { "Affected: " (problem.affected.phrase(NAMES)) }
         }
-        @for clause in &problem.evidence { p.note { (with_code(clause)) } }
+        @for clause in &problem.evidence { p.note { (sentence(clause)) } }
         @if !problem.steps.is_empty() {
             ol { @for one in &problem.steps { li { (step(one, target)) } } }
         }

@@ -71,6 +71,10 @@ impl Document {
         let mut lines = Vec::new();
         for problem in self.problems.iter().filter(|p| p.area != Area::Leaks) {
             lines.push(format!("  {}", problem.cause));
+            // Other evidence repeats the findings.
+            if problem.concerns(Area::Leaks) {
+                lines.extend(problem.evidence.iter().map(|text| format!("    {text}")));
+            }
             lines.extend(steps(&problem.steps, &self.target, "    "));
         }
         lines

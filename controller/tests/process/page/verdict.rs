@@ -92,6 +92,12 @@ fn the_number_of_releases_counts_in_the_mode_and_the_circuit_breaker() {
 }
 
 #[test]
+fn addresses_count_as_in_use_also_without_their_pool() {
+    let page = overview_after(&format!("{HEALTHY}pool p gone\nstep"), &Default::default());
+    assert_has(&page, &["verdict unhealthy", "<b>1</b><span>in use"]);
+}
+
+#[test]
 fn a_cache_that_lacks_objects_gives_no_verdict() {
     let verdict = verdict_after(&format!("{HEALTHY}audit\nwatch lost\nstep"));
     assert_has(&verdict, &["No verdict", "<code>ipamctl doctor</code>"]);

@@ -1,0 +1,74 @@
+//! Tests the verdict of `status`, with the admin port of a real operator on a cluster in memory.
+
+use std::collections::VecDeque;
+
+use ipam_operator::clocks::{Now, RealClocks};
+use ipam_operator::http::admin::admin;
+use ipam_operator::http::ports::{PortLimits, serve};
+use ipam_operator::leadership::Leadership;
+use ipam_operator::observe::status::{PassSummary, Status};
+use ipam_operator::state::policy::Mode;
+use ipam_tests::script::World;
+use tokio::net::TcpListener;
+
+use crate::shell::{ipamctl, result};
+
+/// A pool of two addresses, both of which pods have.
+const FULL: &str = "node a\npool p 10.0.0.0/31\npod ns/x on a ips 10.0.0.0\n\
+                    pod ns/y on a ips 10.0.0.1\nblock 10.0.0.0/31 a .0=g:ns/x@a .1=h:ns/y@a\n";
+
+/// Returns the output and the exit status of `status` for an operator after a script.
+async fn status_after(script: &str) -> (String, Option<i32>) {
+    let mut world = World::default();
+    let script = format!("{script}\nhandles\nstep\naudit");
+    world.say(&script).unwrap_or_else(|e| panic!("{e}"));
+    let clocks = RealClocks::starting_at(None);
+    let (status, mut questions) = Status::new(clocks, Leadership::alone(clocks));
+    status.set(PassSummary {
+        mode: Some(Mode::Enforce),
+        ..PassSummary::default()
+    });
+    let answers = async {
+        let policy = world.operator.policy();
+        let recent = VecDeque::new();
+        let now = Now::both(world.now());
+        while let Some(question) = questions.recv().await {
+            question(&world.operator.snapshot(&policy, now, &recent));
+        }
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let server = serve(listener, admin(status, false), None, PortLimits::default());
+    let run = move || ipamctl(&["status", "--address", &address]).output();
+    let output = tokio::select! {
+        done = tokio::task::spawn_blocking(run) => done.expect("ends").expect("runs"),
+        never = server => match never {},
+        () = answers => panic!("the server has stopped"),
+    };
+    let (text, _, code) = result(&output);
+    (text, code)
+}
+
+#[tokio::test]
+async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone() {
+    let roomy = FULL.replace("10.0.0.0/31", "10.0.0.0/26");
+    let (text, code) = status_after(&roomy).await;
+    assert!(text.starts_with("IPAM is healthy.\n"), "{text}");
+    assert!(text.ends_with("All conditions are normal.\n"), "{text}");
+    assert_eq!(code, Some(0));
+
+    let hanging = format!("{FULL}pod ns/late on a created 5m");
+    let conflict = format!("{roomy}pod ns/twin on a ips 10.0.0.0");
+    for (script, pod, remedy) in [
+        (hanging, "ns/late", "kubectl create"),
+        (conflict, "ns/twin", "kubectl delete pod"),
+    ] {
+        let (text, code) = status_after(&script).await;
+        assert!(text.starts_with("IPAM is not healthy"), "{text}");
+        for part in [pod, remedy, "ipamctl doctor"] {
+            assert!(text.contains(part), "no {part}: {text}");
+        }
+        assert!(!text.contains("All conditions are normal"), "{text}");
+        assert_eq!(code, Some(0), "it is about the operator");
+    }
+}
