@@ -75,8 +75,8 @@ serviceAccount:
   automountServiceAccountToken: true
 
 rbac:
-  # -- Create roles and role bindings. They grant only the permissions that `config.mode` and
-  # `config.gc.indexRepair` require.
+  # -- Create roles and role bindings. They grant only the permissions that `config.mode`,
+  # `config.gc.indexRepair` and `config.gc.adopt` require.
   create: true
   # -- API groups of Calico's objects to grant access to. Restrict the list to the API group that
   # your cluster uses. With only one of them, the operator cannot follow Calico's migration to

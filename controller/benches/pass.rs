@@ -170,6 +170,7 @@ fn count_room(bencher: Bencher<'_, '_>, n: u32) {
         policy: &policy(),
         inherits_zero_grace: false,
         repairs_index: false,
+        adopts: false,
         nearly_full: 0.9,
         low_room: 10,
         now: Now::both(now()),

@@ -93,6 +93,8 @@ pub struct OperatorConfig {
     pub index_repair: IndexRepairMode,
     /// Interval between audits.
     pub audit_interval: TimeDelta,
+    /// Whether addresses that are in use without an allocation are recorded again.
+    pub adopt: bool,
     /// Rate limit for releases.
     pub rate: Rate,
     /// Thresholds of the circuit breaker.
@@ -167,6 +169,7 @@ impl OperatorConfig {
                 _ => IndexRepairMode::Report,
             },
             audit_interval: v.duration("gc.auditInterval").unwrap_or_default(),
+            adopt: v.flag("gc.adopt"),
             rate: v.rate(),
             brake: v.brake(),
             allow: keys::allow(&values.get("brake.allow").0)

@@ -1,6 +1,7 @@
 //! Reports what the operator does, and what it knows: log lines, Kubernetes events, metrics,
 //! conditions and the status page's data. Nothing here changes the state of the operator.
 
+mod adoptions;
 mod audits;
 pub(crate) mod changes;
 pub mod cluster_names;
@@ -258,6 +259,7 @@ impl Observer {
         if became_active {
             let kinds = state.index_repair.findings().map(|f| f.kind).collect();
             self.announce(state.index_repair, &kinds);
+            self.announce_unallocated(state.view.unallocated.confirmed());
         }
         self.set_conditions(state, pass, config_file, became_active);
         self.opt_outs

@@ -21,6 +21,7 @@ use crate::execute::recheck::Recheck;
 use crate::execute::report::PassReport;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::StateQuery;
+use crate::operator::adoption::AdoptionWork;
 use crate::operator::context::RunContext;
 use crate::operator::interrupts::Interrupts;
 use crate::operator::pass::Pass;
@@ -29,8 +30,9 @@ use crate::state::ledger::Ledger;
 use crate::state::policy::Policy;
 use crate::state::sources::UpdateSource;
 use crate::state::view::{Gate, View};
-use crate::threads::OwnThread;
+use crate::threads::{OwnThread, ThreadError};
 
+pub mod adoption;
 mod audits;
 pub mod cluster;
 pub mod context;
@@ -84,6 +86,7 @@ pub struct Operator {
     skew: Option<TimeDelta>,
     audit: Option<AuditReading>,
     tenancies: Option<Tenancies>,
+    adoption: AdoptionWork,
 }
 
 impl Operator {
@@ -98,6 +101,7 @@ impl Operator {
             skew: None,
             audit: None,
             tenancies: None,
+            adoption: AdoptionWork::default(),
         };
         new.view.cluster_guid.clone_from(&config.cluster_guid);
         new
@@ -258,8 +262,10 @@ impl Operator {
             }
             self.set_active(context.leadership.active());
             self.set_skew(source.skew());
+            self.end_forbidden_adoption();
             if now.steady >= last_scan + self.full_scan_interval() {
                 self.view.cache.mark_all();
+                self.view.unallocated.mark_all();
                 last_scan = now.steady;
             }
             let done = match self
@@ -270,6 +276,7 @@ impl Operator {
                 Err(cause) => return Ended::Invalidated(cause),
             };
             context.observer.status.step("publishing");
+            self.watch_unallocated(source, context);
             self.report(context, source, &done, now);
             let unfinished =
                 done.not_ready.is_none() && self.audit_and_repair(ipam, source, context).await;
@@ -302,12 +309,8 @@ impl Operator {
         });
         let mut due = pin!(pause(due.min(HEARTBEAT)));
         loop {
-            let audit = async {
-                match &mut self.audit {
-                    Some(read) => read.await,
-                    None => std::future::pending().await,
-                }
-            };
+            let audit = result_of(&mut self.audit);
+            let adoption = result_of(&mut self.adoption.thread);
             tokio::select! {
                 () = source.ready() => return self.gather(source, context, due).await,
                 () = &mut due => return,
@@ -321,6 +324,7 @@ impl Operator {
                     self.audit = None;
                     return self.audit_read(read, context);
                 }
+                step = adoption => return self.adoption_step_done(step, source, context),
             }
         }
     }
@@ -387,6 +391,7 @@ impl Operator {
             inherits_zero_grace: config.leak_grace.is_none()
                 && policy.limits.grace <= TimeDelta::zero(),
             repairs_index: config.index_repair == IndexRepairMode::Repair,
+            adopts: config.adopt,
             nearly_full: config.events.nearly_full,
             low_room: config.low_room,
             now,
@@ -429,6 +434,14 @@ impl Operator {
                 (grace / 2).clamp(TimeDelta::seconds(1), TimeDelta::minutes(15))
             }
         })
+    }
+}
+
+/// Waits for the result of a thread; forever if there is none.
+async fn result_of<T>(thread: &mut Option<OwnThread<T>>) -> Result<T, ThreadError> {
+    match thread {
+        Some(thread) => thread.await,
+        None => std::future::pending().await,
     }
 }
 

@@ -15,6 +15,7 @@ pub mod policy;
 pub mod rate;
 pub mod sources;
 pub(crate) mod tally;
+pub mod unallocated;
 pub mod view;
 
 #[doc(hidden)]

@@ -6,6 +6,7 @@
 //! | workers | workers | watches, events, connections to the API server |
 //! | `loop` | workers | planning, execution, publishing: all long computations |
 //! | `audit` | workers | reading and decoding the objects of an audit |
+//! | `adoption` | workers | confirming and adopting addresses that are in use without an allocation |
 //! | `ports` | its own | metrics, probes, pages |
 //! | `tenancies` | its own | writing the lines of `log.tenancies` |
 //! | `lease` | its own | leader election, with a connection of its own |

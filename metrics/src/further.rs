@@ -106,13 +106,15 @@ series! {
         "Number of inconsistencies found by the last audit, by kind and severity.";
     LAST_AUDIT "ipam_findings_last_audit_timestamp_seconds" Gauge Active []
         "Unix time at which the last audit of blocks, handles and affinities ended.";
+    USED_UNALLOCATED "ipam_used_unallocated" Gauge Active ["ippool"]
+        "Number of addresses of the pool that pods or tunnels use although they are not allocated.";
     RECLAIMED "ipam_gc_reclamations_total" Counter EverActive ["ippool", "reason"]
         "Number of leaked addresses released by the operator.";
     REFUSALS "ipam_gc_refusals_total" Counter EverActive ["reason"]
         "Number of planned releases that were not carried out, because the address was in use or an \
          object had changed, by reason.";
     FAILURES "ipam_gc_failures_total" Counter EverActive ["action", "class"]
-        "Number of releases, repairs and audits that failed, by action and error class.";
+        "Number of releases, repairs, adoptions and audits that failed, by action and error class.";
     COLLECTED "ipam_gc_cold_collected_total" Counter EverActive ["ippool"]
         "Number of addresses freed after their cooldown.";
     FREED "ipam_gc_blocks_freed_total" Counter EverActive ["ippool"]
@@ -121,6 +123,8 @@ series! {
         "Number of departed nodes whose addresses and blocks have all been released.";
     REPAIRS "ipam_gc_repairs_total" Counter EverActive ["kind"]
         "Number of repaired handles and affinities by kind of finding.";
+    ADOPTED "ipam_gc_adoptions_total" Counter EverActive []
+        "Number of addresses in use that the operator has recorded again.";
     BUILD "ipam_operator_build_info" Gauge Always ["version", "revision"]
         "Version and revision of the build. The value is always 1.";
     LEADER "ipam_operator_leader" Gauge Always []

@@ -208,6 +208,13 @@ fn overview() -> Dashboard {
             12,
             &[("{{reason}}", "M(ipam_gc_held_handles)")],
         ),
+        Panel::new(
+            "Addresses in use without an allocation",
+            Lines,
+            "locale",
+            24,
+            &[("{{ippool}}", "M(ipam_used_unallocated)")],
+        ),
     ];
     let rows = vec![
         ("Current state", now),

@@ -85,6 +85,12 @@ alerts! {
         "Addresses that are used by a pod or node other than their owner, or by several of \
          them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. \
          Run `ipamctl doctor` to see which pods to restart.";
+    IPAMAddressesNotAllocated Critical "1m"
+        "sum without (ippool) (M(ipam_used_unallocated) unless on (cluster, ippool) \
+         M(ipam_ippool_allocatable) == 0) > 0"
+        "Addresses that are in use, but not allocated: {{ $value }}"
+        "Calico IPAM takes these addresses of running pods or tunnels for free, and may give them \
+         to the next pods, as after a restore of etcd. Run `ipamctl adopt` to record them again.";
     IPAMPoolFull Warning "10m"
         "M(ipam_ippool_available) == 0 and on (cluster, ippool) M(ipam_ippool_allocatable) == 1"
         "IP pool {{ $labels.ippool }} is full"

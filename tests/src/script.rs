@@ -2,6 +2,7 @@
 //!
 //! `tests/cases/README.md` describes the commands.
 
+mod adoption;
 mod events;
 mod given;
 mod live;
@@ -183,6 +184,7 @@ impl World {
                 self.step();
             }
             ["audit"] => self.audit(),
+            ["notice"] => return self.notice(),
             ["restart"] => self.restart(),
             ["full-scan"] => self.operator.view.cache.mark_all(),
             ["expect", rest @ ..] => return self.expect(rest),

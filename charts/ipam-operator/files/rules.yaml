@@ -26,6 +26,15 @@ groups:
     for: 10m
     labels:
       severity: critical
+  - alert: IPAMAddressesNotAllocated
+    annotations:
+      description: Calico IPAM takes these addresses of running pods or tunnels for free, and may give them to the next pods, as after a restore of etcd. Run `ipamctl adopt` to record them again.
+      runbook_url: docs/runbooks.md#ipamaddressesnotallocated
+      summary: 'Addresses that are in use, but not allocated: {{ $value }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
+    expr: sum without (ippool) (max without (instance, pod, container, endpoint, service) (ipam_used_unallocated{job="ipam-operator"}) unless on (cluster, ippool) max without (instance, pod, container, endpoint, service) (ipam_ippool_allocatable{job="ipam-operator"}) == 0) > 0
+    for: 1m
+    labels:
+      severity: critical
   - alert: IPAMPoolFull
     annotations:
       description: New pods that must use pool {{ $labels.ippool }} get no address and stay in ContainerCreating. Run `ipamctl doctor` to see these pods, and what gives them addresses.

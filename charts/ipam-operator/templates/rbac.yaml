@@ -1,8 +1,10 @@
 {{- if .Values.rbac.create }}
 {{- $mode := include "ipam-operator.mode" . }}
 {{- $repair := dig "gc" "indexRepair" "report" (include "ipam-operator.given" . | fromJson) }}
+{{- $adopt := dig "gc" "adopt" false (include "ipam-operator.given" . | fromJson) }}
 {{- $enforce := eq $mode "enforce" }}
 {{- $repairs := and $enforce (eq $repair "repair") }}
+{{- $adopts := and $enforce $adopt }}
 {{- $groups := .Values.rbac.apiGroups }}
 # Minimum permissions for the configured mode. A test checks that the operator uses each of them and
 # needs no others.
@@ -25,9 +27,9 @@ rules:
   - apiGroups: {{ toJson $groups }}
     resources: [ipamhandles]
     verbs: [list, get{{ if $enforce }}, update, delete{{ end }}]
-  {{- if $repairs }}
+  {{- if or $repairs $adopts }}
   - apiGroups: {{ toJson $groups }}
-    resources: [blockaffinities, ipamhandles]
+    resources: [blockaffinities, ipamhandles{{ if $adopts }}, ipamblocks{{ end }}]
     verbs: [create]
   {{- end }}
   - apiGroups: {{ toJson $groups }}

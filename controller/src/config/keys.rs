@@ -98,7 +98,7 @@ keys! {
     "mode" ValueKind::OneOf(&["enforce", "audit"]), "enforce", live, Some("mode"),
         "enforce: release addresses and blocks. audit: only report what would be released.";
     "paused" ValueKind::Flag, "false", live, Some("paused"),
-        "Suspend all releases and repairs. Grace periods and metrics continue.";
+        "Suspend all releases, repairs and adoptions. Grace periods and metrics continue.";
     "datastore.apiGroup" ValueKind::Group, "auto", restart, Some("api-group"),
         "API group of Calico's IPAM objects. auto: the value of the environment variable \
          CALICO_API_GROUP, or else the group that the cluster serves.";
@@ -129,6 +129,9 @@ keys! {
     "gc.auditInterval" ValueKind::Duration(span(300, 24 * HOUR)), "1h", live,
         Some("audit-interval"),
         "Interval between audits. An audit compares handles and affinities with the blocks.";
+    "gc.adopt" ValueKind::Flag, "false", live, Some("adopt"),
+        "In enforce mode, record addresses again that pods or tunnels use without an allocation, \
+         as `ipamctl adopt` does. false: only report them.";
     "release.perSecond" ValueKind::Whole(0, 1000), "50", live, Some("releases-per-second"),
         "Maximum number of leaked addresses released per second. 0: no limit.";
     "release.burst" ValueKind::Whole(1, 10_000), "500", live, Some("release-burst"),

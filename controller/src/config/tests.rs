@@ -473,6 +473,7 @@ fn ipamctl_reads_the_file_as_the_operator_does() {
         "brake: {maxShare: 80%, minAddresses: 7.0, window: 0s}",
         "brake: {allow: {upTo: '5', until: 1970-01-01T01:00:00Z}}",
         "optOut: {pools: [Not A Name]}",
+        "gc: {adopt: yes}",
     ] {
         let config = parse(body).expect("valid");
         let file = ipam_dump::config_file::parse(&format!("{HEAD}{body}")).expect("YAML");
@@ -487,6 +488,7 @@ fn ipamctl_reads_the_file_as_the_operator_does() {
         assert_eq!(state.breaker.allow, policy.allow, "{body}");
         let repairs = config.index_repair == IndexRepairMode::Repair;
         assert_eq!(state.repairs_index, repairs, "{body}");
+        assert_eq!(state.adopts, config.adopt, "{body}");
         assert_eq!(values.elects(), config.lease.is_some(), "{body}");
         let port = format!(":{}", values.admin_port());
         assert!(config.admin_listen.ends_with(&port), "{body}");

@@ -24,6 +24,8 @@ pub enum ActionKind {
     Repair,
     /// Audits blocks, handles and affinities.
     Audit,
+    /// Confirms addresses that are in use without an allocation, and records them again.
+    Adopt,
 }
 
 impl ActionKind {
@@ -36,13 +38,14 @@ impl ActionKind {
     ];
 
     /// All kinds.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::ReleaseAddress,
         Self::CollectCold,
         Self::ReleaseBlock,
         Self::ReleaseHost,
         Self::Repair,
         Self::Audit,
+        Self::Adopt,
     ];
 
     /// Returns the name of the kind.
@@ -54,6 +57,7 @@ impl ActionKind {
             Self::ReleaseHost => "release-host",
             Self::Repair => "repair",
             Self::Audit => "audit",
+            Self::Adopt => "adopt",
         }
     }
 

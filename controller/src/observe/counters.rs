@@ -47,6 +47,8 @@ pub struct ProcessMetrics {
     failures: BTreeMap<(ActionKind, ErrorClass), u64>,
     /// Number of repaired index objects, by kind of finding.
     pub repairs: BTreeMap<FindingKind, u64>,
+    /// Number of adopted addresses.
+    pub adopted: u64,
     /// Duration of passes, by phase.
     pub durations: BTreeMap<&'static str, Durations>,
     /// Time at which the last pass without failures ended, by the wall clock.
@@ -168,6 +170,7 @@ impl ProcessMetrics {
             out.count(&series::FREED, &[pool], *n);
         }
         out.count(&series::CLEANED, &[], totals.nodes_cleaned);
+        out.count(&series::ADOPTED, &[], self.adopted);
         for kind in FindingKind::ALL {
             out.count(
                 &series::REPAIRS,

@@ -1,8 +1,10 @@
 //! The diagnosis of the cluster, from the cache and the last audit. It takes about as long as a few
 //! full scans, so it is made only when somebody asks.
 
+use std::collections::BTreeSet;
+
 use ipam::Row;
-use ipam::audit::{AnyFinding, IpamScope};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
 use ipam::model::{Config, PoolKind};
 use ipam_accounting::inventory::Trust;
 use ipam_inspect::diagnosis::{
@@ -26,7 +28,7 @@ pub(crate) struct Known<'a> {
     scope: IpamScope,
     lock: Lock,
     operator: Operator,
-    /// `None` before the first audit.
+    /// `None` while nothing was checked.
     findings: Option<Vec<AnyFinding>>,
     gaps: Vec<Gap>,
 }
@@ -45,7 +47,6 @@ impl<'a> Known<'a> {
     pub fn of(state: &StateSnapshot<'a>, report: &PassSummary) -> Self {
         let view = state.view;
         let is_canal = view.capabilities().is_canal();
-        let audit = state.index_repair;
         Self {
             state: *state,
             pools: view.pools().cloned().collect(),
@@ -53,7 +54,7 @@ impl<'a> Known<'a> {
             scope: IpamScope::of(&view.cache, view.missing, is_canal),
             lock: lock(view),
             operator: Operator::Present(operator_state(state, report)),
-            findings: audit.at.map(|_| audit.findings().cloned().collect()),
+            findings: findings(state),
             gaps: gaps(view),
         }
     }
@@ -137,6 +138,22 @@ fn gaps(view: &View) -> Vec<Gap> {
     gaps
 }
 
+/// Returns the findings of the last audit, and the unallocated addresses that were confirmed since.
+fn findings(state: &StateSnapshot<'_>) -> Option<Vec<AnyFinding>> {
+    let audit = state.index_repair;
+    let mut all = Vec::from_iter(audit.findings().cloned());
+    let audited = BTreeSet::from_iter(audit.findings().map(|f| (f.kind, &f.object)));
+    let kind = AnyFindingKind::Basic(FindingKind::UsedUnallocated);
+    for case in state.view.unallocated.confirmed() {
+        let object = ObjectName::of_address(case.ip);
+        if !audited.contains(&(kind, &object)) {
+            let message = "in use, not allocated".into();
+            all.push(AnyFinding::new(kind, object, message));
+        }
+    }
+    (audit.at.is_some() || !all.is_empty()).then_some(all)
+}
+
 fn lock(view: &View) -> Lock {
     let Some(Ok(cluster)) = view.cluster() else {
         return Lock::Unknown;
@@ -181,6 +198,7 @@ fn operator_state(state: &StateSnapshot<'_>, report: &PassSummary) -> OperatorSt
             released: brake.counted.released,
         },
         repairs_index: state.repairs_index,
+        adopts: state.adopts,
         health,
         conditions,
         ..OperatorState::default()

@@ -78,8 +78,10 @@ reasons! {
     AddressConflict "Pod"
         "The pod reports an address that is allocated to another owner, or that another pod or \
          node reports as well";
-    AddressNotAllocated "Pod"
-        "The pod reports an address that is not allocated";
+    AddressNotAllocated "Pod, else Node"
+        "The pod or a tunnel of the node uses an address that is not allocated";
+    AddressAdopted "Pod, else Node"
+        "Such an address was recorded again, because `gc.adopt` is set";
     InconsistencyFound "the operator's pod"
         "An audit found new kinds of inconsistencies";
     IndexRepaired "the operator's pod"

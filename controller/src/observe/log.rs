@@ -110,7 +110,7 @@ pub fn action(e: &ActionEvent, simulated: bool) {
 }
 
 /// Maximum number of objects that an aggregated log line names.
-const EXAMPLES: usize = 5;
+pub(super) const EXAMPLES: usize = 5;
 
 /// Items that share a log line, so that the size of the log does not grow with the cluster.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use ipam_objects::text::to_rfc3339;
 use ipam_objects::update::{ResourceKind, SyncState};
 use serde_json::{Value, json};
 
-use super::Observer;
+use super::{Observer, adoptions};
 use crate::compat::Compatibility;
 use crate::config::file::FollowedConfig;
 use crate::config::show;
@@ -43,6 +43,10 @@ impl Observer {
         } else {
             Samples::default()
         };
+        // Unlike the other gauges of the cluster, this one must not wait for open gates.
+        if active {
+            out.extend(adoptions::samples(state.view));
+        }
         if self.counters.was_active {
             init_pool_counters(state.view, &mut out);
         }

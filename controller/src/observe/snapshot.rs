@@ -26,6 +26,8 @@ pub struct StateSnapshot<'a> {
     pub inherits_zero_grace: bool,
     /// Whether `gc.indexRepair` is `repair`.
     pub repairs_index: bool,
+    /// Whether `gc.adopt` is set.
+    pub adopts: bool,
     /// Assigned share from which a pool is marked as nearly full.
     pub nearly_full: f64,
     /// Number of addresses below which a node is low on room.

@@ -21,6 +21,7 @@ use ipam_objects::{ApiGroup, Update};
 use ipnet::IpNet;
 
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
+use crate::state::unallocated::Unallocated;
 
 /// Why the operator must not act at the moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -166,6 +167,8 @@ pub struct View {
     pub review: OptOutReview,
     /// The pools that namespaces name. No watch reports them, so each audit reads them.
     pub named_pools: NamedPools,
+    /// Addresses that pods and nodes report without an allocation.
+    pub unallocated: Unallocated,
     /// Nodes that were opted out when they were last seen.
     left_opted_out: BTreeSet<String>,
     /// GUID of the only cluster in which the operator may act; empty allows any cluster.
@@ -255,6 +258,7 @@ impl View {
             }
             _ => update.apply(&mut self.cache),
         }
+        self.unallocated.apply(update, &self.cache);
     }
 
     fn apply_pool(&mut self, event: &RowEvent<PoolKind>) {
@@ -275,6 +279,7 @@ impl View {
         // A node keeps its last block only while a pool contains the block.
         if !self.pools().map(|row| &row.value.cidr).eq(&before) {
             self.cache.mark_all();
+            self.unallocated.mark_all();
         }
         // The last CIDR of a deleted pool is kept while the pool has blocks: the configuration may
         // opt the pool out.

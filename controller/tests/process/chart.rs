@@ -408,12 +408,18 @@ async fn check_permissions(group: ApiGroup, file: &str) {
         ("audit", &["--set", "config.mode=audit"][..]),
         ("enforce", &[]),
         ("repair", &["--set", "config.gc.indexRepair=repair"]),
+        ("adopt", &["--set", "config.gc.adopt=true"]),
     ] {
+        if mode == "adopt" {
+            // No block contains this address.
+            installed.pod_at("lost", "10.48.33.7").await;
+        }
         installed.upgrade(&[&QUICK[..], values].concat());
         let mut running = installed.start("ipam-0", None).await;
         let address = running.address();
         let wanted = match mode {
             "audit" => "ipam_gc_leaks{ippool=\"default-v4\",state=\"audit\"} ",
+            "adopt" => "ipam_gc_adoptions_total ",
             _ => "ipam_gc_nodes_cleaned_total ",
         };
         let value = |name: &str| {

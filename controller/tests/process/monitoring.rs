@@ -402,7 +402,7 @@ async fn dashboard_queries_return_data() {
     let ours = lines.filter(|line| !of_calico(line)).count();
     let pools = page.matches("\nipam_ippool_size{").count();
     assert!(
-        ours <= 32 * pools + 800,
+        ours <= 33 * pools + 800,
         "{ours} time series of {pools} pools"
     );
     let mut tests = Vec::new();

@@ -412,6 +412,7 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
                 policy: &policy,
                 inherits_zero_grace: false,
                 repairs_index: false,
+                adopts: false,
                 nearly_full: 0.9,
                 low_room: 10,
                 now,

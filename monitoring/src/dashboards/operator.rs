@@ -99,13 +99,14 @@ pub fn dashboard() -> Dashboard {
             ],
         ),
         Panel::new(
-            "Nodes cleaned up and IPAM objects repaired, per hour",
+            "Nodes cleaned up, objects repaired and addresses adopted, per hour",
             Lines,
             "locale",
             12,
             &[
                 ("nodes cleaned up", "3600 * C(ipam_gc_nodes_cleaned_total)"),
                 ("repaired: {{kind}}", "3600 * C(ipam_gc_repairs_total)"),
+                ("adopted addresses", "3600 * C(ipam_gc_adoptions_total)"),
             ],
         ),
         Panel::new(

@@ -277,6 +277,7 @@ impl World {
                 };
             }
             ["guid", guid] => self.config.cluster_guid = (*guid).into(),
+            ["adopt", yes] => self.config.adopt = *yes == "yes",
             ["repair", how] => {
                 self.config.index_repair = match *how {
                     "off" => IndexRepairMode::Off,

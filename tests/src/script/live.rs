@@ -18,6 +18,16 @@ pub(super) struct Live {
 }
 
 impl Live {
+    /// Returns what the script has staged for a pod.
+    pub(super) fn staged_pod(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Option<Lookup<PodFacts<String>>> {
+        self.read(&format!("pod {namespace}/{name}"));
+        self.pods.get(&(namespace.into(), name.into())).cloned()
+    }
+
     fn read(&self, object: &str) {
         self.unread
             .lock()
@@ -28,8 +38,7 @@ impl Live {
 
 impl Recheck for Live {
     async fn pod(&self, namespace: &str, name: &str) -> Option<Lookup<PodFacts<String>>> {
-        self.read(&format!("pod {namespace}/{name}"));
-        self.pods.get(&(namespace.into(), name.into())).cloned()
+        self.staged_pod(namespace, name)
     }
     async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
         self.read(&format!("node {name}"));

@@ -77,6 +77,7 @@ async fn pods_restart_only_if_changed_values_require_it() {
         "config.brake.minAddresses=5",
         "config.log.level=debug",
         "config.gc.indexRepair=repair",
+        "config.gc.adopt=true",
     ] {
         assert_eq!(checksum(&["--set", live]), plain, "{live} needs no restart");
     }
@@ -107,7 +108,21 @@ async fn pods_restart_only_if_changed_values_require_it() {
             .concat(),
         )
     };
-    let audit = verbs(&["--set", "config.mode=audit"]);
+    for (adopt, is_granted) in [
+        ("true", true),
+        ("True", true),
+        ("false", false),
+        ("no", false),
+    ] {
+        let values = format!("config.mode=enforce,config.gc.adopt={adopt}");
+        let text = verbs(&["--set-string", &values]);
+        assert_eq!(
+            text.contains("ipamhandles, ipamblocks]"),
+            is_granted,
+            "{adopt}"
+        );
+    }
+    let audit = verbs(&["--set", "config.mode=audit,config.gc.adopt=true"]);
     let ours = audit.split("coordination.k8s.io").next().expect("text");
     assert!(
         !ours.contains("update") && !ours.contains("delete") && ours.matches("create").count() == 1,

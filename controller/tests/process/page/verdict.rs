@@ -55,6 +55,17 @@ fn errors_of_an_audit_make_the_verdict_and_their_tile_red() {
 }
 
 #[test]
+fn an_address_in_use_without_an_allocation_is_shown_without_another_audit() {
+    for audit in ["", "audit\n"] {
+        let lost = format!("{HEALTHY}{audit}pod ns/lost on a ips 10.0.0.5\nnotice\n");
+        assert!(!verdict_after(&lost).contains("ns/lost"));
+        let verdict = verdict_after(&format!("{lost}wait 20s\nnotice"));
+        let adopt = "<pre>ipamctl adopt</pre>";
+        assert_has(&verdict, &["verdict unhealthy", "ns/lost", adopt]);
+    }
+}
+
+#[test]
 fn leaks_need_a_person_only_if_the_operator_keeps_them() {
     let leak = format!("{HEALTHY}block 10.0.0.0/26 a .0=g:ns/web@a .1=h:ns/gone@a\nhandles\nstep");
     let enforcing = verdict_after(&format!("{leak}\naudit"));

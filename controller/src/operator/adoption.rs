@@ -1,0 +1,214 @@
+//! Confirms addresses that are in use without an allocation, and adopts them, beside the passes.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use chrono::TimeDelta;
+use ipam::{ErrorClass, Ipam, StoreError, SystemClock};
+use ipam_accounting::Time;
+use ipam_client::KubeStore;
+use ipam_inspect::adoption::{self, Case, Report, Survey};
+
+use crate::execute::cancellation::Cancellation;
+use crate::observe::Observer;
+use crate::operator::Operator;
+use crate::operator::context::RunContext;
+use crate::state::sources::UpdateSource;
+use crate::state::view::Gate;
+use crate::threads::{self, OwnThread, ThreadError};
+
+/// Shortest time between two reviews of the suspects.
+const REVIEW_INTERVAL: TimeDelta = TimeDelta::seconds(4);
+
+/// Pause before the blocks of a failed adoption are looked at again.
+const RETRY: TimeDelta = TimeDelta::minutes(1);
+
+/// Gates without which the cache proves nothing. The others stop only adoption: a restore may well
+/// have hit the operator's own address, and the datastore may be locked for it.
+const GATES: [Gate; 3] = [Gate::ApiGroupStable, Gate::Synced, Gate::ClusterMatches];
+
+/// What the thread has done.
+#[derive(Debug)]
+pub(super) enum AdoptionStep {
+    /// These addresses were read again, with this result.
+    Read(Vec<IpAddr>, Result<Survey, StoreError>),
+    /// Addresses were adopted.
+    Adopted(Result<Report, ipam::Error>),
+}
+
+/// The second read or the adoption that runs, and when the next may start.
+#[derive(Debug, Default)]
+pub(super) struct AdoptionWork {
+    pub(super) thread: Option<OwnThread<AdoptionStep>>,
+    /// Whether the thread writes.
+    is_writing: bool,
+    /// Whether adoption was permitted after the last pass.
+    was_permitted: bool,
+    next_review: Option<Time>,
+    /// When to look for blocks that an interrupted adoption has left without an affinity. Their
+    /// addresses are allocated, so no suspect leads to them.
+    finish_at: Option<Time>,
+}
+
+/// Addresses that the operator is to adopt.
+#[derive(Debug)]
+pub struct DueAdoption {
+    /// All addresses without an allocation, because a lost block returns with all of its own.
+    pub survey: Survey,
+    /// Those that a second read has just confirmed.
+    pub wanted: BTreeSet<IpAddr>,
+}
+
+fn addresses(cases: &[Case]) -> impl Iterator<Item = IpAddr> {
+    cases.iter().map(|case| case.ip)
+}
+
+impl Operator {
+    fn may_adopt(&self) -> bool {
+        self.config.adopt && self.view.gate().is_ok() && self.policy().writes()
+    }
+
+    fn survey(&self, ips: impl Iterator<Item = IpAddr>) -> Survey {
+        let is_canal = self.view.capabilities().is_canal();
+        adoption::survey_of(&self.view.cache, self.view.missing, is_canal, ips)
+    }
+
+    /// Returns the addresses that are due for a second read, as the cache shows them.
+    pub fn due_suspects(&mut self, now: Time) -> Option<Survey> {
+        if GATES.iter().any(|gate| self.view.at(*gate).is_err()) {
+            return None;
+        }
+        let is_permitted = self.may_adopt();
+        let was_permitted = std::mem::replace(&mut self.adoption.was_permitted, is_permitted);
+        if is_permitted && !was_permitted {
+            self.view.unallocated.expire();
+            self.adoption.finish_at = Some(now);
+        }
+        let finishes = self.adoption.finish_at.take_if(|at| *at <= now).is_some();
+        let due = self.view.unallocated.review(&self.view.cache, now);
+        if due.is_empty() && !finishes {
+            return None;
+        }
+        let mut survey = self.survey(due.iter().copied());
+        survey.cases.retain(Case::is_unprotected);
+        let kept: BTreeSet<IpAddr> = addresses(&survey.cases).collect();
+        let harmless = due.into_iter().filter(|ip| !kept.contains(ip));
+        self.view.unallocated.dismiss(harmless);
+        let is_due = !survey.cases.is_empty() || (finishes && survey.has_work());
+        is_due.then_some(survey)
+    }
+
+    /// Records and reports that a second read of the addresses `read` has found `confirmed`.
+    /// Returns what is to be adopted.
+    pub fn observe_suspects(
+        &mut self,
+        read: &[IpAddr],
+        confirmed: &Survey,
+        observer: &mut Observer,
+    ) -> Option<DueAdoption> {
+        let new = self.view.unallocated.record(read, &confirmed.cases);
+        observer.observe_unallocated(&new);
+        if !self.may_adopt() || !confirmed.has_work() {
+            return None;
+        }
+        Some(DueAdoption {
+            survey: self.survey(self.view.unallocated.suspects()),
+            wanted: addresses(&confirmed.cases).collect(),
+        })
+    }
+
+    /// Ends an adoption that is no longer permitted. The next one completes what it has begun.
+    pub(super) fn end_forbidden_adoption(&mut self) {
+        if self.adoption.is_writing && !self.may_adopt() {
+            self.adoption = AdoptionWork::default();
+        }
+    }
+
+    /// Starts a second read if one is due.
+    pub(super) fn watch_unallocated(
+        &mut self,
+        source: &impl UpdateSource,
+        context: &mut RunContext,
+    ) {
+        self.end_forbidden_adoption();
+        let now = context.clocks.both().steady;
+        let is_early = self.adoption.next_review.is_some_and(|next| now < next);
+        if is_early || self.adoption.thread.is_some() {
+            return;
+        }
+        self.adoption.next_review = Some(now + REVIEW_INTERVAL);
+        let Some(survey) = self.due_suspects(now) else {
+            return;
+        };
+        let read: Vec<IpAddr> = addresses(&survey.cases).collect();
+        let Some(cluster) = source.cluster() else {
+            // A dump cannot be read again, and has no pod that an adoption would protect.
+            self.observe_suspects(&read, &survey, &mut context.observer);
+            return;
+        };
+        let confirm = async move {
+            AdoptionStep::Read(read, adoption::confirm(&cluster, &cluster, survey).await)
+        };
+        self.start_adoption_step(confirm, context);
+    }
+
+    /// Handles the end of the thread.
+    pub(super) fn adoption_step_done(
+        &mut self,
+        step: Result<AdoptionStep, ThreadError>,
+        source: &impl UpdateSource,
+        context: &mut RunContext,
+    ) {
+        self.adoption.thread = None;
+        self.adoption.is_writing = false;
+        let retry = context.clocks.both().steady + RETRY;
+        let observer = &mut context.observer;
+        match step {
+            Ok(AdoptionStep::Read(read, Ok(confirmed))) => {
+                let due = self.observe_suspects(&read, &confirmed, observer);
+                if let (Some(due), Some(cluster)) = (due, source.cluster()) {
+                    self.start_adoption(due, cluster, context);
+                }
+            }
+            Ok(AdoptionStep::Adopted(Ok(report))) => {
+                if report.blocks.iter().any(|block| block.error.is_some()) {
+                    self.adoption.finish_at = Some(retry);
+                }
+                observer.observe_adoptions(&report);
+            }
+            Ok(AdoptionStep::Read(_, Err(e))) => observer.observe_failed_adoption(e.class(), &e),
+            Ok(AdoptionStep::Adopted(Err(e))) => observer.observe_failed_adoption(e.class(), &e),
+            Err(e) => observer.observe_failed_adoption(ErrorClass::Unavailable, &e),
+        }
+    }
+
+    fn start_adoption(&mut self, due: DueAdoption, cluster: KubeStore, context: &mut RunContext) {
+        let ipam =
+            Ipam::new(cluster.clone(), SystemClock).with_in_flight(self.config.max_in_flight);
+        // The main loop may be busy when leadership ends, so the thread checks that itself.
+        let leadership = context.observer.status.clone();
+        let adopt = async move {
+            let stop = Cancellation::default();
+            let ipam = stop.over(&ipam);
+            let is_wanted = |case: &Case| due.wanted.contains(&case.ip);
+            let work = adoption::adopt(&ipam, &cluster, due.survey, &is_wanted);
+            AdoptionStep::Adopted(stop.watch(&leadership, |_| true, work).await)
+        };
+        self.start_adoption_step(adopt, context);
+        self.adoption.is_writing = self.adoption.thread.is_some();
+    }
+
+    fn start_adoption_step(
+        &mut self,
+        step: impl Future<Output = AdoptionStep> + Send + 'static,
+        context: &mut RunContext,
+    ) {
+        match threads::spawn_on_runtime("adoption", move || step) {
+            Ok(thread) => self.adoption.thread = Some(thread),
+            Err(e) => {
+                let class = ErrorClass::Unavailable;
+                context.observer.observe_failed_adoption(class, &e);
+            }
+        }
+    }
+}

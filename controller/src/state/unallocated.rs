@@ -1,0 +1,166 @@
+//! Addresses of pools that pods or nodes report although no block allocates them.
+//!
+//! Each update marks the few addresses that it can affect, so a healthy cluster of any size costs
+//! next to nothing. Watches lag by different times, and pods report an address for a moment after
+//! its release, so a marked address is only a suspect until a second read has confirmed it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use chrono::TimeDelta;
+use ipam::store::RowEvent;
+use ipam_accounting::facts::Lookup;
+use ipam_accounting::set::addr_at;
+use ipam_accounting::{Inventory, Time};
+use ipam_inspect::adoption::Case;
+use ipam_objects::Update;
+use ipnet::IpNet;
+
+/// Time for which the cache must show a suspect before its second read. A kubelet reports the end
+/// of a sandbox well within it.
+const SETTLE: TimeDelta = TimeDelta::seconds(20);
+/// Longest time between two reads of a suspect.
+const LONGEST_PAUSE: TimeDelta = TimeDelta::minutes(10);
+
+#[derive(Debug, Default)]
+struct Suspect {
+    /// When the first review saw it, by the steady clock.
+    since: Option<Time>,
+    /// When it is read again; `None` means as soon as it has settled.
+    next_read: Option<Time>,
+    /// What the last read found, if that confirmed it.
+    confirmed: Option<Box<Case>>,
+}
+
+/// The addresses that are, or seem to be, in use without an allocation.
+#[derive(Debug, Default)]
+pub struct Unallocated {
+    suspects: BTreeMap<IpAddr, Suspect>,
+    /// Whether the suspects are complete. Until then, updates need not be examined.
+    is_scanned: bool,
+    /// Number of confirmed addresses by pool, as of the last review or read.
+    by_pool: BTreeMap<String, u64>,
+}
+
+fn is_suspect(cache: &Inventory, ip: IpAddr) -> bool {
+    let is_reported = cache.reporters(ip).next().is_some() || !cache.node_reporters(ip).is_empty();
+    let mut pools = cache.tracker.pools().filter_map(|(_, _, cidr)| cidr);
+    is_reported && cache.allocations_at(ip).next().is_none() && pools.any(|net| net.contains(&ip))
+}
+
+impl Unallocated {
+    /// Examines the addresses that an update can affect, after it was applied to `cache`.
+    pub(super) fn apply(&mut self, update: &Update, cache: &Inventory) {
+        if !self.is_scanned {
+            return;
+        }
+        match update {
+            Update::Pod(_, _, Lookup::Seen(pod)) => self.examine(pod.ips.iter().copied(), cache),
+            Update::Node(_, Lookup::Seen(node)) => {
+                self.examine(node.tunnels.iter().map(|tunnel| tunnel.ip), cache);
+            }
+            Update::Block(RowEvent::Put(row)) => self.examine(addresses(row.key.net()), cache),
+            Update::Block(RowEvent::Gone(cidr)) => self.examine(addresses(cidr.net()), cache),
+            _ => {}
+        }
+    }
+
+    fn examine(&mut self, ips: impl Iterator<Item = IpAddr>, cache: &Inventory) {
+        for ip in ips {
+            if is_suspect(cache, ip) {
+                self.suspects.entry(ip).or_default();
+            } else {
+                self.suspects.remove(&ip);
+            }
+        }
+    }
+
+    /// Lets the next review examine every reported address.
+    pub fn mark_all(&mut self) {
+        self.is_scanned = false;
+    }
+
+    /// Drops the suspects that `cache` no longer shows, and returns those that are due for a read.
+    /// The pause before their next read is as long as they have been suspects.
+    pub(crate) fn review(&mut self, cache: &Inventory, now: Time) -> Vec<IpAddr> {
+        self.suspects.retain(|ip, _| is_suspect(cache, *ip));
+        if !std::mem::replace(&mut self.is_scanned, true) {
+            let of_pods = cache.reported().map(|(ip, _)| ip);
+            let of_nodes = cache.reported_by_nodes().map(|(ip, _)| ip);
+            self.examine(of_pods.chain(of_nodes), cache);
+        }
+        let mut due = Vec::new();
+        for (ip, suspect) in &mut self.suspects {
+            let age = now - *suspect.since.get_or_insert(now);
+            if age >= SETTLE && suspect.next_read.is_none_or(|next| next <= now) {
+                suspect.next_read = Some(now + age.min(LONGEST_PAUSE));
+                due.push(*ip);
+            }
+        }
+        self.count();
+        due
+    }
+
+    /// Makes all suspects that have settled due for another read.
+    pub(crate) fn expire(&mut self) {
+        for suspect in self.suspects.values_mut() {
+            suspect.next_read = None;
+        }
+    }
+
+    /// Stops following addresses that need no allocation, such as those from host-local.
+    pub(crate) fn dismiss(&mut self, ips: impl Iterator<Item = IpAddr>) {
+        for ip in ips {
+            self.suspects.remove(&ip);
+        }
+    }
+
+    /// Records that a read of the addresses `read` has confirmed `cases`, which are sorted by
+    /// address. Returns those that were not confirmed before.
+    pub(crate) fn record<'a>(&mut self, read: &[IpAddr], cases: &'a [Case]) -> Vec<&'a Case> {
+        let mut new = Vec::new();
+        for ip in read {
+            // The address may have been allocated during the read.
+            let Some(suspect) = self.suspects.get_mut(ip) else {
+                continue;
+            };
+            let found = cases.binary_search_by_key(ip, |case| case.ip).ok();
+            let case = found.map(|at| &cases[at]).filter(|c| c.is_unprotected());
+            if suspect.confirmed.is_none() {
+                new.extend(case);
+            }
+            suspect.confirmed = case.cloned().map(Box::new);
+        }
+        self.count();
+        new
+    }
+
+    fn count(&mut self) {
+        let mut by_pool = BTreeMap::<&str, u64>::new();
+        for pool in self.confirmed().filter_map(|case| case.pool.as_deref()) {
+            *by_pool.entry(pool).or_default() += 1;
+        }
+        let owned = by_pool.into_iter().map(|(pool, n)| (pool.to_owned(), n));
+        self.by_pool = owned.collect();
+    }
+
+    /// Returns all suspects, confirmed or not, in ascending order.
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = IpAddr> {
+        self.suspects.keys().copied()
+    }
+
+    /// Returns the addresses that a second read has confirmed, in ascending order.
+    pub fn confirmed(&self) -> impl Iterator<Item = &Case> {
+        let suspects = self.suspects.values();
+        suspects.filter_map(|suspect| suspect.confirmed.as_deref())
+    }
+
+    /// Returns the number of confirmed addresses in a pool.
+    pub fn in_pool(&self, pool: &str) -> u64 {
+        self.by_pool.get(pool).copied().unwrap_or(0)
+    }
+}
+
+fn addresses(block: IpNet) -> impl Iterator<Item = IpAddr> {
+    (0..=u16::MAX).map_while(move |ordinal| addr_at(block, ordinal.into()))
+}
