@@ -15,6 +15,7 @@ pub mod load;
 pub mod machines;
 pub mod operators;
 pub mod plugin;
+mod restore;
 pub mod scenario;
 mod settings;
 pub mod soak;
@@ -74,8 +75,10 @@ impl Observers {
         }
     }
 
-    async fn follow(self: Arc<Self>, etcd: Client) {
-        let (mut revision, mut tasks, mut ticks) = (1, JoinSet::new(), interval(TICK));
+    /// Applies the writes `first`, and then those of etcd from `revision` on.
+    async fn follow(self: Arc<Self>, etcd: Client, first: Vec<Write>, mut revision: u64) {
+        let (mut tasks, mut ticks) = (JoinSet::new(), interval(TICK));
+        first.iter().for_each(|write| self.apply(write, &mut tasks));
         loop {
             ticks.tick().await;
             writes::follow(&etcd, &mut revision, |write| self.apply(&write, &mut tasks)).await;
@@ -148,7 +151,7 @@ impl TestCluster {
         create_settings(&client, group).await;
         let mut tasks = JoinSet::new();
         let observing = [
-            tasks.spawn(observers.clone().follow(plane.etcd_client())),
+            tasks.spawn(observers.clone().follow(plane.etcd_client(), Vec::new(), 1)),
             tasks.spawn(observers.clone().tick()),
             tasks.spawn(observers.clone().remind()),
         ];

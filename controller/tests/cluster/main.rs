@@ -1,5 +1,6 @@
 //! Runs the texts in the folder `scenarios` on a cluster with real controllers.
 
+mod restore;
 mod room;
 
 use std::path::Path;

@@ -4,6 +4,8 @@
 //! Nodes become ready, and pods start and finish, by the stages of KWOK in
 //! `tests/data/kwok.yaml`.
 
+mod sandboxes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -95,6 +95,17 @@ pub async fn follow(etcd: &Client, revision: &mut u64, mut each: impl FnMut(Writ
     }
 }
 
+/// Returns the last write of each existing object, and the current revision.
+pub(super) async fn current(etcd: &Client) -> (Vec<Write>, u64) {
+    let range =
+        json!({ "key": BASE64.encode(b"/registry/"), "range_end": BASE64.encode(b"/registry0") });
+    let all = crate::control_plane::create(etcd, "/v3/kv/range", &range).await;
+    let revision = all["header"]["revision"].as_str().expect("a revision");
+    let entries = all["kvs"].as_array().into_iter().flatten();
+    let writes = entries.filter_map(|entry| decode(&json!({ "kv": entry })));
+    (writes.collect(), revision.parse().expect("a number"))
+}
+
 /// Decodes an event; returns `None` if its kind is not observed.
 fn decode(event: &Value) -> Option<Write> {
     let bytes = |field: &str| BASE64.decode(event["kv"][field].as_str()?.as_bytes()).ok();

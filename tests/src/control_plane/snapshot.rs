@@ -1,5 +1,5 @@
-//! Data of etcd that is created once, kept in the cache of the tests' programs, and copied for each
-//! control plane.
+//! Copies of the data of etcd: backups, and data that is created once, kept in the cache of the
+//! tests' programs, and copied for each control plane.
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ipam_objects::ApiGroup;
+use tempfile::TempDir;
 
 use super::{ControlPlane, tool};
 use crate::repo;
@@ -19,6 +20,27 @@ pub(super) fn copy(data: &Path, to: &Path) {
         .status()
         .expect("cp runs");
     assert!(done.success(), "copying {} failed", data.display());
+}
+
+impl ControlPlane {
+    /// Returns a folder with the data of etcd at this moment, like the snapshot of a volume.
+    pub fn back_up(&self) -> TempDir {
+        let backup = tempfile::tempdir().expect("a folder");
+        let _frozen = self.freeze_etcd();
+        copy(&self.etcd_data(), &backup.path().join("etcd"));
+        backup
+    }
+
+    /// Restarts etcd on a [backup](Self::back_up), and the API server with it.
+    pub async fn restore(&mut self, backup: &Path) {
+        self.stop_server();
+        self.stop_etcd();
+        std::fs::remove_dir_all(self.etcd_data()).expect("removed");
+        copy(&backup.join("etcd"), &self.etcd_data());
+        self.start_etcd();
+        self.start_server();
+        self.ready().await;
+    }
 }
 
 /// Returns a hash of everything that determines the data: texts of the program that creates the

@@ -1,0 +1,351 @@
+//! Pods run on addresses that IPAM calls free: after a restore of etcd, and after blocks were
+//! deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use axum::http::Method;
+use ipam_metrics::further::{ADOPTED, USED_UNALLOCATED};
+use ipam_objects::ApiGroup;
+use ipam_tests::cluster::TestCluster;
+use ipam_tests::cluster::agents::path;
+use ipam_tests::cluster::checker::Limits;
+use ipam_tests::cluster::view::{ObservedAddress, ObservedBlock, Pod};
+use serde_json::{Value, json};
+
+use crate::ALONE;
+
+const OPERATOR: &str = env!("CARGO_BIN_EXE_ipam-operator");
+
+/// The checker objects to every address in use that is free, so these tests judge by themselves.
+const LIMITS: Limits = Limits {
+    reclaim: Duration::MAX,
+    recovery: Duration::MAX,
+    assign: Duration::MAX,
+};
+
+const VALUES: [&str; 4] = [
+    "--set",
+    "replicaCount=1,config.mode=enforce,config.gc.leakGracePeriod=3s",
+    "--set-string",
+    "nodeSelector.ipam-tests/scenario=system",
+];
+
+/// An allocation, as its block states it.
+#[derive(Debug, PartialEq)]
+struct Allocation {
+    owner: String,
+    handle: String,
+    /// The node that has the block.
+    host: Option<String>,
+}
+
+/// Starts a cluster whose blocks have eight addresses.
+async fn start(group: ApiGroup) -> TestCluster {
+    let cluster = TestCluster::start(group, Path::new(OPERATOR), LIMITS).await;
+    cluster.add_pool("v4", "10.0.0.0/16@29", "").await;
+    cluster.add_pool("v6", "fd00:10::/112@125", "").await;
+    cluster
+}
+
+/// Adds a namespace and a node of this name, on which the pods of the namespace run.
+async fn add_site(cluster: &TestCluster, name: &str) {
+    cluster.add_node(name, "a", name).await;
+    let namespace = json!({ "metadata": { "name": name } });
+    let namespaces = "/api/v1/namespaces";
+    cluster.send(Method::POST, namespaces, namespace).await;
+}
+
+fn deployments(site: &str) -> String {
+    format!("/apis/apps/v1/namespaces/{site}/deployments")
+}
+
+/// Creates a Deployment, given as `namespace/name`, and waits until its pods run.
+async fn deploy(cluster: &TestCluster, name: &str, replicas: usize) {
+    let (site, app) = name.split_once('/').expect("namespace/name");
+    let labels = json!({ "app": app });
+    let pod = json!({ "nodeSelector": { "ipam-tests/scenario": site },
+        "containers": [{ "name": "x", "image": "x" }], "automountServiceAccountToken": false,
+        "terminationGracePeriodSeconds": 1 });
+    let object = json!({ "metadata": { "name": app }, "spec": { "replicas": replicas,
+        "selector": { "matchLabels": labels },
+        "template": { "metadata": { "labels": labels }, "spec": pod } } });
+    cluster.send(Method::POST, &deployments(site), object).await;
+    until_running(cluster, name, replicas).await;
+}
+
+/// Waits until exactly `count` pods begin with `prefix`, and each runs with the addresses of its
+/// sandbox.
+async fn until_running(cluster: &TestCluster, prefix: &str, count: usize) {
+    let run = async || {
+        let used = used(cluster, prefix);
+        let is_current =
+            |pod: &Pod| pod.running && pod.status.iter().all(|ip| used.contains_key(ip));
+        let checker = cluster.checker();
+        checker.pods(prefix, |_| true) == count
+            && checker.pods(prefix, is_current) == count
+            && cluster.agents().networks(prefix).len() == count
+    };
+    let what = format!("{count} pods of {prefix} run");
+    cluster.until(&what, run).await;
+}
+
+/// Returns the pods that begin with `prefix` by the addresses that their sandboxes really have.
+fn used(cluster: &TestCluster, prefix: &str) -> BTreeMap<IpAddr, Vec<String>> {
+    let mut used = BTreeMap::<IpAddr, Vec<String>>::new();
+    for (pod, network) in cluster.agents().sandboxes() {
+        for ip in network.addresses().filter(|_| pod.starts_with(prefix)) {
+            used.entry(ip).or_default().push(pod.clone());
+        }
+    }
+    used
+}
+
+fn pods(cluster: &TestCluster, prefix: &str) -> BTreeSet<String> {
+    used(cluster, prefix).into_values().flatten().collect()
+}
+
+fn doubled(cluster: &TestCluster) -> Vec<IpAddr> {
+    let mut used = used(cluster, "");
+    used.retain(|_, pods| pods.len() > 1);
+    used.into_keys().collect()
+}
+
+async fn list(cluster: &TestCluster, path: &str) -> Vec<Value> {
+    let list = cluster.read(path).await;
+    list["items"].as_array().expect("a list").clone()
+}
+
+fn of_calico(cluster: &TestCluster, plural: &str) -> String {
+    format!("/apis/{}/{plural}", cluster.group.api_version())
+}
+
+async fn allocations(cluster: &TestCluster) -> BTreeMap<IpAddr, Allocation> {
+    let mut all = BTreeMap::new();
+    let blocks = list(cluster, &of_calico(cluster, "ipamblocks")).await;
+    for block in blocks.iter().filter_map(ObservedBlock::decode) {
+        for (ip, slot) in block.slots {
+            if let ObservedAddress::Used { handle, owner } = slot {
+                let host = block.host.clone();
+                let allocation = Allocation {
+                    owner,
+                    handle,
+                    host,
+                };
+                all.insert(ip, allocation);
+            }
+        }
+    }
+    all
+}
+
+/// Runs `ipamctl` as an administrator, and returns its exit status and output.
+async fn ipamctl(cluster: &TestCluster, args: &[&str]) -> (Option<i32>, String) {
+    let mut command = Command::new(Path::new(OPERATOR).with_file_name("ipamctl"));
+    command.args(args).arg("--kubeconfig");
+    command.arg(cluster.plane.read().await.file("kubeconfig"));
+    let done = tokio::task::spawn_blocking(move || command.output()).await;
+    let done = done.expect("ends");
+    let done = done.expect("cargo test --workspace builds ipamctl, too");
+    let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    (done.status.code(), text)
+}
+
+/// Checks that `doctor` advises an adoption, and adopts.
+async fn adopt_as_advised(cluster: &TestCluster) {
+    let (code, text) = ipamctl(cluster, &["doctor"]).await;
+    assert!(code == Some(2) && text.contains("ipamctl adopt"), "{text}");
+    let (code, text) = ipamctl(cluster, &["adopt", "--yes"]).await;
+    assert_eq!(code, Some(0), "{text}");
+}
+
+async fn assert_healthy(cluster: &TestCluster) {
+    let (code, text) = ipamctl(cluster, &["doctor"]).await;
+    assert_eq!(code, Some(0), "{text}");
+}
+
+/// Ends all pods of a namespace, and waits until none of their addresses is allocated.
+async fn end_pods(cluster: &TestCluster, site: &str) {
+    let all = deployments(site);
+    cluster.send(Method::DELETE, &all, json!({})).await;
+    let prefix = format!("{site}/");
+    until_running(cluster, &prefix, 0).await;
+    let are_free = async || {
+        let all = allocations(cluster).await;
+        !all.values().any(|left| left.owner.starts_with(&prefix))
+    };
+    cluster.until("the addresses are free", are_free).await;
+}
+
+async fn until_metrics(cluster: &TestCluster, unallocated: f64, adopted: f64) {
+    let names = [USED_UNALLOCATED.name, ADOPTED.name];
+    let are_shown = async || cluster.operators().metrics(names) == Some([unallocated, adopted]);
+    let what = format!("{unallocated} addresses are unallocated, and {adopted} adopted");
+    cluster.until(&what, are_shown).await;
+}
+
+/// Waits until exactly the pods `site/db-*` have an event with this reason.
+async fn until_events(cluster: &TestCluster, site: &str, reason: &str) {
+    let path = format!("/api/v1/namespaces/{site}/events?fieldSelector=reason={reason}");
+    let wanted = pods(cluster, &format!("{site}/db"));
+    let are_sent = async || {
+        let pod = |event: &Value| {
+            let name = event["involvedObject"]["name"].as_str().expect("a name");
+            format!("{site}/{name}")
+        };
+        BTreeSet::from_iter(list(cluster, &path).await.iter().map(pod)) == wanted
+    };
+    cluster.until(&format!("events {reason}"), are_sent).await;
+}
+
+/// Backs up etcd, replaces the pod `site/web-*`, restarts the sandboxes of the two pods `site/db-*`,
+/// and restores the backup. Returns the four addresses of the latter, which are now free in IPAM,
+/// and the next that their node assigns.
+async fn roll_back(cluster: &mut TestCluster, site: &str) -> BTreeMap<IpAddr, Vec<String>> {
+    let web = format!("{site}/web");
+    let db = format!("{site}/db");
+    add_site(cluster, site).await;
+    deploy(cluster, &web, 1).await;
+    deploy(cluster, &db, 2).await;
+    let backup = cluster.plane.get_mut().back_up();
+
+    let replaced = pods(cluster, &web);
+    for pod in &replaced {
+        cluster.send(Method::DELETE, &path(pod), json!({})).await;
+    }
+    let is_replaced = async || pods(cluster, &web).difference(&replaced).count() == 1;
+    cluster.until("web has a new pod", is_replaced).await;
+    until_running(cluster, &web, 1).await;
+    for pod in pods(cluster, &db) {
+        let restarted = cluster.agents().restart_sandbox(&pod).await;
+        restarted.expect("a new sandbox");
+    }
+
+    cluster.restore(backup.path()).await;
+    let has_returned = async || pods(cluster, &web) == replaced;
+    cluster.until("web has its old pod", has_returned).await;
+    until_running(cluster, &web, 1).await;
+    for pod in pods(cluster, &db) {
+        let pod = Pod::decode(&cluster.read(&path(&pod)).await);
+        assert!(pod.annotated.is_disjoint(&pod.status), "{pod:?}");
+    }
+    let lost = used(cluster, &db);
+    assert_eq!(lost.len(), 4);
+    lost
+}
+
+/// Checks that the addresses are recorded for their pods, that new pods do not get them, and that
+/// they are freed when their pods end.
+async fn assert_protected(cluster: &TestCluster, site: &str, lost: &BTreeMap<IpAddr, Vec<String>>) {
+    // These pods need more addresses than the blocks have left.
+    deploy(cluster, &format!("{site}/later"), 6).await;
+    assert_eq!(doubled(cluster), [] as [IpAddr; 0]);
+    let allocated = allocations(cluster).await;
+    for (ip, pods) in lost {
+        let pod = cluster.read(&path(&pods[0])).await;
+        let uid = pod["metadata"]["uid"].as_str().expect("a UID");
+        let wanted = Allocation {
+            owner: pods[0].clone(),
+            handle: format!("adopted.{uid}"),
+            host: Some(site.into()),
+        };
+        assert_eq!(allocated.get(ip), Some(&wanted), "{ip}");
+    }
+    // The pod that has returned has a new sandbox, so the addresses of its first one are leaked.
+    let web = format!("{site}/web");
+    let are_released = async || {
+        let all = allocations(cluster).await;
+        all.values().filter(|a| a.owner.starts_with(&web)).count() == 2
+    };
+    cluster.until("the leaks are released", are_released).await;
+    assert_healthy(cluster).await;
+    end_pods(cluster, site).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn after_a_restore_of_etcd_only_adoption_keeps_addresses_from_being_doubled() {
+    let _alone = ALONE.lock().await;
+    let mut cluster = start(ApiGroup::V1).await;
+    cluster.add_node("system", "a", "system").await;
+    cluster.install(&VALUES, false).await;
+    cluster.until_a_replica_leads().await;
+
+    // By default, the operator only reports the addresses, and the next pod gets two of them.
+    let lost = roll_back(&mut cluster, "manual").await;
+    until_metrics(&cluster, 4.0, 0.0).await;
+    until_events(&cluster, "manual", "AddressNotAllocated").await;
+    deploy(&cluster, "manual/next", 1).await;
+    let taken: Vec<IpAddr> = used(&cluster, "manual/next").into_keys().collect();
+    assert_eq!(doubled(&cluster), taken);
+    let next = format!("{}/next", deployments("manual"));
+    cluster.send(Method::DELETE, &next, json!({})).await;
+    until_running(&cluster, "manual/next", 0).await;
+
+    adopt_as_advised(&cluster).await;
+    until_metrics(&cluster, 0.0, 0.0).await;
+    assert_protected(&cluster, "manual", &lost).await;
+
+    let adopting = [&VALUES[..], &["--set", "config.gc.adopt=true"]].concat();
+    cluster.helm("upgrade", &adopting).await;
+    let lost = roll_back(&mut cluster, "automatic").await;
+    until_metrics(&cluster, 0.0, 4.0).await;
+    until_events(&cluster, "automatic", "AddressAdopted").await;
+    assert_protected(&cluster, "automatic", &lost).await;
+}
+
+/// Returns the `spec` of each handle and affinity, by the name of its object.
+async fn indexes(cluster: &TestCluster) -> BTreeMap<String, Value> {
+    let mut specs = BTreeMap::new();
+    for plural in ["ipamhandles", "blockaffinities"] {
+        for object in list(cluster, &of_calico(cluster, plural)).await {
+            let name = format!("{plural}/{}", object["metadata"]["name"]);
+            specs.insert(name, object["spec"].clone());
+        }
+    }
+    specs
+}
+
+async fn deleted_blocks_return(group: ApiGroup) {
+    let _alone = ALONE.lock().await;
+    let cluster = start(group).await;
+    // The first node needs two blocks of each family.
+    for (site, replicas) in [("large", 9), ("small", 2)] {
+        add_site(&cluster, site).await;
+        deploy(&cluster, &format!("{site}/web"), replicas).await;
+    }
+    let allocated = allocations(&cluster).await;
+    assert_eq!(allocated.len(), 2 * 11 + 2, "of pods and of tunnels");
+    let indexed = indexes(&cluster).await;
+
+    let blocks = of_calico(&cluster, "ipamblocks");
+    cluster.send(Method::DELETE, &blocks, json!({})).await;
+    assert_eq!(allocations(&cluster).await, BTreeMap::new());
+    adopt_as_advised(&cluster).await;
+    assert_eq!(allocations(&cluster).await, allocated);
+    assert_eq!(indexes(&cluster).await, indexed);
+    assert_healthy(&cluster).await;
+
+    deploy(&cluster, "small/later", 7).await;
+    assert_eq!(doubled(&cluster), [] as [IpAddr; 0]);
+    // No operator runs, so only the plugin frees addresses.
+    end_pods(&cluster, "small").await;
+    let mut kept = allocated;
+    kept.retain(|_, allocation| !allocation.owner.starts_with("small/"));
+    assert_eq!(allocations(&cluster).await, kept);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn deleted_blocks_return_with_their_owners_handles_and_affinities_v1() {
+    deleted_blocks_return(ApiGroup::V1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn deleted_blocks_return_with_their_owners_handles_and_affinities_v3() {
+    deleted_blocks_return(ApiGroup::V3).await;
+}
