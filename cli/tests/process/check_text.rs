@@ -13,6 +13,14 @@ fn check(file: &str, args: &[&str], columns: Option<&str>) -> (String, String) {
     (text, notes)
 }
 
+/// Writes a configuration file of the operator with these entries of a flow mapping.
+fn config(settings: &str) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let text = format!("{{apiVersion: ipam-operator/v1, kind: OperatorConfig, {settings}}}");
+    std::fs::write(file.path(), text).expect("written");
+    file
+}
+
 /// Returns a cluster with one running pod, and so many blocks of eight leaks.
 fn leaky(blocks: usize) -> Cluster {
     let mut cluster = Cluster::new("v3.30.0")
@@ -60,6 +68,18 @@ fn the_example_shows_its_nodes_and_each_remedy_once_in_80_columns() {
 }
 
 #[test]
+fn a_release_that_also_makes_room_is_printed_once() {
+    let mut full = leaky(1).change("IPPool", json!({"spec": {"cidr": "10.0.1.0/29"}}));
+    full = full
+        .pool("other", "10.0.0.0/29")
+        .with(json!({"spec": {"nodeSelector": "!all()"}}));
+    let file = dump(&full.0);
+    let (text, _) = check(name(&file), &[], None);
+    assert!(text.contains("As above, release them"), "{text}");
+    assert_eq!(text.matches("ipamctl release").count(), 1, "{text}");
+}
+
+#[test]
 fn the_totals_count_all_verdicts_and_the_remedy_keeps_to_the_filters() {
     let file = dump(&leaky(1).0);
     let args = ["--only", "leaked", "--node", "worker", "-n", "ns"];
@@ -72,13 +92,12 @@ fn the_totals_count_all_verdicts_and_the_remedy_keeps_to_the_filters() {
 
 #[test]
 fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
-    let config = tempfile::NamedTempFile::new().expect("a file");
     for (mode, blocks, outlook, is_for_the_user) in [
         ("audit", 1, "audit mode", true),
         ("enforce", 1, "the operator releases", false),
         ("enforce", 15, "circuit breaker", true),
     ] {
-        std::fs::write(config.path(), format!("mode: {mode}\n")).expect("written");
+        let config = config(&format!("mode: {mode}"));
         let file = dump(&leaky(blocks).0);
         let (text, _) = check(name(&file), &["--config", name(&config)], None);
         assert!(text.contains(outlook), "{text}");
@@ -91,17 +110,16 @@ fn a_repair_is_left_only_to_an_operator_that_makes_it() {
     let affinity = json!({"cidr": "10.0.9.0/29", "node": "worker", "state": "confirmed"});
     let cluster = leaky(0).calico("BlockAffinity", "worker-10-0-9-0-29", affinity);
     let file = dump(&cluster.0);
-    let config = tempfile::NamedTempFile::new().expect("a file");
     for (settings, is_for_the_user) in [
-        ("{mode: enforce}", true),
-        ("{mode: audit, gc: {indexRepair: repair}}", true),
+        ("mode: enforce", true),
+        ("mode: audit, gc: {indexRepair: repair}", true),
         (
-            "{mode: enforce, gc: {indexRepair: repair, leakGracePeriod: 0s}}",
+            "mode: enforce, gc: {indexRepair: repair, leakGracePeriod: 0s}",
             true,
         ),
-        ("{mode: enforce, gc: {indexRepair: repair}}", false),
+        ("mode: enforce, gc: {indexRepair: repair}", false),
     ] {
-        std::fs::write(config.path(), settings).expect("written");
+        let config = config(settings);
         let (text, _) = check(name(&file), &["--config", name(&config)], None);
         assert!(text.contains("affinity-without-block"), "{text}");
         assert_eq!(

@@ -8,7 +8,9 @@ use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use serde_json::{Value, json};
 
-use crate::shell::{GROUPS, LATER, NOW, dump, example, golden, goldens, name, repo, run, session};
+use crate::shell::{
+    GROUPS, LATER, NOW, dump, example, golden, goldens, name, repo, run, session, without_files,
+};
 
 pub const SHOW: [&str; 14] = [
     "show",
@@ -98,7 +100,7 @@ fn both_api_groups_give_the_same_output() {
         "top pools",
     ];
     let [v1, v3] = GROUPS.map(|file| session(&commands, &["--from", file, "--now", NOW], None));
-    assert_eq!(v1, v3);
+    assert_eq!(without_files(&v1), without_files(&v3));
 }
 
 #[test]
@@ -133,9 +135,9 @@ fn check_exits_with_0_without_problems() {
     )));
     // The example has the address of a load balancer, and no Services.
     let last = "Check incomplete; found 0 problems. Not judged: 1 address of Services that were \
-                not read.";
+                not read. Also, 1 pod waits for an address: run `ipamctl doctor`.";
     assert_eq!(
-        (code, out.lines().last()),
+        (code, without_files(&out).lines().last()),
         (Some(0), Some(last)),
         "{out}{err}"
     );

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::shell::{
     GROUPS, NOW, dump, example, folder, golden, ipamctl, name, repo, result, run, session,
+    without_files,
 };
 
 #[test]
@@ -141,7 +142,7 @@ fn standard_input_is_read() {
     drop(input);
     let (out, _, code) = result(&child.wait_with_output().expect("ends"));
     let file = run(&["check", "--from", GROUPS[0], "--now", NOW]).0;
-    assert_eq!((code, out), (Some(2), file));
+    assert_eq!((code, without_files(&out)), (Some(2), without_files(&file)));
 }
 
 #[test]

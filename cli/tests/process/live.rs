@@ -8,6 +8,7 @@ use std::process::Stdio;
 use ipam::model::{BlockKind, ConfigKind, HandleKind, PoolKind};
 use ipam::{Freshness, HandleId, Row, Table};
 use ipam_client::KubeStore;
+use ipam_inspect::diagnosis::Fate;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, remove, replace};
 use serde_json::{Value, json};
@@ -18,7 +19,9 @@ use crate::narrow::without_narrow_notes;
 use crate::pools::{
     splits_pools, splits_pools_despite_lost_responses, undoes_a_split_that_fails_halfway,
 };
-use crate::shell::{GROUPS, LATER, NOW, dump, folder, golden, ipamctl, name, result, run, session};
+use crate::shell::{
+    GROUPS, LATER, NOW, dump, folder, golden, ipamctl, name, result, run, session, without_files,
+};
 
 /// A server with the objects of the example.
 pub struct Lab {
@@ -52,7 +55,9 @@ impl Lab {
 
     /// Runs commands as a user would, and returns what the user sees.
     pub fn session(&self, commands: &[&str]) -> String {
-        session(commands, &["--kubeconfig", &self.kubeconfig], None)
+        let text = session(commands, &["--kubeconfig", &self.kubeconfig], None);
+        // Suggested commands repeat the option, whose value differs in each run.
+        text.replace(&format!(" --kubeconfig={}", self.kubeconfig), "")
     }
 
     /// Applies a merge patch to an object.
@@ -391,9 +396,20 @@ async fn collects(lab: &Lab) {
             for secret in ["node-gone", "leaked-2", "\"vm-gone\"", "\"shop\""] {
                 assert!(!text.contains(secret), "{secret}");
             }
-            let totals = |text: &str| text.lines().take(20).map(str::to_owned).collect::<Vec<_>>();
+            let totals = |text: &str| {
+                let counts = |line: &&str| {
+                    line.split_whitespace()
+                        .next()
+                        .is_some_and(|word| word.parse::<u32>().is_ok())
+                };
+                Vec::from_iter(text.lines().filter(counts).map(str::to_owned))
+            };
+            assert!(totals(&live).len() > 5, "{live}");
             assert_eq!(totals(&dump), totals(&live));
         } else {
+            // A dump does not show that no operator is installed.
+            let unknown = Fate::UnknownOperator.reason();
+            let dump = without_files(&dump).replace(unknown, Fate::NoOperator.reason());
             assert_eq!(dump, live);
             assert!(!text.contains("managedFields"));
         }

@@ -212,7 +212,9 @@ fn room_of_one_node_agrees(proxy: &Proxy) {
         let list: Value = serde_json::from_str(&out).expect("JSON");
         let is_whole = |r: &String| r.contains("/v1/pods?") && !r.contains("nodeName");
         let reads_all_pods = proxy.seen().iter().any(is_whole);
-        let items = list["items"].as_array().expect("a list").clone();
+        let mut items = list["items"].as_array().expect("a list").clone();
+        // A remedy serves all nodes that are shown, and only a whole read knows the leaks.
+        items.iter_mut().for_each(|row| drop(row["remedy"].take()));
         (items, reads_all_pods)
     };
     let (all, _) = rows("room -n ns -o json");

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, text};
 use crate::live::Lab;
-use crate::shell::{GROUPS, NOW, dump, example, folder, name, run};
+use crate::shell::{GROUPS, NOW, dump, example, folder, name, run, without_files};
 
 const UNREACHABLE: &str = "Error from server: error dialing backend: dial tcp 192.0.2.7:10250: \
                            connect: no route to host\n";
@@ -119,7 +119,7 @@ fn last_line(command: &str, input: &Path) -> (String, Option<i32>) {
         .lines()
         .last()
         .unwrap_or_else(|| panic!("{command}: {err}"));
-    (line.into(), status)
+    (without_files(line), status)
 }
 
 #[test]

@@ -65,6 +65,16 @@ pub fn session(commands: &[&str], further: &[&str], columns: Option<&str>) -> St
     out
 }
 
+/// Returns a text without the files that its suggested commands name.
+pub fn without_files(text: &str) -> String {
+    let mut parts = text.split(" --from=");
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        out += &part[part.find(['`', '\n']).unwrap_or(part.len())..];
+    }
+    out
+}
+
 /// Compares a text with the stored one.
 pub fn golden(name: &str, text: String) {
     goldens([(name.to_owned(), text)]);

@@ -38,7 +38,7 @@ fn kubectl(cluster: &Cluster) -> Vec<String> {
     let text = says(cluster, &["check"]);
     let lines = text
         .lines()
-        .filter_map(|line| line.strip_prefix("    kubectl "));
+        .filter_map(|line| line.trim_start().strip_prefix("kubectl "));
     lines.map(Into::into).collect()
 }
 
@@ -141,11 +141,11 @@ fn a_restart_is_not_advised_where_it_changes_nothing() {
     for (more, advice) in [
         (
             annotated("ipAddrsNoIpam", r#"["10.0.0.1"]"#),
-            "give ns/alien another address",
+            "Give ns/alien another address",
         ),
         (
             with_annotation("kubernetes.io/config.mirror", "m"),
-            "restart the static pod ns/alien",
+            "Restart the static pod ns/alien",
         ),
     ] {
         let cluster = shared.clone().with(more);
@@ -250,6 +250,11 @@ fn a_full_pool_is_a_problem_of_the_namespaces_that_name_it() {
     for (cluster, namespace) in [(by_itself, "ns"), (by_others, "team")] {
         let finding = format!("namespace-without-room Namespace/{namespace}: names the pool small");
         let found = cluster.finds(2, &[&finding]);
+        let others = "other namespaces, above all ns, hold 8 addresses";
+        assert_eq!(
+            text(&found[0]["message"]).contains(others),
+            namespace == "team"
+        );
         let advice = text(&found[0]["advice"]);
         assert!(
             advice.contains("cni.projectcalico.org/ipv4pools"),
@@ -292,6 +297,22 @@ fn a_namespace_needs_room_only_where_it_has_pods() {
     let finding = "namespace-without-room Namespace/ns: names the pool small, and its next pod \
                    gets no IPv4 address on node b";
     confined.waiting("spread", "b").finds(2, &[finding]);
+}
+
+#[test]
+fn the_advised_pool_is_large_enough_for_the_waiting_pods_and_is_given_once() {
+    let mut cluster = without(filled(), "IPPool", "large").node("b");
+    for n in 0..20 {
+        cluster = cluster.waiting(&format!("w{n}"), "a");
+    }
+    for command in ["check", "room"] {
+        let text = says(&cluster, &[command]);
+        assert!(
+            text.contains("/26 or larger") && text.contains("starts all 20 pods"),
+            "{text}"
+        );
+        assert_eq!(text.matches("kubectl create").count(), 1, "{text}");
+    }
 }
 
 fn locked(cluster: Cluster) -> Cluster {

@@ -9,7 +9,7 @@ use ipam::model::PoolKind;
 use ipam::pools::Family;
 use ipam::{IpNet, Row, StoreError};
 use ipam_accounting::Inventory;
-use ipam_accounting::facts::NodeId;
+use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::plural::quantity;
 use ipam_client::object::{Content, Shape, read_object};
 use ipam_client::reader::ObjectReader;
@@ -52,6 +52,8 @@ pub struct NamespaceRoom {
     /// The nodes on which its next pod gets no address, sorted. Nodes without its pods count only
     /// if it has none: it may be confined to some nodes.
     pub full_nodes: Vec<String>,
+    /// If there are such nodes, what [`other_users`] says of its pools.
+    pub other_users: Option<String>,
 }
 
 impl NamespaceRoom {
@@ -80,12 +82,15 @@ impl NamespaceRoom {
         } else {
             "pools"
         };
-        let message = format!(
+        let mut message = format!(
             "names the {noun} {}, and its next pod gets no IPv{} address on {nodes}: {}",
             self.pools.join(", "),
             self.family.number(),
             self.reason()
         );
+        if let Some(others) = &self.other_users {
+            message += &format!("; {others}");
+        }
         let object = ObjectName {
             kind: "Namespace".into(),
             name: self.namespace,
@@ -172,8 +177,55 @@ impl NamedPools {
                 rooms.extend(counter.namespace(naming, homes));
             }
         }
+        add_other_users(&mut rooms, cache);
         rooms
     }
+}
+
+/// Says for each namespace without room whether others have filled its pools.
+fn add_other_users(rooms: &mut [NamespaceRoom], cache: &Inventory) {
+    let mut by_pools = BTreeMap::<Vec<String>, Vec<&mut NamespaceRoom>>::new();
+    for room in rooms {
+        by_pools.entry(room.pools.clone()).or_default().push(room);
+    }
+    for (pools, mut rooms) in by_pools {
+        if rooms.iter().all(|room| room.full_nodes.is_empty()) {
+            continue;
+        }
+        let own = rooms.iter().map(|room| room.namespace.as_str()).collect();
+        let others = other_users(cache, &pools, &own);
+        for room in &mut rooms {
+            room.other_users.clone_from(&others);
+        }
+    }
+}
+
+/// Returns a clause about the addresses of pools that belong to other namespaces than `own`. Naming
+/// a pool does not keep others out of it, and they would fill a further pool as well.
+pub(crate) fn other_users(
+    cache: &Inventory,
+    pools: &[String],
+    own: &BTreeSet<&str>,
+) -> Option<String> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for (_, block) in cache.blocks() {
+        if !pools.iter().any(|pool| pool == cache.pool_text(block.cidr)) {
+            continue;
+        }
+        for slot in &block.slots {
+            if let OwnerClass::Pod(pod) = slot.class() {
+                let (namespace, _) = cache.pod_name(pod);
+                *counts.entry(namespace).or_default() += 1;
+            }
+        }
+    }
+    counts.retain(|namespace, _| !own.contains(namespace));
+    let (largest, _) = counts.iter().max_by_key(|(_, count)| **count)?;
+    let addresses = quantity(counts.values().sum::<usize>(), "address", "addresses");
+    Some(format!(
+        "other namespaces, above all {largest}, hold {addresses} there; if they have another \
+         pool, the nodeSelector `!all()` keeps out all pods that do not name this one"
+    ))
 }
 
 /// Adds the annotations of the namespaces of a cluster to `requests`.
@@ -273,6 +325,7 @@ impl Counter<'_> {
             pools: naming.pools.iter().map(|text| self.name(text)).collect(),
             room,
             full_nodes,
+            other_users: None,
         })
     }
 

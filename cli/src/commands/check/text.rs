@@ -1,5 +1,6 @@
 //! The result of a check as text for people.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use ipam::audit::{AnyFinding, Severity};
@@ -7,7 +8,7 @@ use ipam_accounting::VerdictKind;
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
-use ipam_inspect::diagnosis::{Affected, Command, Target};
+use ipam_inspect::diagnosis::{Affected, Command, Step, Target};
 
 use super::remedies::{AddressRemedy, FindingRemedy};
 use super::{Checked, CheckedAllocation, Problem, is_shown};
@@ -34,6 +35,8 @@ pub(super) struct Layout<'a> {
     target: &'a Target,
     /// Maximum number of rows of each list.
     rows: usize,
+    /// The commands so far: one may end several problems.
+    printed: RefCell<Vec<Command>>,
 }
 
 impl<'a> Layout<'a> {
@@ -48,6 +51,7 @@ impl<'a> Layout<'a> {
             screen,
             target,
             rows,
+            printed: RefCell::default(),
         }
     }
 
@@ -225,21 +229,34 @@ impl<'a> Layout<'a> {
         }
     }
 
+    /// Formats steps, without the commands that stand further up.
+    fn steps(&self, steps: &[Step]) -> String {
+        let mut printed = self.printed.borrow_mut();
+        let mut steps = steps.to_vec();
+        for step in &mut steps {
+            match &step.command {
+                Some(command) if printed.contains(command) => {
+                    *step = Step::say(format!("as above, {}", step.text));
+                }
+                command => printed.extend(command.clone()),
+            }
+        }
+        steps_text(&steps, self.target, 3, self.screen)
+    }
+
     fn remedy(&self, remedy: &AddressRemedy) -> String {
         let which = match remedy.addresses.len() {
             ..=MAX_NAMED => Affected::of(&remedy.addresses).phrase(MAX_NAMED),
-            count => format!("{count} of these addresses"),
+            count => format!("{count} addresses"),
         };
         let outlook = format!("For {which}: {}.", remedy.outlook);
-        self.screen.fold(&outlook, 0) + &steps_text(&remedy.steps, self.target, 3, self.screen)
+        self.screen.fold(&outlook, 0) + &self.steps(&remedy.steps)
     }
 
     fn findings(&self, group: &FindingRemedy) -> String {
         let shown = group.findings.iter().take(self.rows);
         let lines: String = shown.map(|finding| self.finding(finding)).collect();
-        lines
-            + &self.rest(group.findings.len())
-            + &steps_text(&group.steps, self.target, 3, self.screen)
+        lines + &self.rest(group.findings.len()) + &self.steps(&group.steps)
     }
 
     fn finding(&self, finding: &AnyFinding) -> String {
@@ -286,7 +303,7 @@ fn verdict(checked: &Checked) -> String {
     format!("Found {found}: {}.", parts.join(", "))
 }
 
-/// Explains the values of the column `STATE`.
+/// Explains the values of the column `STATE` in the format `wide`. A pipe may be searched for them.
 fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     let meanings = [
         (LeakState::Grace, "waits for its grace period"),
@@ -305,7 +322,7 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     let occurs = |state: LeakState| allocations.iter().any(|a| a.state == Some(state));
     let used = meanings.into_iter().filter(|(state, _)| occurs(*state));
     let used = Vec::from_iter(used.map(|(state, text)| format!("{} {text}", state.as_str())));
-    if used.is_empty() || !screen.has_headers() {
+    if used.is_empty() || !screen.is_wide() || !screen.has_headers() {
         return String::new();
     }
     format!(

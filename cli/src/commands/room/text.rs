@@ -124,7 +124,7 @@ pub(super) fn text(result: &Rooms, limit: usize, target: &Target, screen: &Scree
     for remedy in remedies {
         parts.push(screen.fold(&remedy.cause, 0) + &steps_text(&remedy.steps, target, 3, screen));
     }
-    parts.push(screen.fold(&verdict(rows, summary), 0));
+    parts.push(screen.fold(&verdict(rows, summary, target), 0));
     parts.retain(|part| !part.is_empty());
     parts.join("\n")
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ipam_accounting::plural::quantity;
-use ipam_inspect::diagnosis::Affected;
+use ipam_inspect::diagnosis::{Affected, Command, Target};
 
 use super::{RoomOfNode, RoomSummary};
 use crate::snapshot::NotJudged;
@@ -12,14 +12,13 @@ use crate::snapshot::NotJudged;
 const NAMED: usize = 3;
 
 /// Returns what the rows mean for the next pods.
-pub(super) fn verdict(rows: &[RoomOfNode], summary: &RoomSummary) -> String {
+pub(super) fn verdict(rows: &[RoomOfNode], summary: &RoomSummary, target: &Target) -> String {
     let mut sentences = Vec::new();
     if summary.locked {
-        sentences.push(
-            "The datastore is locked, so no pod gets an address, whatever the room: see `ipamctl \
-             doctor`."
-                .into(),
-        );
+        let doctor = Command::ipamctl("doctor").line(target);
+        sentences.push(format!(
+            "The datastore is locked, so no pod gets an address, whatever the room: run `{doctor}`."
+        ));
     }
     sentences.extend(full_nodes(summary));
     sentences.extend(overdrawn_nodes(rows));

@@ -128,6 +128,14 @@ impl Namings {
         pods.extend(pod.map(str::to_owned));
     }
 
+    /// Returns the namespaces whose annotations name the pools.
+    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().filter_map(|naming| match &naming.by {
+            NamedBy::Namespace(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
     /// Returns who names the pools, with the verb; `None` if nobody does.
     pub fn subject(&self) -> Option<String> {
         let mut all = Vec::from_iter(self.0.keys().map(|naming| match &naming.by {

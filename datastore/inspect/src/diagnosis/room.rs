@@ -13,8 +13,10 @@ use ipam::audit::AnyFindingKind;
 use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey, pod_request};
 use ipam::pools::Family;
 use ipam::selector::Labels;
-use ipam_accounting::facts::NodeId;
+use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::{Lookup, NodeId};
 use ipam_accounting::plural::quantity;
+use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
 use self::shortage::Usage;
@@ -393,13 +395,40 @@ pub(super) fn steps_for(
     };
     let key = Key::of(facts, first, room);
     let mut shortage = Shortage::new(room.clone(), key.usage(facts));
-    // A kubelet accepts far fewer pods than a large pool has addresses.
-    shortage.add(first, room.total().min(1000) as usize, None);
     for (wish, _) in wishes {
         shortage.add(wish, 0, None);
         shortage.full_nodes.insert(wish.need.node);
     }
+    add_waiting_pods(facts, key.family, &mut shortage);
+    // A kubelet accepts far fewer pods than a large pool has addresses.
+    let to_fill = room.total().min(1000) as usize;
+    shortage.add(first, to_fill.saturating_sub(shortage.pods.len()), None);
     remedy::plan(facts, forecast, &key, &shortage).steps
+}
+
+/// Adds the waiting pods that are on the node of a need, and name the same pools.
+fn add_waiting_pods(facts: &Facts<'_>, family: Family, shortage: &mut Shortage) {
+    let Some(requests) = facts.requests.map(|requests| &requests.dump.requests) else {
+        return;
+    };
+    let cache = facts.cache;
+    let mut by_node =
+        BTreeMap::from_iter(shortage.needs.iter_mut().map(|need| (need.0.node, need)));
+    for (namespace, name) in requests.waiting() {
+        if let Some(id) = cache.pod_id(namespace, name)
+            && let Lookup::Seen(pod) = cache.pod(id)
+            && let Some((need, count)) = pod.node.and_then(|node| by_node.get_mut(&node))
+            && let Ok(PodRequest::Any { pools, .. }) = requests.of(namespace, name)
+            && let Ok(named) = crate::named_pools::cidrs_of_pools(
+                facts.pools,
+                &pools[usize::from(family == Family::V6)],
+            )
+            && named == need.named
+        {
+            **count += 1;
+            shortage.pods.push(cache.pod_text(id).into());
+        }
+    }
 }
 
 /// Returns the name of the pool with a CIDR, or else the CIDR.

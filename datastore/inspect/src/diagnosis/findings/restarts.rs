@@ -51,7 +51,7 @@ impl Remedies<'_> {
             .collect()
     }
 
-    /// Returns the steps that give pods new sandboxes. `which` describes the pods.
+    /// Returns the steps that give pods new sandboxes. `which` follows their names.
     pub(super) fn restart_pods(&self, pods: Vec<PodId>, which: &str) -> Vec<Step> {
         let cache = self.facts.cache;
         let mut fixed = BTreeSet::new();
@@ -152,8 +152,7 @@ impl Remedies<'_> {
     /// Returns the steps that move all users off addresses, which must be reserved by then.
     pub(super) fn vacate(&self, findings: &[&AnyFinding]) -> Vec<Step> {
         let cache = self.facts.cache;
-        let mut steps =
-            self.restart_pods(self.pods_of(findings), "which then gets another address");
+        let mut steps = self.restart_pods(self.pods_of(findings), "for another address");
         let mut tunnels = Vec::new();
         for ip in findings.iter().copied().filter_map(address) {
             for &node in cache.node_reporters(ip) {

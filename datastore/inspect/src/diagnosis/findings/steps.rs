@@ -56,10 +56,9 @@ impl Remedies<'_> {
                 "see how to move the pods out of the pool, unless it is to be enabled again",
                 Command::ipamctl("drain").value(pool),
             )],
-            Cause::OutsidePools => self.restart_pods(
-                self.pods_of(findings),
-                "which then gets an address of an enabled pool",
-            ),
+            Cause::OutsidePools => {
+                self.restart_pods(self.pods_of(findings), "for an address of an enabled pool")
+            }
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
                 let edit = Command::kubectl("edit").value(self.facts.resource("ippools"));
                 let text = "correct the selector; a CIDR or block size cannot change, so then \
@@ -155,7 +154,7 @@ impl Remedies<'_> {
         let mut steps = vec![Step::say(
             "do not delete a block: cordon the node of the smaller one until that is empty",
         )];
-        let which = "which has an address of the smaller block";
+        let which = "for an address outside of the smaller block";
         steps.extend(self.restart_pods(self.pods_in_blocks(findings), which));
         steps
     }
@@ -174,7 +173,7 @@ impl Remedies<'_> {
             text += "; if that plugin is intended, only disable Calico's pools";
         }
         let mut steps = vec![Step::say(text)];
-        steps.extend(self.restart_pods(self.pods_of(findings), "which then gets Calico's network"));
+        steps.extend(self.restart_pods(self.pods_of(findings), "this time with Calico's network"));
         steps
     }
 

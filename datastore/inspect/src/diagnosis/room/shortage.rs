@@ -11,6 +11,7 @@ use ipam_accounting::plural::quantity;
 use super::{Need, Wish, pool_name, remedy};
 use crate::diagnosis::naming::{Namings, Unusable};
 use crate::diagnosis::{Affected, Area, Facts, Forecast, Problem, Severity};
+use crate::named_pools::other_users;
 
 /// Why there is no room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -240,6 +241,12 @@ impl Shortage {
         problem.needs_person = !plan.ends_by_itself && (self.has_stuck_pod || is_tight);
         problem.evidence = plan.evidence;
         problem.evidence.extend(self.circumstances(key));
+        let own = BTreeSet::from_iter(self.namings.namespaces());
+        if !own.is_empty() && !self.full_nodes.is_empty() {
+            problem
+                .evidence
+                .extend(other_users(facts.cache, &key.pools, &own));
+        }
         problem.steps = plan.steps;
         problem
     }

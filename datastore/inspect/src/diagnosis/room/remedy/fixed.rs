@@ -27,9 +27,9 @@ pub(super) fn for_refusal(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> 
 pub(super) fn last_resort(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> Step {
     if key.lack == Lack::SingleBlock {
         return Step::say(
-            "run fewer pods on the node, or give it a larger block: drain the node, add a pool \
-             with larger blocks, and exclude the node from its present pools with their \
-             nodeSelector",
+            "a Windows node gets only one block, so run fewer pods on it, or give it a larger \
+             block: drain the node, add a pool with larger blocks, and exclude the node from its \
+             present pools with their nodeSelector",
         );
     }
     let node = shortage.needs.keys().next();
