@@ -110,6 +110,11 @@ impl Lab {
     }
 }
 
+/// Returns what `check` has said of a dump, which does not show that no operator is installed.
+fn as_on_a_cluster(text: &str) -> String {
+    without_files(text).replace(Fate::UnknownOperator.reason(), Fate::NoOperator.reason())
+}
+
 fn reads(lab: &Lab) {
     let live = |commands: &[&str], now| {
         session(
@@ -127,7 +132,8 @@ fn reads(lab: &Lab) {
     let files = ["--from", GROUPS[0], "--from", name(&services), "--now", NOW];
     let checked = live(&CHECK, NOW);
     assert!(checked.contains("Service shop/front, which does not exist"));
-    assert_eq!(checked, session(&CHECK, &files, None));
+    let checked = checked.replace(&format!(" --kubeconfig={}", lab.kubeconfig), "");
+    assert_eq!(checked, as_on_a_cluster(&session(&CHECK, &files, None)));
 }
 
 async fn releases_only_what_is_leaked(lab: &Lab) {
@@ -407,10 +413,7 @@ async fn collects(lab: &Lab) {
             assert!(totals(&live).len() > 5, "{live}");
             assert_eq!(totals(&dump), totals(&live));
         } else {
-            // A dump does not show that no operator is installed.
-            let unknown = Fate::UnknownOperator.reason();
-            let dump = without_files(&dump).replace(unknown, Fate::NoOperator.reason());
-            assert_eq!(dump, live);
+            assert_eq!(as_on_a_cluster(&dump), live);
             assert!(!text.contains("managedFields"));
         }
         let marked = ipam_dump::load(&[file.path().into()], &[], &mut |_| {}, &mut |_| {});

@@ -225,7 +225,7 @@ fn an_error_without_a_kind_spares_the_kinds_that_have_a_whole_file() {
     assert_eq!((line, status), last_line("check", Path::new(GROUPS[0])));
     let (line, _) = check_bundle(&diags("case", "more/pods.yaml", UNREACHABLE));
     assert!(
-        line.ends_with("kind Pod, which the dump may lack."),
+        line.contains("kind Pod, which the dump may lack. Also"),
         "{line}"
     );
     // A file with a longer name may be one of several parts.
@@ -235,7 +235,7 @@ fn an_error_without_a_kind_spares_the_kinds_that_have_a_whole_file() {
     }
     let (line, _) = check_bundle(&parts);
     assert!(
-        line.ends_with("kind Pod, which the dump may lack."),
+        line.contains("kind Pod, which the dump may lack. Also"),
         "{line}"
     );
 }

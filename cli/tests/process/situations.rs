@@ -188,7 +188,9 @@ fn another_plugin_for_all_pods_is_a_problem_if_calico_routes() {
         .change("IPPool", json!({"spec": {"ipipMode": "Always"}}))
         .change("Node", with_annotation(IPIP, "10.0.0.0"))
         .block("10.0.0.0/29", "a", &[tunnel]);
-    let routed = policy_only.change("ClusterInformation", bgp);
+    let routed = policy_only
+        .change("ClusterInformation", bgp)
+        .used("10.0.0.0/29", "a", 0);
     for cluster in [&routed, &tunnelled] {
         cluster.finds(2, &["other-ipam", "other-plugin Node/a"]);
         assert_eq!(kubectl(cluster), ["delete pod -n ns alien"]);
