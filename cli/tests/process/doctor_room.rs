@@ -1,0 +1,228 @@
+//! The remedies of `doctor` for a lack of room. Each is applied to the dump, which must then be
+//! without a shortage.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, annotated, text};
+use crate::doctor::{Diagnosed, full, roomy};
+
+const RELEASE: &str = "ipamctl release --all-leaked";
+
+fn doctor(cluster: &Cluster) -> Diagnosed {
+    Diagnosed::of(cluster, &[])
+}
+
+/// Returns the pool that a command would create, with the smallest range that its step permits.
+fn pool_of(found: &Diagnosed) -> Value {
+    let steps = found.item["problems"][0]["steps"]
+        .as_array()
+        .expect("a list");
+    let step = steps.iter().find(|s| s["placeholders"] == json!(["CIDR"]));
+    let step = step.unwrap_or_else(|| panic!("{:#}", found.item));
+    let prefix = text(&step["makeSure"])
+        .split_once(", /")
+        .expect("a prefix")
+        .1;
+    let cidr = format!("10.9.0.0/{}", prefix.split(' ').next().expect("a number"));
+    let command = text(&step["command"]).replace("CIDR", &cidr);
+    let script = command.replace("kubectl create -f -", "cat");
+    let output = Command::new("sh").args(["-c", &script]).output();
+    serde_json::from_slice(&output.expect("runs").stdout).expect("JSON")
+}
+
+fn with_object(mut cluster: Cluster, object: Value) -> Cluster {
+    cluster.0.push(object);
+    cluster
+}
+
+/// Asserts that all waiting pods get an address, and that no node or pool lacks room.
+#[track_caller]
+fn assert_cured(cluster: &Cluster) {
+    let (pods, _, status) = cluster.run(&["stuck"]);
+    assert_eq!(status, 0, "{pods:#?}");
+    let found = doctor(cluster);
+    let areas = ["pools", "nodes"].map(|area| found.area(area));
+    assert!(!areas.contains(&"problem"), "{:#}", found.item);
+}
+
+#[test]
+fn leaks_are_released_if_that_starts_the_pods() {
+    let found = doctor(&full(5).with_waiting(3, "a"));
+    found
+        .needs(&["pool-full"])
+        .says("release the 5 leaks, which starts all 3 pods");
+    assert_eq!(found.commands(), [RELEASE]);
+    assert_eq!(found.area("leaks"), "problem");
+}
+
+#[test]
+fn a_pool_is_added_if_the_leaks_are_too_few() {
+    let cluster = full(0).with_waiting(30, "a");
+    let found = doctor(&cluster);
+    found
+        .needs(&["pool-full"])
+        .says("add a pool, which starts all 30 pods");
+    assert_eq!(found.commands().len(), 1);
+    assert_cured(&with_object(cluster, pool_of(&found)));
+
+    let found = doctor(&full(2).with_waiting(3, "a"));
+    found.needs(&["pool-full"]).says("starts 2 of the 3 pods");
+    assert!(matches!(found.commands()[..], [RELEASE, pool] if pool.contains("IPPool")));
+    // The pods would start, and leave no address for the next one.
+    assert_eq!(doctor(&full(3).with_waiting(3, "a")).commands().len(), 2);
+}
+
+#[test]
+fn a_new_pool_has_the_settings_of_the_full_one() {
+    let settings = json!({"spec": {"vxlanMode": "Never", "natOutgoing": true,
+        "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true}});
+    let pool = pool_of(&doctor(&full(0).change("IPPool", settings)));
+    let want = json!({"cidr": "10.9.0.0/28", "blockSize": 29, "natOutgoing": true,
+        "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true});
+    assert_eq!(pool["spec"], want);
+}
+
+#[test]
+fn pods_that_compete_for_the_last_address_are_one_problem() {
+    let cluster = Cluster::new("v3.31.0").node("a").pool("p", "10.0.0.0/29");
+    let cluster = cluster.used("10.0.0.0/29", "a", 7).with_waiting(5, "a");
+    doctor(&cluster)
+        .needs(&["pool-full"])
+        .says("5 pods cannot start");
+}
+
+#[test]
+fn a_pool_needs_a_person_from_nine_tenths() {
+    let with_free = |free: usize| {
+        let cluster = Cluster::new("v3.31.0").node("a").pool("p", "10.0.0.0/28");
+        cluster
+            .used("10.0.0.0/29", "a", 8)
+            .used("10.0.0.8/29", "a", 8 - free)
+    };
+    doctor(&with_free(2)).needs(&[]);
+    let found = doctor(&with_free(1));
+    found.needs(&["pool-nearly-full"]);
+    assert_cured(&with_object(with_free(1), pool_of(&found)));
+}
+
+#[test]
+fn at_the_block_limit_no_pool_is_advised() {
+    let limit = |blocks: u32| json!({"spec": {"maxBlocksPerHost": blocks}});
+    let cluster = Cluster::new("v3.31.0")
+        .strict()
+        .pool("p", "10.0.0.0/24")
+        .node("a");
+    let cluster = cluster
+        .used("10.0.0.0/29", "a", 8)
+        .change("IPAMConfig", limit(1));
+    // Releasing these would not help the node.
+    let cluster = cluster.node("b").block("10.0.0.8/29", "b", &[gone("b")]);
+    let cluster = cluster.with_waiting(20, "a");
+    let found = doctor(&cluster);
+    found
+        .needs(&["block-limit", "leaks"])
+        .says("starts all 20 pods");
+    assert_eq!(
+        found.commands(),
+        ["ipamctl configure --max-blocks-per-host 4"]
+    );
+    assert_cured(&cluster.change("IPAMConfig", limit(4)));
+}
+
+fn gone(node: &str) -> Value {
+    json!({"namespace": "ns", "pod": "gone", "node": node})
+}
+
+#[test]
+fn under_strict_affinity_the_leaks_of_other_nodes_are_no_remedy() {
+    let cluster = Cluster::new("v3.31.0").strict().pool("p", "10.0.0.0/28");
+    let cluster = cluster.node("a").used("10.0.0.0/29", "a", 1);
+    let cluster = cluster.node("b").block("10.0.0.8/29", "b", &[gone("b")]);
+    let cluster = cluster.node("c").waiting("w", "c");
+    let found = doctor(&cluster);
+    found
+        .needs(&["strict-affinity", "leaks"])
+        .says("strict affinity off");
+    assert!(!found.commands().contains(&RELEASE));
+    assert_cured(&with_object(cluster, pool_of(&found)));
+}
+
+#[test]
+fn a_new_pool_is_also_named_in_each_namespace_that_names_the_full_one() {
+    let names = |list: &str| annotated("ipv4pools", list);
+    let cluster = full(0)
+        .change("IPPool", json!({"spec": {"nodeSelector": "!all()"}}))
+        .pool("unnamed", "10.1.0.0/24")
+        .change("Namespace", names(r#"["p"]"#))
+        .waiting("w", "a")
+        .core("Namespace", "quiet")
+        .with(names(r#"["p"]"#));
+    let found = doctor(&cluster);
+    let annotate = r#"kubectl annotate --overwrite namespace ns quiet 'cni.projectcalico.org/ipv4pools=["p","p-2"]'"#;
+    assert_eq!(found.needs(&["pool-full"]).commands()[1], annotate);
+    let both = || names(r#"["p","p-2"]"#);
+    let cluster = cluster.with(both()).change("Namespace", both());
+    assert_cured(&with_object(cluster, pool_of(&found)));
+}
+
+#[test]
+fn a_misspelt_pool_is_corrected_where_it_is_named() {
+    let wrong = || annotated("ipv4pools", r#"["defualt"]"#);
+    let right = r#"'cni.projectcalico.org/ipv4pools=["default"]'"#;
+    let of_pod = roomy().waiting("w", "a").with(wrong());
+    let of_namespace = roomy().change("Namespace", wrong());
+    for (cluster, object) in [
+        (of_pod.clone(), "-n ns pod w"),
+        (of_namespace.clone(), "namespace ns"),
+        (of_namespace.with_waiting(2, "a"), "namespace ns"),
+    ] {
+        let found = doctor(&cluster);
+        found.needs(&["pool-named-wrongly"]);
+        assert_eq!(
+            found.commands(),
+            [format!("kubectl annotate --overwrite {object} {right}")]
+        );
+    }
+    let owner = json!({"metadata": {"labels": {"pod-template-hash": "1"}, "ownerReferences":
+        [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-1", "controller": true}]}});
+    doctor(&of_pod.clone().with(owner)).says("kubectl patch -n ns deployment/web");
+    let unlike = doctor(&of_pod.with(annotated("ipv4pools", r#"["payments"]"#)));
+    unlike.says(r#""placeholders":["POOL"]"#).says("(default)");
+}
+
+#[test]
+fn without_an_enabled_pool_one_is_enabled_or_added() {
+    let disabled = |is: bool| json!({"spec": {"disabled": is}});
+    let cluster = roomy().change("IPPool", disabled(true)).waiting("w", "a");
+    let found = doctor(&cluster);
+    found.needs(&["no-pool"]).says("not being drained");
+    let enable = r#"kubectl patch ippools.crd.projectcalico.org/default --type merge -p '{"spec":{"disabled":false}}'"#;
+    assert_eq!(found.commands(), [enable]);
+
+    let cluster = Cluster::new("v3.31.0").node("a").pool("six", "fd00::/120");
+    let found = doctor(&cluster.used("10.0.0.0/29", "a", 2).waiting("w", "a"));
+    found
+        .says("no-pool")
+        .says("the deleted pool, which contained 10.0.0.0/29");
+    assert!(found.commands()[0].contains(r#""blockSize": 29"#));
+}
+
+#[test]
+fn addresses_in_their_cooldown_need_only_a_wait() {
+    let cluster = Cluster::new("v3.33.0")
+        .change("IPAMConfig", json!({"spec": {"ipCooldownSeconds": 600}}))
+        .node("a")
+        .pool("p", "10.0.0.0/29")
+        .used("10.0.0.0/29", "a", 1);
+    let mut cluster = cluster.with(json!({"spec": {"allocations": [0, 1, 1, 1, 1, 1, 1, 1],
+        "unallocated": []}}));
+    let entries = cluster.0.last_mut().expect("the block")["spec"]["attributes"].as_array_mut();
+    entries
+        .expect("a list")
+        .push(json!({"releasedAt": "2026-11-29T20:35:00Z"}));
+    doctor(&cluster.waiting("w", "a"))
+        .needs(&[])
+        .says("wait up to 600 s");
+}
