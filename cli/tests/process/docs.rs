@@ -189,6 +189,7 @@ fn output_matches_the_schema() {
         "explain 192.0.2.1",
         "explain node-gone",
         "stuck",
+        "doctor",
         "room",
         "top pools",
         "top nodes",

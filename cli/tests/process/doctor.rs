@@ -13,7 +13,9 @@ pub struct Diagnosed {
 
 impl Diagnosed {
     pub fn of(cluster: &Cluster, options: &[&str]) -> Self {
-        let (items, _, status) = cluster.complete().run(&[&["doctor"], options].concat());
+        let (items, _, status) = cluster
+            .complete()
+            .run(&[&["doctor", "--complete", "Pod"], options].concat());
         let item = items[0].clone();
         Self { item, status }
     }
@@ -120,7 +122,8 @@ fn doctor(cluster: &Cluster) -> Diagnosed {
 /// Diagnoses a cluster whose operator has this configuration.
 fn with_operator(cluster: &Cluster, config: &str) -> Diagnosed {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), config).expect("written");
+    let head = "apiVersion: ipam-operator/v1\nkind: OperatorConfig";
+    std::fs::write(file.path(), format!("{head}\n{config}")).expect("written");
     Diagnosed::of(cluster, &["--config", name(&file)])
 }
 
@@ -143,7 +146,7 @@ fn what_a_dump_lacks_is_not_green() {
         ("ClusterInformation", "lock"),
         ("IPAMConfig", "nodes"),
         ("IPPool", "pools"),
-        ("Pod", "leaks"),
+        ("Node", "leaks"),
         ("BlockAffinity", "conflicts"),
     ] {
         let mut cluster = roomy();
@@ -166,10 +169,10 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
     assert_eq!(found.needs(&[]).area("leaks"), "attention");
     for (config, why) in [
         ("mode: audit", "audit mode"),
-        ("{mode: enforce, paused: true}", "paused"),
-        ("{mode: enforce, gc: {leakGracePeriod: 0s}}", "period of 0"),
+        ("mode: enforce\npaused: true", "paused"),
+        ("mode: enforce\ngc: {leakGracePeriod: 0s}", "period of 0"),
         (
-            "{mode: enforce, brake: {minAddresses: 3, maxShare: 0.2}}",
+            "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.2}",
             "3 of 10 addresses",
         ),
     ] {
@@ -177,7 +180,7 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
         found.needs(&["leaks"]).says(why);
         assert_eq!(found.commands(), ["ipamctl release --all-leaked"]);
     }
-    let just_below = "{mode: enforce, brake: {minAddresses: 3, maxShare: 0.3}}";
+    let just_below = "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.3}";
     with_operator(&cluster, just_below).needs(&[]);
 }
 
@@ -199,7 +202,7 @@ fn the_circuit_breaker_is_forecast_without_an_operator() {
 fn the_leaks_of_a_mass_departure_are_not_released_in_bulk() {
     let cluster = roomy().leaking("10.0.0.8/29", "gone-1", 8);
     let cluster = cluster.leaking("10.0.0.16/29", "gone-2", 8);
-    let found = Diagnosed::of(&cluster, &["--complete", "Node,Pod"]);
+    let found = Diagnosed::of(&cluster, &["--complete", "Node"]);
     found.needs(&["leaks"]).says("the machines are gone");
     assert!(!found.item.to_string().contains("--all-leaked"));
 }
@@ -284,6 +287,35 @@ fn a_fixed_address_is_freed_from_an_old_sandbox_or_a_leak() {
 }
 
 #[test]
+fn a_node_without_a_tunnel_is_one_problem_with_its_pods() {
+    let vxlan = json!({"spec": {"vxlanMode": "Always"}});
+    let cluster = |cidr: &str| {
+        let cluster = Cluster::new("v3.31.0")
+            .strict()
+            .pool("p", cidr)
+            .with(vxlan.clone());
+        let tunnel = json!({"node": "a", "type": "vxlanTunnelAddress"});
+        let reported = json!({"projectcalico.org/IPv4VXLANTunnelAddr": "10.0.0.0"});
+        let cluster = cluster
+            .node("a")
+            .with(json!({"metadata": {"annotations": reported}}));
+        cluster
+            .block("10.0.0.0/29", "a", &[tunnel])
+            .node("b")
+            .waiting("w", "b")
+    };
+    let found = doctor(&cluster("10.0.0.0/24"));
+    found
+        .needs(&["tunnel-missing"])
+        .says("1 pod waits for calico-node: ns/w");
+    assert_eq!(found.area("pods"), "problem");
+    let found = doctor(&cluster("10.0.0.0/29"));
+    found
+        .needs(&["strict-affinity"])
+        .says("restart calico-node on b");
+}
+
+#[test]
 fn many_pods_with_one_cause_fit_on_one_screen() {
     let file = dump(&full(0).with_waiting(200, "a").complete().0);
     for (command, total) in [
@@ -318,7 +350,11 @@ fn screens_are_as_stored() {
         strict.waiting("w", "b"),
     ] {
         let file = dump(&cluster.complete().0);
-        out += &session(&["doctor"], &["--now", NOW, "--from", name(&file)], None);
+        out += &session(
+            &["doctor --complete Pod"],
+            &["--now", NOW, "--from", name(&file)],
+            None,
+        );
     }
     let example = ["--now", NOW, "--from", "examples/leaky-cluster.yaml"];
     golden(

@@ -15,7 +15,7 @@ use tokio::time::interval;
 use crate::shell::{GROUPS, session};
 
 /// Commands with their names in the table. Each finds something to do.
-const COMMANDS: [(&str, &str); 19] = [
+const COMMANDS: [(&str, &str); 20] = [
     ("check", "check"),
     ("collect", "collect /dev/null"),
     ("diff", "diff examples/leaky-cluster.v3.yaml"),
@@ -23,6 +23,7 @@ const COMMANDS: [(&str, &str); 19] = [
     ("history", "history 10.48.7.10"),
     ("show", "show"),
     ("stuck", "stuck"),
+    ("doctor", "doctor"),
     ("room", "room -n shop"),
     ("top", "top pools"),
     ("simulate", "simulate --add-pods 1 --reclaim-leaks"),

@@ -12,6 +12,7 @@
 //! | `unprotected` | addresses that are in use without an allocation |
 //! | `waiting` | [`Waiting`]: why pods have no address |
 //! | `room`, `naming`, `new_pool` | who lacks room, and which remedy helps in a trial |
+//! | `symptoms` | which findings and waiting pods have the same cause |
 
 mod facts;
 mod figures;
@@ -24,11 +25,13 @@ mod operator;
 mod problem;
 mod room;
 mod step;
+mod symptoms;
 mod unprotected;
 mod waiting;
 
+use std::borrow::Cow;
+
 use ipam::capacity::Survey;
-use ipam_accounting::plural::quantity;
 
 pub use self::facts::{Facts, Gap, Requests};
 use self::figures::Figures;
@@ -48,53 +51,30 @@ pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
     let forecast = facts.forecast();
     let mut gaps = facts.all_gaps(&forecast);
     let mut figures = Figures::new(facts, &forecast);
+    let mut findings = Cow::from(facts.findings.unwrap_or_default());
     let survey = survey.or_else(|| Some(facts.requests?.capacity.survey(facts.now)));
-    let mut problems = match survey {
-        Some(survey) => {
-            let mut shortages = Shortages::survey(facts, survey);
-            let problems = about_room(facts, &forecast, &mut shortages, &mut figures, &mut gaps);
-            figures.full_nodes = shortages.full_nodes();
-            problems
-        }
-        None => {
-            let areas = [Area::Pools, Area::Pods, Area::Nodes];
-            gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
-            Vec::from_iter(facts.lock.problem())
-        }
-    };
+    let mut problems = Vec::new();
+    if let Some(survey) = survey {
+        let mut shortages = Shortages::survey(facts, survey);
+        let waiting = Waiting::all(facts, &forecast, &mut shortages);
+        figures.count(&waiting, &shortages);
+        gaps.extend(waiting.gap());
+        problems.extend(waiting.problems());
+        problems.extend(shortages.low_nodes());
+        findings = symptoms::unexplained(facts, &shortages, &waiting);
+    } else {
+        let areas = [Area::Pools, Area::Pods, Area::Nodes];
+        gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
+        problems.extend(facts.lock.problem());
+    }
     let are_leaks_released = problems.iter().any(|p| p.concerns(Area::Leaks));
     problems.extend(forecast.problems(are_leaks_released));
-    problems.extend(findings::problems(facts));
     problems.extend(unprotected::problems(facts));
+    problems.extend(findings::problems(&Facts {
+        findings: Some(&findings),
+        ..*facts
+    }));
     problems.extend(facts.operator.problems());
+    symptoms::join_pods_of_broken_nodes(&mut problems);
     Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))
-}
-
-/// Returns the problems of the waiting pods, the lock and the room.
-fn about_room(
-    facts: &Facts<'_>,
-    forecast: &Forecast<'_>,
-    shortages: &mut Shortages<'_>,
-    figures: &mut Figures<'_>,
-    gaps: &mut Vec<Gap>,
-) -> Vec<Problem> {
-    if facts.requests.is_none() {
-        let stuck = waiting::stuck_by_cache(facts);
-        figures.stuck_pods = stuck.len();
-        let unexplained = stuck
-            .into_iter()
-            .filter(|(node, pod)| !shortages.add_pod_on(*node, pod));
-        if let count @ 1.. = unexplained.count() {
-            let pods = quantity(count, "pod has", "pods have");
-            let why = format!("{pods} no address; `ipamctl doctor` finds out why");
-            gaps.push(Gap::new(Area::Pods, why));
-        }
-    }
-    let waiting = Waiting::all(facts, forecast, shortages);
-    let stuck = waiting.pods.iter().filter(|pod| pod.is_stuck).count();
-    figures.stuck_pods += stuck;
-    figures.starting_pods = waiting.pods.len() - stuck;
-    let mut problems = waiting.problems();
-    problems.extend(shortages.low_nodes());
-    problems
 }

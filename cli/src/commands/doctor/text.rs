@@ -12,6 +12,8 @@ const WIDTH: usize = 80;
 const HEIGHT: usize = 24;
 /// Number of problems that are named without their steps.
 const NAMED: usize = 3;
+/// Number of the steps of a problem that are shown.
+const STEPS: usize = 4;
 /// Maximum number of characters of a piece of evidence. Events begin with a long preamble.
 const EVIDENCE: usize = 220;
 /// Column at which the text of an area begins.
@@ -41,7 +43,7 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
     out.extend(diagnosis.lines.iter().map(|line| area(line, screen)));
     let mut shown = 0;
     for problem in &diagnosis.problems {
-        let text = details(&format!("{}. ", shown + 1), problem, target, screen);
+        let text = details(&label(shown, problem), problem, target, screen);
         let is_last = shown + 1 == diagnosis.problems.len();
         let reserved = if is_last { 0 } else { 3 };
         let fits = out.lines().count() + text.lines().count() + 1 + reserved <= HEIGHT;
@@ -66,6 +68,15 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
     out + &rest(shown, others, room.min(NAMED), screen)
 }
 
+/// Returns what precedes a problem: its number, unless it needs nobody.
+fn label(index: usize, problem: &Problem) -> String {
+    if problem.needs_person {
+        format!("{}. ", index + 1)
+    } else {
+        "Note: ".into()
+    }
+}
+
 fn area(line: &Line, screen: &Screen) -> String {
     let (word, colour) = match line.status {
         Status::Ok => ("ok", Color::Green),
@@ -84,8 +95,8 @@ fn area(line: &Line, screen: &Screen) -> String {
 
 /// Formats a problem with its steps. `label`, such as a number, comes before its first line.
 pub(crate) fn details(label: &str, problem: &Problem, target: &Target, screen: &Screen) -> String {
-    let cause = screen.fold(&sentence(&problem.cause, '.'), label.len());
-    let mut out = format!("{label}{}", cause.trim_start_matches(' '));
+    let cause = format!("{label}{}", sentence(&problem.cause, '.'));
+    let mut out = screen.fold(&cause, 3).trim_start_matches(' ').to_owned();
     let (names, pieces) = if screen.is_wide() {
         (usize::MAX, usize::MAX)
     } else {
@@ -102,7 +113,14 @@ pub(crate) fn details(label: &str, problem: &Problem, target: &Target, screen: &
         };
         out += &screen.fold(&sentence(&evidence, '.'), 3);
     }
-    out + &steps(&problem.steps, target, 3, screen)
+    let most = if screen.is_wide() { usize::MAX } else { STEPS };
+    let (shown, others) = problem.steps.split_at(most.min(problem.steps.len()));
+    out += &steps(shown, target, 3, screen);
+    if !others.is_empty() {
+        let more = quantity(others.len(), "more step", "more steps");
+        out += &screen.fold(&format!("Add -o wide for {more}."), 3);
+    }
+    out
 }
 
 /// Formats steps, each command on lines of its own, so that it can be pasted.
@@ -128,13 +146,16 @@ fn rest(shown: usize, others: &[Problem], named: usize, screen: &Screen) -> Stri
     }
     let mut out = String::from("\n");
     for (at, problem) in others.iter().take(named).enumerate() {
-        let line = format!("{}. {}", shown + at + 1, sentence(&problem.cause, '.'));
+        let line = label(shown + at, problem) + &sentence(&problem.cause, '.');
         let line = ipam_objects::text::one_line(&line);
         out += &console::truncate_str(&line, screen.width.unwrap_or(WIDTH), "…");
         out.push('\n');
     }
-    let more = quantity(others.len(), "more problem", "more problems");
-    out + &screen.fold(&format!("Add -o wide for the steps of {more}."), 0)
+    let all = shown + others.len();
+    out + &screen.fold(
+        &format!("Add -o wide to see all {all} with their steps."),
+        0,
+    )
 }
 
 /// Returns a clause as a sentence.

@@ -3,7 +3,10 @@
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam::pools::{Family, enabled};
 use ipam_accounting::plural::{quantity, readable};
+use ipam_accounting::tracker::Counts;
 
+use super::room::Shortages;
+use super::waiting::Waiting;
 use super::{Area, Facts, Fate, Forecast, Lock, Problem, Severity};
 
 /// What the lines say beside the problems.
@@ -11,11 +14,11 @@ pub(super) struct Figures<'a> {
     facts: &'a Facts<'a>,
     forecast: &'a Forecast<'a>,
     /// Pods that have waited for longer than a start takes.
-    pub stuck_pods: usize,
+    stuck_pods: usize,
     /// The other waiting pods.
-    pub starting_pods: usize,
+    starting_pods: usize,
     /// Nodes on which some next pod gets no address.
-    pub full_nodes: usize,
+    full_nodes: usize,
 }
 
 impl<'a> Figures<'a> {
@@ -29,9 +32,23 @@ impl<'a> Figures<'a> {
         }
     }
 
+    pub fn count(&mut self, waiting: &Waiting, shortages: &Shortages<'_>) {
+        let stuck = waiting.pods.iter().filter(|pod| pod.is_stuck).count();
+        self.stuck_pods = stuck + waiting.unexplained;
+        self.starting_pods = waiting.pods.len() - stuck;
+        self.full_nodes = shortages.full_nodes();
+    }
+
     pub fn text(&self, area: Area, problems: &[Problem]) -> String {
         match area {
-            Area::Pools => self.pools(),
+            Area::Pools => {
+                // The figures show the others.
+                let own = problems.iter().filter(|p| p.area == Area::Pools);
+                let own = own
+                    .filter(|p| !["pool-full", "pool-nearly-full", "no-pool"].contains(&&*p.kind));
+                let kinds = own.map(|problem| format!("; {}", problem.kind.replace('-', " ")));
+                self.pools() + &String::from_iter(kinds)
+            }
             Area::Pods => self.pods(),
             Area::Conflicts => self.conflicts(problems),
             Area::Leaks => self.leaks(),
@@ -56,7 +73,7 @@ impl<'a> Figures<'a> {
         let pools = tracker.pools();
         let pools = pools.filter(|(name, ..)| usable.iter().any(|pool| pool.name == *name));
         let counts = pools.map(|(name, pool, _)| (name, tracker.pool_counts(pool)));
-        let fill = |counts: &ipam_accounting::tracker::Counts| counts.fill().unwrap_or_default();
+        let fill = |counts: &Counts| counts.fill().unwrap_or_default();
         let Some((name, counts)) = counts.max_by(|a, b| fill(&a.1).total_cmp(&fill(&b.1))) else {
             return "none is enabled".into();
         };
@@ -66,7 +83,7 @@ impl<'a> Figures<'a> {
             readable(counts.usable())
         );
         match usable.len() {
-            1 => format!("{name} has {free}"),
+            1 => format!("pool {name} has {free}"),
             count => format!("{count} enabled; the fullest, {name}, has {free}"),
         }
     }

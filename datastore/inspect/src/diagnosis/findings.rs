@@ -13,6 +13,7 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::pools::Family;
 
 use self::cause::Cause;
+pub(super) use self::restarts::restart_calico;
 use self::room::RoomRemedies;
 pub use self::room::end_borrowing;
 use super::{Affected, Facts, Problem, Step};

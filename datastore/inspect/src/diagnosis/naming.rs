@@ -1,6 +1,6 @@
 //! Pools that a pod, its namespace or the CNI configuration names, and how to name others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::pools::{Family, PoolState, Use};
 use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
@@ -138,14 +138,34 @@ impl Namings {
 
     /// Returns who names the pools, with the verb; `None` if nobody does.
     pub fn subject(&self) -> Option<String> {
-        let mut all = Vec::from_iter(self.0.keys().map(|naming| match &naming.by {
-            NamedBy::Namespace(name) => format!("namespace {name}"),
-            NamedBy::Pod { namespace, .. } => format!("an annotation of pods in {namespace}"),
-            NamedBy::CniConfig => format!("the CNI configuration in {CALICO_CONFIG}"),
-        }));
-        all.dedup();
-        let verb = if all.len() == 1 { "names" } else { "name" };
-        (!all.is_empty()).then(|| format!("{} {verb}", Affected::of(all).phrase(2)))
+        let mut namespaces = BTreeSet::new();
+        let mut others = BTreeSet::new();
+        for naming in self.0.keys() {
+            match &naming.by {
+                NamedBy::Namespace(name) => namespaces.insert(name),
+                NamedBy::Pod { namespace, .. } => {
+                    others.insert(format!("an annotation of pods in {namespace}"))
+                }
+                NamedBy::CniConfig => {
+                    others.insert(format!("the CNI configuration in {CALICO_CONFIG}"))
+                }
+            };
+        }
+        let verb = match namespaces.len() + others.len() {
+            0 => return None,
+            1 => "names",
+            _ => "name",
+        };
+        let mut all = Vec::from_iter(others);
+        if !namespaces.is_empty() {
+            let noun = if namespaces.len() == 1 {
+                "namespace"
+            } else {
+                "namespaces"
+            };
+            all.insert(0, format!("{noun} {}", Affected::of(namespaces).phrase(3)));
+        }
+        Some(format!("{} {verb}", Affected::of(all).phrase(2)))
     }
 
     /// Returns the steps that replace each list by what `new` makes of it.

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::assign::AutoAssign;
-use ipam::audit::AnyFindingKind;
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey, pod_request};
 use ipam::pools::Family;
 use ipam::selector::Labels;
@@ -22,8 +22,9 @@ use ipnet::IpNet;
 use self::shortage::Usage;
 pub(super) use self::shortage::{Key, Lack, Shortage};
 use super::naming::{NamedBy, Naming, Unusable};
+use super::symptoms::add_tunnels;
 use super::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
-use crate::named_pools::{NamedPools, cidrs_of_pools};
+use crate::named_pools::NamedPools;
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
@@ -104,8 +105,8 @@ pub(super) struct Shortages<'a> {
     pub all: BTreeMap<Key, Shortage>,
     /// By the names of the pools.
     usages: BTreeMap<Vec<String>, Usage>,
-    /// Nodes that have room, but for fewer than [`LOW_ROOM`] pods, each after its room.
-    low: Vec<(u128, NodeId)>,
+    /// Nodes that have room, but for fewer than [`LOW_ROOM`] pods.
+    low: Vec<(NodeId, NodeRoom)>,
 }
 
 impl<'a> Shortages<'a> {
@@ -146,7 +147,7 @@ impl<'a> Shortages<'a> {
                 }
                 let runs_out = demand.runs_out(node, &room);
                 if runs_out && (1..LOW_ROOM).contains(&room.total()) {
-                    self.low.push((room.total(), node));
+                    self.low.push((node, room.clone()));
                 }
                 let is_full = wish.unusable.is_some() || room.total() == 0 && runs_out;
                 self.add_next_pod(&wish, room, is_full);
@@ -188,8 +189,7 @@ impl<'a> Shortages<'a> {
         let facts = self.facts;
         let findings = facts.findings.unwrap_or_default().iter();
         for finding in findings.filter(|finding| finding.kind == AnyFindingKind::NoPool) {
-            let is_v6 = finding.object.name == "IPv6";
-            let family = if is_v6 { Family::V6 } else { Family::V4 };
+            let family = finding.family.unwrap_or(Family::V4);
             let nodes = facts.cache.live_nodes();
             for node in nodes.filter(|node| facts.scope.of_node(*node).is_none()) {
                 let wish = Wish::new(&facts, node, family, Labels::new(), None);
@@ -217,14 +217,11 @@ impl<'a> Shortages<'a> {
         }
         let findings = facts.findings.unwrap_or_default().iter();
         let findings = findings.filter(|f| f.kind == AnyFindingKind::NamespaceWithoutRoom);
-        let asked = findings.map(|finding| {
-            let cidrs = cidrs_of_pools(facts.pools, &finding.pools).unwrap_or_default();
-            NamingNamespace {
-                namespace: finding.object.name.clone(),
-                family: cidrs.first().map_or(Family::V4, |cidr| Family::of(*cidr)),
-                pools: finding.pools.clone(),
-                full_nodes: finding.nodes.clone(),
-            }
+        let asked = findings.map(|finding| NamingNamespace {
+            namespace: finding.object.name.clone(),
+            family: finding.family.unwrap_or(Family::V4),
+            pools: finding.pools.clone(),
+            full_nodes: finding.nodes.clone(),
         });
         asked.collect()
     }
@@ -280,19 +277,41 @@ impl<'a> Shortages<'a> {
         key
     }
 
-    /// Records a pod whose request is unknown, if the next pod of its node gets no address.
-    pub fn add_pod_on(&mut self, node: NodeId, pod: &str) -> bool {
-        let mut all = self.all.values_mut();
-        let Some(shortage) = all.find(|shortage| shortage.full_nodes.contains(&node)) else {
-            return false;
+    /// Records a pod whose request is unknown, if the next pod of its node gets no address, and
+    /// returns that shortage.
+    pub fn add_pod_on(&mut self, node: NodeId, pod: &str) -> Option<Key> {
+        let mut all = self.all.iter_mut();
+        let (key, shortage) = all.find(|(_, shortage)| shortage.full_nodes.contains(&node))?;
+        let least = Need {
+            node,
+            family: Family::V4,
+            namespace: Labels::new(),
+            named: Vec::new(),
         };
-        let mut needs = shortage.needs.iter_mut();
-        if let Some((_, count)) = needs.find(|(need, _)| need.node == node) {
-            *count += 1;
-        }
+        let (_, count) = shortage.needs.range_mut(least..).next()?;
+        *count += 1;
         shortage.pods.push(pod.into());
         shortage.has_stuck_pod = true;
-        true
+        Some(key.clone())
+    }
+
+    /// Returns whether a finding about a tunnel without room has the cause of a shortage.
+    pub fn has_tunnel_of(&self, finding: &AnyFinding) -> bool {
+        let mut all = self.all.iter();
+        all.any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
+    }
+
+    fn is_tunnel_of(&self, key: &Key, shortage: &Shortage, finding: &AnyFinding) -> bool {
+        let node = || self.facts.cache.node_id(&finding.object.name);
+        finding.kind.basic() == Some(FindingKind::TunnelWithoutRoom)
+            && finding.family == Some(key.family)
+            && !key.pools.is_empty()
+            && shortage
+                .needs
+                .keys()
+                .next()
+                .is_some_and(|need| need.named.is_empty())
+            && node().is_some_and(|node| shortage.full_nodes.contains(&node))
     }
 
     /// Returns the problem of each shortage. Pools that are only nearly full have none if they have
@@ -312,7 +331,12 @@ impl<'a> Shortages<'a> {
         };
         let problems = all.into_iter().enumerate().map(|(rank, (key, shortage))| {
             let facts = if rank < TRIED { &self.facts } else { &untried };
-            (key, shortage.problem(facts, forecast, key))
+            let mut problem = shortage.problem(facts, forecast, key);
+            let findings = facts.findings.unwrap_or_default().iter();
+            let tunnels = findings.filter(|finding| self.is_tunnel_of(key, shortage, finding));
+            let nodes = BTreeSet::from_iter(tunnels.map(|finding| finding.object.name.as_str()));
+            add_tunnels(&mut problem, &Vec::from_iter(nodes));
+            (key, problem)
         });
         problems.collect()
     }
@@ -323,13 +347,16 @@ impl<'a> Shortages<'a> {
         BTreeSet::from_iter(nodes).len()
     }
 
-    /// Returns the problem of the nodes that are low on room, and have no shortage.
+    /// Returns the problem of the nodes that are low on room in pools without a shortage.
     pub fn low_nodes(&self) -> Option<Problem> {
-        let needs = self.all.values().flat_map(|shortage| shortage.needs.keys());
-        let short = BTreeSet::from_iter(needs.map(|need| need.node));
-        let low = self.low.iter().filter(|(_, node)| !short.contains(node));
-        let mut low =
-            Vec::from_iter(low.map(|(room, node)| (*room, self.facts.cache.node_text(*node))));
+        let short = BTreeSet::from_iter(self.all.keys().map(|key| &key.pools));
+        let low = self
+            .low
+            .iter()
+            .filter(|(_, room)| !short.contains(&room.pools));
+        let mut low = Vec::from_iter(
+            low.map(|(node, room)| (room.total(), self.facts.cache.node_text(*node))),
+        );
         low.sort_unstable();
         let (room, node) = low.first()?;
         let pods = quantity(room, "more pod gets", "more pods get");

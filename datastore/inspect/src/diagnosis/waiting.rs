@@ -5,23 +5,26 @@
 
 mod cause;
 mod fixed;
+mod pods;
 mod reason;
 mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::OtherIpam;
-use ipam_accounting::facts::{Lookup, NodeId, PodFacts, PodId, UnixSeconds};
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_dump::Dump;
-use ipam_objects::requests::{InvalidAnnotation, PodRequest};
+use ipam_objects::requests::PodRequest;
 
 use self::cause::Cause;
+pub(super) use self::cause::WAITS_FOR_CALICO_NODE;
+use self::pods::{Pod, pods_of, stuck_by_cache, waiting_pods};
 use self::trial::{Trial, Tried};
 use super::room::{Key, Lack, Shortages, Wish};
-use super::{Affected, Area, Facts, Forecast, Problem, Requests, Severity, Step};
-use crate::sandboxes::SandboxFailure;
+use super::symptoms::nodes_without_tunnel;
+use super::{Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step};
 
 /// Seconds for which a pod may be without an address before it counts as stuck, unless an event
 /// reports a failure earlier.
@@ -69,6 +72,8 @@ pub struct Waiting {
     pub pods: Vec<WaitingPod>,
     /// Their causes. A lock and a lack of room have a group even if no pod waits.
     pub groups: Vec<Group>,
+    /// Number of further stuck pods, whose requests are unknown.
+    pub(super) unexplained: usize,
 }
 
 impl Waiting {
@@ -93,7 +98,9 @@ impl Waiting {
         let mut pods = waiting_pods(facts, requests);
         pods.retain(|pod| pod.is_selected(facts.cache, &select));
         let mut shortages = Shortages::survey(facts, requests.capacity.survey(facts.now));
-        Self::explain(facts, &facts.forecast(), &mut shortages, &pods)
+        let forecast = facts.forecast();
+        let explained = try_all(facts, &forecast, requests, &mut shortages, &pods);
+        Self::group(facts, &forecast, &shortages, &pods, explained)
     }
 
     /// Finds all waiting pods, and adds those that lack room to the shortages.
@@ -102,8 +109,36 @@ impl Waiting {
         forecast: &Forecast<'_>,
         shortages: &mut Shortages<'_>,
     ) -> Self {
-        let pods = facts.requests.map(|requests| waiting_pods(facts, requests));
-        Self::explain(facts, forecast, shortages, &pods.unwrap_or_default())
+        if let Some(requests) = facts.requests {
+            let pods = waiting_pods(facts, requests);
+            let explained = try_all(facts, forecast, requests, shortages, &pods);
+            return Self::group(facts, forecast, shortages, &pods, explained);
+        }
+        let mut pods = stuck_by_cache(facts);
+        let all = pods.len();
+        let mut explained = Vec::new();
+        pods.retain(|pod| {
+            let key = match facts.lock {
+                Lock::Locked { .. } => Some(GroupKey::Lock),
+                _ => shortages
+                    .add_pod_on(pod.node, facts.cache.pod_text(pod.id))
+                    .map(GroupKey::Room),
+            };
+            let has_cause = key.is_some();
+            explained.extend(key.map(|key| Explanation::of_group(key, String::new())));
+            has_cause
+        });
+        Self {
+            unexplained: all - pods.len(),
+            ..Self::group(facts, forecast, shortages, &pods, explained)
+        }
+    }
+
+    /// Says if there are pods whose cause is unknown.
+    pub(super) fn gap(&self) -> Option<Gap> {
+        let pods = quantity(self.unexplained, "pod has", "pods have");
+        let why = format!("{pods} no address; `ipamctl doctor` finds out why");
+        (self.unexplained > 0).then(|| Gap::new(Area::Pods, why))
     }
 
     /// Returns what to do for a pod.
@@ -112,18 +147,14 @@ impl Waiting {
         pod.steps.as_deref().or_else(of_group).unwrap_or_default()
     }
 
-    fn explain(
+    /// Groups pods by their explanations.
+    fn group(
         facts: &Facts<'_>,
         forecast: &Forecast<'_>,
-        shortages: &mut Shortages<'_>,
+        shortages: &Shortages<'_>,
         pods: &[Pod<'_>],
+        explained: Vec<Explanation>,
     ) -> Self {
-        let explained = match facts.requests {
-            Some(requests) if !pods.is_empty() => {
-                try_all(facts, forecast, requests, shortages, pods)
-            }
-            _ => Vec::new(),
-        };
         let mut waiting = Self::default();
         let mut indices = BTreeMap::new();
         if let Some(problem) = facts.lock.problem() {
@@ -190,7 +221,10 @@ impl Group {
             return;
         }
         let problem = &mut self.problem;
-        let subject = if problem.needs_person {
+        let subject = if pods
+            .iter()
+            .any(|pod| pod.is_shortage || pod.event.is_some())
+        {
             quantity(pods.len(), "pod cannot start", "pods cannot start")
         } else {
             quantity(pods.len(), "pod waits", "pods wait")
@@ -206,99 +240,6 @@ impl Group {
             problem.evidence.insert(0, format!("Event: {event}"));
         }
     }
-}
-
-/// A pod for which the kubelet tries to set up a sandbox.
-struct Pod<'a> {
-    id: PodId,
-    namespace: &'a str,
-    name: &'a str,
-    node: NodeId,
-    facts: &'a PodFacts,
-    request: Result<PodRequest, InvalidAnnotation>,
-    is_young: bool,
-    event: Option<&'a SandboxFailure>,
-}
-
-impl Pod<'_> {
-    fn is_selected(
-        &self,
-        cache: &Inventory,
-        select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
-    ) -> bool {
-        let request = self.request.as_ref().ok();
-        select(cache.pod_text(self.id), cache.node_text(self.node), request)
-    }
-
-    fn is_stuck(&self) -> bool {
-        !self.is_young || self.event.is_some()
-    }
-
-    /// Returns the message of the last failure of its sandbox.
-    fn failure(&self) -> Option<&str> {
-        self.event.map(|event| event.message.as_str())
-    }
-}
-
-/// Returns whether a pod is so new that it may just be starting.
-fn is_young(pod: &PodFacts, now: Time) -> bool {
-    let times = pod.created.zip(UnixSeconds::of(now));
-    times.is_some_and(|(created, now)| now.since(created) < STUCK_AFTER_SECONDS)
-}
-
-/// Returns the pods that need a sandbox, so far without their age and their events.
-fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator<Item = Pod<'a>> {
-    dump.requests.waiting().filter_map(|(namespace, name)| {
-        let id = cache.pod_id(namespace, name)?;
-        let Lookup::Seen(facts) = cache.pod(id) else {
-            return None;
-        };
-        Some(Pod {
-            id,
-            namespace,
-            name,
-            node: facts.node?,
-            facts,
-            request: dump.requests.of(namespace, name),
-            is_young: false,
-            event: None,
-        })
-    })
-}
-
-fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
-    let events = requests.events.unwrap_or_default();
-    let mut pods = Vec::from_iter(pods_of(facts.cache, requests.dump));
-    for pod in &mut pods {
-        let name = (pod.namespace, pod.name);
-        let found = events.binary_search_by(|event| (&*event.namespace, &*event.pod).cmp(&name));
-        // A StatefulSet gives a new pod the name of an earlier one, whose events outlive it.
-        let is_of_this_pod = |event: &&SandboxFailure| {
-            let times = event.last.and_then(UnixSeconds::of).zip(pod.facts.created);
-            times.is_none_or(|(last, created)| last >= created)
-        };
-        pod.event = found.ok().map(|at| &events[at]).filter(is_of_this_pod);
-        pod.is_young = is_young(pod.facts, facts.now);
-    }
-    pods
-}
-
-/// Returns the pods that have had no address for longer than a start takes, each after its node and
-/// sorted by name, for a caller that does not know what pods request.
-pub(super) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<(NodeId, &'a str)> {
-    let cache = facts.cache;
-    let stuck = cache.live_pods().filter_map(|(id, pod)| {
-        let node = pod.node?;
-        let is_stuck = pod.vouches()
-            && pod.ips.is_empty()
-            && pod.finished_from.is_none()
-            && !is_young(pod, facts.now)
-            && facts.scope.of_node(node).is_none();
-        is_stuck.then(|| (node, cache.pod_text(id)))
-    });
-    let mut stuck = Vec::from_iter(stuck);
-    stuck.sort_by_key(|(_, name)| *name);
-    stuck
 }
 
 /// What tells groups apart.
@@ -353,6 +294,10 @@ fn try_all(
     shortages: &mut Shortages<'_>,
     pods: &[Pod<'_>],
 ) -> Vec<Explanation> {
+    if pods.is_empty() {
+        return Vec::new();
+    }
+    let without_tunnel = nodes_without_tunnel(facts);
     let mut trial = Trial::new(facts, forecast, requests);
     let lock = facts.lock.problem();
     let mut explained = Vec::new();
@@ -368,6 +313,9 @@ fn try_all(
         }
         explained.push(match trial.run(pod) {
             Tried::Other(cause) => Explanation::own(pod, cause),
+            Tried::Served(_) if without_tunnel.contains(facts.cache.node_text(pod.node)) => {
+                Explanation::own(pod, Cause::without_calico_node(pod))
+            }
             Tried::Served(wishes) => {
                 served.push((at, wishes));
                 Explanation::own(pod, despite_room(facts, requests, pod))

@@ -30,7 +30,7 @@ pub(super) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
 }
 
 /// Returns the steps that restart calico-node on nodes. `purpose` follows the name of the node.
-pub(super) fn restart_calico<'n>(
+pub(in crate::diagnosis) fn restart_calico<'n>(
     nodes: impl IntoIterator<Item = &'n str>,
     purpose: &str,
 ) -> Vec<Step> {

@@ -32,6 +32,8 @@ pub(in crate::diagnosis) enum Lack {
     Unselected,
     /// A named pool cannot be used.
     Unusable(Unusable),
+    /// Windows gets no address without strict affinity.
+    NeedsStrictAffinity,
     /// Each request ends for this reason.
     Refused(String),
 }
@@ -72,6 +74,7 @@ impl Key {
             }),
             (_, Some(Error::Pool(PoolError::NoneForNode(_))), _) => Lack::Unselected,
             (_, Some(Error::Pool(PoolError::NoQualifiedPool(_))), _) => Lack::NoPool,
+            (_, Some(Error::StrictAffinityRequired), _) => Lack::NeedsStrictAffinity,
             (_, Some(_), _) | (.., Limit::Undecodable) => Lack::Refused(room.reason()),
             _ if has_single_block => Lack::SingleBlock,
             (.., Limit::BlockLimit) => Lack::BlockLimit,
@@ -124,6 +127,7 @@ impl Key {
             Lack::NoPool => "no-pool",
             Lack::Unselected => "no-pool-selects",
             Lack::Unusable(_) => "pool-named-wrongly",
+            Lack::NeedsStrictAffinity => "strict-affinity-required",
             Lack::Refused(_) => "requests-refused",
         }
     }
@@ -208,6 +212,7 @@ impl Shortage {
                 let subject = self.namings.subject().unwrap_or_default();
                 format!("{subject} pool {entry}, which {why}")
             }
+            Lack::NeedsStrictAffinity => self.room.reason(),
             Lack::Refused(reason) => reason.clone(),
         }
     }
@@ -217,7 +222,11 @@ impl Shortage {
         let summary = self.summary(facts, key);
         let plan = remedy::plan(facts, forecast, key, self);
         let area = match key.lack {
-            Lack::BlockLimit | Lack::SingleBlock | Lack::Unselected => Area::Nodes,
+            Lack::BlockLimit | Lack::SingleBlock | Lack::Unselected | Lack::NeedsStrictAffinity => {
+                Area::Nodes
+            }
+            // Only the annotations of some pods are wrong.
+            Lack::Unusable(_) if self.full_nodes.is_empty() => Area::Pods,
             _ => Area::Pools,
         };
         let mut problem = Problem::new(key.kind(), area, Severity::Risk, &summary);
@@ -233,6 +242,9 @@ impl Shortage {
         } else {
             problem.kind = "pool-nearly-full".into();
             problem.affected = Affected::of(&key.pools);
+        }
+        if !self.full_nodes.is_empty() {
+            problem.also.push(Area::Nodes);
         }
         if plan.releases {
             problem.also.push(Area::Leaks);

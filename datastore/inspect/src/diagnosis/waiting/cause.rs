@@ -12,6 +12,9 @@ use crate::diagnosis::{Command, Facts, Forecast, Step};
 const UNSEEN: &str = "the CNI configuration of the node cannot be seen from here, and may name \
                       other pools or IP families";
 
+/// Kind of the problem of pods on a node that calico-node has not set up.
+pub(in crate::diagnosis) const WAITS_FOR_CALICO_NODE: &str = "waits-for-calico-node";
+
 /// Parts of the messages with which Calico's plugin reports that it got no address.
 const IPAM_ERRORS: [&str; 9] = [
     "IPAM",
@@ -112,7 +115,7 @@ impl Cause {
     }
 
     pub fn missing_node(pod: &Pod<'_>, node: &str) -> Self {
-        let text = "if the node does not return, delete its pods, so that they are scheduled again";
+        let text = "if the node does not return, delete the pod, so that it is scheduled again";
         let command = Command::kubectl("delete pod -n").value(pod.namespace);
         let step = Step::run(text, command.value(pod.name));
         let step = step.after_checking(format!("the machine of node {node} is gone"));
@@ -121,6 +124,14 @@ impl Cause {
             format!("node {node} does not exist"),
             vec![step],
         )
+    }
+
+    pub fn without_calico_node(pod: &Pod<'_>) -> Self {
+        let reason = "IPAM has free addresses, but calico-node has not set up the node";
+        Self {
+            kind: WAITS_FOR_CALICO_NODE,
+            ..Self::unknown(pod, reason.into())
+        }
     }
 
     /// Returns the cause for a pod that does not get its address from Calico's IPAM.
@@ -217,8 +228,8 @@ impl Cause {
             }
             .summed_up("IPAM has free addresses, but the node is not ready");
         }
-        let retry = "if room was just made, wait for the retry, which the kubelet makes within \
-                     seconds; otherwise read the events of the pod";
+        let retry = "if a cause was just removed, wait for the retry, which the kubelet makes \
+                     within seconds; otherwise read the events of the pod";
         let unseen = |cause: Self| Self {
             evidence: vec![UNSEEN.into()],
             steps: vec![describe(pod, retry)],
@@ -248,7 +259,7 @@ impl Cause {
                 unseen(cause.summed_up(&format!("IPAM has free addresses, {and}")))
             }
             None => {
-                let but = "as far as is known without Events";
+                let but = "but it is unknown what the Events report";
                 let cause = Self::unknown(pod, format!("{free}, {but}"));
                 unseen(cause.summed_up(&format!("IPAM has free addresses, {but}")))
             }

@@ -18,7 +18,9 @@ pub(super) fn for_refusal(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> 
     Some(match &key.lack {
         Lack::Unusable(unusable) => name_another_pool(facts, key, shortage, unusable),
         Lack::Unselected => compare_labels(facts, shortage),
-        Lack::Refused(_) => vec![for_error(facts, shortage.room.refusal.as_ref())],
+        Lack::NeedsStrictAffinity | Lack::Refused(_) => {
+            vec![for_error(facts, shortage.room.refusal.as_ref())]
+        }
         _ => return None,
     })
 }
