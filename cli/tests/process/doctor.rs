@@ -287,6 +287,21 @@ fn a_fixed_address_is_freed_from_an_old_sandbox_or_a_leak() {
 }
 
 #[test]
+fn a_recent_fixed_address_is_no_leak_for_a_successor_of_the_same_name() {
+    for (allocated, warns) in [("20:30", true), ("20:20", false)] {
+        let timestamp = format!("2026-11-29 {allocated}:00 +0000 UTC");
+        let owner = json!({"namespace": "ns", "pod": "w", "node": "a", "timestamp": timestamp});
+        let cluster = roomy()
+            .block("10.0.0.8/29", "a", &[owner])
+            .waiting("w", "a");
+        let cluster = cluster.with(annotated("ipAddrs", r#"["10.0.0.8"]"#));
+        let found = doctor(&cluster.failing("w", "resource already exists: 10.0.0.8"));
+        let problem = found.needs(&["old-sandbox"]).item.to_string();
+        assert_eq!(problem.contains("not under the same name before"), warns);
+    }
+}
+
+#[test]
 fn a_node_without_a_tunnel_is_one_problem_with_its_pods() {
     let vxlan = json!({"spec": {"vxlanMode": "Always"}});
     let cluster = |cidr: &str| {
@@ -302,6 +317,7 @@ fn a_node_without_a_tunnel_is_one_problem_with_its_pods() {
         cluster
             .block("10.0.0.0/29", "a", &[tunnel])
             .node("b")
+            .with(json!({"metadata": {"creationTimestamp": "2026-11-01T00:00:00Z"}}))
             .waiting("w", "b")
     };
     let found = doctor(&cluster("10.0.0.0/24"));

@@ -131,6 +131,22 @@ fn at_the_block_limit_no_pool_is_advised() {
     assert_cured(&cluster.change("IPAMConfig", limit(4)));
 }
 
+#[test]
+fn a_node_at_its_limit_in_a_full_pool_needs_both_measures() {
+    let limit = |blocks: u32| json!({"spec": {"maxBlocksPerHost": blocks}});
+    let cluster = full(0)
+        .strict()
+        .change("IPAMConfig", limit(1))
+        .waiting("w", "a");
+    let found = doctor(&cluster);
+    let raise = "ipamctl configure --max-blocks-per-host 2";
+    assert_eq!(found.commands().get(1), Some(&raise), "{:#}", found.item);
+    assert_cured(&with_object(
+        cluster.change("IPAMConfig", limit(2)),
+        pool_of(&found),
+    ));
+}
+
 fn gone(node: &str) -> Value {
     json!({"namespace": "ns", "pod": "gone", "node": node})
 }

@@ -75,6 +75,7 @@ pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
         ..*facts
     }));
     problems.extend(facts.operator.problems());
+    symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);
     Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))
 }

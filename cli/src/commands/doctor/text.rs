@@ -153,7 +153,7 @@ fn rest(shown: usize, others: &[Problem], named: usize, screen: &Screen) -> Stri
     }
     let all = shown + others.len();
     out + &screen.fold(
-        &format!("Add -o wide to see all {all} with their steps."),
+        &format!("Add -o wide for all {all} problems and their steps."),
         0,
     )
 }
@@ -170,7 +170,9 @@ pub(super) fn sentence(clause: &str, end: char) -> String {
     {
         first.make_ascii_uppercase();
     }
-    sentence.push(end);
+    if !sentence.ends_with('?') {
+        sentence.push(end);
+    }
     sentence
 }
 

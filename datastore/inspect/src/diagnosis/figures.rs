@@ -124,7 +124,11 @@ impl<'a> Figures<'a> {
             parts.extend(harmful.iter().map(|problem| in_words(problem)));
         }
         if let objects @ 1.. = untidy.iter().map(|p| p.affected.count).sum::<usize>() {
-            parts.push(quantity(objects, "minor finding", "minor findings"));
+            parts.push(quantity(
+                objects,
+                "inconsistent object",
+                "inconsistent objects",
+            ));
         }
         if parts.is_empty() {
             return "none".into();

@@ -343,7 +343,9 @@ impl<'a> Shortages<'a> {
 
     /// Returns the number of nodes on which some next pod gets no address.
     pub fn full_nodes(&self) -> usize {
-        let nodes = self.all.values().flat_map(|shortage| &shortage.full_nodes);
+        let all = self.all.iter();
+        let full = all.filter(|(key, shortage)| shortage.leaves_nodes_without_room(key));
+        let nodes = full.flat_map(|(_, shortage)| &shortage.full_nodes);
         BTreeSet::from_iter(nodes).len()
     }
 
@@ -360,15 +362,17 @@ impl<'a> Shortages<'a> {
         low.sort_unstable();
         let (room, node) = low.first()?;
         let pods = quantity(room, "more pod gets", "more pods get");
-        let cause = format!("only {pods} an address on node {node}");
+        let nodes = BTreeSet::from_iter(low.iter().map(|(_, node)| node));
+        let are_low = quantity(nodes.len(), "node is", "nodes are");
+        let cause = format!("{are_low} low on room: only {pods} an address on {node}");
         Some(Problem {
             needs_person: false,
-            affected: Affected::of(low.iter().map(|(_, node)| node)),
+            affected: Affected::of(nodes),
             steps: vec![Step::run(
                 "see what limits each node",
                 Command::ipamctl("room"),
             )],
-            ..Problem::new("low-room", Area::Nodes, Severity::Risk, cause)
+            ..Problem::new("low-on-room", Area::Nodes, Severity::Risk, cause)
         })
     }
 }

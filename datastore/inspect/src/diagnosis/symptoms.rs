@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::pools::Family;
 use ipam_accounting::plural::quantity;
 
 use super::findings::restart_calico;
@@ -35,6 +36,11 @@ pub(super) fn unexplained<'a>(
         Some(FindingKind::StrictAffinityRequired) => {
             let mut keys = shortages.all.keys();
             keys.any(|key| key.lack == Lack::NeedsStrictAffinity)
+        }
+        Some(FindingKind::OutsidePools) => {
+            let family = finding.object.name.parse().map(Family::of_ip);
+            let mut keys = shortages.all.keys();
+            keys.any(|key| key.lack == Lack::NoPool && family == Ok(key.family))
         }
         _ => false,
     };
@@ -71,6 +77,18 @@ pub(super) fn nodes_without_tunnel<'a>(facts: &Facts<'a>) -> BTreeSet<&'a str> {
     findings
         .map(|finding| finding.object.name.as_str())
         .collect()
+}
+
+/// Counts the leaks that an engaged circuit breaker holds back on the line of the operator, too.
+pub(super) fn join_breaker(facts: &Facts<'_>, problems: &mut [Problem]) {
+    let state = facts.operator.state();
+    if state.is_some_and(|state| state.breaker.engaged.is_some())
+        && let Some(leaks) = problems
+            .iter_mut()
+            .find(|p| p.needs_person && p.concerns(Area::Leaks))
+    {
+        leaks.also.push(Area::Operator);
+    }
 }
 
 /// Makes the pods that wait for calico-node a part of its problem.

@@ -4,11 +4,12 @@ mod fixed;
 
 use std::collections::BTreeSet;
 
-use ipam::model::{Config, ConfigKind, Pool};
+use ipam::model::{Allocatable, Config, ConfigKind, Pool};
 use ipam::pools::{Family, PoolState};
 use ipam_accounting::inventory::BlockOwner;
 use ipam_accounting::plural::quantity;
 use ipam_objects::wire::Wire as _;
+use ipnet::IpNet;
 
 use super::bench::{Changes, Outcome, try_out};
 use super::shortage::Usage;
@@ -161,7 +162,12 @@ impl Planner<'_> {
             ..Changes::default()
         };
         let after = self.outcome(&changes);
-        (after > before || self.is_enough(&changes, after)).then_some((changes, after))
+        let helps = if self.shortage.pods.is_empty() {
+            after > before
+        } else {
+            after.started > before.started
+        };
+        (helps || self.is_enough(&changes, after)).then_some((changes, after))
     }
 
     fn outcome(&self, changes: &Changes) -> Outcome {
@@ -221,7 +227,14 @@ impl Planner<'_> {
                 let enable = disabled.map(|name| vec![Measure::Enable(name.into())]);
                 enable.chain([vec![Measure::AddPool]]).collect()
             }
-            Lack::Full | Lack::StrictAffinity => vec![vec![Measure::AddPool]],
+            // A node that has used up its pools may be at its limit of blocks as well.
+            Lack::Full | Lack::StrictAffinity => vec![
+                vec![Measure::AddPool],
+                vec![
+                    Measure::AddPool,
+                    Measure::RaiseBlockLimit(self.higher_limit()),
+                ],
+            ],
             _ => Vec::new(),
         }
     }
@@ -236,7 +249,7 @@ impl Planner<'_> {
 
     fn disabled_pools(&self) -> impl Iterator<Item = &str> {
         let pools = self.facts.pools;
-        let of_family = |cidr: &ipnet::IpNet| Family::of(*cidr) == self.key.family;
+        let of_family = |cidr: &IpNet| Family::of(*cidr) == self.key.family;
         pools
             .iter()
             .filter(move |row| row.value.cidr.as_ref().is_ok_and(of_family))
@@ -284,7 +297,7 @@ impl Planner<'_> {
                 let row = self.facts.pools.iter().find(|row| row.key == *name);
                 let enabled = row.map(|row| Pool {
                     disabled: false,
-                    allocatable: ipam::model::Allocatable::Unstated,
+                    allocatable: Allocatable::Unstated,
                     ..row.value.clone()
                 });
                 changes.pool = enabled.map(|pool| (name.clone(), pool));
@@ -312,13 +325,17 @@ impl Planner<'_> {
         }
         match (waiting, waiting.saturating_sub(after.started)) {
             (1, _) => format!("{starts} the pod"),
+            (2, 0) => format!("{starts} both pods"),
             (_, 0) => format!("{starts} all {waiting} pods"),
             _ => format!("{starts} {} of the {waiting} pods", after.started),
         }
     }
 
     fn release(&self, before: Outcome, after: Outcome) -> Step {
-        let leaks = quantity(self.leaks.len(), "leak", "leaks");
+        let leaks = match self.leaks.len() {
+            1 => "leak".into(),
+            count => format!("{count} leaks"),
+        };
         let mut text = format!(
             "release the {leaks}, which {}",
             self.achievement(before, after)
@@ -335,7 +352,7 @@ impl Planner<'_> {
         match fate {
             Some(fate) if releases => Some(format!("{leaked} leaked: {}", fate.reason())),
             Some(_) => Some(format!(
-                "{leaked} leaked, but their release would not be enough"
+                "{leaked} leaked, but a release would not be enough"
             )),
             None => None,
         }

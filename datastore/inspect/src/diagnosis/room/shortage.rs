@@ -243,7 +243,7 @@ impl Shortage {
             problem.kind = "pool-nearly-full".into();
             problem.affected = Affected::of(&key.pools);
         }
-        if !self.full_nodes.is_empty() {
+        if self.leaves_nodes_without_room(key) {
             problem.also.push(Area::Nodes);
         }
         if plan.releases {
@@ -261,6 +261,11 @@ impl Shortage {
         }
         problem.steps = plan.steps;
         problem
+    }
+
+    /// Returns whether nodes have no room, and not only a list of pools is wrong.
+    pub fn leaves_nodes_without_room(&self, key: &Key) -> bool {
+        !self.full_nodes.is_empty() && !matches!(key.lack, Lack::Unusable(_))
     }
 
     /// Returns why other addresses are not used.

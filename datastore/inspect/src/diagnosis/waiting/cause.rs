@@ -2,8 +2,10 @@
 
 use std::net::IpAddr;
 
+use chrono::TimeDelta;
 use ipam::audit::OtherIpam;
 use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
+use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
 use crate::diagnosis::{Command, Facts, Forecast, Step};
@@ -14,6 +16,9 @@ const UNSEEN: &str = "the CNI configuration of the node cannot be seen from here
 
 /// Kind of the problem of pods on a node that calico-node has not set up.
 pub(in crate::diagnosis) const WAITS_FOR_CALICO_NODE: &str = "waits-for-calico-node";
+
+/// Age of an allocation from which the rule `pod-recreated` applies, with a minute to spare.
+const RECREATED_AFTER: TimeDelta = TimeDelta::minutes(11);
 
 /// Parts of the messages with which Calico's plugin reports that it got no address.
 const IPAM_ERRORS: [&str; 9] = [
@@ -115,7 +120,7 @@ impl Cause {
     }
 
     pub fn missing_node(pod: &Pod<'_>, node: &str) -> Self {
-        let text = "if the node does not return, delete the pod, so that it is scheduled again";
+        let text = "delete the pod, so that it is scheduled again";
         let command = Command::kubectl("delete pod -n").value(pod.namespace);
         let step = Step::run(text, command.value(pod.name));
         let step = step.after_checking(format!("the machine of node {node} is gone"));
@@ -171,12 +176,23 @@ impl Cause {
 
     /// Returns the cause for a pod whose fixed address is still allocated to its own last sandbox.
     /// That allocation counts as in use for as long as the pod exists.
-    pub fn own_sandbox(pod: &Pod<'_>, node: &str, ip: IpAddr) -> Self {
+    pub fn own_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Self {
+        let node = facts.cache.node_text(pod.node);
+        let mut first = "a controller or you will create the pod again".to_owned();
+        let mut slots = facts.cache.allocations_at(ip);
+        let recorded = slots.find_map(|(_, _, slot)| slot.recorded());
+        if let Some(from) = recorded.and_then(|at| at.checked_add_signed(RECREATED_AFTER))
+            && from > facts.now
+        {
+            first += &format!(
+                ", and not under the same name before {}: the address would count as its own",
+                to_rfc3339(from)
+            );
+        }
         let delete = Command::kubectl("delete pod -n").value(pod.namespace);
         let release = Forecast::release_all().words("-n").value(pod.namespace);
         let steps = vec![
-            Step::run("delete the pod", delete.value(pod.name))
-                .after_checking("a controller or you will create the pod again"),
+            Step::run("delete the pod", delete.value(pod.name)).after_checking(first),
             Step::run(
                 "release the address, which is leaked then",
                 release.words("--node").value(node),
@@ -226,7 +242,7 @@ impl Cause {
                 steps: vec![Step::run("see why the node is not ready", command)],
                 ..Self::elsewhere("waits-for-node", pod, reason)
             }
-            .summed_up("IPAM has free addresses, but the node is not ready");
+            .summed_up("the node is not ready");
         }
         let retry = "if a cause was just removed, wait for the retry, which the kubelet makes \
                      within seconds; otherwise read the events of the pod";
@@ -242,7 +258,10 @@ impl Cause {
                 Self {
                     kind: "ipam-error-despite-room",
                     needs_person: !pod.is_young,
-                    ..unseen(cause.summed_up(&format!("IPAM has free addresses now, {but}")))
+                    ..unseen(
+                        cause
+                            .summed_up("the last attempt failed in IPAM, although it has room now"),
+                    )
                 }
             }
             Some(message) => {
@@ -250,18 +269,24 @@ impl Cause {
                 let cause = Self::elsewhere("sandbox-fails", pod, format!("{free}, {but}"));
                 Self {
                     needs_person: !pod.is_young && message.contains("\"calico\""),
-                    ..cause.summed_up(&format!("IPAM has free addresses, {but}"))
+                    ..cause.summed_up("the sandbox fails, although IPAM has free addresses")
                 }
             }
             None if has_events => {
                 let and = "and no Event reports a failed sandbox";
                 let cause = Self::elsewhere("waits-elsewhere", pod, format!("{free}, {and}"));
-                unseen(cause.summed_up(&format!("IPAM has free addresses, {and}")))
+                unseen(
+                    cause.summed_up(
+                        "no Event reports a failed sandbox, and IPAM has free addresses",
+                    ),
+                )
             }
             None => {
                 let but = "but it is unknown what the Events report";
                 let cause = Self::unknown(pod, format!("{free}, {but}"));
-                unseen(cause.summed_up(&format!("IPAM has free addresses, {but}")))
+                unseen(cause.summed_up(
+                    "the cause is unknown: IPAM has free addresses, and no Events were read",
+                ))
             }
         }
     }

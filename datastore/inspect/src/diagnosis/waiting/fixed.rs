@@ -92,7 +92,7 @@ impl<'a> FixedAddresses<'a> {
         }
         // The allocation of a pod that is just starting may be that of its present sandbox.
         if slot.class() == OwnerClass::Pod(pod.id) && pod.failure().is_some() {
-            return Some(Cause::own_sandbox(pod, cache.node_text(pod.node), ip));
+            return Some(Cause::own_sandbox(self.facts, pod, ip));
         }
         let step = explain("see whether the address can be released", ip);
         Some(Cause::fixed_address(

@@ -150,8 +150,7 @@ impl<'a> Trial<'a> {
                 .failure()
                 .is_some_and(|message| message.contains(&ip.to_string()));
         if matches!(request, PodRequest::Fixed(ips) if ips.contains(&ip)) && has_lost_sandbox {
-            let node = self.facts.cache.node_text(pod.node);
-            return Some(Cause::own_sandbox(pod, node, ip));
+            return Some(Cause::own_sandbox(self.facts, pod, ip));
         }
         // Most such pods need no other sandbox, so they take no address from the pods that wait.
         let refusal = self.refusal_now(pod);
