@@ -179,13 +179,20 @@ impl State {
             loaded => loaded?,
         };
         let after = SystemClock.now();
+        let newest = newest_allocation(&loaded.cache, after);
         let (earliest, latest) = match (&loaded.cluster, args.dumped_at) {
             (Some(cluster), _) => {
                 let correction = clock_correction(cluster.store.connection().traffic().skew());
                 (before + correction, after + correction)
             }
+            (None, Some(dumped)) if dumped.time < newest => {
+                return Err(Error::Refused(format!(
+                    "--dumped-at is too early: the dump has an allocation of {}",
+                    to_rfc3339(newest)
+                )));
+            }
             (None, Some(dumped)) => (dumped.time, dumped.time),
-            (None, None) => (newest_allocation(&loaded.cache, after), after),
+            (None, None) => (newest, after),
         };
         Ok(Some(Self {
             loaded,

@@ -179,6 +179,12 @@ fn following_the_reason_of_an_unknown_answer_makes_it_known() {
         let (answer, reason) = ask("10.0.0.3", "13:00", &args);
         assert!(answer == "unknown" && reason.contains(advice), "{reason}");
     }
+    let too_early = ["history", "n1", "--dumped-at", "2026-12-22T14:00Z"];
+    let (_, error, code) = run(&[&too_early, &args[..]].concat());
+    assert!(
+        code == Some(1) && error.contains("of 2026-12-22T14:30:00Z"),
+        "{error}"
+    );
     args.extend(["--dumped-at", DUMPED]);
     assert_eq!(ask("10.0.0.3", "13:00", &args).0, "nobody");
 
