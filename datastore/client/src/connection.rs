@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use self::client::{NewClient, client};
 use self::credentials::Reuse;
+pub use self::sources::context_names;
 pub(crate) use self::streams::Target;
 use crate::liveness::{Dependency, Liveness};
 use crate::response::{ApiResponse, Purpose};
@@ -63,20 +64,6 @@ pub struct Access {
     pub kubeconfig: Option<PathBuf>,
     /// Context of the kubeconfig; `None` for the current context.
     pub context: Option<String>,
-}
-
-/// Returns the names of all contexts of the kubeconfig, sorted.
-///
-/// # Errors
-/// The kubeconfig cannot be read.
-pub fn context_names(access: &Access) -> Result<Vec<String>, ConnectError> {
-    let file = sources::Source::find(access).read();
-    let file = file.map_err(|e| ConnectError::new(ipam::error::chain(&e)))?;
-    let contexts = file.into_iter().flat_map(|file| file.contexts);
-    let mut names = Vec::from_iter(contexts.map(|context| context.name));
-    names.sort();
-    names.dedup();
-    Ok(names)
 }
 
 /// Names of the API server in the configuration from which a connection was created.

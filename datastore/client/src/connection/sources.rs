@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use kube::config::{Kubeconfig, KubeconfigError as KubeError};
 
-use super::Access;
 use super::kubeconfig::KubeconfigError;
+use super::{Access, ConnectError};
 
 /// Where the kubeconfig is.
 #[derive(Debug)]
@@ -66,6 +66,20 @@ impl Source {
             Self::Default(_) => Ok(None),
         }
     }
+}
+
+/// Returns the names of all contexts of the kubeconfig, sorted.
+///
+/// # Errors
+/// The kubeconfig cannot be read.
+pub fn context_names(access: &Access) -> Result<Vec<String>, ConnectError> {
+    let file = Source::find(access).read();
+    let file = file.map_err(|e| ConnectError::new(ipam::error::chain(&e)))?;
+    let contexts = file.into_iter().flat_map(|file| file.contexts);
+    let mut names = Vec::from_iter(contexts.map(|context| context.name));
+    names.sort();
+    names.dedup();
+    Ok(names)
 }
 
 fn mentions_cluster(file: &Kubeconfig) -> bool {
