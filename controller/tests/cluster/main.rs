@@ -82,6 +82,9 @@ async fn run(group: ApiGroup) {
     assert!(!scenarios.is_empty(), "no scenario is named {only}");
     scenario::run(&cluster, &scenarios).await;
     cluster.settle().await;
+    let operators = cluster.operators();
+    let false_alarms = operators.logged("in use without an allocation");
+    assert_eq!(false_alarms, 0, "{}", operators.logs());
 }
 
 #[tokio::test(flavor = "multi_thread")]

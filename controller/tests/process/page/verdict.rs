@@ -62,6 +62,9 @@ fn an_address_in_use_without_an_allocation_is_shown_without_another_audit() {
         let verdict = verdict_after(&format!("{lost}wait 20s\nnotice"));
         let adopt = "<pre>ipamctl adopt</pre>";
         assert_has(&verdict, &["verdict unhealthy", "ns/lost", adopt]);
+        assert!(!verdict.contains("adopts by itself"), "{verdict}");
+        let verdict = verdict_after(&format!("{lost}wait 20s\nnotice\nadopt yes"));
+        assert_has(&verdict, &["adopts by itself", adopt]);
     }
 }
 

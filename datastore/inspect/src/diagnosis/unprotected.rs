@@ -37,6 +37,10 @@ pub(super) fn problems(facts: &Facts<'_>) -> Option<Problem> {
             "{lost} in no block, as after a restore of etcd or the deletion of a block"
         ));
     }
+    let operator = facts.operator.state();
+    if operator.is_some_and(|operator| operator.adopts && operator.enforces && !operator.paused) {
+        evidence.push("the operator adopts by itself, but has not adopted these so far".into());
+    }
     let mut users = Vec::from_iter(cases.iter().flat_map(|case| &case.users).map(|user| {
         let pod = user.pod();
         pod.map_or(user.node.clone(), |p| format!("{}/{}", p.namespace, p.name))
