@@ -47,6 +47,7 @@ pub mod progress;
 mod releasable;
 pub mod schema;
 pub mod snapshot;
+mod steps;
 pub mod watch;
 mod write_guard;
 

@@ -1,6 +1,5 @@
 //! The result of a check as text for people.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use ipam::audit::{AnyFinding, Severity};
@@ -12,8 +11,8 @@ use ipam_inspect::diagnosis::{Affected, Command, Step, Target};
 
 use super::remedies::{AddressRemedy, FindingRemedy};
 use super::{Checked, CheckedAllocation, Problem, is_shown};
-use crate::commands::doctor::steps_text;
 use crate::output::{Screen, TextTable, WIDE, folded, number, text as column};
+use crate::steps::StepPrinter;
 
 /// Number of rows of each list on a terminal.
 const ROWS_ON_A_TERMINAL: usize = 10;
@@ -35,8 +34,7 @@ pub(super) struct Layout<'a> {
     target: &'a Target,
     /// Maximum number of rows of each list.
     rows: usize,
-    /// The commands so far: one may end several problems.
-    printed: RefCell<Vec<Command>>,
+    printer: StepPrinter,
 }
 
 impl<'a> Layout<'a> {
@@ -51,7 +49,7 @@ impl<'a> Layout<'a> {
             screen,
             target,
             rows,
-            printed: RefCell::default(),
+            printer: StepPrinter::default(),
         }
     }
 
@@ -229,19 +227,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Formats steps, without the commands that stand further up.
     fn steps(&self, steps: &[Step]) -> String {
-        let mut printed = self.printed.borrow_mut();
-        let mut steps = steps.to_vec();
-        for step in &mut steps {
-            match &step.command {
-                Some(command) if printed.contains(command) => {
-                    *step = Step::say(format!("as above, {}", step.text));
-                }
-                command => printed.extend(command.clone()),
-            }
-        }
-        steps_text(&steps, self.target, 3, self.screen)
+        self.printer.text(steps, self.target, self.screen)
     }
 
     fn remedy(&self, remedy: &AddressRemedy) -> String {

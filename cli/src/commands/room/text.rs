@@ -5,8 +5,8 @@ use ipam_inspect::diagnosis::Target;
 
 use super::verdict::verdict;
 use super::{RoomOfNamespace, RoomOfNode, RoomOfPool, Rooms};
-use crate::commands::doctor::steps_text;
 use crate::output::{Screen, TextTable, WIDE, number, text as column};
+use crate::steps::StepPrinter;
 
 /// Ranks of columns, which decide what a narrow screen leaves out.
 const ALWAYS: u8 = 0;
@@ -121,8 +121,9 @@ pub(super) fn text(result: &Rooms, limit: usize, target: &Target, screen: &Scree
         }),
         limited(&summary.pools, 0, |pools| pool_table(pools, screen)),
     ];
+    let printer = StepPrinter::default();
     for remedy in remedies {
-        parts.push(screen.fold(&remedy.cause, 0) + &steps_text(&remedy.steps, target, 3, screen));
+        parts.push(screen.fold(&remedy.cause, 0) + &printer.text(&remedy.steps, target, screen));
     }
     parts.push(screen.fold(&verdict(rows, summary, target), 0));
     parts.retain(|part| !part.is_empty());
