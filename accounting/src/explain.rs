@@ -90,6 +90,16 @@ pub struct ExplainedAllocation {
 impl Explanation {
     /// Explains an address from the content of the cache.
     pub fn of(cache: &Inventory, ip: IpAddr) -> Self {
+        let mut explanation = Self::without_others(cache, ip);
+        if let Some(allocation) = &mut explanation.allocation {
+            add_others(cache, allocation);
+        }
+        explanation
+    }
+
+    /// Explains an address, but lists no other address of its handle or sandbox. Unlike
+    /// [`Self::of`], this takes no longer if a handle has thousands of addresses.
+    pub fn without_others(cache: &Inventory, ip: IpAddr) -> Self {
         let reported_by = cache.reporter_names(ip);
         let mut explanation = Self {
             ip,
@@ -157,23 +167,6 @@ fn explain_allocation(
     reported_by: &[Reporter],
 ) -> ExplainedAllocation {
     let verdict = judge(&cache.allocation(block, slot), cache);
-    let mut others = Vec::new();
-    let mut sandbox = Vec::new();
-    let released_together = slot.handle().map(|handle| cache.released_with(handle));
-    for other_at in released_together.into_iter().flatten() {
-        if other_at != at
-            && let Some((block, other)) = cache.slot(other_at)
-        {
-            let verdict = judge(&cache.allocation(block, other), cache);
-            if other.handle() == slot.handle() {
-                others.push((block.ip(other), verdict));
-            } else {
-                sandbox.push((block.ip(other), verdict));
-            }
-        }
-    }
-    others.sort_by_key(|(ip, _)| *ip);
-    sandbox.sort_by_key(|(ip, _)| *ip);
     let is_leaked = verdict.leak().is_some();
     let evidence = match cache.service_state(block.ip(slot), slot) {
         Some((service, state)) if reported_by.is_empty() => {
@@ -190,9 +183,33 @@ fn explain_allocation(
         verdict,
         wait: is_leaked.then(|| cache.member(block, slot, crate::Time::UNIX_EPOCH).wait),
         evidence,
-        others,
-        sandbox,
+        others: Vec::new(),
+        sandbox: Vec::new(),
     }
+}
+
+/// Adds the addresses that are released together with an allocation.
+fn add_others(cache: &Inventory, allocation: &mut ExplainedAllocation) {
+    let Some(handle) = cache
+        .slot(allocation.at)
+        .and_then(|(_, slot)| slot.handle())
+    else {
+        return;
+    };
+    for at in cache.released_with(handle) {
+        if at != allocation.at
+            && let Some((block, other)) = cache.slot(at)
+        {
+            let verdict = judge(&cache.allocation(block, other), cache);
+            if other.handle() == Some(handle) {
+                allocation.others.push((block.ip(other), verdict));
+            } else {
+                allocation.sandbox.push((block.ip(other), verdict));
+            }
+        }
+    }
+    allocation.others.sort_by_key(|(ip, _)| *ip);
+    allocation.sandbox.sort_by_key(|(ip, _)| *ip);
 }
 
 fn evidence(

@@ -72,6 +72,9 @@ pub(crate) fn describe(kind: &str, schema: &mut Value) {
         AddressAssignment::KIND => &["active", "alternate", "block", "handle", "ip", "state"],
         _ => &[][..],
     };
+    if kind == ExplainedAddress::KIND {
+        schema["properties"]["deprecated"] = json!({ "const": OLD_EXPLANATION });
+    }
     for key in keys {
         schema["properties"][key] = json!({
             "deprecated": true,
@@ -106,6 +109,17 @@ fn when(held: bool, wait: Wait) -> &'static str {
     }
 }
 
+/// Tells a reader why `rule` appears twice, with different values. Scripts compare the old one.
+const OLD_EXPLANATION: &str = "The keys below repeat `items` as in version 251a9ad, whose `rule` was an id instead of a name.";
+
+/// The top-level keys of `explain ADDRESS`.
+#[derive(Serialize)]
+struct OldExplanation {
+    deprecated: &'static str,
+    #[serde(flatten)]
+    old: Map<String, Value>,
+}
+
 /// Returns the JSON of `explain` for one address, with the old keys.
 pub(crate) fn explanation(
     items: &[ExplainedAddress],
@@ -126,5 +140,11 @@ pub(crate) fn explanation(
     }
     let old = |key: &&str| Some(((*key).to_owned(), all.get_mut(key)?.take()));
     let old: Map<String, Value> = EXPLANATION_KEYS.iter().filter_map(old).collect();
-    json_with_old_keys(items, old)
+    json_with_old_keys(
+        items,
+        OldExplanation {
+            deprecated: OLD_EXPLANATION,
+            old,
+        },
+    )
 }

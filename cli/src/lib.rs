@@ -30,6 +30,7 @@
 //! | `compat` | arguments, JSON and functions of earlier versions |
 
 pub mod args;
+mod as_of;
 pub mod command_line;
 mod commands;
 #[doc(hidden)]

@@ -60,6 +60,11 @@ pub fn as_optional_text<S: Serializer>(
     value.as_ref().map(ToString::to_string).serialize(to)
 }
 
+/// Returns whether a count is left out of JSON.
+pub fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
 /// Returns the name of an object for the output format `name`.
 pub fn name_of(object: &ObjectName) -> String {
     format!("{}/{}", object.kind.to_lowercase(), object.name)
@@ -118,11 +123,11 @@ impl CommandResult {
         }
     }
 
-    /// Ends a result for people with a warning. With other formats, it goes to standard error.
+    /// Ends a result for people with a warning. With other formats or without headers, it goes to standard error.
     pub(crate) fn with_warning(mut self, warning: Option<String>, output: &OutputArgs) -> Self {
         match (warning, output.output) {
             (None, _) => {}
-            (Some(text), OutputFormat::Table | OutputFormat::Wide) => {
+            (Some(text), OutputFormat::Table | OutputFormat::Wide) if !output.no_headers => {
                 self.text += &Screen::of(output).fold(&text, 0);
             }
             (Some(text), _) => note(text),

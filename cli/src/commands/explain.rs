@@ -2,25 +2,33 @@
 //! it, and what would change it.
 
 mod address;
+mod explainer;
 mod objects;
 mod obstacles;
+mod outlook;
 mod reading;
 mod target;
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use clap::Args;
+use ipam_accounting::Time;
 use ipam_inspect::Kinds;
 use ipam_objects::text::namespace_name;
 
 pub use self::address::{ExplainedAddress, RelatedAddress};
+use self::explainer::Explainer;
+use self::outlook::Outlook;
 pub use self::target::ExplainTarget;
 pub(crate) use self::target::TargetName;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::commands::stuck::{StuckPod, waiting, waiting_for};
-use crate::compat;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, OutputFormat};
 use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read, Source};
+use crate::{as_of, compat, operator_state};
 
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
@@ -71,11 +79,9 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     args.opt_outs.apply(&mut loaded)?.warn();
     let limits = args.judging.limits();
     let target = name.find(&loaded)?;
-    let mut items: Vec<ExplainedAddress> = target
-        .addresses(&loaded)
-        .into_iter()
-        .map(|ip| ExplainedAddress::new(&loaded, ip, &limits, args.judging.now()))
-        .collect();
+    let subject = subject_of_history(&loaded, &target);
+    as_of::warn_if_newer(&loaded, &args.judging, subject, &args.source.target());
+    let mut items = explain_addresses(args, &loaded, &target)?;
     let cache = &loaded.cache;
     let now = args.judging.now();
     let named = args.source.target();
@@ -101,8 +107,58 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     }
     let text = args.output.render(&items, |screen| {
         objects::text(&loaded, &target, &items, &pods, screen)
+            + &objects::remedies(&items, &named, screen)
     })?;
     Ok(CommandResult::done(text))
+}
+
+/// Explains the addresses of a target, and those that it uses without an allocation.
+fn explain_addresses(
+    args: &ExplainArgs,
+    loaded: &Loaded,
+    target: &ExplainTarget,
+) -> Result<Vec<ExplainedAddress>, Error> {
+    let cache = &loaded.cache;
+    let mut ips = target.addresses(loaded);
+    let unprotected = loaded.unprotected_among(|case| match target {
+        ExplainTarget::Node(node) => loaded.concerns_node(case, cache.node_text(*node)),
+        _ => ips.contains(&case.ip),
+    })?;
+    ips.extend(unprotected.iter().map(|case| case.ip));
+    let config = args.opt_outs.config.as_deref();
+    let operator = has_leak(loaded, &ips).then(|| operator_state::read(loaded, config));
+    let limits = args.judging.limits();
+    let now = args.judging.now();
+    let explainer = Explainer {
+        loaded,
+        limits,
+        now,
+        outlook: operator
+            .as_ref()
+            .map(|o| Outlook::new(loaded, o, limits, now)),
+        unprotected: &unprotected,
+        target: &args.source.target(),
+    };
+    Ok(explainer.all(&ips))
+}
+
+fn has_leak(loaded: &Loaded, ips: &BTreeSet<IpAddr>) -> bool {
+    let cache = &loaded.cache;
+    let mut allocations = ips.iter().flat_map(|ip| cache.allocations_at(*ip));
+    allocations.any(|(_, block, slot)| {
+        let member = cache.member(block, slot, Time::UNIX_EPOCH);
+        member.verdict.leak().is_some()
+    })
+}
+
+/// Returns the argument with which `history` answers for a target, if it can.
+fn subject_of_history(loaded: &Loaded, target: &ExplainTarget) -> Option<String> {
+    match target {
+        ExplainTarget::Address(ip) => Some(ip.to_string()),
+        ExplainTarget::Pod(pod) => Some(loaded.cache.pod_text(*pod).into()),
+        ExplainTarget::Node(node) => Some(format!("node/{}", loaded.cache.node_text(*node))),
+        ExplainTarget::Vm(_) | ExplainTarget::Handle(_) => None,
+    }
 }
 
 /// Loads as many objects as the explanation of a target needs.

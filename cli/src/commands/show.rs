@@ -8,8 +8,12 @@ mod node;
 mod pools;
 mod reading;
 
+use std::net::IpAddr;
+
 use clap::Args;
 use ipam::model::Config;
+use ipam_inspect::adoption::Case;
+use ipam_inspect::diagnosis::{Step, steps_for_unprotected};
 use ipam_objects::text::node_name;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,10 +28,11 @@ pub use self::pools::{BlockRow, ORPHANS, PoolRow, percent, utilization};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs, address_of};
 use crate::commands::configure::feature_of;
-use crate::compat;
+use crate::commands::doctor::steps_text;
 use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, Screen, TextTable, note, text};
 use crate::snapshot::{FullArgs, Loaded};
 use crate::watch::{WatchArgs, watched};
+use crate::{as_of, compat};
 
 /// Arguments of `show`. If several views are selected, the first in this order is shown.
 #[derive(Debug, Args)]
@@ -145,7 +150,7 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
         loaded.note_unknown(&args.scope);
         loaded.note_scope();
         Ok(CommandResult::done(match ip {
-            Some(ip) => address_view(args, &assignment(&loaded, ip))?,
+            Some(ip) => address_view(args, &loaded, ip)?,
             None => {
                 loaded.note_undecodable_blocks();
                 view(args, &loaded)?
@@ -154,12 +159,23 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
     })
 }
 
-fn address_view(args: &ShowArgs, found: &AddressAssignment) -> Result<String, Error> {
+fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, Error> {
+    let target = args.source.target();
+    as_of::warn_if_newer(loaded, &args.judging, Some(ip.to_string()), &target);
+    let mut found = assignment(loaded, ip);
+    let mut steps = Vec::new();
+    if !found.used_by.is_empty() {
+        steps = steps_for_unprotected(&loaded.unprotected_among(|case| case.ip == ip)?);
+        found.remedy = (!steps.is_empty()).then(|| Step::joined(&steps, &target));
+    }
+    let found = &found;
     if args.output.output == OutputFormat::Json {
         return compat::assignment(found);
     }
     let items = std::slice::from_ref(found);
-    args.output.render(items, |_| address::text(found))
+    args.output.render(items, |screen| {
+        address::text(found) + &steps_text(&steps, &target, 2, screen)
+    })
 }
 
 fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
@@ -189,17 +205,19 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
         return out.render(&rows, |screen| settings_text(&rows, screen));
     }
     if let Some(name) = &args.node {
-        let node = node::blocks_of(loaded, name, args.judging.now())?;
+        let mut node = node::blocks_of(loaded, name, args.judging.now())?;
+        let unprotected = loaded.unprotected_among(|case| loaded.concerns_node(case, name))?;
+        node.used_unallocated = unprotected.len();
         let items = std::slice::from_ref(&node);
-        return out.render(items, |screen| {
-            node::text(&node, args.judging.now(), screen)
-        });
+        let now = args.judging.now();
+        let text = out.render(items, |screen| node::text(&node, now, screen))?;
+        return Ok(with_warning(args, text, &unprotected));
     }
     pool_view(args, loaded)
 }
 
 fn pool_view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
-    let rows = utilization(loaded);
+    let mut rows = utilization(loaded);
     if let Some(text) = compat::utilization(&args.output, &rows)? {
         return Ok(text);
     }
@@ -208,7 +226,21 @@ fn pool_view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
         let text = |screen: &Screen| counts::text(&rows, args.blocks, screen);
         return args.output.render(&rows, text);
     }
-    args.output.render(&rows, |screen| {
+    let unprotected = loaded.unprotected()?;
+    for row in &mut rows {
+        let is_its = |case: &&Case| case.pool.as_ref() == Some(&row.name);
+        row.used_unallocated = unprotected.iter().filter(is_its).count();
+    }
+    let text = args.output.render(&rows, |screen| {
         pools::text(&rows, args.blocks, args.judging.now(), screen)
-    })
+    })?;
+    Ok(with_warning(args, text, &unprotected))
+}
+
+/// Adds a warning to a table that counts addresses in use as free.
+fn with_warning(args: &ShowArgs, text: String, unprotected: &[Case]) -> String {
+    let warning = Loaded::unprotected_sentence(unprotected, &args.source.target());
+    CommandResult::done(text)
+        .with_warning(warning, &args.output)
+        .text
 }

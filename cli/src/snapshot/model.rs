@@ -86,7 +86,11 @@ impl Loaded {
 
     /// Explains an address, with evidence that claims nothing about objects that were not read.
     pub(crate) fn explanation(&self, ip: IpAddr) -> Explanation {
-        let mut explanation = Explanation::of(&self.cache, ip);
+        self.qualified(Explanation::of(&self.cache, ip))
+    }
+
+    /// Limits the evidence of an explanation to the objects that were read.
+    pub(crate) fn qualified(&self, mut explanation: Explanation) -> Explanation {
         if let Some(allocation) = &mut explanation.allocation
             && self.is_narrow()
         {

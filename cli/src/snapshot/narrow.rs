@@ -196,7 +196,9 @@ impl Question<'_> {
 fn unread_objects(subject: &Subject) -> &'static str {
     match subject {
         Subject::Verdict(_) => "other blocks, pods and nodes, which may have the same address",
-        Subject::Room(_) => "other nodes and their pods, which may report the same addresses",
+        Subject::Room(_) => {
+            "other nodes and their pods, which may use the same addresses or free ones"
+        }
         _ => {
             "other blocks, which may have further addresses of the same owner, also leaked ones; \
              other nodes and their pods, which may report the same address or wait for it; opt-outs"

@@ -1,6 +1,7 @@
 //! Addresses that are in use although IPAM calls them free.
 
 use ipam::StoreError;
+use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::{self, Case, Survey};
 use ipam_inspect::diagnosis::{Affected, Command, Target};
@@ -20,15 +21,58 @@ impl Loaded {
     /// # Errors
     /// The objects cannot be read again.
     pub(crate) fn unprotected(&self) -> Result<Vec<Case>, StoreError> {
+        self.unprotected_among(|_| true)
+    }
+
+    /// Does the same as [`Self::unprotected`] for the addresses that are wanted.
+    pub(crate) fn unprotected_among(
+        &self,
+        is_wanted: impl Fn(&Case) -> bool,
+    ) -> Result<Vec<Case>, StoreError> {
         let mut survey = self.survey_users();
-        survey.cases.retain(Case::is_unprotected);
+        survey
+            .cases
+            .retain(|case| case.is_unprotected() && is_wanted(case));
         if let Some(cluster) = &self.cluster
             && !survey.cases.is_empty()
         {
-            survey = cluster.wait(adoption::confirm(&cluster.store, &cluster.store, survey))?;
+            let store = &cluster.store;
+            match cluster.wait(adoption::confirm(store, store, survey.clone())) {
+                Ok(confirmed) => survey = confirmed,
+                // A user who may only list objects is told what the lists show.
+                Err(StoreError::Forbidden(_)) => {}
+                Err(e) => return Err(e),
+            }
             survey.cases.retain(Case::is_unprotected);
         }
         Ok(survey.cases)
+    }
+
+    /// Returns whether an address is used on a node, or lies in one of its blocks.
+    pub(crate) fn concerns_node(&self, case: &Case, name: &str) -> bool {
+        let node = self.cache.node_id(name);
+        let mut blocks = node.into_iter().flat_map(|n| self.cache.owned_blocks(n));
+        case.users.iter().any(|user| user.node == name)
+            || blocks.any(|(cidr, _)| cidr.contains(&case.ip))
+    }
+
+    /// Returns whether a node or one of its pods reports an address of a pool for which no
+    /// allocation was read. A narrow read cannot tell what that means.
+    pub(crate) fn may_lack_allocation(&self, node: NodeId) -> bool {
+        let cache = &self.cache;
+        let pods = cache.live_pods().map(|(_, pod)| pod);
+        let pods = pods.filter(|pod| pod.node == Some(node) && pod.vouches());
+        let tunnels = cache
+            .node_facts(node)
+            .into_iter()
+            .flat_map(|n| n.tunnels.iter());
+        let mut reported = pods
+            .flat_map(|pod| pod.ips.iter().copied())
+            .chain(tunnels.map(|tunnel| tunnel.ip));
+        reported.any(|ip| {
+            let mut pools = cache.tracker.pools().filter_map(|(_, _, cidr)| cidr);
+            cache.allocations_at(ip).next().is_none() && pools.any(|cidr| cidr.contains(&ip))
+        })
     }
 
     /// Returns the warning about these addresses; `None` if there are none.

@@ -283,11 +283,11 @@ fn explain_honours_the_leak_grace_period() {
     };
     assert_eq!(
         release("90s"),
-        "1 min 30 s after the operator first observed the leak (leak grace period)"
+        "only by an operator in enforce mode, 1 min 30 s after it first saw the leak"
     );
     assert_eq!(
         release("0s"),
-        "never automatically, because the leak grace period is 0"
+        "not automatically: with a leak grace period of 0, the operator keeps leaks"
     );
 }
 

@@ -18,6 +18,7 @@ mod drain_permissions;
 mod drain_races;
 mod drain_stops;
 mod dumps;
+mod explain;
 mod files;
 mod following;
 mod habits;

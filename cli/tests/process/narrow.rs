@@ -18,10 +18,13 @@ use crate::permissions::authorized;
 use crate::shell::{NOW, dump, golden, ipamctl, name, result};
 
 const NOTE: &str = "note: not read without --full";
+const OF_THE_PRESENT: &str = "warning: this is the present state";
 
-/// Removes the notes that only a narrow read prints from a session.
+/// Removes the notes that only the read of a cluster prints from a session.
 pub fn without_narrow_notes(session: &str) -> String {
-    let lines = session.lines().filter(|line| !line.contains(NOTE));
+    let lines = session
+        .lines()
+        .filter(|line| !line.contains(NOTE) && !line.contains(OF_THE_PRESENT));
     lines.map(|line| format!("{line}\n")).collect()
 }
 

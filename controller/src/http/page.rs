@@ -19,6 +19,7 @@ use ipam_accounting::inventory::Reporter;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
 use ipam_inspect::diagnosis::{Remedies, Step};
+use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::network;
 use ipnet::IpNet;
 use maud::{Markup, html};
@@ -462,9 +463,10 @@ fn explained_allocation(a: &ExplainedAllocation) -> Markup {
             dt { (what) }
             dd {
                 ul {
-                    @for (ip, v) in list {
+                    @for (ip, v) in shortlist(list) {
                         li { a.mono href=(explain(ip)) { (ip) } " " (v.kind()) ": " (v.reason()) }
                     }
+                    @if list.len() > MOST_RELATED { li { (list.len() - MOST_RELATED) " more" } }
                 }
             }
         }

@@ -8,8 +8,22 @@ use ipam_accounting::Verdict;
 use ipam_accounting::explain::{Explanation, UndecodableBlock};
 use serde_json::{Value, json};
 
+/// Number of other addresses of its handle, and of its sandbox, that an explanation lists. All
+/// Windows nodes share one handle.
+pub const MOST_RELATED: usize = 16;
+
+/// Returns those of the related addresses that an explanation lists, sorted. Addresses that are not
+/// leaked are preferred, because they keep the others.
+pub fn shortlist(related: &[(IpAddr, Verdict)]) -> Vec<(IpAddr, Verdict)> {
+    let keeping = related.iter().filter(|(_, v)| v.leak().is_none());
+    let leaked = related.iter().filter(|(_, v)| v.leak().is_some());
+    let mut listed = Vec::from_iter(keeping.chain(leaked).take(MOST_RELATED).copied());
+    listed.sort_by_key(|(ip, _)| *ip);
+    listed
+}
+
 /// Returns the explanation of an address as a JSON object. Missing fields of an allocation are
-/// `null`.
+/// `null`. Each list of other addresses has at most 16, and `othersOmitted` counts the rest.
 pub fn explained(e: &Explanation) -> Value {
     let reported_by: Vec<String> = e.reported_by.iter().map(ToString::to_string).collect();
     let (verdict, why) = e.verdict();
@@ -22,7 +36,7 @@ pub fn explained(e: &Explanation) -> Value {
         return out;
     };
     let others = |list: &[(IpAddr, Verdict)]| -> Value {
-        list.iter()
+        shortlist(list).iter()
             .map(|(ip, v)| {
                 json!({ "ip": ip, "verdict": v.kind().as_str(), "rule": v.rule(), "why": v.reason() })
             })
@@ -40,6 +54,10 @@ pub fn explained(e: &Explanation) -> Value {
         ("wouldChange", json!(a.verdict.changes())),
     ] {
         out[name] = value;
+    }
+    let beyond = |list: &[(IpAddr, Verdict)]| list.len().saturating_sub(MOST_RELATED);
+    if let omitted @ 1.. = beyond(&a.others) + beyond(&a.sandbox) {
+        out["othersOmitted"] = omitted.into();
     }
     out
 }

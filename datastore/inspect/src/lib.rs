@@ -48,6 +48,6 @@ pub mod tenancy;
 pub use audit::{all_findings, audit_cluster, tunnel_pools};
 pub use brake::brake_allowance;
 pub use explained::compat::restore_251a9ad;
-pub use explained::explained;
+pub use explained::{MOST_RELATED, explained, shortlist};
 pub use selection::{EVERY_SERVICE, Kinds};
 pub use snapshot::{ClusterRead, snapshot};

@@ -91,6 +91,23 @@ pub fn letters(text: &str) -> String {
     kept.map(|c| c.to_ascii_lowercase()).collect()
 }
 
+/// Rounds a fraction to the nearest percentage. Only the whole is 100, so a pool that still has a
+/// free address never looks full.
+///
+/// ```
+/// use ipam_objects::text::percent;
+///
+/// assert_eq!([4.0, 255.0, 256.0].map(|n| percent(n / 256.0)), [2, 99, 100]);
+/// ```
+pub fn percent(share: f64) -> u8 {
+    let nearest = (100.0 * share).round() as u8;
+    if share < 1.0 {
+        nearest.min(99)
+    } else {
+        nearest
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{address, go_duration, network};

@@ -1,5 +1,8 @@
 //! Explanations of pods, virtual machines, nodes and handles.
 
+use std::collections::BTreeSet;
+
+use ipam::audit::FindingKind;
 use ipam::model::AffinityKind;
 use ipam::{HandleId, Owner};
 use ipam_accounting::explain::pod_line;
@@ -7,12 +10,17 @@ use ipam_accounting::facts::{Lookup, NodeId, PodId};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
+use ipam_inspect::diagnosis::{Fate, Target};
 
 use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};
+use crate::commands::doctor::steps_text;
 use crate::commands::stuck::StuckPod;
 use crate::output::{Screen, TextTable, text as column};
 use crate::snapshot::Loaded;
+
+/// Number of addresses of an object beyond which each gets only a row of a table.
+const MOST_IN_DETAIL: usize = 8;
 
 /// Formats the explanation of an object, followed by its addresses. `waiting` holds the pod or the
 /// pods of the node, as far as they wait for an address.
@@ -30,6 +38,9 @@ pub(super) fn text(
         ExplainTarget::Handle(handle) => handle_text(loaded, handle, screen),
         ExplainTarget::Node(node) => return node_text(loaded, *node, addresses, waiting, screen),
     };
+    if addresses.len() > MOST_IN_DETAIL {
+        return format!("{head}\n{}", address_table(addresses, screen));
+    }
     let texts = addresses.iter().map(|address| address.text(screen));
     let parts = Some(head).filter(|head| !head.is_empty()).into_iter();
     parts.chain(texts).collect::<Vec<_>>().join("\n")
@@ -152,12 +163,38 @@ fn address_table(addresses: &[ExplainedAddress], screen: &Screen) -> String {
         table.row([
             a.ip.to_string(),
             a.verdict.to_string(),
-            a.rule.unwrap_or_default().into(),
-            a.owner.clone().unwrap_or_default(),
+            rule(a).into(),
+            a.owner.clone().unwrap_or_else(|| a.used_by.join(", ")),
             a.release.clone().unwrap_or_default(),
         ]);
     }
     table.render(screen)
+}
+
+/// Formats each remedy for the addresses once.
+pub(super) fn remedies(addresses: &[ExplainedAddress], target: &Target, screen: &Screen) -> String {
+    let mut seen = BTreeSet::new();
+    let mut out = String::new();
+    for address in addresses.iter().filter(|a| !a.steps.is_empty()) {
+        if seen.insert((address.fate, &address.remedy)) {
+            let cause = address.fate.map_or(
+                "IPAM may give an address in use to another pod",
+                Fate::reason,
+            );
+            out += &format!("\n{}", screen.fold(&format!("Remedy, because {cause}:"), 0));
+            out += &steps_text(&address.steps, target, 2, screen);
+        }
+    }
+    out
+}
+
+/// Returns the rule of an address, or the finding of one that is in use without an allocation.
+fn rule(address: &ExplainedAddress) -> &'static str {
+    if address.used_by.is_empty() {
+        address.rule.unwrap_or_default()
+    } else {
+        FindingKind::UsedUnallocated.name()
+    }
 }
 
 /// Describes what keeps the blocks of a departed node.

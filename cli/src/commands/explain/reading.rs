@@ -1,11 +1,13 @@
 //! How much of a cluster an explanation needs.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::model::BlockKind;
 use ipam::store::Kind as _;
 use ipam::{HandleId, handle_ids};
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass};
+use ipam_accounting::inventory::Slot;
 use ipam_accounting::{Evidence as _, Inventory};
 use ipam_inspect::narrow::{Subject, is_in_use};
 use ipam_objects::text::ObjectKind;
@@ -43,29 +45,46 @@ pub(super) fn subject(target: &TargetName<'_>) -> Option<Subject> {
     })
 }
 
-/// Returns whether an address and all that are released with it are in use, and the pod and node
-/// that the evidence names were found.
-fn is_explained(cache: &Inventory, ip: IpAddr) -> bool {
-    let Some((at, _, slot)) = cache.allocations_at(ip).next() else {
-        return false;
-    };
+/// Returns whether these addresses and all that are released with them are in use, and the pods and
+/// nodes that the evidence names were found.
+fn are_explained(cache: &Inventory, ips: &BTreeSet<IpAddr>) -> bool {
+    let mut handles = BTreeSet::new();
+    for ip in ips {
+        let Some((at, _, slot)) = cache.allocations_at(*ip).next() else {
+            return false;
+        };
+        if !has_owner_and_node(cache, slot) {
+            return false;
+        }
+        if slot.handle().is_none_or(|handle| handles.insert(handle)) {
+            let mut unit = cache
+                .release_unit(at)
+                .into_iter()
+                .filter_map(|at| cache.slot(at));
+            if !unit.all(|(block, slot)| is_in_use(cache, block, slot)) {
+                return false;
+            }
+        }
+    }
+    true
+}
+
+fn has_owner_and_node(cache: &Inventory, slot: &Slot) -> bool {
     let has_pod = match slot.class() {
         OwnerClass::Pod(pod) => matches!(cache.pod(pod), Lookup::Seen(_)),
         _ => true,
     };
-    let has_node = |node| cache.node(node) == Lookup::Seen(());
-    let unit = slot.handle().map_or(vec![at], |h| cache.released_with(h));
-    let mut unit = unit.into_iter().filter_map(|at| cache.slot(at));
     has_pod
-        && slot.node().is_none_or(has_node)
-        && unit.all(|(block, slot)| is_in_use(cache, block, slot))
+        && slot
+            .node()
+            .is_none_or(|node| cache.node(node) == Lookup::Seen(()))
 }
 
 /// Returns what the explanation of a target needs beyond the objects of a narrow read.
 pub(super) fn need(loaded: &Loaded, target: &ExplainTarget) -> Need {
     let cache = &loaded.cache;
     let addresses = target.addresses(loaded);
-    if !addresses.iter().all(|ip| is_explained(cache, *ip)) {
+    if !are_explained(cache, &addresses) {
         return Need::Everything;
     }
     let waiting = loaded.dump.requests.waiting();
@@ -84,6 +103,7 @@ pub(super) fn need(loaded: &Loaded, target: &ExplainTarget) -> Need {
             }
             _ => Need::Everything,
         },
+        ExplainTarget::Node(node) if loaded.may_lack_allocation(*node) => Need::Everything,
         ExplainTarget::Node(node) if cache.node(*node) == Lookup::Seen(()) => {
             let is_there = |pod| matches!(cache.pod(pod), Lookup::Seen(f) if f.node == Some(*node));
             room_if(waiting.any(is_there) || addresses.is_empty(), Some(*node))

@@ -1,10 +1,13 @@
 //! Decides which allocations may be released.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use chrono::TimeDelta;
 use ipam::ids::CidrError;
 use ipam::{BlockCidr, EntryFingerprint, Release};
-use ipam_accounting::explain::Explanation;
+use ipam_accounting::explain::{Explanation, UndecodableBlock};
+use ipam_accounting::facts::HandleKey;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, Unknown};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
@@ -204,12 +207,19 @@ pub(super) fn decide(
     wanted: &[Expected],
     circumstances: &Circumstances,
 ) -> Vec<Decision> {
+    let mut judge = Judge {
+        loaded,
+        fresh,
+        circumstances,
+        cooldown: loaded.config().cooldown(),
+        units: BTreeMap::new(),
+    };
     let mut decisions = Vec::new();
     for expected in wanted {
         let ip = expected.ip;
         let allocations: Vec<_> = loaded.cache.allocations_at(ip).collect();
         if allocations.is_empty() {
-            let result = match Explanation::of(&loaded.cache, ip).undecodable_block {
+            let result = match UndecodableBlock::of(&loaded.cache, ip) {
                 Some(block) => ReleaseResult::new(ip, ReleaseStatus::Refused, block.reason()),
                 None => ReleaseResult::new(
                     ip,
@@ -221,9 +231,8 @@ pub(super) fn decide(
         }
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
             let allocation = Allocation { at, block, slot };
-            let judged = Candidate::new(loaded, allocation).and_then(|candidate| {
-                candidate.judged(loaded, fresh, expected, allocation, circumstances)
-            });
+            let judged = Candidate::new(loaded, allocation)
+                .and_then(|candidate| judge.candidate(candidate, expected, allocation));
             match judged {
                 Ok(candidate) => Decision::Release(candidate),
                 Err(refusal) => Decision::Keep(ReleaseResult {
@@ -242,7 +251,7 @@ impl Candidate {
         let Allocation { at, block, slot } = allocation;
         let cache = &loaded.cache;
         let ip = block.ip(slot);
-        let explained = Explanation::of(cache, ip).allocation;
+        let explained = Explanation::without_others(cache, ip).allocation;
         let evidence = explained
             .filter(|a| a.at == at)
             .map(|a| a.evidence.join("; "));
@@ -258,58 +267,98 @@ impl Candidate {
             entry: slot.entry,
         })
     }
+}
 
+/// What speaks against the release of the allocations that are released together.
+#[derive(Clone)]
+struct UnitVerdict {
+    decision: release_rules::Decision,
+    /// The first objection to one of them.
+    objection: Option<Objection>,
+}
+
+/// Judges allocations, and those of a handle only once: there may be thousands.
+struct Judge<'a> {
+    loaded: &'a Loaded,
+    fresh: &'a LiveEvidence<'a>,
+    circumstances: &'a Circumstances,
+    cooldown: TimeDelta,
+    units: BTreeMap<HandleKey, UnitVerdict>,
+}
+
+impl Judge<'_> {
     /// Returns the candidate with the reason for its release, or the reason why it must be kept.
-    fn judged(
-        mut self,
-        loaded: &Loaded,
-        fresh: &LiveEvidence<'_>,
+    fn candidate(
+        &mut self,
+        mut candidate: Candidate,
         expected: &Expected,
         allocation: Allocation<'_>,
-        circumstances: &Circumstances,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Candidate, Refusal> {
         let Allocation { at, block, slot } = allocation;
-        expected.require(&self.handle, slot)?;
-        let cache = &loaded.cache;
-        let services = circumstances.services.as_ref();
-        if let Some(service) = services.and_then(|services| services.get(&self.ip)) {
+        expected.require(&candidate.handle, slot)?;
+        let services = self.circumstances.services.as_ref();
+        if let Some(service) = services.and_then(|services| services.get(&candidate.ip)) {
             return Err(Refusal::UsedByService(service.clone()));
         }
-        let verdict = cache.member(block, slot, Time::UNIX_EPOCH).verdict;
-        match decide_by_release_rules(loaded, at, services.is_some()) {
+        let verdict = self
+            .loaded
+            .cache
+            .member(block, slot, Time::UNIX_EPOCH)
+            .verdict;
+        let unit = self.unit(at, slot.handle());
+        match unit.decision {
             release_rules::Decision::Open { .. } => {}
             release_rules::Decision::Kept(obstacle) => return Err(Refusal::Obstacle(obstacle)),
-            release_rules::Decision::NotLeaked => {
-                return Err(Refusal::NotLeaked(verdict));
-            }
+            release_rules::Decision::NotLeaked => return Err(Refusal::NotLeaked(verdict)),
         }
-        if loaded.has_invalid_config() {
+        if self.loaded.has_invalid_config() {
             return Err(Refusal::InvalidConfig);
         }
-        let departed = &circumstances.departed_together;
+        let departed = &self.circumstances.departed_together;
         if slot.node().is_some_and(|node| departed.contains(&node)) {
             return Err(Refusal::MassDeparture(departed.len()));
         }
-        let terms = Terms {
-            scheduled: false,
-            unowned: services.is_some(),
-            cooldown: loaded.config().cooldown(),
-        };
-        let objections = cache.release_unit(at).into_iter().filter_map(|member| {
-            let (block, slot) = cache.slot(member)?;
-            let wait = cache.member(block, slot, Time::UNIX_EPOCH).wait;
-            Some((member != at, fresh.objection(member, wait, terms)?))
-        });
-        if let Some((is_about_sibling, objection)) =
-            objections.min_by_key(|(is_about_sibling, _)| *is_about_sibling)
-        {
-            return Err(refusal_for(objection, is_about_sibling, block));
+        if let Some(of_unit) = unit.objection {
+            return Err(match self.objection(at) {
+                Some(own) => refusal_for(own, false, block),
+                None => refusal_for(of_unit, true, block),
+            });
         }
-        self.why = match verdict {
+        candidate.why = match verdict {
             Verdict::Unknown(_) => "no pod, node or Service reports the address".into(),
             verdict => verdict.reason().into(),
         };
-        Ok(self)
+        Ok(candidate)
+    }
+
+    fn unit(&mut self, at: AllocRef, handle: Option<HandleKey>) -> UnitVerdict {
+        if let Some(known) = handle.and_then(|handle| self.units.get(&handle)) {
+            return known.clone();
+        }
+        let mut members = self.loaded.cache.release_unit(at).into_iter();
+        let unit = UnitVerdict {
+            decision: decide_by_release_rules(self.loaded, at, self.accepts_unowned()),
+            objection: members.find_map(|member| self.objection(member)),
+        };
+        self.units
+            .extend(handle.map(|handle| (handle, unit.clone())));
+        unit
+    }
+
+    fn objection(&self, at: AllocRef) -> Option<Objection> {
+        let cache = &self.loaded.cache;
+        let (block, slot) = cache.slot(at)?;
+        let terms = Terms {
+            scheduled: false,
+            unowned: self.accepts_unowned(),
+            cooldown: self.cooldown,
+        };
+        let wait = cache.member(block, slot, Time::UNIX_EPOCH).wait;
+        self.fresh.objection(at, wait, terms)
+    }
+
+    fn accepts_unowned(&self) -> bool {
+        self.circumstances.services.is_some()
     }
 }
 

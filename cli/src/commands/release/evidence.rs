@@ -47,7 +47,10 @@ pub(super) fn recheck<'a>(
 ) -> LiveEvidence<'a> {
     let cache = &loaded.cache;
     let allocations = ips.flat_map(|ip| cache.allocations_at(ip));
-    let units = allocations.flat_map(|(at, ..)| cache.release_unit(at));
+    let mut handles = BTreeSet::new();
+    let units = allocations
+        .filter(move |(_, _, slot)| slot.handle().is_none_or(|handle| handles.insert(handle)))
+        .flat_map(|(at, ..)| cache.release_unit(at));
     let recheck = ClusterRecheck {
         connection: cluster.store.connection().clone(),
         at_once: AT_ONCE,

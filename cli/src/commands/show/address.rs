@@ -7,7 +7,7 @@ use ipam::{BlockCidr, Row};
 use ipam_accounting::explain::UndecodableBlock;
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::judge;
-use ipam_objects::text::one_line;
+use ipam_objects::text::{one_line, to_rfc3339};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ pub enum AssignmentState {
     Leaked,
     /// The address was released and is in its cooldown.
     Cooling,
-    /// The address is not allocated.
+    /// The address is not allocated. It may be in use nevertheless, as `usedBy` shows.
     NotAssigned,
     /// The block of the address cannot be decoded.
     Unknown,
@@ -46,6 +46,15 @@ pub struct AddressAssignment {
     /// Handle id as stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handle: Option<String>,
+    /// Since when the owner has the address; missing if the allocation does not record it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// Pods and nodes that use the address although it is free or cooling.
+    #[serde(rename = "usedBy", skip_serializing_if = "Vec::is_empty")]
+    pub used_by: Vec<String>,
+    /// What to do about that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
     /// Attributes of the active owner.
     pub active: Attrs,
     /// Attributes of the alternate owner, to which a migrating virtual machine moves.
@@ -83,6 +92,14 @@ pub fn assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
         out.state = AssignmentState::Leaked;
         out.why = Some(reason.into());
     }
+    match loaded.cache.allocations_at(ip).next() {
+        Some((_, _, slot)) => out.since = slot.recorded().map(to_rfc3339),
+        None if out.state == AssignmentState::Unknown => {}
+        None => {
+            let users = loaded.cache.reporter_names(ip);
+            out.used_by = users.iter().map(ToString::to_string).collect();
+        }
+    }
     out
 }
 
@@ -94,6 +111,9 @@ fn decoded_assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
         why: None,
         block: None,
         handle: None,
+        since: None,
+        used_by: Vec::new(),
+        remedy: None,
         active: Attrs::new(),
         alternate: Attrs::new(),
     };
@@ -138,6 +158,9 @@ fn decoded_assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
 /// Formats the state of an address.
 pub(super) fn text(a: &AddressAssignment) -> String {
     let ip = a.ip;
+    if !a.used_by.is_empty() {
+        return unallocated_text(a);
+    }
     let why = one_line(a.why.as_deref().unwrap_or_default());
     let mut out = match a.state {
         AssignmentState::Unknown => return format!("the state of {ip} is unknown: {why}\n"),
@@ -150,6 +173,8 @@ pub(super) fn text(a: &AddressAssignment) -> String {
     };
     let handle = one_line(a.handle.as_deref().unwrap_or("<none>"));
     out += &format!("Handle ID: {handle}\n");
+    let since = a.since.as_deref().unwrap_or("not recorded");
+    out += &format!("Since: {since}\n");
     let section = |attrs: &Attrs| {
         attrs
             .iter()
@@ -166,6 +191,24 @@ pub(super) fn text(a: &AddressAssignment) -> String {
             "Alternate Owner Attributes:\n{}",
             section(&a.alternate)
         ));
+    }
+    out
+}
+
+/// Formats the state of an address that is in use without an allocation.
+fn unallocated_text(a: &AddressAssignment) -> String {
+    let users = a.used_by.join(" and ");
+    let state = match a.state {
+        AssignmentState::Cooling => "it was released",
+        _ => "it has no allocation",
+    };
+    let mut out = format!(
+        "IP {} is in use by {}, although {state}\n",
+        a.ip,
+        one_line(&users)
+    );
+    if a.remedy.is_some() {
+        out += "IPAM may give it to another pod.\n";
     }
     out
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::pools::{BlockRow, age, share, utilization};
 use crate::Error;
-use crate::output::{Item, Screen, TextTable, number, text as column};
+use crate::output::{Item, Screen, TextTable, is_zero, number, text as column};
 use crate::snapshot::Loaded;
 
 /// Number of claimable blocks at which counting ends. The limit may be as high as the number of
@@ -34,6 +34,9 @@ pub struct NodeBlocks {
     /// Which addresses the next pod on the node would not get, and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub shortages: Vec<String>,
+    /// Addresses without an allocation that the node or its pods use, or that lie in its blocks.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub used_unallocated: usize,
     /// Blocks of the node.
     pub blocks: Vec<BlockRow>,
 }
@@ -92,6 +95,7 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBl
         claimable_v4: v4.claimable.len() as u32,
         claimable_v6: v6.claimable.len() as u32,
         shortages,
+        used_unallocated: 0,
         blocks,
     })
 }

@@ -10,11 +10,12 @@ use ipam_accounting::inventory::{BlockOwner, CachedBlock};
 use ipam_accounting::tracker::PoolId;
 use ipam_accounting::{Counts, Inventory, Time, judge};
 use ipam_objects::names::cidr_name;
+pub use ipam_objects::text::percent;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::output::{Item, Screen, TextTable, number, text as column};
+use crate::output::{Item, Screen, TextTable, is_zero, number, text as column};
 use crate::snapshot::Loaded;
 
 /// Address counts of a block.
@@ -83,11 +84,6 @@ impl AddressCounts {
     }
 }
 
-/// Rounds a fraction to a percentage.
-pub fn percent(share: f64) -> u8 {
-    (100.0 * share).round() as u8
-}
-
 impl BlockRow {
     /// Returns the time at which the block was claimed, if known.
     pub fn claimed(&self) -> Option<Time> {
@@ -107,6 +103,9 @@ pub struct PoolRow {
     /// Address counts.
     #[serde(flatten)]
     pub counts: AddressCounts,
+    /// Addresses that count as available or cooling, although a pod or node uses them.
+    #[serde(rename = "usedUnallocated", skip_serializing_if = "is_zero")]
+    pub used_unallocated: usize,
     /// Blocks of the pool, sorted by name; missing if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocks: Option<Vec<BlockRow>>,
@@ -172,6 +171,7 @@ pub fn utilization(loaded: &Loaded) -> Vec<PoolRow> {
             cidr: cidr.map_or_else(|| "?".into(), |c| c.to_string()),
             state: PoolState::of(&pools, name).as_str(),
             counts: AddressCounts::new(tracker.pool_counts(id), leaked),
+            used_unallocated: 0,
             blocks: (!blocks.is_empty()).then_some(blocks),
         });
     }
@@ -182,6 +182,7 @@ pub fn utilization(loaded: &Loaded) -> Vec<PoolRow> {
             cidr: String::new(),
             state: "",
             counts: AddressCounts::default(),
+            used_unallocated: 0,
             blocks: Some(orphans),
         });
     }

@@ -79,7 +79,8 @@ fn for_address(loaded: &Loaded, ip: IpAddr) -> Need {
     }
 }
 
-/// The view counts leaks, so it is enough that no address of the node's blocks can be one.
+/// The view counts leaks, so it is enough that no address of the node's blocks can be one, and that
+/// its pods use none that it counts as free.
 fn for_node(loaded: &Loaded, name: &str) -> Need {
     let cache = &loaded.cache;
     let node = cache.node_id(name);
@@ -96,7 +97,7 @@ fn for_node(loaded: &Loaded, name: &str) -> Need {
                     == Verdict::Unknown(Unknown::NoOwner)
         })
     });
-    if has_no_leak {
+    if has_no_leak && !node.is_some_and(|node| loaded.may_lack_allocation(node)) {
         Need::Nothing
     } else {
         Need::Everything

@@ -173,7 +173,7 @@ pub fn legend() -> Markup {
 }
 
 fn percent(share: f64) -> String {
-    format!("{:.0} %", (share * 100.0).floor())
+    format!("{} %", ipam_objects::text::percent(share))
 }
 
 /// Formats a number; large ones, such as the capacity of an IPv6 pool, in scientific notation.

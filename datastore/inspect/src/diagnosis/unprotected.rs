@@ -100,7 +100,8 @@ fn add_workloads(facts: &Facts<'_>, cases: &mut [Case]) {
     }
 }
 
-fn steps_for(cases: &[Case]) -> Vec<Step> {
+/// Returns the steps that protect these addresses.
+pub fn steps_for(cases: &[Case]) -> Vec<Step> {
     let mut steps = Vec::new();
     if cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none()) {
         let text = "allocate the addresses to their users again, before any pod is restarted";

@@ -1,0 +1,228 @@
+//! Finds out the state of addresses. What several of them share is worked out once.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use chrono::TimeDelta;
+use ipam::BlockCidr;
+use ipam::model::BlockKind;
+use ipam_accounting::explain::{ExplainedAllocation, Explanation};
+use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::inventory::Reporter;
+use ipam_accounting::schedule::GracePeriods;
+use ipam_accounting::{Inventory, Time, Verdict};
+use ipam_client::times::object_times;
+use ipam_inspect::adoption::Case;
+use ipam_inspect::diagnosis::{Target, steps_for_unprotected};
+use ipam_inspect::{MOST_RELATED, shortlist};
+use ipam_objects::text::to_rfc3339;
+
+use super::address::{ExplainedAddress, RelatedAddress};
+use super::obstacles::obstacles;
+use super::outlook::Outlook;
+use crate::releasable::UnitStates;
+use crate::snapshot::Loaded;
+
+/// What the explanations of all addresses are based on.
+pub(super) struct Explainer<'a> {
+    pub loaded: &'a Loaded,
+    pub limits: GracePeriods,
+    pub now: Time,
+    /// `None` if no address is leaked.
+    pub outlook: Option<Outlook<'a>>,
+    /// The addresses that are in use without an allocation, sorted.
+    pub unprotected: &'a [Case],
+    pub target: &'a Target,
+}
+
+/// Returns how many addresses are released together with the allocation of `ip`, including it.
+fn unit_size(cache: &Inventory, ip: IpAddr) -> usize {
+    let slot = cache.allocations_at(ip).next().map(|(_, _, slot)| slot);
+    let handles = slot.and_then(|slot| Some(cache.sandbox(slot.handle()?)));
+    handles.map_or(1, |all| all.iter().map(|h| cache.members(*h).len()).sum())
+}
+
+fn related(list: &[(IpAddr, Verdict)]) -> Vec<RelatedAddress> {
+    let entry = |(ip, verdict): (IpAddr, Verdict)| RelatedAddress {
+        ip,
+        verdict: verdict.kind(),
+        why: verdict.reason(),
+    };
+    shortlist(list).into_iter().map(entry).collect()
+}
+
+impl Explainer<'_> {
+    /// Explains these addresses, in their order.
+    pub fn all(&self, ips: &BTreeSet<IpAddr>) -> Vec<ExplainedAddress> {
+        let cache = &self.loaded.cache;
+        let mut units = UnitStates::new();
+        let mut all = Vec::new();
+        for &ip in ips {
+            let others = unit_size(cache, ip) - 1;
+            // Judging all others again for each address would take the square of their number.
+            let explanation = if ips.len() > 1 && others > MOST_RELATED {
+                Explanation::without_others(cache, ip)
+            } else {
+                Explanation::of(cache, ip)
+            };
+            let mut address = self.one(self.loaded.qualified(explanation), &mut units);
+            let listed = address.others_of_handle.len() + address.others_of_sandbox.len();
+            address.others_omitted = others - listed;
+            all.push(address);
+        }
+        all
+    }
+
+    fn one(&self, e: Explanation, units: &mut UnitStates) -> ExplainedAddress {
+        let ip = e.ip;
+        let (verdict, why) = e.verdict();
+        let reported = e.reported_by.iter().map(|who| format!("reported by {who}"));
+        let mut out = ExplainedAddress {
+            block: e.block.map(|block| block.to_string()),
+            block_owner: e.block_owner,
+            pool: e.pool.or_else(|| pool_of(self.loaded, ip)),
+            evidence: reported.collect(),
+            ..ExplainedAddress::new(ip, verdict, why.into_owned())
+        };
+        if let Some(allocation) = &e.allocation {
+            self.add_allocation(&mut out, allocation, units);
+        } else if let Some(block) = e.undecodable_block {
+            out.obstacles.push(block.reason());
+        } else {
+            self.add_availability(&mut out);
+            self.add_users(&mut out, &e.reported_by);
+        }
+        out
+    }
+
+    fn add_allocation(
+        &self,
+        out: &mut ExplainedAddress,
+        a: &ExplainedAllocation,
+        units: &mut UnitStates,
+    ) {
+        let loaded = self.loaded;
+        let since = loaded
+            .cache
+            .slot(a.at)
+            .and_then(|(_, slot)| slot.recorded());
+        out.rule = Some(a.verdict.rule());
+        out.handle.clone_from(&a.handle);
+        out.seq = Some(a.seq);
+        out.owner.clone_from(&a.owner);
+        out.since = since.map(to_rfc3339);
+        out.node.clone_from(&a.node);
+        out.evidence.clone_from(&a.evidence);
+        out.evidence.extend(read_times(loaded, a));
+        out.others_of_handle = related(&a.others);
+        out.others_of_sandbox = related(&a.sandbox);
+        out.would_change = Some(a.verdict.changes());
+        out.obstacles.push("the address is allocated".into());
+        let Some(wait) = a.wait else { return };
+        let (state, _) = loaded.leak_state_with(units, a.at, wait, &self.limits, self.now);
+        out.state = Some(state);
+        if let Some(outlook) = &self.outlook
+            && let Some(prospect) = outlook.of(a.at, wait)
+        {
+            out.release = Some(prospect.release);
+            out.fate = Some(prospect.fate);
+            out.advise(prospect.steps, self.target);
+        }
+    }
+
+    /// Adds whether IPAM would assign an address that nobody has allocated.
+    fn add_availability(&self, out: &mut ExplainedAddress) {
+        if let Some(released) = cooling_since(self.loaded, out.ip) {
+            return add_cooldown(out, released, self.loaded.config().cooldown(), self.now);
+        }
+        if out.block.is_some() {
+            out.why = "the block has not allocated the address".into();
+        }
+        out.obstacles = obstacles(self.loaded, out.ip);
+        out.is_assignable = out.obstacles.is_empty();
+    }
+
+    /// Adds who reports an address that nobody has allocated.
+    fn add_users(&self, out: &mut ExplainedAddress, reporters: &[Reporter]) {
+        if reporters.is_empty() {
+            return;
+        }
+        let users = Reporter::join(reporters, " and ");
+        out.used_by = reporters.iter().map(ToString::to_string).collect();
+        out.why = format!("in use by {users}, although {}", out.why);
+        let conflict = "the address is used without an allocation: whoever receives it will \
+                        conflict with its user";
+        out.obstacles.push(conflict.into());
+        if let Ok(at) = self.unprotected.binary_search_by_key(&out.ip, |c| c.ip) {
+            let steps = steps_for_unprotected(&self.unprotected[at..=at]);
+            out.advise(steps, self.target);
+        }
+    }
+}
+
+fn add_cooldown(out: &mut ExplainedAddress, released: Time, cooldown: TimeDelta, now: Time) {
+    let verdict = Verdict::Cooling;
+    out.verdict = verdict.kind();
+    out.rule = Some(verdict.rule());
+    out.why = verdict.reason().into();
+    out.would_change = Some(verdict.changes());
+    out.evidence
+        .push(format!("released at {}", to_rfc3339(released)));
+    let end = released + cooldown;
+    out.obstacles.push(if end > now {
+        format!("the cooldown ends at {}", to_rfc3339(end))
+    } else {
+        "the cooldown has ended; the next write to the block makes the address available".into()
+    });
+}
+
+/// Returns the pool that contains an address outside of all blocks.
+fn pool_of(loaded: &Loaded, ip: IpAddr) -> Option<String> {
+    let mut pools = loaded.cache.tracker.pools();
+    let found = pools.find(|(_, _, cidr)| cidr.is_some_and(|cidr| cidr.contains(&ip)));
+    found.map(|(name, _, _)| name.into())
+}
+
+/// Returns when a cooling address was released.
+fn cooling_since(loaded: &Loaded, ip: IpAddr) -> Option<Time> {
+    loaded.cache.blocks_with(ip).find_map(|(_, block)| {
+        let cidr = BlockCidr::new(block.cidr).ok()?;
+        let row = loaded.rows().find::<BlockKind>(&cidr)?;
+        row.value.entry(cidr.ordinal(ip)?)?.released_at
+    })
+}
+
+/// Reads since when the owner of an allocation is being deleted, and its node is not ready. Only a
+/// live cluster is asked.
+fn read_times(loaded: &Loaded, a: &ExplainedAllocation) -> Vec<String> {
+    let Some(cluster) = &loaded.cluster else {
+        return Vec::new();
+    };
+    let cache = &loaded.cache;
+    let mut found = Vec::new();
+    let times_of = |namespace: &str, name: &str| match &loaded.by_name.excerpt {
+        Some(excerpt) => excerpt.times(namespace, name),
+        None => cluster.wait(object_times(cluster.store.connection(), namespace, name)),
+    };
+    let pod = cache.slot(a.at).and_then(|(_, slot)| match slot.class() {
+        OwnerClass::Pod(pod) => Some(cache.pod_name(pod)),
+        _ => None,
+    });
+    if let Some((namespace, name)) = pod
+        && let Some(times) = times_of(namespace, name)
+        && let Some(at) = times.deleted
+    {
+        let at = to_rfc3339(at);
+        found.push(format!(
+            "pod {namespace}/{name} is being deleted, due at {at}"
+        ));
+    }
+    if let Some(node) = &a.node
+        && let Some(times) = times_of("", node)
+        && let Some(since) = times.not_ready
+    {
+        let since = to_rfc3339(since);
+        found.push(format!("node {node} has not been ready since {since}"));
+    }
+    found
+}

@@ -1,0 +1,82 @@
+//! What will happen to a leak, from the forecast of the diagnosis.
+
+use chrono::TimeDelta;
+use ipam_accounting::Time;
+use ipam_accounting::inventory::AllocRef;
+use ipam_accounting::schedule::{GracePeriods, Wait};
+use ipam_inspect::diagnosis::{Fate, Forecast, Operator, Step};
+
+use crate::snapshot::Loaded;
+
+/// The future of the leaks of a cluster.
+pub(super) struct Outlook<'a> {
+    forecast: Forecast<'a>,
+    /// The grace periods of the operator, or else those of the options.
+    limits: GracePeriods,
+}
+
+/// The future of one leak.
+pub(super) struct Prospect {
+    /// When the leak is released, or why it is not.
+    pub release: String,
+    pub fate: Fate,
+    /// What a user should do about it.
+    pub steps: Vec<Step>,
+}
+
+impl<'a> Outlook<'a> {
+    pub fn new(loaded: &Loaded, operator: &'a Operator, given: GracePeriods, now: Time) -> Self {
+        Self {
+            forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now),
+            limits: operator.state().map_or(given, |state| state.grace),
+        }
+    }
+
+    /// Returns the future of the leak at `at`, which has to wait for `wait`.
+    pub fn of(&self, at: AllocRef, wait: Wait) -> Option<Prospect> {
+        let leak = self.forecast.leak(at)?;
+        if let Some(obstacle) = leak.obstacle {
+            return Some(Prospect {
+                release: format!("not at present: {obstacle}"),
+                fate: leak.fate,
+                steps: Vec::new(),
+            });
+        }
+        let release = match (leak.fate, self.time_of_release(wait)) {
+            (Fate::Released, Some(time)) => format!("by the operator, {time}"),
+            (Fate::UnknownOperator, Some(time)) => {
+                format!("only by an operator in enforce mode, {time}")
+            }
+            (Fate::UnknownOperator, None) => {
+                format!("not automatically: {}", Fate::NoGracePeriod.reason())
+            }
+            (fate, _) => format!("not automatically: {}", fate.reason()),
+        };
+        Some(Prospect {
+            release,
+            fate: leak.fate,
+            steps: self.forecast.steps(leak.fate),
+        })
+    }
+
+    /// Describes when an operator releases a leak; `None` if a grace period of 0 prevents that.
+    fn time_of_release(&self, wait: Wait) -> Option<String> {
+        match wait {
+            Wait::Now => Some("at once, because the node has departed".into()),
+            Wait::WithNode => Some("after all other addresses of the departed node".into()),
+            Wait::Grace | Wait::VmGrace => {
+                let grace = self.limits.due(wait, Time::UNIX_EPOCH)? - Time::UNIX_EPOCH;
+                let grace = in_minutes(grace);
+                Some(format!("{grace} after it first saw the leak"))
+            }
+        }
+    }
+}
+
+fn in_minutes(time: TimeDelta) -> String {
+    match (time.num_minutes(), time.num_seconds() % 60) {
+        (0, seconds) => format!("{seconds} s"),
+        (minutes, 0) => format!("{minutes} min"),
+        (minutes, seconds) => format!("{minutes} min {seconds} s"),
+    }
+}
