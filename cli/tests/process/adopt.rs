@@ -84,6 +84,7 @@ fn filters_select_addresses_but_never_a_part_of_a_lost_block() {
             name(&file),
         ]);
         let list: Value = serde_json::from_str(&json).expect("JSON");
+        crate::docs::assert_described(&list);
         let items = list["items"].as_array().expect("a list").iter();
         let handles = Vec::from_iter(items.map(|item| text(&item["handle"])));
         let want = Vec::from_iter(want.iter().map(|pod| format!("adopted.uid-{pod}")));
@@ -262,6 +263,17 @@ impl Live {
         remove(&self.lab.plane.client().await, &path).await;
     }
 
+    /// Runs `adopt` on a terminal, answers its question, and returns the screen.
+    fn answer(&self, answer: &str) -> String {
+        let script = r#"echo "$1" | script -qec '"$IPAMCTL" adopt' /dev/null"#;
+        let mut shell = std::process::Command::new("sh");
+        shell
+            .args(["-c", script, "sh", answer])
+            .env("IPAMCTL", env!("CARGO_BIN_EXE_ipamctl"))
+            .env("KUBECONFIG", &self.lab.kubeconfig);
+        String::from_utf8(shell.output().expect("runs").stdout).expect("text")
+    }
+
     /// Runs a command, and requires a text in its output, and an exit status.
     #[track_caller]
     fn expect(&self, command: &str, part: &str, status: u8) -> String {
@@ -287,8 +299,11 @@ async fn restores_lost_blocks(group: ApiGroup) {
     live.expect("repair --yes --force --wait 0s", warning, 0);
     live.expect("adopt --dry-run", "7 would be adopted", 0);
     live.expect("adopt", "unallocated  pod default/p1", 1);
+    let screen = live.answer("n");
+    assert!(screen.contains("Adopt 7 addresses?"), "{screen}");
     assert_eq!(live.state().await, lost);
-    live.expect("adopt --yes", "Adopted: 7. Refused: 0.", 0);
+    let screen = live.answer("y");
+    assert!(screen.contains("Adopted: 7. Refused: 0."), "{screen}");
     assert_eq!(live.state().await, before);
     live.expect("adopt --yes", "Nothing to adopt.", 0);
     live.expect("check", "found 0 problems", 0);
