@@ -204,6 +204,7 @@ impl ControlPlane {
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{"name": "test", "cluster": {"insecure-skip-tls-verify": true,
+                "disable-compression": true,
                 "server": format!("https://127.0.0.1:{}", self.ports[2])}}],
             "users": [{"name": "admin", "user": {"tokenFile": self.file("token")}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],

@@ -1,169 +1,12 @@
 //! How the program reaches a server: proxies, credential plugins and OIDC. All servers are mocks on
 //! loopback.
 
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
-
-use axum::Router;
-use axum::body::to_bytes;
-use axum::extract::Request;
-use data_encoding::{BASE64, BASE64URL_NOPAD};
-use http::StatusCode;
-use ipam_client::{Access, Connection};
-use ipam_operator::http::ports::{PortLimits, serve};
-use ipam_operator::http::tls::Certificate;
+use ipam_client::Connection;
 use ipam_tests::control_plane::{ControlPlane, get};
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 
+use crate::mock::{FUTURE, Mock, REFUSAL, id_token, issue, oidc_user};
 use crate::shell::{ipamctl, result};
-
-const REFUSAL: &str = "refused by the mock";
-const FUTURE: &str = "2999-01-01T00:00:00Z";
-
-/// A request that a mock has received.
-#[derive(Clone, Debug)]
-struct Seen {
-    /// Method and target.
-    what: String,
-    headers: http::HeaderMap,
-    body: String,
-}
-
-impl Seen {
-    fn header(&self, name: &str) -> &str {
-        let value = self.headers.get(name);
-        value.map_or("", |value| value.to_str().expect("text"))
-    }
-}
-
-struct Mock {
-    /// Host and port.
-    address: String,
-    /// Certificate of the server, in base64.
-    authority: String,
-    seen: Arc<Mutex<Vec<Seen>>>,
-    folder: TempDir,
-    _task: JoinSet<()>,
-}
-
-impl Mock {
-    async fn start(tls: bool, answer: fn(&Seen) -> (StatusCode, Value)) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a pair");
-        let files = (folder.path().join("cert"), folder.path().join("key"));
-        std::fs::write(&files.0, pair.cert.pem()).expect("written");
-        std::fs::write(&files.1, pair.signing_key.serialize_pem()).expect("written");
-        let tls = tls.then(|| Certificate::new(files).followed().expect("valid").0);
-        let seen = Arc::<Mutex<Vec<Seen>>>::default();
-        let all = seen.clone();
-        let app = Router::new().fallback(move |request: Request| async move {
-            let (head, body) = request.into_parts();
-            let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
-            let request = Seen {
-                what: format!("{} {}", head.method, head.uri),
-                headers: head.headers,
-                body: String::from_utf8_lossy(&body).into_owned(),
-            };
-            let (status, body) = answer(&request);
-            all.lock().expect("not poisoned").push(request);
-            (status, body.to_string())
-        });
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound").to_string();
-        let mut task = JoinSet::new();
-        task.spawn(async { match serve(listener, app, tls, PortLimits::default()).await {} });
-        Self {
-            address,
-            authority: BASE64.encode(pair.cert.pem().as_bytes()),
-            seen,
-            folder,
-            _task: task,
-        }
-    }
-
-    /// Starts an API server or, without TLS, a proxy. Both refuse every request.
-    async fn refusing(tls: bool) -> Self {
-        let refuse = |_: &Seen| {
-            let status = json!({ "kind": "Status", "code": 403, "message": REFUSAL });
-            (StatusCode::FORBIDDEN, status)
-        };
-        Self::start(tls, refuse).await
-    }
-
-    /// Returns the requests since the previous call.
-    fn seen(&self) -> Vec<Seen> {
-        std::mem::take(&mut self.seen.lock().expect("not poisoned"))
-    }
-
-    /// Returns a header of the requests since the previous call, without repetitions.
-    fn headers(&self, name: &str) -> Vec<String> {
-        let mut all: Vec<String> = self.seen().iter().map(|r| r.header(name).into()).collect();
-        all.dedup();
-        all
-    }
-
-    fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.file(name)).expect("readable")
-    }
-
-    /// Writes a kubeconfig with a user of this server.
-    fn configure(&self, user: Value) {
-        let cluster = json!({ "server": format!("https://{}", self.address),
-            "certificate-authority-data": self.authority });
-        let config = json!({ "apiVersion": "v1", "kind": "Config", "current-context": "c",
-            "clusters": [{ "name": "c", "cluster": cluster }],
-            "contexts": [{ "name": "c", "context": { "cluster": "c", "user": "u" } }],
-            "users": [{ "name": "u", "user": user }] });
-        std::fs::write(self.file("kubeconfig"), format!("# mine\n{config}\n")).expect("written");
-    }
-
-    /// Runs `ipamctl check` with the kubeconfig, and returns its error.
-    fn check(&self, variables: &[(&str, &str)]) -> String {
-        let mut command = ipamctl(&["check", "--kubeconfig"]);
-        for name in ["HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"] {
-            command.env_remove(name);
-        }
-        command.arg(self.file("kubeconfig"));
-        let (_, error, status) = result(&command.envs(variables.to_vec()).output().expect("runs"));
-        assert_eq!(status, Some(1), "{error}");
-        error
-    }
-
-    #[track_caller]
-    fn assert_reached(&self, variables: &[(&str, &str)]) {
-        let error = self.check(variables);
-        assert!(error.contains(REFUSAL), "{variables:?}: {error}");
-    }
-
-    /// Returns a user whose plugin notes each run in the file `runs`, and prints the file `status`.
-    fn plugin(&self, status: Value) -> Value {
-        self.set_status(status);
-        let script = r#"echo "$KUBERNETES_EXEC_INFO" >> "$1/runs"; cat "$1/$FILE""#;
-        json!({ "exec": { "apiVersion": "client.authentication.k8s.io/v1", "command": "sh",
-            "args": ["-c", script, "sh", self.folder.path()], "provideClusterInfo": true,
-            "env": [{ "name": "FILE", "value": "status" }] } })
-    }
-
-    fn set_status(&self, status: Value) {
-        let credential = json!({ "kind": "ExecCredential", "status": status });
-        std::fs::write(self.file("status"), credential.to_string()).expect("written");
-    }
-
-    async fn connection(&self) -> Connection {
-        let access = Access {
-            kubeconfig: Some(self.file("kubeconfig")),
-            context: None,
-        };
-        Connection::new(access).await.expect("a client")
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn options_of_the_cluster_may_precede_the_command() {
@@ -403,35 +246,6 @@ async fn an_api_server_accepts_the_certificate_of_a_plugin_and_records_the_write
     assert_eq!(stored["metadata"]["managedFields"][0]["manager"], "ipamctl");
 }
 
-/// Returns an ID token that expires in about this year.
-fn id_token(year: i64) -> String {
-    let claims = json!({ "exp": (year - 1970) * 365 * 86_400 }).to_string();
-    format!("head.{}.sign", BASE64URL_NOPAD.encode(claims.as_bytes()))
-}
-
-/// An issuer that exchanges the refresh token `refresh-1` for `refresh-2`.
-fn issue(request: &Seen) -> (StatusCode, Value) {
-    match request.what.as_str() {
-        "GET /realm/.well-known/openid-configuration" => {
-            let url = format!("https://{}/token", request.header("host"));
-            (StatusCode::OK, json!({ "token_endpoint": url }))
-        }
-        "POST /token" if request.body.contains("refresh_token=refresh-1") => {
-            let tokens = json!({ "id_token": id_token(2999), "refresh_token": "refresh-2" });
-            (StatusCode::OK, tokens)
-        }
-        _ => (StatusCode::BAD_REQUEST, json!({ "error": "invalid_grant" })),
-    }
-}
-
-fn oidc_user(issuer: &Mock, refresh_token: &str, secret: &str) -> Value {
-    json!({ "auth-provider": { "name": "oidc", "config": {
-        "idp-issuer-url": format!("https://{}/realm/", issuer.address),
-        "idp-certificate-authority-data": issuer.authority,
-        "client-id": "cli", "client-secret": secret,
-        "id-token": id_token(2001), "refresh-token": refresh_token } } })
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_oidc_token_is_refreshed_once_and_stored() {
     let (server, issuer) = (Mock::refusing(true).await, Mock::start(true, issue).await);
@@ -470,5 +284,35 @@ async fn a_failed_oidc_refresh_is_explained_and_changes_nothing() {
         let error = server.check(&[]);
         assert!(error.contains(want), "{error}");
         assert_eq!(server.read("kubeconfig"), before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_kubeconfig_keeps_its_refresh_token_until_the_lock_is_deleted() {
+    let (server, issuer) = (Mock::refusing(true).await, Mock::start(true, issue).await);
+    server.configure(oidc_user(&issuer, "refresh-1", ""));
+    let before = server.read("kubeconfig");
+    let lock = server.file("kubeconfig.lock");
+    std::fs::write(&lock, "").expect("written");
+    let error = server.check(&[]);
+    let want = format!("the lock {} exists; delete it", lock.display());
+    assert!(error.contains(&want), "{error}");
+    assert_eq!(server.read("kubeconfig"), before);
+    assert_eq!(issuer.seen().len(), 0, "the refresh token is still unused");
+
+    std::fs::remove_file(&lock).expect("removed");
+    server.assert_reached(&[]);
+    assert!(server.read("kubeconfig").contains("refresh-2") && !lock.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compression_is_requested_unless_the_kubeconfig_disables_it() {
+    let server = Mock::refusing(true).await;
+    for (is_disabled, want) in [(false, "gzip"), (true, "")] {
+        let cluster = json!({ "server": format!("https://{}", server.address),
+            "certificate-authority-data": server.authority, "disable-compression": is_disabled });
+        server.configure_with(cluster, json!({}));
+        server.assert_reached(&[]);
+        assert_eq!(server.headers("accept-encoding"), [want]);
     }
 }

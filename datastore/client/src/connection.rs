@@ -16,14 +16,11 @@ use ipam::error::chain;
 use ipam::mem::Verb;
 use kube::Client;
 use kube::client::Body;
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use self::client::{NewClient, client};
-use self::credentials::Reuse;
+use self::renewal::{Renewal, first_client};
 pub use self::sources::context_names;
-pub(crate) use self::streams::Target;
+pub(crate) use self::streams::{Target, Transfer};
 use crate::liveness::{Dependency, Liveness};
 use crate::response::{ApiResponse, Purpose};
 use crate::traffic::Traffic;
@@ -32,27 +29,22 @@ const LOG_TARGET: &str = "ipam_datastore::live::connection";
 
 mod client;
 mod credentials;
+mod file_lock;
+mod identity;
 mod kubeconfig;
 mod oidc;
 mod plugin;
 mod proxy;
+mod renewal;
 mod sources;
 mod streams;
+mod transport;
+mod trust;
 
 /// Timeout of a write and of a read of one object.
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one page of a list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Minimum time between two renewals of the credentials.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
-/// Timeout for the creation of the first client. It allows for a credential plugin that uses the
-/// network.
-const FIRST_CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time to wait for a credential plugin before another attempt starts in parallel. It doubles with
-/// every attempt that times out, because the thread that waits for the plugin cannot be stopped.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(300);
-/// Part of the error message if the certificate of the server is not trusted.
-const UNTRUSTED: &str = "invalid peer certificate";
 /// Maximum number of retries of a read.
 const READ_ATTEMPTS: usize = 3;
 
@@ -107,83 +99,7 @@ impl From<SendError> for ApiResponse {
     }
 }
 
-/// Receiver for a client that is being created.
-type PendingClient = oneshot::Receiver<NewClient>;
-
 type Requests = BTreeMap<(Verb, &'static str), u64>;
-
-/// State of the credential renewal.
-#[derive(Default)]
-struct Renewal {
-    /// Time of the last renewal on the monotonic clock.
-    last: Option<Duration>,
-    /// Attempt in progress and its start. No other attempt starts until the pending attempt ends or
-    /// times out.
-    pending: Option<(Duration, PendingClient)>,
-    /// Number of consecutive attempts that timed out.
-    hung: u32,
-}
-
-impl Renewal {
-    /// Abandons the attempt in progress if it has timed out at `now`.
-    fn give_up(&mut self, now: Duration) {
-        let limit = RENEWAL_TIMEOUT.saturating_mul(1 << self.hung.min(16));
-        if self
-            .pending
-            .as_ref()
-            .is_some_and(|(began, _)| now.saturating_sub(*began) >= limit)
-        {
-            tracing::warn!(
-                target: LOG_TARGET,
-                after_seconds = limit.as_secs(),
-                "no credentials received, retrying"
-            );
-            self.pending = None;
-            self.hung = self.hung.saturating_add(1);
-        }
-    }
-}
-
-/// Runs `work` on a thread of its own, because a credential plugin blocks its thread for an
-/// unlimited time.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the runtime waits for its blocking tasks when it shuts down, but not for a thread \
-              that never ends"
-)]
-fn on_own_thread<T: Send + 'static>(
-    work: impl Future<Output = T> + Send + 'static,
-) -> Result<oneshot::Receiver<T>, ConnectError> {
-    let (made, pending) = oneshot::channel();
-    let runtime = Handle::current();
-    let work = move || drop(made.send(runtime.block_on(work)));
-    let thread = std::thread::Builder::new()
-        .name("credentials".into())
-        .spawn(work);
-    thread
-        .map(|_| pending)
-        .map_err(|e| ConnectError::new(format!("failed to start a thread: {e}")))
-}
-
-/// Creates the first client of a connection.
-async fn first_client(access: &Access) -> NewClient {
-    let late = || {
-        ConnectError::new(format!(
-            "no credentials received within {} s",
-            FIRST_CLIENT_TIMEOUT.as_secs()
-        ))
-    };
-    let pending = on_own_thread(client(access.clone(), Reuse::UntilExpiry))?;
-    client_or_panic_error(
-        timeout(FIRST_CLIENT_TIMEOUT, pending)
-            .await
-            .map_err(|_| late())?,
-    )
-}
-
-fn client_or_panic_error(answer: Result<NewClient, oneshot::error::RecvError>) -> NewClient {
-    answer.unwrap_or_else(|_| Err(ConnectError::new("the creation of the client panicked")))
-}
 
 /// A connection to the API server that renews its client when the credentials are rejected, and
 /// counts its requests. Clones share the client and the counters.
@@ -230,7 +146,8 @@ impl Connection {
     /// Creates a connection without sending a request to the server.
     ///
     /// # Errors
-    /// There is no usable configuration, or a credential plugin takes longer than a minute.
+    /// There is no usable configuration, or a credential plugin takes longer than a minute while
+    /// nobody is at a terminal.
     pub async fn new(mut access: Access) -> Result<Self, ConnectError> {
         let (client, endpoint) = first_client(&access).await?;
         // A renewal must not follow a change of the current context to another cluster.
@@ -263,7 +180,7 @@ impl Connection {
     ///
     /// # Errors
     /// There is no usable configuration any more, or a credential plugin takes longer than a
-    /// minute.
+    /// minute while nobody is at a terminal.
     pub async fn separate(&self) -> Result<Self, ConnectError> {
         let (client, _) = first_client(&self.access).await?;
         Ok(Self {
@@ -473,7 +390,11 @@ impl Connection {
             let answer = self.begin(method, path, body).await?;
             let code = answer.status();
             let after = answer.headers().get(header::RETRY_AFTER).cloned();
+            let began = self.clock.elapsed();
             let body = answer.into_body().collect().await?;
+            if let Some(transfer) = path.transfer {
+                transfer.set(self.clock.elapsed().saturating_sub(began));
+            }
             Ok::<_, SendError>(ApiResponse::from_http(
                 code,
                 after.as_ref(),
@@ -492,7 +413,7 @@ impl Connection {
     async fn begin(
         &self,
         method: Method,
-        Target { path, accept }: Target<'_>,
+        Target { path, accept, .. }: Target<'_>,
         body: Vec<u8>,
     ) -> Result<Response<Body>, SendError> {
         let request = Request::builder()
@@ -516,71 +437,6 @@ impl Connection {
             self.traffic.date(date);
         }
         Ok(answer)
-    }
-
-    /// Renews the client if a request has failed because the client does not trust the certificate
-    /// of the server. If the certificate authority was replaced, the configuration names the new
-    /// one.
-    pub async fn renew_if_untrusted(&self, error: &str) {
-        if error.contains(UNTRUSTED) {
-            self.renew().await;
-        }
-    }
-
-    /// Renews the client from its configuration, for example when a token file has a new token.
-    /// Returns whether a client with renewed credentials is available within ten seconds.
-    ///
-    /// # Cancel safety
-    /// A renewal that has started continues, and the next call waits for its result.
-    pub async fn renew(&self) -> bool {
-        timeout(OBJECT_TIMEOUT, self.renewed())
-            .await
-            .unwrap_or_else(|_| {
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    limit_seconds = OBJECT_TIMEOUT.as_secs(),
-                    "credentials not renewed in time"
-                );
-                false
-            })
-    }
-
-    async fn renewed(&self) -> bool {
-        let mut renewal = self.renewing.lock().await;
-        let now = self.clock.elapsed();
-        renewal.give_up(now);
-        if renewal.pending.is_none() {
-            if renewal
-                .last
-                .is_some_and(|last| self.clock.elapsed().saturating_sub(last) < RENEWAL_INTERVAL)
-            {
-                // Another task renewed the client a moment ago.
-                return true;
-            }
-            match on_own_thread(client(self.access.clone(), Reuse::Never)) {
-                Ok(pending) => renewal.pending = Some((now, pending)),
-                Err(e) => {
-                    tracing::warn!(target: LOG_TARGET, error = %e, "failed to renew credentials")
-                }
-            }
-        }
-        let Some((_, pending)) = &mut renewal.pending else {
-            return false;
-        };
-        let made = client_or_panic_error(pending.await);
-        renewal.pending = None;
-        renewal.last = Some(self.clock.elapsed());
-        match made {
-            Ok((new, _)) => {
-                renewal.hung = 0;
-                *self.client.lock().unwrap_or_else(PoisonError::into_inner) = new;
-                true
-            }
-            Err(e) => {
-                tracing::warn!(target: LOG_TARGET, error = %e, "failed to renew credentials");
-                false
-            }
-        }
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Every list begins with a page, which is all that most kinds have. If many items remain and the
 //! server can serve a consistent list from its watch cache, the page is dropped and the list is read
-//! as one response: further pages often come from etcd, at several times the CPU time.
+//! as one response: further pages often come from etcd, at several times the CPU time. On a slow
+//! link the pages continue, because the server ends every response after a minute.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use kube::client::Body;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::connection::{Connection, Target};
+use crate::connection::{Connection, Target, Transfer};
 use crate::item::Item;
 use crate::malformed::Malformed;
 use crate::object::{Shape, escaped};
@@ -31,6 +32,12 @@ const CACHES_LISTS: (u32, u32) = (1, 31);
 const STREAMS_LISTS: (u32, u32) = (1, 33);
 /// Size in bytes of the largest response that a server is asked to build in memory.
 const LARGEST_BUILT: u64 = 100 << 20;
+/// Time for the body of a page from which the page is too dear to be dropped.
+const DEAR_PAGE: Duration = Duration::from_secs(1);
+/// Time for the body of a page from which it says more about the link than about chance.
+const TELLING_PAGE: Duration = Duration::from_millis(200);
+/// Longest time that one response is expected to take. The server allows a minute.
+const LONGEST_RESPONSE: Duration = Duration::from_secs(45);
 /// Number of bytes of a long response that are parsed together.
 const PART: usize = 256 << 10;
 /// Maximum time for the next part of a long response.
@@ -112,6 +119,8 @@ pub(crate) struct ListReader {
     position: Position,
     /// Size of the last page in bytes.
     page_size: u64,
+    /// Time that the body of the last page took.
+    page_transfer: Duration,
     /// Whether the list is read as JSON, because a page of protobuf was invalid.
     json: bool,
 }
@@ -127,6 +136,7 @@ impl ListReader {
             schema: Schema::at(request.path, request.shape),
             position: Position::Start,
             page_size: 0,
+            page_transfer: Duration::ZERO,
             json: false,
         }
     }
@@ -160,7 +170,11 @@ impl ListReader {
 
     fn target<'a>(&self, path: &'a str) -> Target<'a> {
         let accept = Schema::accept(self.schema());
-        Target { path, accept }
+        Target {
+            path,
+            accept,
+            transfer: None,
+        }
     }
 
     async fn first(&mut self) -> Result<Part, StoreError> {
@@ -172,7 +186,10 @@ impl ListReader {
         } else {
             STREAMS_LISTS
         };
-        let is_long = remaining >= MANY && !self.connection.is_paged(self.kind);
+        let remaining_pages = remaining / page.items.len().max(1) as u64;
+        let is_long = remaining >= MANY
+            && !self.connection.is_paged(self.kind)
+            && !is_link_slow(self.page_transfer, remaining_pages);
         if is_long && version(self.connection.clone()).await >= Some(needed) {
             let path = format!("{}?{}", self.path, self.selector.trim_start_matches('&'));
             let connection = self.connection.clone();
@@ -209,8 +226,13 @@ impl ListReader {
             None => format!("{path}?{selector}{token}"),
         };
         let connection = self.connection.clone();
-        let target = self.target(&path);
+        let transfer = Transfer::default();
+        let target = Target {
+            transfer: Some(&transfer),
+            ..self.target(&path)
+        };
         let answer = connection.read_page(self.kind, target).await;
+        self.page_transfer = transfer.time();
         let mut parser = PageParser::new(self.schema());
         self.page_size = parser.receive(&answer.into_result(Purpose::List, self.kind)?) as u64;
         parser.finish().map_err(|why| match self.schema() {
@@ -259,6 +281,13 @@ impl ListReader {
         self.json = true;
         StoreError::Conflict
     }
+}
+
+/// Returns whether the link is too slow for one response, by the time that the first page took.
+fn is_link_slow(first_page: Duration, remaining_pages: u64) -> bool {
+    let pages = u32::try_from(remaining_pages.saturating_add(1)).unwrap_or(u32::MAX);
+    let whole = first_page.saturating_mul(pages);
+    first_page >= DEAR_PAGE || first_page >= TELLING_PAGE && whole > LONGEST_RESPONSE
 }
 
 /// Receives the bytes of a part. Returns whether the response has ended.

@@ -5,18 +5,20 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use data_encoding::BASE64;
 use futures::future::{BoxFuture, Shared, ready};
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::HeaderValue;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::Time;
 use kube::Config;
+use secrecy::ExposeSecret as _;
 use tokio::time::timeout;
 
+use super::identity::Identity;
 use super::oidc::OidcError;
 use super::plugin::{Plugin, PluginError};
-use super::{Access, ConnectError, RENEWAL_TIMEOUT, oidc, on_own_thread};
+use super::renewal::{RENEWAL_TIMEOUT, on_own_thread};
+use super::{Access, ConnectError, oidc};
 
 /// Why there is no credential.
 #[derive(Debug, thiserror::Error)]
@@ -27,8 +29,6 @@ pub(super) enum CredentialError {
     Plugin { program: String, cause: PluginError },
     #[error(transparent)]
     Oidc(#[from] OidcError),
-    #[error("the new credentials contain no token")]
-    NoToken,
     #[error("the token contains a character that is not permitted in a header")]
     InvalidToken,
     #[error("{}", cause.0)]
@@ -52,14 +52,24 @@ pub(super) enum Reuse {
 #[derive(Clone, Default)]
 pub(super) struct Credential {
     pub token: Option<String>,
-    /// Client certificate and its key, as PEM.
-    pub certificate: Option<(String, String)>,
+    pub certificate: Option<Identity>,
     pub expires: Option<Time>,
 }
 
 impl Credential {
     pub(super) fn expired(&self) -> bool {
         self.expires.is_some_and(|end| end <= SystemClock.now())
+    }
+
+    /// Returns the value of the header `Authorization`, if there is a token.
+    pub(super) fn bearer(&self) -> Result<Option<HeaderValue>, CredentialError> {
+        let Some(token) = &self.token else {
+            return Ok(None);
+        };
+        let mut header = HeaderValue::try_from(format!("Bearer {token}"))
+            .map_err(|_| CredentialError::InvalidToken)?;
+        header.set_sensitive(true);
+        Ok(Some(header))
     }
 }
 
@@ -78,23 +88,26 @@ impl Source {
     }
 }
 
-/// The bearer token of a client, replaced when it has expired.
-pub(super) struct Tokens {
+/// The credential of a client, replaced when it has expired.
+pub(super) struct Credentials {
     source: Source,
-    /// The last attempt to obtain a token. All requests wait for the same attempt, and it continues
+    /// The last attempt to obtain one. All requests wait for the same attempt, and it continues
     /// if they are cancelled.
     attempt: Mutex<Attempt>,
 }
 
-impl Tokens {
-    /// Removes the plugin or the OIDC provider from `config`, and obtains its first credential. A
-    /// client certificate goes into `config`. Returns `None` if there is no token to replace.
+impl Credentials {
+    /// Removes the plugin or the OIDC provider from `config`, and obtains its first credential.
+    /// Returns `None` if `config` has neither.
     pub(super) async fn take_from(
         config: &mut Config,
         access: Access,
         reuse: Reuse,
     ) -> Result<Option<Arc<Self>>, CredentialError> {
         let user = &mut config.auth_info;
+        // As for kubectl, an empty value is no credential.
+        user.token.take_if(|token| token.expose_secret().is_empty());
+        user.username.take_if(|name| name.is_empty());
         let has_other_credential = user.auth_provider.is_some()
             || user.token.is_some()
             || user.token_file.is_some()
@@ -112,19 +125,12 @@ impl Tokens {
         user.token_file = None;
         user.password = None;
         let first = source.clone().obtain(reuse).await?;
-        if let Some((certificate, key)) = &first.certificate {
-            user.client_certificate_data = Some(BASE64.encode(certificate.as_bytes()));
-            user.client_key_data = Some(BASE64.encode(key.as_bytes()).into());
-        }
-        if first.token.is_none() {
-            return Ok(None);
-        }
         let attempt = Mutex::new(ready(Ok(first)).boxed().shared());
         Ok(Some(Arc::new(Self { source, attempt })))
     }
 
-    /// Returns the value of the header `Authorization`.
-    pub(super) async fn header(&self) -> Result<HeaderValue, Arc<CredentialError>> {
+    /// Returns the credential for a request.
+    pub(super) async fn current(&self) -> Result<Credential, Arc<CredentialError>> {
         let attempt = {
             let mut last = self.attempt.lock().unwrap_or_else(PoisonError::into_inner);
             let ended = last.peek();
@@ -136,11 +142,7 @@ impl Tokens {
             }
             last.clone()
         };
-        let token = (attempt.await?.token).ok_or(CredentialError::NoToken)?;
-        let mut header = HeaderValue::try_from(format!("Bearer {token}"))
-            .map_err(|_| CredentialError::InvalidToken)?;
-        header.set_sensitive(true);
-        Ok(header)
+        attempt.await
     }
 }
 

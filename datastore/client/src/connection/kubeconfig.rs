@@ -39,6 +39,18 @@ pub(super) enum KubeconfigError {
     NoServer,
     #[error("{0:?} is no URL")]
     InvalidServer(String, #[source] http::uri::InvalidUri),
+    #[error(
+        "the cluster in the kubeconfig has a certificate authority and insecure-skip-tls-verify: \
+         remove one of them"
+    )]
+    AuthorityUnused,
+    #[error(
+        "the cluster in the kubeconfig has certificate-authority and certificate-authority-data: \
+         remove one of them"
+    )]
+    TwoAuthorities,
+    #[error("the certificate authority of {0} contains no certificate")]
+    EmptyAuthority(String),
     #[error("the certificate authority of {0} is invalid")]
     InvalidAuthority(String, #[source] pem::PemError),
     #[error(transparent)]
@@ -83,6 +95,7 @@ fn resolve(file: Kubeconfig, wanted: Option<&str>) -> Result<ResolvedContext, Ku
     let Some(cluster) = cluster.and_then(|c| c.cluster.as_ref()) else {
         return Err(KubeconfigError::UnknownCluster(context.cluster));
     };
+    check_trust(cluster)?;
     let mut config = config_of(cluster)?;
     if let Some(namespace) = context.namespace {
         config.default_namespace = namespace;
@@ -103,9 +116,36 @@ fn resolve(file: Kubeconfig, wanted: Option<&str>) -> Result<ResolvedContext, Ku
     })
 }
 
+/// Refuses, as kubectl does, settings that contradict each other about whom to trust.
+fn check_trust(cluster: &Cluster) -> Result<(), KubeconfigError> {
+    let has_file = cluster.certificate_authority.is_some();
+    let has_data = authority_data(cluster).is_some();
+    if has_file && has_data {
+        return Err(KubeconfigError::TwoAuthorities);
+    }
+    if (has_file || has_data) && cluster.insecure_skip_tls_verify == Some(true) {
+        return Err(KubeconfigError::AuthorityUnused);
+    }
+    Ok(())
+}
+
+/// Returns base64 without the line breaks that kubectl ignores.
+pub(super) fn one_line(base64: &str) -> String {
+    base64.replace(['\r', '\n'], "")
+}
+
+fn authority_data(cluster: &Cluster) -> Option<String> {
+    let data = cluster.certificate_authority_data.as_deref();
+    data.map(one_line).filter(|data| !data.is_empty())
+}
+
 /// Returns a cluster with the content of its certificate authority.
 fn load_authority(cluster: &Cluster) -> Result<ExecAuthCluster, KubeconfigError> {
-    ExecAuthCluster::try_from(cluster).map_err(|e| KubeconfigError::UnreadableAuthority(e.into()))
+    let cluster = Cluster {
+        certificate_authority_data: authority_data(cluster),
+        ..cluster.clone()
+    };
+    ExecAuthCluster::try_from(&cluster).map_err(|e| KubeconfigError::UnreadableAuthority(e.into()))
 }
 
 /// Returns the configuration of an anonymous client of a server, without a proxy.
@@ -119,11 +159,15 @@ pub(super) fn config_of(cluster: &Cluster) -> Result<Config, KubeconfigError> {
         let all = pem::parse_many(bundle)
             .map_err(|e| KubeconfigError::InvalidAuthority(server.clone(), e))?;
         let certificates = all.into_iter().filter(|part| part.tag() == "CERTIFICATE");
-        config.root_cert = Some(certificates.map(pem::Pem::into_contents).collect());
+        let certificates: Vec<_> = certificates.map(pem::Pem::into_contents).collect();
+        if certificates.is_empty() {
+            return Err(KubeconfigError::EmptyAuthority(server.clone()));
+        }
+        config.root_cert = Some(certificates);
     }
     config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
     config.disable_compression = cluster.disable_compression.unwrap_or(false);
-    config.tls_server_name = loaded.tls_server_name;
+    config.tls_server_name = loaded.tls_server_name.filter(|name| !name.is_empty());
     Ok(config)
 }
 

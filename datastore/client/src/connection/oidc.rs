@@ -2,7 +2,7 @@
 //! tokens, because an issuer may accept each refresh token only once.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chrono::DateTime;
@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use tower::BoxError;
 
 use super::credentials::Credential;
+use super::file_lock::{FileLock, Locked};
 use super::kubeconfig::KubeconfigError;
 use super::sources::Source;
 use super::{Access, client, kubeconfig, proxy};
@@ -43,6 +44,8 @@ pub(super) enum OidcError {
     Refresh(RefreshError),
     #[error("failed to store the new OIDC refresh token: {0}")]
     Store(StoreTokenError),
+    #[error("the OIDC token has expired, and a new one cannot be stored: {0}")]
+    Locked(Locked),
     #[error("the OIDC issuer sent no ID token")]
     NoIdToken,
 }
@@ -71,6 +74,8 @@ pub(super) enum RefreshError {
 pub(super) enum StoreTokenError {
     #[error("the kubeconfig no longer contains the old token")]
     OldTokenGone,
+    #[error(transparent)]
+    Locked(#[from] Locked),
     #[error("{}: the token cannot be replaced without other changes", .0.display())]
     OtherChanges(PathBuf),
     #[error("{}: {cause}", path.display())]
@@ -93,6 +98,10 @@ pub(super) async fn credential(access: &Access) -> Result<Credential, OidcError>
     if let Some(valid) = stored.filter(|stored| !stored.expired()) {
         return Ok(valid);
     }
+    // The issuer accepts a refresh token once, so a lock that stays must be noticed first.
+    for path in files_with_token(access, &settings) {
+        drop(FileLock::take(&path).await.map_err(OidcError::Locked)?);
+    }
     let tokens = refresh(&settings).await.map_err(OidcError::Refresh)?;
     let id_token = tokens["id_token"].as_str();
     let change = |key: &str, new| {
@@ -103,7 +112,7 @@ pub(super) async fn credential(access: &Access) -> Result<Credential, OidcError>
     let refresh_change = change(REFRESH_TOKEN, tokens["refresh_token"].as_str());
     let changes: Vec<_> = id_change.into_iter().chain(refresh_change).collect();
     // An ID token that is not stored only costs another refresh.
-    if let Err(e) = store(access, &changes)
+    if let Err(e) = store(access, &changes).await
         && refresh_change.is_some()
     {
         return Err(OidcError::Store(e));
@@ -145,27 +154,23 @@ async fn refresh(settings: &Settings) -> Result<Value, RefreshError> {
         status,
     })?;
 
-    let mut request = Request::builder()
-        .method("POST")
-        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let mut form = vec![("grant_type", "refresh_token"), ("refresh_token", token)];
-    let methods = found["token_endpoint_auth_methods_supported"].as_array();
-    let basic = methods.is_none_or(|all| all.contains(&json!("client_secret_basic")));
-    match settings.get("client-secret") {
-        Some(secret) if basic => {
-            let encoded = |text: &str| -> String {
-                form_urlencoded::byte_serialize(text.as_bytes()).collect()
-            };
-            let pair = BASE64.encode(format!("{}:{}", encoded(id), encoded(secret)).as_bytes());
-            request = request.header(header::AUTHORIZATION, format!("Basic {pair}"));
-        }
-        Some(secret) => form.extend([("client_id", id), ("client_secret", secret.as_str())]),
-        None => form.push(("client_id", id)),
-    }
-    let body = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(form)
-        .finish();
-    let (status, tokens) = send_to_issuer(settings, endpoint, request, body).await?;
+    let ask = async |method: Method| {
+        let (request, body) = token_request(id, token, method);
+        send_to_issuer(settings, endpoint, request, body).await
+    };
+    let offered = found["token_endpoint_auth_methods_supported"].as_array();
+    let offers_header = offered.is_none_or(|all| all.contains(&json!("client_secret_basic")));
+    let (status, tokens) = match settings.get("client-secret") {
+        None => ask(Method::Public).await?,
+        Some(secret) if !offers_header => ask(Method::SecretInForm(secret)).await?,
+        // The client may be registered for only one of the methods that the issuer offers.
+        Some(secret) => match ask(Method::SecretInHeader(secret)).await? {
+            (status, answer) if refuses_client(status, &answer) => {
+                ask(Method::SecretInForm(secret)).await?
+            }
+            answer => answer,
+        },
+    };
     if !status.is_success() {
         let error = tokens["error"].as_str().unwrap_or("no reason");
         return Err(RefreshError::Refused {
@@ -175,6 +180,42 @@ async fn refresh(settings: &Settings) -> Result<Value, RefreshError> {
         });
     }
     Ok(tokens)
+}
+
+/// How the client identifies itself to the issuer.
+#[derive(Clone, Copy)]
+enum Method<'a> {
+    Public,
+    SecretInHeader(&'a str),
+    SecretInForm(&'a str),
+}
+
+/// Returns the request for new tokens, and its body.
+fn token_request(id: &str, token: &str, method: Method<'_>) -> (request::Builder, String) {
+    let mut request = Request::builder()
+        .method("POST")
+        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+    let mut form = vec![("grant_type", "refresh_token"), ("refresh_token", token)];
+    match method {
+        Method::Public => form.push(("client_id", id)),
+        Method::SecretInForm(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
+        Method::SecretInHeader(secret) => {
+            let encoded = |text: &str| -> String {
+                form_urlencoded::byte_serialize(text.as_bytes()).collect()
+            };
+            let pair = BASE64.encode(format!("{}:{}", encoded(id), encoded(secret)).as_bytes());
+            request = request.header(header::AUTHORIZATION, format!("Basic {pair}"));
+        }
+    }
+    let body = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(form)
+        .finish();
+    (request, body)
+}
+
+/// Returns whether the issuer has refused the client, and not its token.
+fn refuses_client(status: StatusCode, answer: &Value) -> bool {
+    status.is_client_error() && answer["error"] != "invalid_grant"
 }
 
 /// Sends a request to the issuer. A response that is not JSON becomes `null`.
@@ -196,7 +237,7 @@ async fn send_to_issuer(
         config.proxy_url = proxy::select(&uri, None)?;
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let request = request.uri(path).body(body.into_bytes().into());
-        let client = client::build(config, None).map_err(|e| e as BoxError)?;
+        let client = client::build(config, None)?;
         let request = request?;
         let response = client.send(request).await?;
         let status = response.status();
@@ -214,14 +255,29 @@ async fn send_to_issuer(
     }
 }
 
+/// Returns the files of the kubeconfig that contain the refresh token.
+fn files_with_token(access: &Access, settings: &Settings) -> Vec<PathBuf> {
+    let mut files = Source::find(access).files();
+    let token = settings.get(REFRESH_TOKEN);
+    files.retain(|path| token.is_some_and(|token| text_of(path).contains(token)));
+    files
+}
+
+fn text_of(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_default()
+}
+
 /// Replaces old tokens by new ones in the kubeconfig, and keeps the rest of its text.
-fn store(access: &Access, changes: &[(&str, &str)]) -> Result<(), StoreTokenError> {
+async fn store(access: &Access, changes: &[(&str, &str)]) -> Result<(), StoreTokenError> {
     let mut stored = Err(StoreTokenError::OldTokenGone);
     for path in Source::find(access).files() {
-        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        let text = text_of(&path);
         if !changes.iter().any(|(old, _)| text.contains(old)) {
             continue;
         }
+        let _lock = FileLock::take(&path).await?;
+        // The holder of the lock may have changed the file.
+        let text = std::fs::read_to_string(&path).unwrap_or(text);
         let new =
             replaced(&text, changes).ok_or_else(|| StoreTokenError::OtherChanges(path.clone()))?;
         let failed = |cause| StoreTokenError::Write {

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::credentials::{Credential, CredentialError, Reuse};
+use super::identity::Identity;
 
 /// What a plugin did in place of printing a credential. Each message follows its name.
 #[derive(Debug, thiserror::Error)]
@@ -120,9 +121,13 @@ fn parse(output: &[u8]) -> Result<Credential, PluginError> {
     let ExecCredential { status } = parsed.map_err(|_| PluginError::NoStatus)?;
     let given = |text: Option<String>| text.filter(|text| !text.is_empty());
     let expires = given(status.expiration_timestamp).map(|text| time(&text));
+    let pair = given(status.client_certificate_data).zip(given(status.client_key_data));
     let credential = Credential {
         token: given(status.token),
-        certificate: given(status.client_certificate_data).zip(given(status.client_key_data)),
+        certificate: pair.map(|(certificate, key)| Identity {
+            certificate: certificate.into(),
+            key: key.into(),
+        }),
         expires: (expires.transpose()).map_err(|e| PluginError::InvalidExpiry(e.to_string()))?,
     };
     if credential.token.is_none() && credential.certificate.is_none() {

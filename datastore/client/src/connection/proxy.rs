@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use http::Uri;
 use ipnet::IpNet;
+use percent_encoding::percent_decode_str;
 
 /// Why the URL of a proxy cannot be used. It is not repeated, because it may contain a password.
 #[derive(Debug, thiserror::Error)]
@@ -105,6 +106,23 @@ fn parse(origin: &'static str, url: &str) -> Result<Uri, ProxyError> {
 pub(super) fn name(proxy: &Uri) -> String {
     let authority = proxy.authority().map_or("", |all| all.as_str());
     authority.rsplit('@').next().unwrap_or_default().to_owned()
+}
+
+/// User and password of a proxy.
+pub(super) struct Login {
+    pub user: String,
+    pub password: String,
+}
+
+/// Returns the login in the URL of a proxy.
+pub(super) fn login(proxy: &Uri) -> Option<Login> {
+    let (login, _) = proxy.authority()?.as_str().rsplit_once('@')?;
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    Some(Login {
+        user: decoded(user),
+        password: decoded(password),
+    })
 }
 
 #[cfg(test)]

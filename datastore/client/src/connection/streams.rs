@@ -1,6 +1,6 @@
 //! Requests for lists and watches, which may ask for an encoding and be read as they arrive.
 
-use std::sync::PoisonError;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use http::{Method, StatusCode, header};
@@ -18,11 +18,32 @@ pub(crate) struct Target<'a> {
     pub path: &'a str,
     /// `None` accepts JSON.
     pub accept: Option<&'static str>,
+    /// Where the time for the body of the response is noted.
+    pub transfer: Option<&'a Transfer>,
+}
+
+/// Time between the headers of a response and its end. Unlike the time of the whole request, it
+/// leaves out the work of the server, and so shows the speed of the link.
+#[derive(Debug, Default)]
+pub(crate) struct Transfer(Mutex<Duration>);
+
+impl Transfer {
+    pub(super) fn set(&self, time: Duration) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = time;
+    }
+
+    pub fn time(self) -> Duration {
+        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl<'a> From<&'a str> for Target<'a> {
     fn from(path: &'a str) -> Self {
-        Self { path, accept: None }
+        Self {
+            path,
+            accept: None,
+            transfer: None,
+        }
     }
 }
 

@@ -1,7 +1,11 @@
 //! Request counters, silence of dependencies and renewal of credentials.
 
 use ipam_objects::update::ResourceKind;
+use tokio::sync::oneshot;
 
+use super::client::client;
+use super::credentials::Reuse;
+use super::renewal::await_first_client;
 use super::*;
 use crate::fake::{BodySender, ReceivedRequest, Server, now, pass, refusal, send};
 use crate::lookup;
@@ -185,6 +189,30 @@ async fn renewal_times_out_if_no_credentials_arrive() {
     tokio::time::resume();
     std::fs::write(&path, CONFIG).expect("written");
     assert!(connection.renew().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_person_at_a_terminal_may_take_longer_than_a_minute_to_log_in() {
+    for is_attended in [false, true] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("pipe");
+        let made = std::process::Command::new("mkfifo").arg(&path).status();
+        assert!(made.expect("runs").success());
+        let access = Access {
+            kubeconfig: Some(path.clone()),
+            context: None,
+        };
+        let mut login = std::pin::pin!(await_first_client(&access, is_attended));
+        let early = timeout(Duration::from_secs(3600), &mut login).await;
+        std::fs::write(&path, CONFIG).expect("written");
+        match early {
+            Ok(ended) => {
+                let error = ended.err().expect("no client").to_string();
+                assert!(!is_attended && error.ends_with("within 60 s"), "{error}");
+            }
+            Err(_) => assert!(is_attended && login.await.is_ok()),
+        }
+    }
 }
 
 #[test]

@@ -117,7 +117,12 @@ pub(super) async fn watch(
     let accept = Schema::accept(schema);
     let limit = link.timings.start;
     // The deadline is here, so that a request without a response is counted.
-    let answer = timeout(limit, link.connection.open(Target { path, accept })).await;
+    let target = Target {
+        path,
+        accept,
+        transfer: None,
+    };
+    let answer = timeout(limit, link.connection.open(target)).await;
     let answer = answer.unwrap_or_else(|_| {
         let why = format!("no response to a watch within {} s", limit.as_secs());
         Err(ApiResponse::Nothing(why))

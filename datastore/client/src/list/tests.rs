@@ -79,6 +79,22 @@ async fn long_list_is_one_response_only_if_that_suits_the_server() {
     assert_eq!(listed(&[first(999), last("b")]).await.1, [FIRST, SECOND]);
 }
 
+#[test]
+fn link_is_slow_if_a_page_is_dear_or_one_response_would_be_cut() {
+    for (milliseconds, remaining_pages, is_slow) in [
+        (999, 2, false),
+        (1000, 2, true),
+        (500, 89, false),
+        (500, 90, true),
+        (200, 2000, true),
+        (199, 2000, false),
+    ] {
+        let time = Duration::from_millis(milliseconds);
+        let got = is_link_slow(time, remaining_pages);
+        assert_eq!(got, is_slow, "{time:?}, {remaining_pages} pages");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn pages_replace_a_long_response_that_is_refused_or_breaks_off() {
     let start = [first(1000), version("33")];

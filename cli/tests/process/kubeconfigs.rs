@@ -1,0 +1,319 @@
+//! A table of kubeconfigs, each of which kubectl and `ipamctl` must both accept or both refuse.
+//! All servers are on loopback.
+
+mod certificates;
+mod socks;
+
+use std::process::Command;
+
+use data_encoding::BASE64;
+use ipam_objects::ApiGroup;
+use ipam_tests::control_plane::{ControlPlane, get, tool};
+use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
+use serde_json::{Value, json};
+
+use self::certificates::{Pair, as_authority, expired};
+use self::socks::SocksProxy;
+use crate::mock::{FORM_ONLY, FUTURE, Mock, REFUSAL, issue, oidc_user, refuse};
+use crate::shell::{ipamctl, result};
+
+/// What both programs do with a kubeconfig.
+#[derive(Clone, Copy)]
+enum Outcome {
+    /// They reach the server, whose answer has this text.
+    Answer(&'static str),
+    /// They get no answer, and `ipamctl` names this cause.
+    Refused(&'static str),
+}
+use Outcome::{Answer, Refused};
+
+const REACHED: Outcome = Answer(REFUSAL);
+/// The API server knows the user, who has no permissions.
+const ALICE: Outcome = Answer("alice");
+
+struct Row {
+    name: &'static str,
+    /// The server, unless `cluster` names another one. Its folder has the kubeconfig.
+    mock: Mock,
+    cluster: Value,
+    user: Value,
+    outcome: Outcome,
+}
+
+impl Row {
+    /// Returns a row in which the server presents a chain, and the kubeconfig trusts a certificate.
+    async fn of_trust(
+        name: &'static str,
+        chain: &[&Pair],
+        trusted: &Pair,
+        outcome: Outcome,
+    ) -> Self {
+        let presented: String = chain.iter().map(|pair| pair.certificate.as_str()).collect();
+        let mock = Mock::presenting(&presented, &chain[0].key, true, refuse).await;
+        let cluster = json!({ "server": format!("https://{}", mock.address),
+            "certificate-authority-data": base64(&trusted.certificate) });
+        Self {
+            name,
+            mock,
+            cluster,
+            user: json!({ "token": "t" }),
+            outcome,
+        }
+    }
+
+    /// Returns a row with a trusted server, after a change.
+    async fn changed(name: &'static str, outcome: Outcome, change: impl FnOnce(&mut Self)) -> Self {
+        let own = Pair::server(None, |_| ());
+        let mut row = Self::of_trust(name, &[&own], &own, outcome).await;
+        change(&mut row);
+        row
+    }
+
+    /// Returns what is wrong with the behaviour of each program.
+    fn faults(&self) -> Vec<String> {
+        let mut kubectl = Command::new(tool("kubectl"));
+        kubectl.args(["get", "--raw", "/api/v1/pods"]);
+        kubectl.env("HOME", self.mock.file("home"));
+        let ours = ipamctl(&["show", "--api-group", "crd.projectcalico.org/v1"]);
+        let mut faults = Vec::new();
+        for (program, mut command) in [("kubectl", kubectl), ("ipamctl", ours)] {
+            (self.mock).configure_with(self.cluster.clone(), self.user.clone());
+            command
+                .arg("--kubeconfig")
+                .arg(self.mock.file("kubeconfig"));
+            let (_, error, _) = result(&command.output().expect("runs"));
+            let seen = self.mock.seen();
+            let is_right = match self.outcome {
+                Answer(text) => {
+                    let has_token = |header: &str| header.starts_with("Bearer ");
+                    error.contains(text)
+                        && seen.iter().all(|r| has_token(r.header("authorization")))
+                }
+                Refused(cause) => {
+                    seen.is_empty()
+                        && !error.is_empty()
+                        && !error.contains("alice")
+                        && (program == "kubectl" || error.contains(cause))
+                }
+            };
+            if !is_right {
+                faults.push(format!("{}: {program}: {error}", self.name));
+            }
+        }
+        faults
+    }
+}
+
+fn base64(text: &str) -> String {
+    BASE64.encode(text.as_bytes())
+}
+
+fn with_line_breaks(text: &str) -> String {
+    let lines = text.as_bytes().chunks(64).map(String::from_utf8_lossy);
+    lines.map(|line| format!("{line}\n")).collect()
+}
+
+async fn server_certificates() -> Vec<Row> {
+    let authority = Pair::authority(None, |_| ());
+    let signed = Pair::server(Some(&authority), |_| ());
+    let sibling = Pair::server(Some(&authority), |_| ());
+    let own = Pair::server(None, as_authority);
+    let stranger = Pair::server(None, as_authority);
+    let old = Pair::server(Some(&authority), expired);
+    let elsewhere = Pair::server(Some(&authority), |p| p.subject_alt_names.clear());
+    let for_clients = Pair::server(Some(&authority), |p| {
+        p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    });
+    let intermediate = Pair::authority(Some(&authority), |_| ());
+    let below = Pair::server(Some(&intermediate), |_| ());
+    let of_leaf = Pair::server(Some(&signed), |_| ());
+    let old_authority = Pair::authority(None, expired);
+    let of_old = Pair::server(Some(&old_authority), |_| ());
+    let no_signer = Pair::authority(None, |p| p.key_usages = vec![KeyUsagePurpose::CrlSign]);
+    let of_no_signer = Pair::server(Some(&no_signer), |_| ());
+    let flat = Pair::authority(None, |p| {
+        p.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    });
+    let too_deep = Pair::authority(Some(&flat), |_| ());
+    let of_too_deep = Pair::server(Some(&too_deep), |_| ());
+
+    let untrusted = Refused("invalid peer certificate");
+    let table: [(&str, &[&Pair], &Pair, Outcome); 14] = [
+        ("signed", &[&signed], &authority, REACHED),
+        (
+            "intermediate",
+            &[&below, &intermediate],
+            &authority,
+            REACHED,
+        ),
+        ("own authority", &[&own], &own, REACHED),
+        ("pinned", &[&signed], &signed, REACHED),
+        ("self-signed stranger", &[&stranger], &own, untrusted),
+        (
+            "another is pinned",
+            &[&sibling, &signed],
+            &signed,
+            untrusted,
+        ),
+        ("expired", &[&old], &authority, untrusted),
+        ("pinned, expired", &[&old], &old, Refused("Expired")),
+        ("pinned, other name", &[&elsewhere], &elsewhere, untrusted),
+        (
+            "pinned, for clients",
+            &[&for_clients],
+            &for_clients,
+            untrusted,
+        ),
+        ("signed by the pinned one", &[&of_leaf], &signed, untrusted),
+        ("expired authority", &[&of_old], &old_authority, untrusted),
+        ("may not sign", &[&of_no_signer], &no_signer, untrusted),
+        (
+            "chain too long",
+            &[&of_too_deep, &too_deep],
+            &flat,
+            untrusted,
+        ),
+    ];
+    let mut rows = Vec::new();
+    for (name, chain, trusted, outcome) in table {
+        rows.push(Row::of_trust(name, chain, trusted, outcome).await);
+    }
+    rows
+}
+
+async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
+    const DATA: &str = "certificate-authority-data";
+    let through = |row: &mut Row, login: &str| {
+        row.cluster["proxy-url"] = json!(format!("socks5://{login}{}", proxy.address));
+    };
+    let contradiction = Refused("remove one of them");
+    vec![
+        Row::changed("authority in lines", REACHED, |row| {
+            row.cluster[DATA] = json!(with_line_breaks(&row.mock.authority));
+        })
+        .await,
+        Row::changed("authority without PEM", Refused("no certificate"), |row| {
+            row.cluster[DATA] = json!(base64("text"));
+        })
+        .await,
+        Row::changed("two authorities", contradiction, |row| {
+            row.cluster["certificate-authority"] = json!(row.mock.file("cert"));
+        })
+        .await,
+        Row::changed("authority and insecure", contradiction, |row| {
+            row.cluster["insecure-skip-tls-verify"] = json!(true);
+        })
+        .await,
+        Row::changed("insecure", REACHED, |row| {
+            row.cluster[DATA] = json!("");
+            row.cluster["insecure-skip-tls-verify"] = json!(true);
+        })
+        .await,
+        Row::changed("other server name", Refused("not valid for name"), |row| {
+            row.cluster["tls-server-name"] = json!("other.test");
+        })
+        .await,
+        Row::changed("empty token beside a plugin", REACHED, |row| {
+            row.user = row.mock.plugin(json!({ "token": "t" }));
+            row.user["token"] = json!("");
+        })
+        .await,
+        Row::changed("OIDC secret in the form", REACHED, |row| {
+            row.user = oidc_user(issuer, "refresh-1", FORM_ONLY);
+        })
+        .await,
+        Row::changed("SOCKS login", REACHED, |row| through(row, "me:p%40ss@")).await,
+        Row::changed("wrong SOCKS login", Refused("through the proxy"), |row| {
+            through(row, "me:wrong@");
+        })
+        .await,
+    ]
+}
+
+/// Starts an API server that accepts the client certificates of an authority. Returns it with the
+/// cluster of its kubeconfig.
+async fn accepting(authority: &Pair) -> (ControlPlane, Value) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let (_, path) = file.keep().expect("kept");
+    std::fs::write(&path, &authority.certificate).expect("written");
+    let trusted = format!("--client-ca-file={}", path.display());
+    let plane = ControlPlane::start_with(ApiGroup::V1, &[&trusted]).await;
+    std::fs::remove_file(path).expect("removed");
+    let text = std::fs::read_to_string(plane.file("kubeconfig")).expect("readable");
+    let mut config: Value = serde_json::from_str(&text).expect("JSON");
+    (plane, config["clusters"][0]["cluster"].take())
+}
+
+fn plugin_status(pair: &Pair, expiry: &str) -> Value {
+    json!({ "clientCertificateData": pair.certificate, "clientKeyData": pair.key.serialize_pem(),
+        "expirationTimestamp": expiry })
+}
+
+async fn client_certificates(authority: &Pair, cluster: &Value) -> Vec<Row> {
+    let alice = Pair::user("alice", authority);
+    let first_version = Pair::user("alice", authority).in_version_1(authority);
+    let user = |certificate: &Pair, key: &Pair| {
+        json!({ "client-certificate-data": base64(&certificate.certificate),
+            "client-key-data": base64(&key.key.serialize_pem()) })
+    };
+    let in_lines = json!({
+        "client-certificate-data": with_line_breaks(&base64(&alice.certificate)),
+        "client-key-data": with_line_breaks(&base64(&alice.key.serialize_pem())) });
+    let without_key = json!({ "client-certificate-data": base64(&alice.certificate) });
+    let mut rows = Vec::new();
+    for (name, user, outcome) in [
+        ("client", user(&alice, &alice), ALICE),
+        ("version 1", user(&first_version, &first_version), ALICE),
+        ("client in lines", in_lines, ALICE),
+        ("no key", without_key, Refused("without its key")),
+        ("other key", user(&alice, authority), Refused("not belong")),
+    ] {
+        let change = |row: &mut Row| {
+            row.cluster = cluster.clone();
+            row.user = user;
+        };
+        rows.push(Row::changed(name, outcome, change).await);
+    }
+    let of_plugin = |row: &mut Row| {
+        row.cluster = cluster.clone();
+        row.user = row.mock.plugin(plugin_status(&first_version, FUTURE));
+    };
+    rows.push(Row::changed("version 1 of a plugin", ALICE, of_plugin).await);
+    rows
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn ipamctl_accepts_and_refuses_the_kubeconfigs_that_kubectl_does() {
+    let authority = Pair::authority(None, |_| ());
+    let (_plane, cluster) = accepting(&authority).await;
+    let issuer = Mock::start(true, issue).await;
+    let proxy = SocksProxy::start("me", "p@ss").await;
+    let mut rows = server_certificates().await;
+    rows.extend(settings(&issuer, &proxy).await);
+    rows.extend(client_certificates(&authority, &cluster).await);
+    let faults: Vec<_> = rows.iter().flat_map(Row::faults).collect();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn the_certificate_of_a_plugin_is_replaced_when_it_expires() {
+    let authority = Pair::authority(None, |_| ());
+    let (_plane, cluster) = accepting(&authority).await;
+    let status = |name, expiry| plugin_status(&Pair::user(name, &authority), expiry);
+    let files = Mock::refusing(true).await;
+    let user = files.plugin(status("alice", "2001-01-01T00:00:00Z"));
+    files.configure_with(cluster, user);
+    let client = files.connection().await.client();
+    let assert_user = async |name: &str| {
+        let answer = client.request_text(get("/api/v1/pods")).await;
+        let error = answer.expect_err("no permissions").to_string();
+        assert!(error.contains(name), "{name}: {error}");
+    };
+    assert_user("alice").await;
+    files.set_status(status("bob", FUTURE));
+    assert_user("bob").await;
+    files.set_status(status("carol", FUTURE));
+    assert_user("bob").await;
+}
