@@ -210,6 +210,8 @@ impl Panel {
                 json!({ "matcher": { "id": "byName", "options": title }, "properties": [
                     { "id": "unit", "value": unit },
                     { "id": "thresholds", "value": { "mode": "absolute", "steps": steps } },
+                    // Otherwise the column inherits one fixed colour, whatever its thresholds.
+                    { "id": "color", "value": { "mode": "thresholds" } },
                     { "id": "custom.cellOptions", "value": { "type": "color-text" } },
                 ] })
             };
