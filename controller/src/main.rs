@@ -5,6 +5,7 @@
     reason = "the errors of this file are only printed"
 )]
 
+use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -70,7 +71,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             let lines: Vec<_> = format!("{e:#}").lines().map(escape_controls).collect();
-            eprintln!("ipam-operator: {}", lines.join("\n"));
+            tell(&format!("ipam-operator: {}", lines.join("\n")));
             ExitCode::FAILURE
         }
     }
@@ -136,17 +137,12 @@ fn access(cluster: &ClusterArgs) -> Access {
 }
 
 fn run_healthcheck(args: &HealthcheckArgs) -> anyhow::Result<()> {
-    print!(
-        "{}",
-        runtime()?.block_on(healthcheck(&args.url, args.insecure))?
-    );
-    Ok(())
+    print(&runtime()?.block_on(healthcheck(&args.url, args.insecure))?)
 }
 
 fn show_configuration(show: &ConfigArgs) -> anyhow::Result<()> {
     if show.schema {
-        println!("{:#}", show::schema());
-        return Ok(());
+        return print(&format!("{:#}\n", show::schema()));
     }
     let given = show.sources.given();
     given.unknown_variables().iter().for_each(|text| warn(text));
@@ -167,17 +163,30 @@ fn show_configuration(show: &ConfigArgs) -> anyhow::Result<()> {
         None
     };
     let lines = show::lines(&configured.values, settings);
-    match show.output {
-        ConfigFormat::Table => print!("{}", show::table(&lines)),
-        ConfigFormat::Json => println!("{:#}", show::list(&lines)),
-        ConfigFormat::Yaml => print!("{}", yaml_serde::to_string(&show::list(&lines))?),
+    print(&match show.output {
+        ConfigFormat::Table => show::table(&lines),
+        ConfigFormat::Json => format!("{:#}\n", show::list(&lines)),
+        ConfigFormat::Yaml => yaml_serde::to_string(&show::list(&lines))?,
+    })
+}
+
+/// Writes a result to standard output. A reader such as `head` may have left already.
+fn print(text: &str) -> anyhow::Result<()> {
+    let mut out = std::io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(()),
+        done => done.context("failed to write to standard output"),
     }
-    Ok(())
+}
+
+/// Writes a line to standard error. Nothing can be done if that fails.
+fn tell(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Prints a warning of a command that has no log.
 fn warn(text: &str) {
-    eprintln!("warning: {}", escape_controls(text));
+    tell(&format!("warning: {}", escape_controls(text)));
 }
 
 /// Fails if an operator with this configuration would release nothing because of a mistake.
@@ -360,7 +369,7 @@ fn run_on_dumps(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     }
     let mut session = Session::load(&run.load, &run.complete, &setup.config, &mut |_| {})?;
     for note in &session.dump.notes {
-        eprintln!("note: {}", escape_controls(note));
+        tell(&format!("note: {}", escape_controls(note)));
     }
     if run.fast_forward {
         fast_forward_and_print(run, &setup.config, &mut session)?;
@@ -400,18 +409,21 @@ fn fast_forward_and_print(
     let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &config.opt_outs);
     let effects = OptOutEffects::judge(&view.review, &opt_outs);
     effects.warnings().for_each(warn);
-    effects.notes().for_each(|text| eprintln!("note: {text}"));
-    match run.output {
-        TimelineFormat::Text => print!("{}", document.text(&dump_names(run), start)),
-        TimelineFormat::Json => println!("{}", escape_json(&serde_json::to_string(&document)?)),
-    }
-    Ok(())
+    effects
+        .notes()
+        .for_each(|text| tell(&format!("note: {text}")));
+    print(&match run.output {
+        TimelineFormat::Text => document.text(&dump_names(run), start),
+        TimelineFormat::Json => format!("{}\n", escape_json(&serde_json::to_string(&document)?)),
+    })
 }
 
 /// Simulates and serves the ports until a signal arrives. Returns the session as it is then.
 fn simulate_in_real_time(run: &RunArgs, setup: Setup, session: Session) -> anyhow::Result<Session> {
     let source = dump_names(run);
-    eprintln!("Simulation on {source}: no cluster is changed. Press Ctrl-C to stop.");
+    tell(&format!(
+        "Simulation on {source}: no cluster is changed. Press Ctrl-C to stop."
+    ));
     lasting_runtime()?.block_on(async {
         let clocks = RealClocks::starting_at(run.now);
         let (events, _queue) = mpsc::channel(1);

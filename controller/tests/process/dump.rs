@@ -448,3 +448,21 @@ metadata: {annotations: {ipam-operator/objects: 'IPAMBlock=0'}}
     );
     running.stop("-TERM");
 }
+
+#[test]
+fn a_closed_pipe_is_no_panic() {
+    let example = "examples/leaky-cluster.yaml";
+    for args in [
+        &["config", "-o", "json"][..],
+        &["config", "--schema"],
+        &["run", "--load", example, "--fast-forward"],
+    ] {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let mut command = operator(args);
+        command
+            .stdout(writer.try_clone().expect("cloned"))
+            .stderr(writer);
+        assert_eq!(command.status().expect("runs").code(), Some(0), "{args:?}");
+    }
+}
