@@ -16,4 +16,5 @@ pub mod reader;
 pub(crate) mod report;
 mod run;
 
+pub use fixture::fixture;
 pub use run::{LargeOptions, run};

@@ -204,6 +204,8 @@ fn read_files(
     )?;
     drop(progress);
     if !shows_ipam(&dump, &builder.cache) {
+        // They name the files that could not be read.
+        dump.notes.iter().for_each(note);
         return Err(Error::NoIpam);
     }
     Ok(builder.finish(dump, print_note))

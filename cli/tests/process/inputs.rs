@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::shell::{NOW, example, folder, result};
 
 /// Runs a script in a folder. `$0` is the program.
-fn shell(folder: &Path, script: &str) -> (String, String, Option<i32>) {
+pub fn shell(folder: &Path, script: &str) -> (String, String, Option<i32>) {
     let mut command = Command::new("bash");
     command.args(["-c", script, env!("CARGO_BIN_EXE_ipamctl")]);
     result(&command.current_dir(folder).output().expect("runs"))
@@ -91,7 +91,22 @@ fn input_beyond_a_limit_is_refused_with_little_memory_and_time() {
         header.iter().map(|byte| u32::from(*byte)).sum::<u32>()
     );
     header[148..155].copy_from_slice(sum.as_bytes());
-    let cases: [(Vec<u8>, &str); 10] = [
+    let cases: [(Vec<u8>, &str); 12] = [
+        (
+            format!(
+                r#"{{"apiVersion": "v1", "kind": "Pod", "metadata": {{"name": "p"}}, "a": [{}1]}}"#,
+                "1,".repeat(500_000)
+            )
+            .into(),
+            "keys and values",
+        ),
+        (
+            tar(&[(
+                "inner.zip".into(),
+                [&b"PK\x03\x04"[..], &vec![0; 64 << 20]].concat(),
+            )]),
+            "a zip archive inside another packing has a limit of 64 MiB",
+        ),
         (
             format!("{head}a: &a [{many}]\nb: {{{}}}", aliases(10_000)).into(),
             "keys and values",

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use memchr::memmem;
 
+use crate::input::disguise;
 use crate::input::noise::Noise;
 use crate::input::packing::{Member, Origin};
 use crate::input::stream::AHEAD;
@@ -99,7 +100,11 @@ impl Preview {
                 preview.resembles && has_objects(start, is_log) || has_failed && is_promising()
             }
         };
-        if let Some(error) = failure {
+        let disguise = preview
+            .is_wanted
+            .then(|| disguise::recognise(start))
+            .flatten();
+        if let Some(error) = failure.or(disguise.map(std::io::Error::other)) {
             member.text = Err(error);
         }
         preview

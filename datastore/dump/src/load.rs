@@ -126,6 +126,13 @@ pub struct Loader<'a> {
     /// Hashes of the content read under each key.
     seen: HashMap<u64, u64>,
     copies: u64,
+    cluster: Option<ClusterSeen>,
+}
+
+/// The cluster that a dump is of, and where it says so.
+struct ClusterSeen {
+    guid: String,
+    place: String,
 }
 
 impl<'a> Loader<'a> {
@@ -156,6 +163,7 @@ impl<'a> Loader<'a> {
             left: None,
             seen: HashMap::new(),
             copies: 0,
+            cluster: None,
         }
     }
 }
@@ -189,12 +197,41 @@ impl Loader<'_> {
                 return Ok(());
             }
             self.count(kind);
+            if kind == "ClusterInformation" {
+                self.require_same_cluster(&whole().into(), place())?;
+            }
         }
         let problem = (object.apply)(self);
         if let (Some((kind, _)), Some(problem)) = (&object.row, problem) {
             self.bad_row(kind, &whole().into(), &problem);
         }
         Ok(())
+    }
+
+    /// Refuses the information of a second cluster, whose pods would be compared with the
+    /// addresses of the first.
+    fn require_same_cluster(
+        &mut self,
+        information: &Value,
+        place: String,
+    ) -> Result<(), DumpError> {
+        let guid = information["spec"]["clusterGUID"].as_str();
+        let Some(guid) = guid.filter(|guid| !guid.is_empty()) else {
+            return Ok(());
+        };
+        let first = self.cluster.get_or_insert_with(|| ClusterSeen {
+            guid: guid.into(),
+            place: place.clone(),
+        });
+        if first.guid == guid {
+            return Ok(());
+        }
+        let why = format!(
+            "the files are of two clusters: this one has the GUID {guid:?}, and that of {} has \
+             {:?}; name the files of one cluster at a time",
+            first.place, first.guid
+        );
+        Err(DumpError::new(place, why))
     }
 
     /// Counts an object of a kind that is not used. If a used kind has the same name in another API

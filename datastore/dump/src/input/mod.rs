@@ -12,6 +12,7 @@
 //! The module uses no other part of the crate, so that the fuzzer in `tests/splitters` can compile
 //! it alone.
 
+pub(crate) mod disguise;
 mod encoding;
 pub(crate) mod error;
 pub(crate) mod files;

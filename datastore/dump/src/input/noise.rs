@@ -1,5 +1,7 @@
 //! Lines that get into a file with the output of a command, and are no part of a document.
 
+use memchr::memmem;
+
 /// The starts of what kubectl prints if it could not get objects.
 const ERRORS: [&str; 6] = [
     "error: ",
@@ -23,9 +25,25 @@ const REMARKS: [&str; 13] = [
     "+ kubectl ",
     "\u{276f}",
     "\u{279c}",
-    "```",
+    FENCE,
     "// ",
 ];
+
+/// The starts of what ssh and kubectl print when a session has ended, whether its output is whole
+/// or not.
+const SESSION_ENDS: [&str; 8] = [
+    "Connection to ",
+    "Shared connection to ",
+    "Connection closed by ",
+    "Connection reset by ",
+    "client_loop: ",
+    "packet_write_wait: ",
+    "command terminated with exit code ",
+    "Session ended, resume using ",
+];
+
+/// The start of a fence of Markdown.
+pub(super) const FENCE: &str = "```";
 
 /// A line that is no part of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +52,8 @@ pub(crate) enum Noise {
     Remark,
     /// An error of kubectl, in whose place objects are missing.
     Error,
+    /// The end of a session of ssh or kubectl, which may have cut off the text before it.
+    SessionEnd,
 }
 
 impl Noise {
@@ -49,8 +69,36 @@ impl Noise {
         if is_any(&ERRORS) {
             return Some(Self::Error);
         }
+        if is_any(&SESSION_ENDS) || is_pod_deleted(line) {
+            return Some(Self::SessionEnd);
+        }
         (is_any(&REMARKS) || is_klog(line) || is_prompt(line)).then_some(Self::Remark)
     }
+}
+
+/// Returns whether a line is what `kubectl run --rm` prints last.
+fn is_pod_deleted(line: &[u8]) -> bool {
+    line.starts_with(b"pod \"") && memmem::find(line, b"\" deleted").is_some()
+}
+
+/// Returns whether the last line of an object contains the end of a session, which has then come
+/// in the middle of that line.
+pub(crate) fn is_interrupted(object: &str) -> bool {
+    let last = object.lines().next_back().unwrap_or_default();
+    SESSION_ENDS.iter().any(|start| last.contains(start))
+}
+
+/// Returns whether a text has no trace of an object, such as the sentences around a fence.
+pub(super) fn is_prose(text: &str) -> bool {
+    let is_trace = |line: &str| {
+        let is_field = |name| line.starts_with(name);
+        line.starts_with([' ', '\t']) && !line.trim().is_empty()
+            || line.contains("apiVersion")
+            || ["kind:", "metadata:", "spec:", "status:"]
+                .into_iter()
+                .any(is_field)
+    };
+    !text.lines().any(is_trace)
 }
 
 /// Returns whether a line of noise ends with objects, as when a prompt has no line break after it.

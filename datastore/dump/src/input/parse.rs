@@ -4,9 +4,12 @@
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
+use super::disguise::{NO_BREAK_SPACE, NO_BREAK_SPACES};
 use super::encoding::BOM;
 use super::error::InputError;
 use super::lenient::{Budget, may_merge};
+use super::limits::VALUES;
+use super::noise::FENCE;
 use super::piece::TextFormat;
 use super::yaml::scan;
 
@@ -71,6 +74,10 @@ pub(crate) fn value(text: &str, form: TextFormat) -> Result<Value, InputError> {
 /// Parses a text directly into a type, which is faster if the type skips most fields. Returns
 /// `None` if that fails, or if only [`value`] can parse the text correctly and within the limits.
 pub(crate) fn typed<T: DeserializeOwned>(text: &str, form: TextFormat) -> Option<T> {
+    // Only a text of this length can have too many values, and a type does not count them.
+    if text.len() > VALUES {
+        return None;
+    }
     if form == TextFormat::Flow {
         match serde_json::from_str(text) {
             Err(e) if e.is_syntax() => {}
@@ -92,6 +99,23 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>, InputError> {
     if let Ok(value @ Value::Object(_)) = json(text) {
         return Ok(vec![value]);
     }
+    yaml_documents(text).map_err(|error| pasted_wrongly(text).unwrap_or(error))
+}
+
+/// Returns the first line of an invalid text that shows a mistake of copying and pasting.
+fn pasted_wrongly(text: &str) -> Option<InputError> {
+    let mistake = |line: &str| match line.trim_start_matches(' ') {
+        text if text.starts_with(FENCE) => Some("this is a fence of Markdown: remove it"),
+        text if text.starts_with(NO_BREAK_SPACE) => Some(NO_BREAK_SPACES),
+        _ if is_json(text.trim_start()) => None,
+        text if text.starts_with('\t') => Some("this line is indented with a tab: use spaces"),
+        _ => None,
+    };
+    let mut lines = text.lines().zip(1..);
+    lines.find_map(|(line, number)| Some(InputError::syntax(number, mistake(line)?)))
+}
+
+fn yaml_documents(text: &str) -> Result<Vec<Value>, InputError> {
     scan(text)?;
     let budget = Budget::for_text(text);
     let mut documents = Vec::new();

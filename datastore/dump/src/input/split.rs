@@ -18,7 +18,7 @@ use self::anchors::Anchors;
 use super::encoding::{BOM, checked};
 use super::error::{InputError, InputErrorKind, Start};
 use super::limits::{OBJECT, too_long};
-use super::noise::{Noise, end_of_log, hides_objects};
+use super::noise::{FENCE, Noise, end_of_log, hides_objects};
 use super::piece::{ObjectText, Piece, TextFormat};
 use super::stream::{AHEAD, Stream};
 
@@ -55,6 +55,7 @@ pub(crate) fn cut<E>(
         next: Start { line: 1, column: 0 },
         lists: 0,
         is_nested: false,
+        has_fence: false,
         anchors: Anchors::default(),
     };
     splitter.documents()
@@ -91,6 +92,8 @@ struct Splitter<'a, 's, E> {
     lists: usize,
     /// Whether the current list is an item of another list.
     is_nested: bool,
+    /// Whether a fence of Markdown has been read.
+    has_fence: bool,
     anchors: Anchors,
 }
 
@@ -158,7 +161,8 @@ impl<E> Splitter<'_, '_, E> {
                 Between::Noise(noise) => {
                     self.take_line(&mut held)?;
                     let line = String::from_utf8_lossy(&held.bytes);
-                    if noise == Noise::Remark && hides_objects(line.trim_end()) {
+                    self.has_fence |= line.starts_with(FENCE);
+                    if noise != Noise::Error && hides_objects(line.trim_end()) {
                         let why = "objects follow other text in this line: remove that text";
                         return Err(InputError::new(
                             InputErrorKind::ObjectsLost,

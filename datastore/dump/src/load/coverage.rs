@@ -80,10 +80,25 @@ impl Coverage {
                 kinds.extend(["Pod", "Node", "VirtualMachine"]);
             }
             self.cut_pods.extend(cut.pod);
+            let (why, remedy) = match cut.session_end {
+                Some(line) => {
+                    // Objects may follow, so any kind may be the one that was cut off.
+                    kinds.extend(contents.counts.keys());
+                    let why = format!(
+                        "{name}:{line} has the end of a session, and nothing shows that all \
+                         objects came before it"
+                    );
+                    (why, "if the file is whole, replace that line by ---")
+                }
+                None => (
+                    format!("{name} ends in the middle of a line or an object, as if truncated"),
+                    "if the file is whole, end it with a line ---",
+                ),
+            };
             self.shortfalls.push(Shortfall {
                 kinds,
-                why: format!("{name} ends in the middle of a line or an object, as if truncated"),
-                remedy: "if the file is whole, end it with a line ---",
+                why,
+                remedy,
                 certain: false,
             });
         }

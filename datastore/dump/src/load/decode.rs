@@ -96,11 +96,9 @@ fn decode_text(
     let objects = objects.into_iter().map(|object| {
         let Head { kind, api_version } = Head::from_fields(&object);
         let Some((kind, _)) = kind.zip(api_version) else {
-            return Err(InputError::new(
-                error_kind_of_non_object(&object.into()),
-                1,
-                NO_KIND,
-            ));
+            let object = Value::Object(object);
+            let why = NO_KIND.to_owned() + wrapping_of(&object);
+            return Err(InputError::new(error_kind_of_non_object(&object), 1, why));
         };
         Ok((kind, decode_object(object, leave_in_files)?))
     });
@@ -112,6 +110,20 @@ fn decode_text(
         ))
     });
     objects.chain(lists).collect()
+}
+
+/// Returns the end of the error for a value without a kind: what has written it, and the remedy.
+fn wrapping_of(value: &Value) -> &'static str {
+    if value["type"].is_string() && value["object"].is_object() {
+        "; it is an event of a watch: list the objects without --watch"
+    } else if value["resources"].is_array() {
+        "; it is a result of Ansible: pass it through `jq .resources`"
+    } else if value.get("api_version").is_some() {
+        "; its fields have the names of the Python client: save the objects with \
+         sanitize_for_serialization, or with kubectl"
+    } else {
+        ""
+    }
 }
 
 /// Decodes a text directly into the fields that are used, if its object is not a row. Most objects

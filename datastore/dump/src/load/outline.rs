@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::input::error::InputError;
-use crate::input::noise::Noise;
+use crate::input::noise::{Noise, is_interrupted};
 use crate::input::piece::{Head, List, Piece, TextFormat};
 use crate::mark::Mark;
 use crate::objects::objects;
@@ -33,20 +33,49 @@ pub(super) struct Outline {
     open: Option<(TextFormat, Option<usize>)>,
     /// Text of that object.
     text: String,
+    /// What the last piece shows about the end of the objects.
+    last: Last,
+    /// The line in which a session has ended where further objects may have been due.
+    early_end: Option<usize>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Last {
+    /// There is no object yet, or a list or the user has marked the end of the last one.
+    #[default]
+    Whole,
+    /// An object in block style. A list that ends with it has no mark of its end.
+    BlockObject,
+    /// An object in flow style, or a field of a list.
+    Closed,
 }
 
 /// The end of a file that was probably cut off.
+#[derive(Default)]
 pub(super) struct Cut {
     /// Namespace and name of the last object, if it is a pod.
     pub pod: Option<(String, String)>,
+    /// The line with the end of a session, if that is what shows the cut.
+    pub session_end: Option<usize>,
 }
 
 impl Outline {
     /// Takes the next piece of the file.
     pub fn take(&mut self, piece: Piece<'_>) {
         match piece {
-            Piece::Frame(_) => self.open = None,
+            Piece::Frame(text) => {
+                self.open = None;
+                if text.starts_with("---") {
+                    self.last = Last::Whole;
+                } else if self.last == Last::BlockObject && !text.trim().is_empty() {
+                    self.last = Last::Closed;
+                }
+            }
             Piece::Object(object) => {
+                self.last = match object.form {
+                    TextFormat::Flow => Last::Closed,
+                    TextFormat::Entry(_) | TextFormat::Document => Last::BlockObject,
+                };
                 // JSON and YAML in flow style cannot be parsed without their end.
                 let closed =
                     object.form == TextFormat::Flow || object.text.trim_end().ends_with('}');
@@ -55,8 +84,16 @@ impl Outline {
                     object.text.clone_into(&mut self.text);
                 }
             }
-            Piece::End(_, list) => self.lists.push(list),
+            Piece::End(_, list) => {
+                if self.last == Last::Closed {
+                    self.last = Last::Whole;
+                }
+                self.lists.push(list);
+            }
             Piece::Noise(noise, line, text) => {
+                if noise == Noise::SessionEnd && self.last != Last::Whole {
+                    self.early_end.get_or_insert(line);
+                }
                 if self.remarks == 0 {
                     self.first_remark = line;
                 }
@@ -76,17 +113,25 @@ impl Outline {
     /// block style has no end, so a cut at any other place cannot be detected.
     pub fn end(&mut self, head: &dyn Fn(Option<usize>) -> Result<Head, InputError>) {
         let text = std::mem::take(&mut self.text);
+        let is_interrupted = self.early_end.is_some() || is_interrupted(&text);
         self.cut = match self.open {
-            Some((form, list)) if !is_whole(&text, form) => find_cut(&text, form, &|| head(list)),
+            Some((form, list)) if is_interrupted || !is_whole(&text, form) => {
+                find_cut(&text, form, is_interrupted, &|| head(list))
+            }
             _ => None,
         };
+        if self.early_end.is_some() {
+            self.cut.get_or_insert_default().session_end = self.early_end;
+        }
     }
 }
 
-/// Parses the last text of a file, and returns the cut if it ends within a line or a pod.
+/// Parses the last text of a file, and returns the cut if it ends within a line or a pod, or
+/// the end of a session has interrupted it.
 fn find_cut(
     text: &str,
     form: TextFormat,
+    is_interrupted: bool,
     head: &dyn Fn() -> Result<Head, InputError>,
 ) -> Option<Cut> {
     let last = Value::Object(objects(text, form, head).ok()?.pop()?);
@@ -95,12 +140,13 @@ fn find_cut(
     // Every pod has a spec, and every stored one a phase.
     let is_stored = !metadata["resourceVersion"].is_null();
     let lacks_fields = last["spec"].is_null() || (is_stored && last["status"]["phase"].is_null());
-    if text.ends_with('\n') && !(is_pod && lacks_fields) {
+    if text.ends_with('\n') && !is_interrupted && !(is_pod && lacks_fields) {
         return None;
     }
     let field = |name: &str| metadata[name].as_str().unwrap_or_default().to_owned();
     Some(Cut {
         pod: is_pod.then(|| (field("namespace"), field("name"))),
+        session_end: None,
     })
 }
 

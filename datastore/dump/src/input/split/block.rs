@@ -3,11 +3,14 @@
 use serde_json::{Value, json};
 
 use super::{Between, Held, SHORT, Splitter, Stop, Within};
+use crate::input::disguise::{NO_BREAK_SPACE, NO_BREAK_SPACES};
 use crate::input::error::InputError;
+use crate::input::noise::{FENCE, Noise, is_prose};
 use crate::input::parse::value;
 use crate::input::piece::{List, Piece, TextFormat};
 
-const STRAY: &str = "this line is neither an item of the list nor a field of the document";
+const STRAY: &str = "this line is neither an item of the list nor a field of the document: \
+                     remove it if it does not belong to the dump";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -167,6 +170,9 @@ impl Document {
             }
         }
         match (self.mode, field(text, "items")) {
+            _ if text.starts_with(NO_BREAK_SPACE) && !text.trim().is_empty() => {
+                Err(self.syntax_error(NO_BREAK_SPACES))
+            }
             (Mode::Tail, _) if !is_field(text) || self.within == Within::Array => {
                 Err(self.syntax_error(STRAY))
             }
@@ -352,6 +358,11 @@ impl<E> Splitter<'_, '_, E> {
 
     fn end_document(&mut self, mut document: Document) -> Result<(), Stop<E>> {
         if document.mode == Mode::Head {
+            let is_markdown = self.has_fence || self.peek_line()?.starts_with(FENCE.as_bytes());
+            if is_markdown && is_prose(document.held.text()?) {
+                let line = document.held.start.line;
+                return self.emit(Piece::Noise(Noise::Remark, line, "text around a fence"));
+            }
             return self.emit_object(&document.held, TextFormat::Document, Within::Nothing);
         }
         // The last entry may lack its end, so it is not passed on.
