@@ -378,3 +378,16 @@ fn screens_are_as_stored() {
         out + &session(&["doctor", "doctor -o wide"], &example, None),
     );
 }
+
+#[test]
+fn an_event_about_used_up_addresses_does_not_clear_ipam() {
+    for message in [
+        "failed to request IPv4 addresses: Assigned 0 out of 1 requested IPv4 addresses; No IPs \
+         available in pools: [10.9.0.0/29]",
+        "failed to allocate for range 0: no IP addresses available in range set: 10.9.0.1-10.9.0.6",
+    ] {
+        doctor(&roomy().waiting("w", "a").failing("w", message))
+            .needs(&["ipam-error-despite-room"])
+            .says("CNI configuration");
+    }
+}

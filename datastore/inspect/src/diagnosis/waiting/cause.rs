@@ -20,9 +20,12 @@ pub(in crate::diagnosis) const WAITS_FOR_CALICO_NODE: &str = "waits-for-calico-n
 /// Age of an allocation from which the rule `pod-recreated` applies, with a minute to spare.
 const RECREATED_AFTER: TimeDelta = TimeDelta::minutes(11);
 
-/// Parts of the messages with which Calico's plugin reports that it got no address.
-const IPAM_ERRORS: [&str; 9] = [
+/// Parts of the messages with which a plugin reports that it got no address.
+const IPAM_ERRORS: [&str; 12] = [
     "IPAM",
+    "failed to request IPv",
+    "No IPs available",
+    "no IP addresses available",
     "configured Calico pools",
     "configured pools",
     "given pool",
