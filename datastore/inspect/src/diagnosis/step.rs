@@ -190,8 +190,8 @@ impl Command {
         if let Some(input) = &self.input {
             // A line may end within the quotes, because JSON allows white space after a comma.
             let text = format!("echo '{}' |", one_line(input).replace('\'', r"'\''"));
-            for part in text.split_inclusive("\", ") {
-                lines.add(part.trim_end(), "");
+            for part in split_after_commas(&text) {
+                lines.add(part, "");
             }
         }
         let mut end = "";
@@ -201,6 +201,28 @@ impl Command {
         }
         lines.all
     }
+}
+
+/// Splits JSON at each space that follows a comma, except within a string such as a selector.
+fn split_after_commas(json: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    for (at, c) in json.char_indices() {
+        match c {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => is_quoted = !is_quoted,
+            ' ' if !is_quoted && json[..at].ends_with(',') => {
+                parts.push(&json[start..at]);
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    parts.push(&json[start..]);
+    parts
 }
 
 /// Quotes an argument, but not the name of an option.
@@ -244,5 +266,23 @@ impl Lines {
             last.push_str(end);
             self.all.push(format!("  {word}"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_input_is_folded_between_its_fields_but_not_within_a_string() {
+        let input = r#"{"a": {"b": 1}, "c": "zone in {\"x\", \"y\"}", "d": 2}"#;
+        let command = Command::kubectl("create").with_input(input.into());
+        let want = [
+            r#"echo '{"a": {"b": 1},"#,
+            r#"  "c": "zone in {\"x\", \"y\"}","#,
+            r#"  "d": 2}' |"#,
+            "  kubectl create",
+        ];
+        assert_eq!(command.lines(&Target::default(), 20), want);
     }
 }
