@@ -242,3 +242,30 @@ fn addresses_in_their_cooldown_need_only_a_wait() {
         .needs(&[])
         .says("wait up to 600 s");
 }
+
+#[test]
+fn a_full_pool_that_selects_a_namespace_is_a_problem_until_one_is_added() {
+    let selecting = |selector: &str| json!({"spec": {"namespaceSelector": selector}});
+    let alone = full(0)
+        .change("IPPool", selecting("team == 'x'"))
+        .change("Namespace", json!({"metadata": {"labels": {"team": "x"}}}));
+    let others = alone.clone().pool("others", "10.1.0.0/24");
+    for cluster in [alone, others.with(selecting("team != 'x'"))] {
+        let found = doctor(&cluster);
+        found
+            .needs(&["pool-full"])
+            .says("add a pool, which makes room");
+        assert_cured(&with_object(cluster, pool_of(&found)));
+    }
+}
+
+#[test]
+fn a_further_named_pool_helps_before_a_pod_has_used_it() {
+    let cluster = full(0)
+        .change("IPPool", json!({"spec": {"nodeSelector": "!all()"}}))
+        .change("Namespace", annotated("ipv4pools", r#"["p"]"#));
+    let found = doctor(&cluster);
+    found.needs(&["pool-full"]);
+    let cluster = cluster.change("Namespace", annotated("ipv4pools", r#"["p","p-2"]"#));
+    assert_cured(&with_object(cluster, pool_of(&found)));
+}

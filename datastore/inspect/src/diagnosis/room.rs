@@ -110,7 +110,7 @@ pub(super) struct Shortages<'a> {
 }
 
 impl<'a> Shortages<'a> {
-    /// Asks for the next pod of each node, and of each namespace that names its pools.
+    /// Asks for the next pod of each node, and of each namespace that has pools of its own.
     pub fn survey(facts: &Facts<'a>, survey: Survey) -> Self {
         let mut shortages = Self {
             facts: *facts,
@@ -121,16 +121,22 @@ impl<'a> Shortages<'a> {
         };
         let missing = facts.requests.map(|requests| requests.dump.missing);
         if !missing.is_some_and(|missing| missing.pools || missing.blocks) {
-            shortages.survey_nodes();
-            shortages.survey_namespaces();
+            let naming = shortages.naming_namespaces();
+            shortages.survey_nodes(&naming);
+            shortages.survey_namespaces(naming);
             shortages.survey_families();
         }
         shortages
     }
 
-    fn survey_nodes(&mut self) {
+    fn survey_nodes(&mut self, namespaces: &[NamingNamespace]) {
         let facts = self.facts;
         let demand = Demand::of(facts.cache, facts.scope, facts.pools);
+        let mut of_namespaces = self.survey_selected(&demand, namespaces);
+        if facts.requests.is_some() {
+            let named = namespaces.iter().flat_map(|asked| &asked.pools);
+            of_namespaces.extend(named.cloned());
+        }
         let of_config = [Family::V4, Family::V6].map(|f| Naming::of_cni_config(&facts, f));
         for node in facts.cache.live_nodes() {
             for (family, room) in demand.rooms(&mut self.survey, node, &NamespaceRequest::default())
@@ -145,6 +151,14 @@ impl<'a> Shortages<'a> {
                 if facts.config.is_none() && wish.need.is_windows(&facts) {
                     continue;
                 }
+                // If no pool serves a plain pod, the room is a guess from the pools that are in use.
+                // The namespaces know better: they may have a further pool by now.
+                if room.refusal.is_none()
+                    && room.pools.iter().all(|pool| of_namespaces.contains(pool))
+                    && self.room(&wish.need).refusal.is_some()
+                {
+                    continue;
+                }
                 let runs_out = demand.runs_out(node, &room);
                 if runs_out && (1..LOW_ROOM).contains(&room.total()) {
                     self.low.push((node, room.clone()));
@@ -155,9 +169,35 @@ impl<'a> Shortages<'a> {
         }
     }
 
-    fn survey_namespaces(&mut self) {
+    /// Asks for the next pods of the namespaces that a pool selects, and returns their pools.
+    fn survey_selected(
+        &mut self,
+        demand: &Demand<'_>,
+        naming: &[NamingNamespace],
+    ) -> BTreeSet<String> {
         let facts = self.facts;
-        for asked in self.naming_namespaces() {
+        let rows = facts.pools.iter();
+        let selecting = rows.filter(|row| !row.value.namespace_selector.is_empty());
+        let selecting = BTreeSet::from_iter(selecting.map(|row| row.key.as_str()));
+        let mut pools = BTreeSet::new();
+        if selecting.is_empty() {
+            return pools;
+        }
+        for wish in sample_wishes(&facts, naming) {
+            let room = self.room(&wish.need);
+            let is_selected = room.pools.iter().any(|p| selecting.contains(p.as_str()));
+            if is_selected && room.refusal.is_none() {
+                pools.extend(room.pools.iter().cloned());
+                let is_full = room.total() == 0 && demand.runs_out(wish.need.node, &room);
+                self.add_next_pod(&wish, room, is_full);
+            }
+        }
+        pools
+    }
+
+    fn survey_namespaces(&mut self, namespaces: Vec<NamingNamespace>) {
+        let facts = self.facts;
+        for asked in namespaces {
             let naming = Naming {
                 by: NamedBy::Namespace(asked.namespace),
                 entries: asked.pools,
@@ -383,6 +423,41 @@ struct NamingNamespace {
     family: Family,
     pools: Vec<String>,
     full_nodes: Vec<String>,
+}
+
+/// Returns the wishes of one pod of each namespace and of each node, where no pools are named.
+fn sample_wishes(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<Wish> {
+    let Some(requests) = facts.requests else {
+        return Vec::new();
+    };
+    let cache = facts.cache;
+    let named = BTreeSet::from_iter(naming.iter().map(|n| (n.namespace.as_str(), n.family)));
+    let of_config = [Family::V4, Family::V6].map(|f| Naming::of_cni_config(facts, f));
+    let mut namespaces = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
+    let mut wishes = Vec::new();
+    for (id, pod) in cache.live_pods().filter(|(_, pod)| pod.vouches()) {
+        let (namespace, _) = cache.pod_name(id);
+        let (Some(node), Some(labels)) = (pod.node, requests.dump.namespaces.get(namespace)) else {
+            continue;
+        };
+        if facts.scope.of_node(node).is_some() || cache.node_facts(node).is_none() {
+            continue;
+        }
+        for family in pod.ips.iter().copied().map(Family::of_ip) {
+            if named.contains(&(namespace, family))
+                || of_config[usize::from(family == Family::V6)].is_some()
+            {
+                continue;
+            }
+            let is_new_namespace = namespaces.insert((namespace, family));
+            let is_new_node = nodes.insert((node, family));
+            if is_new_namespace || is_new_node {
+                wishes.push(Wish::new(facts, node, family, labels.clone(), None));
+            }
+        }
+    }
+    wishes
 }
 
 /// Returns what gives nodes more than their room for the pods of a namespace. They must meet the
