@@ -49,9 +49,9 @@ impl<'a> Figures<'a> {
                 let kinds = own.map(|problem| format!("; {}", problem.kind.replace('-', " ")));
                 self.pools() + &String::from_iter(kinds)
             }
-            Area::Pods => self.pods(),
+            Area::Pods => or_problems(self.pods(), area, problems),
             Area::Conflicts => self.conflicts(problems),
-            Area::Leaks => self.leaks(),
+            Area::Leaks => or_problems(self.leaks(), area, problems),
             Area::Nodes => self.nodes(problems),
             Area::Lock => match self.facts.lock {
                 Lock::Locked { origin, .. } => format!("locked {origin}"),
@@ -168,6 +168,16 @@ impl<'a> Figures<'a> {
     }
 }
 
+/// Returns the figures of an area, or its problems if the figures count none of them.
+fn or_problems(figures: String, area: Area, problems: &[Problem]) -> String {
+    let own = Vec::from_iter(problems.iter().filter(|p| p.area == area).map(in_words));
+    if figures == "none" && !own.is_empty() {
+        own.join(", ")
+    } else {
+        figures
+    }
+}
+
 /// Returns the kind of a problem with the number of the affected: "tunnel missing (2)".
 fn in_words(problem: &Problem) -> String {
     format!(
@@ -175,4 +185,19 @@ fn in_words(problem: &Problem) -> String {
         problem.kind.replace('-', " "),
         problem.affected.count
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_with_a_problem_does_not_say_none() {
+        let mut problem = Problem::new("service-gone", Area::Leaks, Severity::Leak, "");
+        problem.affected.count = 2;
+        let problems = [problem];
+        let line = |area: Area| or_problems("none".into(), area, &problems);
+        assert_eq!(line(Area::Leaks), "service gone (2)");
+        assert_eq!(line(Area::Pods), "none");
+    }
 }
