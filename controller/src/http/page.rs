@@ -32,7 +32,7 @@ pub use self::table::PageQuery;
 pub use self::table::explain;
 use self::table::{Column, link, part, table};
 use crate::execute::event::ActionEvent;
-use crate::observe::diagnosis::Known;
+use crate::observe::diagnosis::{Known, Outlook};
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
 
@@ -67,8 +67,10 @@ impl PageKind {
             PageKind::Overview => {
                 let known = Known::of(state, report);
                 let target = report.cluster.target();
-                lead = Some(verdict::verdict(&known.diagnosis(), state, &target));
-                overview::overview(state, query, report, known.outlook())
+                let forecast = known.facts().forecast();
+                let diagnosis = known.diagnosis_with(&forecast);
+                lead = Some(verdict::verdict(&diagnosis, state, &target));
+                overview::overview(state, query, report, Outlook::of(&forecast))
             }
             PageKind::Blocks => blocks(state, query),
             PageKind::Block => block(state, query, network(cidr?)?)?,

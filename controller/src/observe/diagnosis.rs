@@ -8,8 +8,8 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName
 use ipam::model::{Config, PoolKind};
 use ipam_accounting::inventory::Trust;
 use ipam_inspect::diagnosis::{
-    Area, Breaker, Condition, Diagnosis, Facts, Fate, Gap, Health, Lock, Operator, OperatorState,
-    Unlock, diagnose,
+    Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock, Operator,
+    OperatorState, Unlock, diagnose_with,
 };
 use ipam_objects::ApiGroup;
 
@@ -86,28 +86,30 @@ impl<'a> Known<'a> {
     /// # Errors
     /// The cache may be incomplete or outdated.
     pub fn diagnosis(&self) -> Result<Diagnosis, NotReady> {
+        self.diagnosis_with(&self.facts().forecast())
+    }
+
+    /// Does the same with the forecast of [`Self::facts`].
+    ///
+    /// # Errors
+    /// The cache may be incomplete or outdated.
+    pub fn diagnosis_with(&self, forecast: &Forecast<'_>) -> Result<Diagnosis, NotReady> {
         let view = self.state.view;
         view.at(Gate::ApiGroupStable)?;
         view.at(Gate::Synced)?;
         let facts = self.facts();
-        Ok(diagnose(&facts, view.survey(facts.now)))
+        Ok(diagnose_with(&facts, forecast, view.survey(facts.now)))
     }
+}
 
+impl Outlook {
     /// Returns what becomes of the leaks in enforce mode and without a pause.
-    pub fn outlook(&self) -> Outlook {
-        let writing = Operator::Present(OperatorState {
-            enforces: true,
-            paused: false,
-            health: Health::Working,
-            ..self.operator.state().cloned().unwrap_or_default()
-        });
-        let facts = Facts {
-            operator: &writing,
-            ..self.facts()
+    pub fn of(forecast: &Forecast<'_>) -> Self {
+        let count = |fate: Fate| {
+            let leaks = forecast.leaks().iter();
+            leaks.filter(|leak| leak.fate_if_enforced == fate).count()
         };
-        let forecast = facts.forecast();
-        let count = |fate| forecast.leaks().iter().filter(|l| l.fate == fate).count();
-        Outlook {
+        Self {
             released: count(Fate::Released),
             braked: count(Fate::Breaker),
         }

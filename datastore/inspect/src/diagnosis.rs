@@ -49,15 +49,23 @@ pub use self::waiting::{Group, STUCK_AFTER_SECONDS, Waiting, WaitingPod};
 /// Diagnoses a cluster. `survey` counts the room of its nodes; without one, it is made from the
 /// requests of `facts`, or else the room is not checked.
 pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
-    let forecast = facts.forecast();
-    let mut gaps = facts.all_gaps(&forecast);
-    let mut figures = Figures::new(facts, &forecast);
+    diagnose_with(facts, &facts.forecast(), survey)
+}
+
+/// Does the same for a caller that has the forecast of `facts`, which takes a full scan.
+pub fn diagnose_with(
+    facts: &Facts<'_>,
+    forecast: &Forecast<'_>,
+    survey: Option<Survey>,
+) -> Diagnosis {
+    let mut gaps = facts.all_gaps(forecast);
+    let mut figures = Figures::new(facts, forecast);
     let mut findings = Cow::from(facts.findings.unwrap_or_default());
     let survey = survey.or_else(|| Some(facts.requests?.capacity.survey(facts.now)));
     let mut problems = Vec::new();
     if let Some(survey) = survey {
         let mut shortages = Shortages::survey(facts, survey);
-        let waiting = Waiting::all(facts, &forecast, &mut shortages);
+        let waiting = Waiting::all(facts, forecast, &mut shortages);
         figures.count(&waiting, &shortages);
         gaps.extend(waiting.gap());
         problems.extend(waiting.problems());

@@ -9,7 +9,9 @@ use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::{GracePeriods, Wait};
 use ipam_accounting::{Inventory, Time, Verdict};
 
-use super::{Affected, Area, Command, Health, Operator, Problem, Severity, Step, Target};
+use super::{
+    Affected, Area, Command, Health, Operator, OperatorState, Problem, Severity, Step, Target,
+};
 use crate::brake::{self, Counted};
 use crate::departures::mass_departure;
 use crate::release_rules::{Decision, Obstacle, ReleaseRules};
@@ -82,6 +84,8 @@ pub struct Leak {
     pub obstacle: Option<Obstacle>,
     /// What happens to it if nobody acts.
     pub fate: Fate,
+    /// What would happen to it if the operator worked, in enforce mode and without a pause.
+    pub fate_if_enforced: Fate,
     /// Whether its node has left in a mass departure.
     has_left_en_masse: bool,
 }
@@ -115,15 +119,24 @@ impl<'a> Forecast<'a> {
         let (found, uncertain) = find_leaks(cache, rules, now);
         let open = found.iter().filter(|leak| leak.obstacle.is_none());
         let breaker = breaker_hold(cache, open.map(|leak| leak.at), operator, now);
+        let enforcing = Operator::Present(OperatorState {
+            enforces: true,
+            paused: false,
+            health: Health::Working,
+            ..operator.state().cloned().unwrap_or_default()
+        });
+        let holds = breaker.is_some();
+        let fate_under = |leak: &Found, operator: &Operator| match leak.fate(operator, holds, now) {
+            fate @ (Fate::Released | Fate::Kept) => fate,
+            _ if leak.has_left_en_masse => Fate::MassDeparture,
+            fate => fate,
+        };
         let leaks = found.into_iter().map(|leak| Leak {
             at: leak.at,
             ip: leak.ip,
             obstacle: leak.obstacle,
-            fate: match leak.fate(operator, breaker.is_some(), now) {
-                fate @ (Fate::Released | Fate::Kept) => fate,
-                _ if leak.has_left_en_masse => Fate::MassDeparture,
-                fate => fate,
-            },
+            fate: fate_under(&leak, operator),
+            fate_if_enforced: fate_under(&leak, &enforcing),
             has_left_en_masse: leak.has_left_en_masse,
         });
         let mut leaks = Vec::from_iter(leaks);
