@@ -391,3 +391,19 @@ fn an_event_about_used_up_addresses_does_not_clear_ipam() {
             .says("CNI configuration");
     }
 }
+
+#[test]
+fn a_used_up_range_of_host_local_is_not_healthy() {
+    let cluster = Cluster::new("v3.31.0")
+        .pool("p", "10.0.0.0/16")
+        .node("a")
+        .with(json!({"spec": {"podCIDR": "10.0.0.0/29", "podCIDRs": ["10.0.0.0/29"]}}));
+    let running = |all: Cluster, n: u8| {
+        let pod = all.pod(&format!("p{n}"), "a", &format!("10.0.0.{n}"));
+        pod.with(annotated("podIP", &format!("10.0.0.{n}/32")))
+    };
+    let cluster = (2..7).fold(cluster, running).waiting("w", "a");
+    doctor(&cluster.failing("w", "no IP addresses available in range set"))
+        .needs(&["waits-for-other-plugin"])
+        .says("host-local");
+}

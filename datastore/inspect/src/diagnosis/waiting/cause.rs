@@ -159,7 +159,10 @@ impl Cause {
                 format!("{source}, so Calico's plugin rejects the annotation {key}"),
                 vec![edit_pod(pod, "remove the annotation from the pod")],
             ),
-            _ => Self::elsewhere("waits-for-other-plugin", pod, source),
+            _ => Self {
+                needs_person: !pod.is_young && pod.failure().is_some_and(is_ipam_error),
+                ..Self::elsewhere("waits-for-other-plugin", pod, source)
+            },
         }
     }
 
