@@ -407,3 +407,17 @@ fn a_used_up_range_of_host_local_is_not_healthy() {
         .needs(&["waits-for-other-plugin"])
         .says("host-local");
 }
+
+#[test]
+fn steps_that_name_one_pod_do_not_forget_the_others() {
+    let invalid = |cluster: Cluster, pod: &str| {
+        cluster
+            .waiting(pod, "a")
+            .with(annotated("ipv4pools", "default"))
+    };
+    let one = invalid(roomy(), "v");
+    assert!(!doctor(&one).item.to_string().contains("do the same"));
+    doctor(&invalid(one, "w"))
+        .needs(&["invalid-annotation"])
+        .says("do the same for 1 more pod");
+}

@@ -234,6 +234,15 @@ impl Group {
             .iter()
             .map(|pod| format!("{}/{}", pod.namespace, pod.name));
         problem.affected = Affected::of(names);
+        // The steps of the problem name its first pod.
+        if pods
+            .iter()
+            .any(|p| p.is_shortage && p.steps != pods[0].steps)
+        {
+            let others = quantity(pods.len() - 1, "more pod", "more pods");
+            let text = format!("do the same for {others}, which the command `stuck` lists");
+            problem.steps.push(Step::say(text));
+        }
         if *key == GroupKey::Lock {
             problem.also.push(Area::Pods);
         } else if let Some(event) = pods.iter().find_map(|pod| pod.event.as_ref()) {
