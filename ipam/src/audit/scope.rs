@@ -159,7 +159,11 @@ impl IpamScope {
 
     /// Returns whether an address on a node has come from the other source of the cluster.
     pub fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
-        self.other.is_some() && self.other_source(cluster, node, ip).is_some()
+        // A pod keeps its address when its Node is deleted, or registers again with another pod
+        // CIDR. If that address were adopted, all other pods would pass for Calico's.
+        let is_of_host_local =
+            self.other == Some(OtherIpam::HostLocal) && cluster.node_reporters(ip).is_empty();
+        is_of_host_local || (self.other.is_some() && self.other_source(cluster, node, ip).is_some())
     }
 
     /// Returns whether a pod has addresses that cannot be from Calico's IPAM: all lie outside of

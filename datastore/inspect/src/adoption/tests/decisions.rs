@@ -224,6 +224,23 @@ fn nothing_is_adopted_for_another_ipam() {
     }
 }
 
+/// One adopted pod would make the others pass for Calico's. The tunnel is Calico's in any case.
+#[test]
+fn a_pod_of_host_local_is_not_adopted_when_its_node_has_lost_its_range() {
+    let mut registered_again = node("b");
+    registered_again["spec"]["podCIDR"] = "10.0.0.32/28".into();
+    for other in [node("c"), node("b"), registered_again] {
+        let mut stray = pod("stray", &["10.0.0.17"]);
+        stray["spec"]["nodeName"] = "b".into();
+        let (one, two) = (pod("one", &["10.0.0.1"]), pod("two", &["10.0.0.2"]));
+        let mut cluster = Cluster::new([one, two, stray, other]);
+        cluster.objects[0] = with_tunnel(node("a"), "10.0.0.65");
+        cluster.objects[0]["spec"]["podCIDR"] = "10.0.0.0/28".into();
+        assert_eq!(lines(&cluster.adopt()), ["10.0.0.65 Adopted"]);
+        assert_eq!(cluster.held(), ["10.0.0.65 vxlan-tunnel-addr-a"]);
+    }
+}
+
 #[test]
 fn a_lost_block_is_restored_whole_whatever_is_wanted() {
     let mut cluster = Cluster::new([
