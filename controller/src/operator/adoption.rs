@@ -20,7 +20,7 @@ use crate::threads::{self, OwnThread, ThreadError};
 /// Shortest time between two reviews of the suspects.
 const REVIEW_INTERVAL: TimeDelta = TimeDelta::seconds(4);
 
-/// Pause before the blocks of a failed adoption are looked at again.
+/// Pause before the blocks of an adoption are looked at again.
 const RETRY: TimeDelta = TimeDelta::minutes(1);
 
 /// Gates without which the cache proves nothing. The others stop only adoption: a restore may well
@@ -61,6 +61,12 @@ pub struct DueAdoption {
 
 fn addresses(cases: &[Case]) -> impl Iterator<Item = IpAddr> {
     cases.iter().map(|case| case.ip)
+}
+
+/// Returns whether a restored block may lack its affinity after a step. No report proves the
+/// opposite: it does not name a block whose creation has an unknown outcome.
+fn may_leave_blocks_unfinished(step: &Result<AdoptionStep, ThreadError>) -> bool {
+    !matches!(step, Ok(AdoptionStep::Read(_, Ok(_))))
 }
 
 impl Operator {
@@ -161,7 +167,9 @@ impl Operator {
     ) {
         self.adoption.thread = None;
         self.adoption.is_writing = false;
-        let retry = context.clocks.both().steady + RETRY;
+        if may_leave_blocks_unfinished(&step) {
+            self.adoption.finish_at = Some(context.clocks.both().steady + RETRY);
+        }
         let observer = &mut context.observer;
         match step {
             Ok(AdoptionStep::Read(read, Ok(confirmed))) => {
@@ -170,12 +178,7 @@ impl Operator {
                     self.start_adoption(due, cluster, context);
                 }
             }
-            Ok(AdoptionStep::Adopted(Ok(report))) => {
-                if report.blocks.iter().any(|block| block.error.is_some()) {
-                    self.adoption.finish_at = Some(retry);
-                }
-                observer.observe_adoptions(&report);
-            }
+            Ok(AdoptionStep::Adopted(Ok(report))) => observer.observe_adoptions(&report),
             Ok(AdoptionStep::Read(_, Err(e))) => observer.observe_failed_adoption(e.class(), &e),
             Ok(AdoptionStep::Adopted(Err(e))) => observer.observe_failed_adoption(e.class(), &e),
             Err(e) => observer.observe_failed_adoption(ErrorClass::Unavailable, &e),
@@ -210,5 +213,25 @@ impl Operator {
                 context.observer.observe_failed_adoption(class, &e);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_are_looked_at_again_after_every_adoption_and_every_failure() {
+        let down = StoreError::Unavailable("down".into());
+        for step in [
+            Ok(AdoptionStep::Adopted(Ok(Report::default()))),
+            Ok(AdoptionStep::Adopted(Err(ipam::Error::Conflict))),
+            Ok(AdoptionStep::Read(Vec::new(), Err(down))),
+            Err(ThreadError::Panicked("adoption")),
+        ] {
+            assert!(may_leave_blocks_unfinished(&step), "{step:?}");
+        }
+        let read = Ok(AdoptionStep::Read(Vec::new(), Ok(Survey::default())));
+        assert!(!may_leave_blocks_unfinished(&read));
     }
 }
