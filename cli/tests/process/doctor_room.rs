@@ -216,6 +216,9 @@ fn without_an_enabled_pool_one_is_enabled_or_added() {
     found.needs(&["no-pool"]).says("not being drained");
     let enable = r#"kubectl patch ippools.crd.projectcalico.org/default --type merge -p '{"spec":{"disabled":false}}'"#;
     assert_eq!(found.commands(), [enable]);
+    // The enabled pool would give this address to another pod.
+    let found = doctor(&cluster.pod("lost", "a", "10.0.0.7"));
+    assert_eq!(found.commands(), ["ipamctl adopt", enable]);
 
     let cluster = Cluster::new("v3.31.0").node("a").pool("six", "fd00::/120");
     let found = doctor(&cluster.used("10.0.0.0/29", "a", 2).waiting("w", "a"));

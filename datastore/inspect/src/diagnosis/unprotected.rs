@@ -61,6 +61,18 @@ pub(super) fn steps(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
     steps_for(&cases(facts, ips))
 }
 
+/// Returns the step that must precede the enabling of a pool, if it would assign addresses in use.
+/// These are no findings while the pool is disabled.
+pub(super) fn before_enabling(facts: &Facts<'_>, pool: &str) -> Option<Step> {
+    let of_pods = facts.cache.reported().map(|(ip, _)| ip);
+    let of_nodes = facts.cache.reported_by_nodes().map(|(ip, _)| ip);
+    let ips = of_pods.chain(of_nodes);
+    let mut cases = ips.filter_map(|ip| case_of(facts.cache, facts.scope, ip));
+    let is_needed = cases.any(|case| case.is_unprotected() && case.pool.as_deref() == Some(pool));
+    let text = format!("allocate the addresses of pool {pool} that are in use, but count as free");
+    is_needed.then(|| Step::run(text, Command::ipamctl("adopt")))
+}
+
 fn address(finding: &AnyFinding) -> Option<IpAddr> {
     finding.object.name.parse().ok()
 }

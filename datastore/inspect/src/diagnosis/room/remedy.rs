@@ -15,6 +15,7 @@ use super::bench::{Changes, Outcome, try_out};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::diagnosis::new_pool::NewPool;
+use crate::diagnosis::unprotected::before_enabling;
 use crate::diagnosis::{Command, Facts, Fate, Forecast, Leak, Step};
 
 /// What to do about a shortage.
@@ -407,9 +408,11 @@ impl Planner<'_> {
                 let object = format!("{}/{name}", facts.resource("ippools"));
                 let command = patch(&object, r#"{"spec":{"disabled":false}}"#);
                 let step = Step::run(format!("enable it, which {achieves}"), command);
-                vec![step.after_checking(format!(
+                let mut steps = Vec::from_iter(before_enabling(facts, name));
+                steps.push(step.after_checking(format!(
                     "pool {name} is not being drained, or else add another pool"
-                ))]
+                )));
+                steps
             }
             Measure::AddPool => {
                 let name = std::slice::from_ref(&self.new_pool.name);
