@@ -50,8 +50,8 @@ const DEBOUNCE: Duration = Duration::from_millis(250);
 /// Pause before the watch queue is drained again. It avoids one wake-up per object, and is too
 /// short for the queue to fill up.
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
-/// Interval at which an idle loop notes that no change is waiting, if it records tenancies. The end
-/// of a tenancy is known only to be later than that.
+/// Interval at which an idle loop notes that no change is waiting, if it records tenancies. A sign
+/// of life of the watch counts only after that.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
 /// Maximum number of recent actions that are kept for display.
 const MAX_RECENT: usize = 500;

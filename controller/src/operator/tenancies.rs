@@ -71,10 +71,11 @@ impl Operator {
 
     /// Writes the last lines of this cache.
     pub(super) fn stop_recording(&mut self, source: &mut impl UpdateSource, why: &Ended) {
-        let is_shutdown = *why == Ended::Stopped;
-        let is_valid = is_shutdown && self.tenancies.is_some() && self.drain(source).is_ok();
+        if *why == Ended::Stopped && self.tenancies.is_some() {
+            drop(self.drain(source));
+        }
         if let Some(Tenancies { recorder, state }) = self.tenancies.take() {
-            recorder.stop(state(), is_valid);
+            recorder.stop(state());
         }
     }
 }

@@ -1,7 +1,8 @@
 //! What the operator writes, and when.
 //!
 //! An update of a block does not say when it happened, so an end lies between two times: when the
-//! cache was last known to be up to date, and when the update was applied.
+//! cache was last known to be up to date, and when the update was applied. A quiet watch cannot be
+//! told from a stalled one, so only a sign of life shows that the cache is up to date.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ use ipnet::IpNet;
 
 use super::{Ended, Event, Line, LineId, Marker, MarkerKind, Tenancy, cut, pool_of};
 
-/// Time within which a watch that works is taken to deliver a change.
+/// Time after a sign of life within which a watch is taken to deliver all earlier changes.
 const LAG: TimeDelta = TimeDelta::seconds(2);
 /// Shortest time between two looks that are remembered.
 const LOOK_INTERVAL: TimeDelta = TimeDelta::milliseconds(250);
@@ -57,7 +58,7 @@ pub struct Recorder {
     since: Time,
     /// Times within the last [`LAG`] at which no update was waiting.
     looks: VecDeque<WatchState>,
-    /// The cache has all changes up to this time, unless the watch has stalled unnoticed.
+    /// The same as `through`, but earlier while the cache may lack a lost event.
     last_seen: Time,
     /// The cache has all changes up to this time, at which the watch gave a sign of life.
     through: Time,
@@ -166,14 +167,9 @@ impl Recorder {
         }
     }
 
-    /// Writes the last marker. `is_shutdown` says that the cache is still valid.
-    pub fn stop(mut self, state: WatchState, is_shutdown: bool) {
-        let is_unbroken = self.notice_failures(state);
-        // A quiet watch gives a sign of life only twice a minute. Without this, each rolling update
-        // would leave a gap.
-        if is_shutdown && is_unbroken && self.vanished.is_empty() {
-            self.through = self.through.max(self.last_seen);
-        }
+    /// Writes the last marker.
+    pub fn stop(mut self, state: WatchState) {
+        self.notice_failures(state);
         self.mark(MarkerKind::Stopped, state.now);
     }
 
@@ -183,9 +179,7 @@ impl Recorder {
         if !watch.is_broken && watch.breaks == self.watch.breaks {
             return true;
         }
-        // The watch may have been dead since its last sign of life.
         self.looks.clear();
-        self.last_seen = self.last_seen.min(self.through);
         if watch.losses > self.watch.losses {
             self.last_seen = self.last_seen.min(self.since);
         }
@@ -217,13 +211,13 @@ impl Recorder {
     /// was suspended may come before the watch has read what is waiting for it.
     fn advance(&mut self, look: WatchState) {
         while let Some(old) = self.looks.pop_front_if(|old| look.now - old.now >= LAG) {
-            self.last_seen = old.now;
             if let Some(heard) = old.watch.heard
                 && heard > self.through
             {
                 self.through = heard;
                 self.has_advanced = true;
             }
+            self.last_seen = self.through;
         }
         let is_due = |last: &WatchState| look.now - last.now >= LOOK_INTERVAL;
         if self.looks.back().is_none_or(is_due) {

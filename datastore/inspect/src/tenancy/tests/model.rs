@@ -94,6 +94,7 @@ struct Replica {
     /// States that it has delivered, and that the main loop has not applied yet.
     queue: VecDeque<Stored>,
     /// The watch is dead from the start of this range, fails in its middle, and works at its end.
+    /// One in three only stalls, and never fails.
     outage: std::ops::Range<i64>,
     /// The main loop is busy until this second.
     busy_until: i64,
@@ -143,7 +144,8 @@ impl Replica {
 
     fn step(&mut self, random: &mut Rng, second: i64) {
         let is_dead = self.outage.contains(&second);
-        if is_dead && second == self.outage.start.midpoint(self.outage.end) {
+        let fails = self.outage.start % 3 != 0;
+        if is_dead && fails && second == self.outage.start.midpoint(self.outage.end) {
             self.watch.interrupt();
         }
         // A list shows only the last state.
@@ -193,14 +195,13 @@ fn observe(random: &mut Rng, truth: &[Stored], has_faults: bool) -> Vec<String> 
             replica.disturb(random, second);
         }
         replica.step(random, second);
-        // A shutdown trusts a watch that has not failed, so none coincides with an outage.
-        let can_stop = second > replica.outage.end && second >= replica.busy_until;
+        let can_stop = second >= replica.busy_until;
         if let Some(ended) = running.take_if(|_| has_faults && random.u32(..400) == 0)
             && can_stop
             && random.bool()
         {
             let state = ended.state(second);
-            ended.recorder.stop(state, random.bool());
+            ended.recorder.stop(state);
         }
     }
     log.lock().expect("free").clone()
