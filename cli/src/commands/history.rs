@@ -28,6 +28,14 @@ use crate::commands::explain::TargetName;
 use crate::output::{CommandResult, OutputArgs, Screen, note};
 use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
 
+/// Folders in which `chrono` looks for the zone that the variable `TZ` names.
+const ZONE_FOLDERS: [&str; 4] = [
+    "/usr/share/zoneinfo",
+    "/share/zoneinfo",
+    "/etc/zoneinfo",
+    "/usr/share/lib/zoneinfo",
+];
+
 /// Arguments of `history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
@@ -96,6 +104,18 @@ fn past_time(text: &str) -> Result<Moment, TimeError> {
     Ok(moment)
 }
 
+/// Returns the value of `TZ` if it names a zone that is not installed. `chrono` then takes another
+/// one without a word.
+fn unknown_zone() -> Option<String> {
+    let value = std::env::var("TZ").ok()?;
+    let name = value.trim_start_matches(':');
+    let first = name.split(',').next()?;
+    let is_rule = first.contains(|c: char| c.is_ascii_digit()) && !first.contains('/');
+    let is_built_in = matches!(name, "" | "localtime" | "UTC" | "Etc/UTC" | "GMT");
+    let is_installed = (ZONE_FOLDERS.iter()).any(|folder| Path::new(folder).join(name).is_file());
+    (!is_rule && !is_built_in && !is_installed).then_some(value)
+}
+
 impl HistoryArgs {
     fn subject(&self) -> Result<Subject, Error> {
         let target = TargetName::parse(&self.target, self.namespace.as_deref());
@@ -141,6 +161,12 @@ impl HistoryArgs {
                 )));
             }
             if let Some(zone) = moment.assumed_zone {
+                if let Some(name) = unknown_zone() {
+                    return Err(Error::Refused(format!(
+                        "{option} has no zone, and TZ={name} is not a zone that is installed here: \
+                         add an offset such as +01:00 to the time"
+                    )));
+                }
                 let time = to_rfc3339(moment.time);
                 note(format_args!(
                     "note: {option} has no zone, so the local one is assumed (UTC{zone}): {time}"

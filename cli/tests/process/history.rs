@@ -271,3 +271,20 @@ fn a_time_without_a_zone_says_which_was_assumed() {
         "{error}"
     );
 }
+
+#[test]
+fn a_zone_that_is_not_installed_is_not_taken_for_another() {
+    let logs = file(&logs());
+    let ask = |time: &str| {
+        let mut command = ipamctl(&["history", "10.0.0.1", "--at", time, "-o", "json"]);
+        command.args(["--logs-only", "--logs", name(&logs)]);
+        result(&command.env("TZ", "Europe/Berln").output().expect("runs"))
+    };
+    let (_, error, code) = ask("2026-12-22 14:15");
+    assert!(
+        code == Some(1) && error.contains("TZ=Europe/Berln"),
+        "{error}"
+    );
+    let (stdout, ..) = ask("2026-12-22 14:15 +01:00");
+    assert_eq!(answer(&stdout).0, "owner batch/job-7");
+}
