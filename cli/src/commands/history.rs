@@ -5,6 +5,7 @@ mod logs;
 mod result;
 mod text;
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use chrono::Local;
@@ -242,6 +243,15 @@ impl State {
         }
     }
 
+    /// Returns whether there are pools, and neither they nor a block contain an address.
+    fn is_foreign(&self, ip: IpAddr) -> bool {
+        let cache = &self.loaded.cache;
+        let pools: Vec<IpNet> = cache.tracker.pools().filter_map(|pool| pool.2).collect();
+        !pools.is_empty()
+            && !pools.iter().any(|cidr| cidr.contains(&ip))
+            && cache.blocks_with(ip).next().is_none()
+    }
+
     fn guid(&self) -> Option<String> {
         let guid = self.loaded.information()?.value.guid;
         (!guid.is_empty()).then_some(guid)
@@ -286,6 +296,14 @@ pub fn run(args: &HistoryArgs) -> Result<CommandResult, Error> {
     args.check()?;
     // The state comes first: the logs must reach up to it.
     let state = State::read(args)?;
+    if let (Subject::Address(ip), Some(state)) = (&subject, &state)
+        && state.is_foreign(*ip)
+    {
+        note(format_args!(
+            "note: {ip} is in none of the present pools. History does not know the addresses of \
+             nodes, which pods use with hostNetwork or natOutgoing"
+        ));
+    }
     let guid = state.as_ref().and_then(State::guid);
     let mut reader = LogReader::new(subject.clone(), guid.as_deref());
     let cluster = state.as_ref().and_then(|s| s.loaded.cluster.as_ref());

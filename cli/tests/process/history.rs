@@ -288,3 +288,13 @@ fn a_zone_that_is_not_installed_is_not_taken_for_another() {
     let (stdout, ..) = ask("2026-12-22 14:15 +01:00");
     assert_eq!(answer(&stdout).0, "owner batch/job-7");
 }
+
+#[test]
+fn an_address_outside_the_pools_is_said_to_be() {
+    let (logs, state) = (file(&logs()), state());
+    for (ip, is_outside) in [("192.0.2.1", true), ("10.0.0.200", false)] {
+        let (_, notes, _) = run(&["history", ip, "--logs", name(&logs), "--from", name(&state)]);
+        let is_said = notes.contains("none of the present pools");
+        assert_eq!(is_said, is_outside, "{notes}");
+    }
+}
