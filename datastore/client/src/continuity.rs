@@ -13,7 +13,8 @@ use crate::connection::Connection;
 /// delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Continuity {
-    /// When the server last delivered something, by the local clock.
+    /// When the watch last gave a sign of life, by the local clock. A list is none: it shows the
+    /// state of its start, however long it takes.
     pub heard: Option<Time>,
     /// Number of failures so far, including lost events.
     pub breaks: u64,

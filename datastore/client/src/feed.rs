@@ -329,7 +329,6 @@ impl KindWatcher {
         let connection = &self.link.connection;
         let now = SystemClock.now();
         (connection.traffic()).event(self.link.kind, now);
-        self.note(|watch| watch.heard = Some(now));
         connection.liveness().answered(self.dependency());
     }
 
@@ -346,6 +345,7 @@ impl KindWatcher {
     /// Records that a watch works.
     fn recovered(&mut self) {
         self.heard();
+        self.note(|watch| watch.heard = Some(SystemClock.now()));
         self.failure = None;
         self.errors = 0;
         self.report(Reported::Synced);

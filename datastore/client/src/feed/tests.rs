@@ -320,12 +320,15 @@ async fn short_outage_breaks_the_continuity_until_a_watch_has_caught_up() {
         let watch = continuity::of(&lab.server.connection, "Pod");
         (watch.breaks, watch.is_broken)
     };
+    let heard = |lab: &Lab| continuity::of(&lab.server.connection, "Pod").heard;
     assert_eq!(state(&lab), (0, false));
+    assert_eq!(heard(&lab), None, "a list is no sign of life of the watch");
     drop(watch);
     let mut trial = lab.resumed(10).await.begin(200, &[]);
     send(&mut trial, &put("b", 11)).await;
     assert_eq!(lab.take(1).await, ["put b"]);
     assert_eq!(state(&lab), (1, true), "more late events may follow");
+    assert!(heard(&lab).is_some());
     pass(seconds(1)).await;
     drop(trial);
     let _watch = lab.resumed(11).await;
