@@ -14,6 +14,7 @@ use ipam_objects::wire::ClusterDetails;
 
 use crate::args::{ClusterArgs, InputArgs};
 use crate::commands::lock::may_unlock;
+use crate::opt_outs::OptOutArgs;
 use crate::snapshot::{Loaded, origin};
 
 /// The loaded objects, and what [`Facts`] borrows beside them.
@@ -135,6 +136,7 @@ impl ClusterArgs {
             context: self.context.clone(),
             api_group: named_group.map(|group| group.api_version().into()),
             files: Vec::new(),
+            config: None,
         }
     }
 }
@@ -146,6 +148,16 @@ impl InputArgs {
         Target {
             files: files.collect(),
             ..self.cluster.target()
+        }
+    }
+}
+
+impl OptOutArgs {
+    /// Returns the options that a suggested command needs to read `source` with the same opt-outs.
+    pub(crate) fn target(&self, source: &InputArgs) -> Target {
+        Target {
+            config: self.config.as_ref().map(|p| p.display().to_string()),
+            ..source.target()
         }
     }
 }

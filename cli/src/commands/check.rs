@@ -436,7 +436,8 @@ pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
         let listed = names::listed(args, &checked.problems);
         let summary = &checked.summary;
         let text = args.output.render_with(&listed, Some(summary), |screen| {
-            text::Layout::new(screen, &args.source.target(), args.limit).text(&checked)
+            text::Layout::new(screen, &args.opt_outs.target(&args.source), args.limit)
+                .text(&checked)
         })?;
         let problems = checked.has_problems();
         Ok(CommandResult { text, problems })
@@ -532,7 +533,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let adviser = Adviser {
         facts,
         filter: &args.filter,
-        target: &args.source.target(),
+        target: &args.opt_outs.target(&args.source),
     };
     let address_remedies = adviser.advise_addresses(&mut problems);
     let finding_remedies = adviser.advise_findings(&selected, &mut problems);

@@ -67,7 +67,7 @@ pub fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
         return contexts::run(args);
     }
     let (name, diagnosis) = examine(args, &args.source)?;
-    let target = args.source.target();
+    let target = args.opt_outs.target(&args.source);
     let item = DiagnosedCluster::new(name, &diagnosis, &target);
     Ok(CommandResult {
         text: args

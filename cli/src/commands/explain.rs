@@ -84,7 +84,7 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     let mut items = explain_addresses(args, &loaded, &target)?;
     let cache = &loaded.cache;
     let now = args.judging.now();
-    let named = args.source.target();
+    let named = args.opt_outs.target(&args.source);
     let pods: Vec<StuckPod> = match &target {
         ExplainTarget::Pod(pod) => {
             waiting(&loaded, now, &named, |name, _| name == cache.pod_text(*pod))?
@@ -137,7 +137,7 @@ fn explain_addresses(
             .as_ref()
             .map(|o| Outlook::new(loaded, o, limits, now)),
         unprotected: &unprotected,
-        target: &args.source.target(),
+        target: &args.opt_outs.target(&args.source),
     };
     Ok(explainer.all(&ips))
 }

@@ -106,6 +106,15 @@ fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
 }
 
 #[test]
+fn a_suggested_release_keeps_the_opt_outs_of_the_check() {
+    let config = config("mode: audit, optOut: {cidrs: [10.0.1.0/32]}");
+    let file = dump(&leaky(1).0);
+    let (text, _) = check(name(&file), &["--config", name(&config)], None);
+    let release = format!("ipamctl release --all-leaked --config={}\n", name(&config));
+    assert!(text.contains(&release), "{text}");
+}
+
+#[test]
 fn a_repair_is_left_only_to_an_operator_that_makes_it() {
     let affinity = json!({"cidr": "10.0.9.0/29", "node": "worker", "state": "confirmed"});
     let cluster = leaky(0).calico("BlockAffinity", "worker-10-0-9-0-29", affinity);

@@ -178,7 +178,10 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
     ] {
         let found = with_operator(&cluster, config);
         found.needs(&["leaks"]).says(why);
-        assert_eq!(found.commands(), ["ipamctl release --all-leaked"]);
+        let commands = found.commands();
+        assert_eq!(commands.len(), 1, "{commands:?}");
+        let release = "ipamctl release --all-leaked --config=";
+        assert!(commands[0].starts_with(release), "{commands:?}");
     }
     let just_below = "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.3}";
     with_operator(&cluster, just_below).needs(&[]);

@@ -68,7 +68,7 @@ pub(super) fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
         return Err(Error::Refused("the kubeconfig has no context".into()));
     }
     let clusters = examine_all(args, &names);
-    let target = args.source.target();
+    let target = args.opt_outs.target(&args.source);
     Ok(CommandResult {
         text: args
             .output
@@ -111,7 +111,9 @@ fn examine_one(args: &DoctorArgs, context: &str) -> DiagnosedCluster {
     let mut source = args.source.clone();
     source.cluster.context = Some(context.into());
     match examine(args, &source) {
-        Ok((_, diagnosis)) => DiagnosedCluster::new(context.into(), &diagnosis, &source.target()),
+        Ok((_, diagnosis)) => {
+            DiagnosedCluster::new(context.into(), &diagnosis, &args.opt_outs.target(&source))
+        }
         Err(e) => DiagnosedCluster::unreadable(context.into(), ipam::error::chain(&e)),
     }
 }

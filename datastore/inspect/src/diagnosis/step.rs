@@ -74,6 +74,8 @@ pub struct Target {
     pub api_group: Option<String>,
     /// Values of `--from`. Only the commands of `ipamctl` that write nothing get them.
     pub files: Vec<String>,
+    /// Value of `--config`, without which a command would not know the opt-outs of that file.
+    pub config: Option<String>,
 }
 
 /// A command of `ipamctl` or `kubectl`. It never has `--yes` or `--force`.
@@ -92,6 +94,11 @@ pub struct Command {
 /// The commands of `ipamctl` that also work on a dump.
 const READERS: [&str; 10] = [
     "check", "doctor", "drain", "explain", "history", "room", "show", "simulate", "stuck", "top",
+];
+
+/// The commands of `ipamctl` that have the option `--config`.
+const CONFIGURED: [&str; 7] = [
+    "check", "doctor", "drain", "explain", "release", "repair", "split",
 ];
 
 impl Command {
@@ -171,6 +178,10 @@ impl Command {
         add("--context", &target.context);
         if self.is_ipamctl() {
             add("--api-group", &target.api_group);
+            let is_configured = |name: &String| CONFIGURED.contains(&name.as_str());
+            if self.argv.get(1).is_some_and(is_configured) {
+                add("--config", &target.config);
+            }
         }
         if !self.needs_cluster() {
             options.extend(target.files.iter().map(|file| format!("--from={file}")));
