@@ -201,6 +201,19 @@ fn another_plugin_for_all_pods_is_a_problem_if_calico_routes() {
 }
 
 #[test]
+fn calico_with_host_local_is_not_another_plugin() {
+    let cluster = Cluster::new("v3.30.0")
+        .pool("p", "10.0.0.0/24")
+        .with(json!({"spec": {"ipipMode": "Always"}}))
+        .node("a")
+        .with(json!({"spec": {"podCIDR": "10.244.0.0/24", "podCIDRs": ["10.244.0.0/24"]}}))
+        .with(with_annotation(IPIP, "10.244.0.1"))
+        .used("10.0.0.0/29", "a", 0)
+        .pod("web", "a", "10.244.0.5");
+    cluster.finds(0, &["other-ipam"]);
+}
+
+#[test]
 fn a_family_in_use_without_a_pool_is_a_problem_that_no_restart_mends() {
     let deleted = without(overlay(), "IPPool", "p").pool("six", "fd00::/120");
     let (items, _, status) = deleted.run(&["check", "--kind", "no-pool"]);

@@ -123,10 +123,15 @@ fn reported_tunnels(cluster: &Inventory) -> BTreeSet<usize> {
     tunnels.map(|address| address.tunnel.into()).collect()
 }
 
-/// Returns whether any node has a tunnel that carries the traffic of Calico's pools.
+/// Returns whether any node has a tunnel that carries the traffic of Calico's pools. Its address must
+/// be allocated: with host-local, Calico annotates each node with one from its pod CIDR.
 pub(super) fn has_overlay(cluster: &Inventory) -> bool {
-    let mut tunnels = reported_tunnels(cluster).into_iter();
-    tunnels.any(|at| TUNNELS.get(at).is_some_and(|t| t.mode != Mode::Wireguard))
+    let nodes = cluster.live_nodes().filter_map(|id| cluster.node_facts(id));
+    nodes.flat_map(|facts| &facts.tunnels).any(|address| {
+        let tunnel = TUNNELS.get(usize::from(address.tunnel));
+        tunnel.is_some_and(|t| t.mode != Mode::Wireguard)
+            && cluster.allocations_at(address.ip).next().is_some()
+    })
 }
 
 /// Returns the nodes that are not ready, by each of their own addresses.
