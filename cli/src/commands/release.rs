@@ -211,12 +211,15 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
         return render_results(args, results);
     }
     let has_work = !candidates.is_empty() || !handles.is_empty();
+    let interval = args.second_read_after.to_std().unwrap_or_default();
+    if args.all_leaked && has_work {
+        all_leaked::warn_if_shortened(interval);
+    }
     if !args.write.yes && has_work && !ask_to_release(args, &candidates, &handles)? {
         return Ok(CommandResult::done("Nothing was released.\n"));
     }
     let mut is_recent = read_at.elapsed() < STALE_AFTER;
     if args.all_leaked && has_work {
-        let interval = args.second_read_after.to_std().unwrap_or_default();
         all_leaked::wait_for_second_read(
             cluster_of(&loaded)?,
             &read_at,
@@ -255,15 +258,21 @@ fn ask_to_release(
     candidates: &[Candidate],
     handles: &[LeakedHandle],
 ) -> Result<bool, Error> {
-    let address_rows = candidates
-        .iter()
-        .map(|c| ReleaseResult::for_candidate(c, ReleaseStatus::Leaked, &c.evidence));
+    let address_rows = candidates.iter().map(|c| {
+        // The evidence takes several lines, and all leaks may be thousands.
+        let reason = if args.all_leaked { &c.why } else { &c.evidence };
+        ReleaseResult::for_candidate(c, ReleaseStatus::Leaked, reason)
+    });
     let handle_rows = handles
         .iter()
         .map(|handle| handle.result(ReleaseStatus::Leaked, "has no address"));
     let rows: Vec<ReleaseResult> = address_rows.chain(handle_rows).collect();
     note_lines(&table(&rows, &Screen::of(&args.output)));
-    let objects = quantity(rows.len(), "object", "objects");
+    let objects = if handles.is_empty() {
+        quantity(rows.len(), "address", "addresses")
+    } else {
+        quantity(rows.len(), "object", "objects")
+    };
     confirmed(&format!("Release {objects}?"))
 }
 

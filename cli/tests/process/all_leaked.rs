@@ -205,6 +205,7 @@ async fn the_wait_is_shown_and_kept() {
         .output();
     let (out, err, _) = result(&shorter.expect("runs"));
     assert!(clock.elapsed() >= Duration::from_secs(5), "{err}");
+    assert!(err.contains("from two minutes to 5 s"), "{err}");
     assert_eq!(allocated(&lab).await, ["10.2.0.0"], "{out}{err}");
 }
 

@@ -18,6 +18,9 @@ use crate::progress::Countdown;
 use crate::snapshot::{ClusterClient, Loaded};
 use crate::watch::pause;
 
+/// Time between the two reads that the command promises.
+const PROMISED_INTERVAL: Duration = Duration::from_secs(120);
+
 /// Returns the leaked addresses that the filters select.
 pub(super) fn selected(loaded: &Loaded, filter: &FilterArgs) -> Result<Vec<Expected>, Error> {
     filter.require_known(loaded)?;
@@ -49,6 +52,17 @@ pub(super) fn note_mass_departure(circumstances: &Circumstances) {
              --all-leaked keeps their addresses. If you have made sure that these machines are \
              switched off for good, give the addresses as arguments instead; \
              `ipamctl check --only leaked -o name` lists them"
+        ));
+    }
+}
+
+/// Warns if the wait was shortened, which a forgotten variable can do.
+pub(super) fn warn_if_shortened(interval: Duration) {
+    if interval < PROMISED_INTERVAL {
+        note(format_args!(
+            "warning: IPAMCTL_SECOND_READ_AFTER or --second-read-after shortens the wait from two \
+             minutes to {} s, which is meant only for tests",
+            interval.as_secs()
         ));
     }
 }
