@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::cluster::Cluster;
+use crate::doctor::Diagnosed;
 use crate::shell::{GROUPS, NOW, dump, ipamctl, name, result};
 
 /// Returns standard output and standard error of a check, on a terminal if that has `columns`.
@@ -112,6 +113,23 @@ fn a_suggested_release_keeps_the_opt_outs_of_the_check() {
     let (text, _) = check(name(&file), &["--config", name(&config)], None);
     let release = format!("ipamctl release --all-leaked --config={}\n", name(&config));
     assert!(text.contains(&release), "{text}");
+}
+
+#[test]
+fn the_command_of_doctor_for_kept_leaks_shows_on_a_terminal_what_keeps_them() {
+    let config = config("mode: enforce, optOut: {cidrs: [10.0.1.0/29, 10.0.2.0/29]}");
+    let file = dump(&leaky(2).complete().0);
+    let found = Diagnosed::of(&leaky(2), &["--config", name(&config)]);
+    let mut problems = found.item["problems"].as_array().expect("a list").iter();
+    let leaks = problems.find(|problem| problem["kind"] == "leaks");
+    let command = leaks.expect("reported")["steps"][0]["command"].as_str();
+    let words = Vec::from_iter(command.expect("a command").split(' '));
+    assert_eq!(words[..2], ["ipamctl", "check"]);
+    let is_wanted = |word: &&str| !word.starts_with("--from=");
+    let args = Vec::from_iter(words[2..].iter().copied().filter(is_wanted));
+    let (text, _) = check(name(&file), &args, Some("80"));
+    let row = text.lines().find(|line| line.starts_with("10.0.2.7 "));
+    assert!(row.is_some_and(|row| row.contains("opted-out")), "{text}");
 }
 
 #[test]

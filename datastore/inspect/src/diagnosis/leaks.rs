@@ -198,7 +198,7 @@ impl<'a> Forecast<'a> {
             Fate::Released => Vec::new(),
             Fate::Kept => vec![Step::run(
                 "see what keeps each of them",
-                Command::ipamctl("check --only leaked"),
+                Command::ipamctl("check --only leaked --limit 0 -o wide"),
             )],
             Fate::MassDeparture => vec![
                 Step::run(
