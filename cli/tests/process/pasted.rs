@@ -57,15 +57,21 @@ fn the_end_of_a_session_where_objects_may_be_due_makes_their_kinds_incomplete() 
     let kind_first = dump("YAML list").replace("\nkind: List\n", "\n");
     let kind_first = kind_first.split("\nmetadata:").next().expect("items");
     let kind_first = format!("kind: List\n{}\n", kind_first.trim_end());
+    let reset = format!("Read from remote host bastion: Connection reset by peer\n{CLOSED}");
+    let after_marker = format!("---\n{CLOSED}");
     for text in [dump("YAML documents"), dump("JSON Lines"), kind_first] {
-        let (leaks, notes) = check(&format!("{text}{CLOSED}"));
-        assert_eq!(leaks, "", "{notes}");
-        assert!(notes.contains("replace that line by ---"), "{notes}");
+        for end in [CLOSED, reset.as_str(), after_marker.as_str()] {
+            let (leaks, notes) = check(&format!("{text}{end}"));
+            assert_eq!(leaks, "", "{end}: {notes}");
+            assert!(notes.contains("replace that line by ---"), "{notes}");
+        }
         assert_eq!(check(&format!("{text}---\n")).0, want);
     }
-    let within_a_line = dump("YAML documents") + "note: a" + CLOSED;
-    let (leaks, notes) = check(&within_a_line);
-    assert!(leaks.is_empty() && notes.contains("truncated"), "{notes}");
+    let before_blank_line = format!("{CLOSED}\n");
+    for end in [CLOSED, before_blank_line.as_str(), "pod \"dump\" deleted\n"] {
+        let (leaks, notes) = check(&(dump("YAML documents") + "note: a" + end));
+        assert!(leaks.is_empty() && notes.contains("truncated"), "{notes}");
+    }
 }
 
 #[test]

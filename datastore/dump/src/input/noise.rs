@@ -31,11 +31,15 @@ const REMARKS: [&str; 13] = [
 
 /// The starts of what ssh and kubectl print when a session has ended, whether its output is whole
 /// or not.
-const SESSION_ENDS: [&str; 8] = [
+const SESSION_ENDS: [&str; 12] = [
     "Connection to ",
     "Shared connection to ",
     "Connection closed by ",
     "Connection reset by ",
+    "Read from remote host ",
+    "Received disconnect from ",
+    "Disconnected from ",
+    "Timeout, server ",
     "client_loop: ",
     "packet_write_wait: ",
     "command terminated with exit code ",
@@ -84,8 +88,9 @@ fn is_pod_deleted(line: &[u8]) -> bool {
 /// Returns whether the last line of an object contains the end of a session, which has then come
 /// in the middle of that line.
 pub(crate) fn is_interrupted(object: &str) -> bool {
-    let last = object.lines().next_back().unwrap_or_default();
+    let last = object.trim_end().lines().next_back().unwrap_or_default();
     SESSION_ENDS.iter().any(|start| last.contains(start))
+        || (last.contains("pod \"") && last.contains("\" deleted"))
 }
 
 /// Returns whether a text has no trace of an object, such as the sentences around a fence.

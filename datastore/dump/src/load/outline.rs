@@ -41,12 +41,12 @@ pub(super) struct Outline {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Last {
-    /// There is no object yet, or a list or the user has marked the end of the last one.
+    /// There is no object yet, or a list has marked the end of the last one.
     #[default]
     Whole,
     /// An object in block style. A list that ends with it has no mark of its end.
     BlockObject,
-    /// An object in flow style, or a field of a list.
+    /// An object in flow style, a field of a list, or the marker before another document.
     Closed,
 }
 
@@ -65,9 +65,8 @@ impl Outline {
         match piece {
             Piece::Frame(text) => {
                 self.open = None;
-                if text.starts_with("---") {
-                    self.last = Last::Whole;
-                } else if self.last == Last::BlockObject && !text.trim().is_empty() {
+                let ends_object = self.last == Last::BlockObject && !text.trim().is_empty();
+                if ends_object || text.starts_with("---") {
                     self.last = Last::Closed;
                 }
             }
