@@ -88,6 +88,13 @@ fn sentences_around_a_fence_are_skipped_but_a_part_of_an_object_is_not() {
 }
 
 #[test]
+fn a_sentence_in_place_of_objects_within_a_fence_is_refused() {
+    let text = format!("```\n{}and 500 more lines\n```\n", dump("JSON Lines"));
+    let (leaks, error) = check(&text);
+    assert!(leaks.is_empty() && error.contains("500 more"), "{error}");
+}
+
+#[test]
 fn a_change_of_every_line_is_named_with_a_filter_that_undoes_it() {
     type Change = fn(&str) -> String;
     let changes: [(&str, Change); 5] = [

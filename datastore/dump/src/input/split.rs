@@ -55,7 +55,7 @@ pub(crate) fn cut<E>(
         next: Start { line: 1, column: 0 },
         lists: 0,
         is_nested: false,
-        has_fence: false,
+        fences: 0,
         anchors: Anchors::default(),
     };
     splitter.documents()
@@ -92,8 +92,8 @@ struct Splitter<'a, 's, E> {
     lists: usize,
     /// Whether the current list is an item of another list.
     is_nested: bool,
-    /// Whether a fence of Markdown has been read.
-    has_fence: bool,
+    /// Number of the fences of Markdown that have been read, opening and closing ones.
+    fences: usize,
     anchors: Anchors,
 }
 
@@ -161,7 +161,7 @@ impl<E> Splitter<'_, '_, E> {
                 Between::Noise(noise) => {
                     self.take_line(&mut held)?;
                     let line = String::from_utf8_lossy(&held.bytes);
-                    self.has_fence |= line.starts_with(FENCE);
+                    self.fences += usize::from(line.starts_with(FENCE));
                     if noise != Noise::Error && hides_objects(line.trim_end()) {
                         let why = "objects follow other text in this line: remove that text";
                         return Err(InputError::new(

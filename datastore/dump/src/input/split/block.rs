@@ -358,8 +358,10 @@ impl<E> Splitter<'_, '_, E> {
 
     fn end_document(&mut self, mut document: Document) -> Result<(), Stop<E>> {
         if document.mode == Mode::Head {
-            let is_markdown = self.has_fence || self.peek_line()?.starts_with(FENCE.as_bytes());
-            if is_markdown && is_prose(document.held.text()?) {
+            let is_markdown = self.fences > 0 || self.peek_line()?.starts_with(FENCE.as_bytes());
+            // Between two fences, a sentence may stand in place of objects that were left out.
+            let is_outside = self.fences.is_multiple_of(2);
+            if is_markdown && is_outside && is_prose(document.held.text()?) {
                 let line = document.held.start.line;
                 return self.emit(Piece::Noise(Noise::Remark, line, "text around a fence"));
             }
