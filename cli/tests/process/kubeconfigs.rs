@@ -131,6 +131,10 @@ async fn server_certificates() -> Vec<Row> {
     let of_old = Pair::server(Some(&old_authority), |_| ());
     let no_signer = Pair::authority(None, |p| p.key_usages = vec![KeyUsagePurpose::CrlSign]);
     let of_no_signer = Pair::server(Some(&no_signer), |_| ());
+    let idle = Pair::authority(Some(&authority), |p| {
+        p.key_usages = vec![KeyUsagePurpose::CrlSign];
+    });
+    let of_idle = Pair::server(Some(&idle), |_| ());
     let flat = Pair::authority(None, |p| {
         p.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     });
@@ -138,7 +142,7 @@ async fn server_certificates() -> Vec<Row> {
     let of_too_deep = Pair::server(Some(&too_deep), |_| ());
 
     let untrusted = Refused("invalid peer certificate");
-    let table: [(&str, &[&Pair], &Pair, Outcome); 14] = [
+    let table: [(&str, &[&Pair], &Pair, Outcome); 15] = [
         ("signed", &[&signed], &authority, REACHED),
         (
             "intermediate",
@@ -167,6 +171,12 @@ async fn server_certificates() -> Vec<Row> {
         ("signed by the pinned one", &[&of_leaf], &signed, untrusted),
         ("expired authority", &[&of_old], &old_authority, untrusted),
         ("may not sign", &[&of_no_signer], &no_signer, untrusted),
+        (
+            "intermediate may not sign",
+            &[&of_idle, &idle],
+            &authority,
+            untrusted,
+        ),
         (
             "chain too long",
             &[&of_too_deep, &too_deep],

@@ -30,6 +30,8 @@ impl Authorities {
     ) -> Result<(), Error> {
         let unknown = Error::from(CertificateError::UnknownIssuer);
         let mut refusal = unknown.clone();
+        let mut intermediates = intermediates.to_vec();
+        intermediates.retain(|der| parse(der).is_ok_and(|parsed| may_sign(&parsed)));
         for der in &self.certificates {
             let Ok(authority) = parse(der) else { continue };
             let mut anchor = RootCertStore::empty();
