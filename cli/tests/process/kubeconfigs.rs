@@ -210,6 +210,13 @@ async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
             row.cluster["certificate-authority"] = json!(row.mock.file("cert"));
         })
         .await,
+        Row::changed("empty paths", REACHED, |row| {
+            row.cluster["certificate-authority"] = json!("");
+            row.user["client-certificate"] = json!("");
+            row.user["client-key"] = json!("");
+            row.user["tokenFile"] = json!("");
+        })
+        .await,
         Row::changed("authority and insecure", contradiction, |row| {
             row.cluster["insecure-skip-tls-verify"] = json!(true);
         })

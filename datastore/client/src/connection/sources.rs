@@ -116,5 +116,27 @@ fn read_file(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
     })?;
     // kubectl writes an empty name where there is no current context.
     file.current_context.take_if(|name| name.is_empty());
+    remove_empty_paths(&mut file, path);
     Ok(file)
+}
+
+/// Removes the paths that were empty in the kubeconfig at `path`, as kubectl ignores them.
+fn remove_empty_paths(file: &mut Kubeconfig, path: &Path) {
+    // kube has already resolved them against the folder of the file.
+    let empty = path.parent().unwrap_or(Path::new("")).join("");
+    let remove = |setting: &mut Option<String>| {
+        setting.take_if(|value| empty.to_str() == Some(value.as_str()));
+    };
+    for cluster in file.clusters.iter_mut().filter_map(|c| c.cluster.as_mut()) {
+        remove(&mut cluster.certificate_authority);
+    }
+    for user in file
+        .auth_infos
+        .iter_mut()
+        .filter_map(|u| u.auth_info.as_mut())
+    {
+        remove(&mut user.client_certificate);
+        remove(&mut user.client_key);
+        remove(&mut user.token_file);
+    }
 }
