@@ -75,6 +75,24 @@ fn the_end_of_a_session_where_objects_may_be_due_makes_their_kinds_incomplete() 
 }
 
 #[test]
+fn a_pod_that_is_cut_off_after_a_brace_keeps_its_address() {
+    let mut all = objects();
+    let pod = all.last_mut().expect("a pod");
+    pod["metadata"]["resourceVersion"] = json!("1");
+    let start = format!(
+        "---\napiVersion: v1\nkind: Pod\nmetadata: {}\nspec:\n  containers:\n  - resources: {{}}\n",
+        pod["metadata"]
+    );
+    all.pop();
+    let others: String = all.iter().map(|object| format!("{object}\n")).collect();
+    for end in ["", CLOSED] {
+        let (leaks, notes) = check(&format!("{others}{start}{end}"));
+        assert_eq!(leaks, "", "{notes}");
+        assert!(notes.contains("proves nothing"), "{notes}");
+    }
+}
+
+#[test]
 fn sentences_around_a_fence_are_skipped_but_a_part_of_an_object_is_not() {
     let want = leaks();
     for syntax in ["YAML list", "YAML documents", "JSON list"] {

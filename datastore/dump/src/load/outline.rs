@@ -76,8 +76,7 @@ impl Outline {
                     TextFormat::Entry(_) | TextFormat::Document => Last::BlockObject,
                 };
                 // JSON and YAML in flow style cannot be parsed without their end.
-                let closed =
-                    object.form == TextFormat::Flow || object.text.trim_end().ends_with('}');
+                let closed = object.form == TextFormat::Flow;
                 self.open = (!closed).then_some((object.form, object.list));
                 if !closed {
                     object.text.clone_into(&mut self.text);
@@ -114,6 +113,7 @@ impl Outline {
         let text = std::mem::take(&mut self.text);
         let is_interrupted = self.early_end.is_some() || is_interrupted(&text);
         self.cut = match self.open {
+            Some(_) if self.early_end.is_none() && ends_in_flow_style(&text) => None,
             Some((form, list)) if is_interrupted || !is_whole(&text, form) => {
                 find_cut(&text, form, is_interrupted, &|| head(list))
             }
@@ -123,6 +123,13 @@ impl Outline {
             self.cut.get_or_insert_default().session_end = self.early_end;
         }
     }
+}
+
+/// Returns whether a text ends with a brace, other than in a line such as `resources: {}`, which
+/// kubectl writes in the middle of a pod.
+fn ends_in_flow_style(text: &str) -> bool {
+    let trimmed = text.trim_end();
+    trimmed.ends_with('}') && !(trimmed.ends_with(": {}") && text.ends_with('\n'))
 }
 
 /// Parses the last text of a file, and returns the cut if it ends within a line or a pod, or
