@@ -290,20 +290,31 @@ impl<'a> Demand<'a> {
         namespace: Option<&str>,
         labels: &Labels,
     ) -> Vec<IpNet> {
+        let is_used = |pool: &Enabled| blocks.iter().any(|block| pool.cidr.contains(block));
+        // A pool that was added for the same namespaces serves them before it has a block.
+        let has_used_twin = |pool: &Enabled| {
+            self.pools.iter().any(|other| {
+                other.pool.pool.namespace_selector == pool.pool.namespace_selector
+                    && Family::of(other.pool.cidr) == Family::of(pool.cidr)
+                    && is_used(&other.pool)
+            })
+        };
         let mut requested = Vec::new();
         for EnabledPool {
             pool,
             is_on_request,
         } in &self.pools
         {
-            if !blocks.iter().any(|block| pool.cidr.contains(block)) {
-                continue;
-            }
             // Without a namespace, those that a pool selects count like those that name it.
             let serves_some_namespace = namespace.is_none()
                 && !pool.pool.namespace_selector.is_empty()
                 && !deselects(pool, labels);
-            if serves_some_namespace || *is_on_request.get_or_init(|| self.is_on_request(pool)) {
+            let is_requested = if is_used(pool) {
+                serves_some_namespace || *is_on_request.get_or_init(|| self.is_on_request(pool))
+            } else {
+                serves_some_namespace && !pool.pool.manual && has_used_twin(pool)
+            };
+            if is_requested {
                 requested.push(pool.cidr);
             }
         }
