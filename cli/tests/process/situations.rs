@@ -383,3 +383,20 @@ fn room_gives_no_all_clear_under_a_lock_or_for_fewer_addresses_than_pods_wait_fo
         assert_eq!(cluster.run(&["room"]).2, 0);
     }
 }
+
+/// Returns a cluster in which pod `heir` uses the address of a pod that is gone.
+fn taken_over() -> Cluster {
+    without(overlay(), "Pod", "web").pod("heir", "a", "10.0.0.1")
+}
+
+#[track_caller]
+fn adopts_before_the_restart(text: &str) {
+    let order = ["ipamctl adopt", "kubectl delete pod -n ns heir"].map(|part| text.find(part));
+    assert!(order[0].is_some() && order[0] < order[1], "{text}");
+}
+
+#[test]
+fn check_advises_adoption_before_any_restart() {
+    let restored = taken_over().pod("late", "a", "10.0.0.2");
+    adopts_before_the_restart(&says(&restored, &["check"]));
+}

@@ -12,9 +12,10 @@ use super::{Remedies, is_problem};
 /// A cause, the worst first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
+    /// Comes before every restart, which may hand out one of these addresses.
+    Unallocated,
     /// Somebody uses an address that belongs to another.
     SharedAddress,
-    Unallocated,
     Unreserved,
     /// A pool overlaps the network of the nodes; whether an address of it is in use.
     NodeNetwork {
