@@ -139,7 +139,16 @@ fn explain_addresses(
         unprotected: &unprotected,
         target: &args.opt_outs.target(&args.source),
     };
-    Ok(explainer.all(&ips))
+    let mut items = explainer.all(&ips);
+    for (case, steps) in loaded.used_by_others(ips.iter().copied())? {
+        // The items are sorted by address.
+        if let Ok(at) = items.binary_search_by_key(&case.ip, |item| item.ip)
+            && items[at].steps.is_empty()
+        {
+            items[at].advise(steps, explainer.target);
+        }
+    }
+    Ok(items)
 }
 
 fn has_leak(loaded: &Loaded, ips: &BTreeSet<IpAddr>) -> bool {

@@ -166,8 +166,13 @@ fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, 
     let mut steps = Vec::new();
     if !found.used_by.is_empty() {
         steps = steps_for_unprotected(&loaded.unprotected_among(|case| case.ip == ip)?);
-        found.remedy = (!steps.is_empty()).then(|| Step::joined(&steps, &target));
+    } else if found.state == AssignmentState::InUse
+        && let Some((case, remedy)) = loaded.used_by_others([ip])?.pop()
+    {
+        found.used_by = case.users.iter().map(ToString::to_string).collect();
+        steps = remedy;
     }
+    found.remedy = (!steps.is_empty()).then(|| Step::joined(&steps, &target));
     let found = &found;
     if args.output.output == OutputFormat::Json {
         return compat::assignment(found);

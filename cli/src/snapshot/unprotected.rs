@@ -1,10 +1,12 @@
 //! Addresses that are in use although IPAM calls them free.
 
+use std::net::IpAddr;
+
 use ipam::StoreError;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::{self, Case, Survey};
-use ipam_inspect::diagnosis::{Affected, Command, Target};
+use ipam_inspect::adoption::{self, Case, Obstacle, Survey, restart_steps};
+use ipam_inspect::diagnosis::{Affected, Command, Step, Target};
 
 use super::Loaded;
 
@@ -33,17 +35,51 @@ impl Loaded {
         survey
             .cases
             .retain(|case| case.is_unprotected() && is_wanted(case));
+        let mut cases = self.confirmed_cases(survey)?;
+        cases.retain(Case::is_unprotected);
+        Ok(cases)
+    }
+
+    /// Returns those of the addresses whose one user is not their owner, sorted, each with what
+    /// ends that.
+    pub(crate) fn used_by_others(
+        &self,
+        ips: impl IntoIterator<Item = IpAddr>,
+    ) -> Result<Vec<(Case, Vec<Step>)>, StoreError> {
+        let is_canal = self.dump.capabilities().is_canal();
+        let is_held = |case: &Case| case.obstacle == Some(Obstacle::Held);
+        let mut survey = adoption::survey_of(&self.cache, self.dump.missing, is_canal, ips);
+        survey.cases.retain(is_held);
+        let mut cases = self.confirmed_cases(survey)?;
+        cases.retain(is_held);
+        if cases.is_empty() {
+            return Ok(Vec::new());
+        }
+        let is_adoptable = |case: &Case| case.obstacle.is_none();
+        let must_adopt = self.is_narrow() || self.survey_users().cases.iter().any(is_adoptable);
+        let text = "protect any addresses that are in use without an allocation, before a pod is \
+                    restarted";
+        let adopt = must_adopt.then(|| Step::run(text, Command::ipamctl("adopt")));
+        let with_steps = |case: Case| {
+            let mut steps = Vec::from_iter(adopt.clone());
+            steps.extend(restart_steps([&case]));
+            (case, steps)
+        };
+        Ok(cases.into_iter().map(with_steps).collect())
+    }
+
+    /// Returns the cases that a second read of a cluster confirms, and all those of a dump.
+    fn confirmed_cases(&self, survey: Survey) -> Result<Vec<Case>, StoreError> {
         if let Some(cluster) = &self.cluster
             && !survey.cases.is_empty()
         {
             let store = &cluster.store;
             match cluster.wait(adoption::confirm(store, store, survey.clone())) {
-                Ok(confirmed) => survey = confirmed,
+                Ok(confirmed) => return Ok(confirmed.cases),
                 // A user who may only list objects is told what the lists show.
                 Err(StoreError::Forbidden(_)) => {}
                 Err(e) => return Err(e),
             }
-            survey.cases.retain(Case::is_unprotected);
         }
         Ok(survey.cases)
     }

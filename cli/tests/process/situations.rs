@@ -400,3 +400,16 @@ fn check_advises_adoption_before_any_restart() {
     let restored = taken_over().pod("late", "a", "10.0.0.2");
     adopts_before_the_restart(&says(&restored, &["check"]));
 }
+
+#[test]
+fn the_user_of_the_address_of_another_is_named_with_a_remedy() {
+    let restored = taken_over().pod("late", "a", "10.0.0.2");
+    for command in [&["explain", "10.0.0.1"][..], &["show", "--ip", "10.0.0.1"]] {
+        let text = says(&taken_over(), command);
+        assert!(text.contains("by pod ns/heir"), "{text}");
+        assert!(text.contains("kubectl delete pod -n ns heir"), "{text}");
+        assert!(!text.contains("ipamctl adopt"), "{text}");
+        adopts_before_the_restart(&says(&restored, command));
+        assert!(!says(&overlay(), command).contains("kubectl"));
+    }
+}

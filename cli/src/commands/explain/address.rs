@@ -78,7 +78,7 @@ pub struct ExplainedAddress {
     /// When the address is released, or why it is not, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// What to do about a leak, or about a use without an allocation.
+    /// What to do about a leak, or about a use without an allocation of one's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
     /// The same as steps, from which the text prints commands that can be pasted.

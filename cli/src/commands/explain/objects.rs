@@ -177,10 +177,11 @@ pub(super) fn remedies(addresses: &[ExplainedAddress], target: &Target, screen: 
     let mut out = String::new();
     for address in addresses.iter().filter(|a| !a.steps.is_empty()) {
         if seen.insert((address.fate, &address.remedy)) {
-            let cause = address.fate.map_or(
-                "IPAM may give an address in use to another pod",
-                Fate::reason,
-            );
+            let conflict = match address.seq {
+                Some(_) => "an address is used by somebody who does not own it",
+                None => "IPAM may give an address in use to another pod",
+            };
+            let cause = address.fate.map_or(conflict, Fate::reason);
             out += &format!("\n{}", screen.fold(&format!("Remedy, because {cause}:"), 0));
             out += &steps_text(&address.steps, target, 2, screen);
         }

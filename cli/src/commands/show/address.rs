@@ -49,7 +49,7 @@ pub struct AddressAssignment {
     /// Since when the owner has the address; missing if the allocation does not record it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Pods and nodes that use the address although it is free or cooling.
+    /// Pods and nodes that use the address although it is free, cooling or allocated to another.
     #[serde(rename = "usedBy", skip_serializing_if = "Vec::is_empty")]
     pub used_by: Vec<String>,
     /// What to do about that.
@@ -158,7 +158,7 @@ fn decoded_assignment(loaded: &Loaded, ip: IpAddr) -> AddressAssignment {
 /// Formats the state of an address.
 pub(super) fn text(a: &AddressAssignment) -> String {
     let ip = a.ip;
-    if !a.used_by.is_empty() {
+    if !a.used_by.is_empty() && a.state != AssignmentState::InUse {
         return unallocated_text(a);
     }
     let why = one_line(a.why.as_deref().unwrap_or_default());
@@ -191,6 +191,12 @@ pub(super) fn text(a: &AddressAssignment) -> String {
             "Alternate Owner Attributes:\n{}",
             section(&a.alternate)
         ));
+    }
+    for user in &a.used_by {
+        out += &format!(
+            "It is used by {}, which is not its owner.\n",
+            one_line(user)
+        );
     }
     out
 }
