@@ -1,7 +1,9 @@
 //! Audits of the loaded objects, and the second read that confirms what a cluster seems to show.
 
+use std::net::IpAddr;
+
 use futures::executor::block_on;
-use ipam::audit::{AnyFinding, AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AuditSnapshot, Finding, FindingKind};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
@@ -62,7 +64,13 @@ impl Loaded {
         let calico = self.capabilities();
         let config = self.known_config();
         let named = NamedPools::of(&self.dump.requests);
-        let findings = all_findings(&snapshot, &self.cache, &named, calico, config, now);
+        let mut findings = all_findings(&snapshot, &self.cache, &named, calico, config, now);
+        let is_unallocated = |f: &AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
+        if findings.iter().any(is_unallocated) {
+            let ended = self.of_ended_sandboxes()?;
+            let has_ended = |ip: IpAddr| ended.contains(&ip);
+            findings.retain(|f| !(is_unallocated(f) && f.object.name.parse().is_ok_and(has_ended)));
+        }
         self.audited.get_or_init(|| snapshot.into_capacity());
         Ok(findings)
     }

@@ -1,11 +1,13 @@
 //! Addresses that are in use although IPAM calls them free.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use futures::executor::block_on;
 use ipam::StoreError;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::{self, Case, Obstacle, Survey, restart_steps};
+use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User, restart_steps};
 use ipam_inspect::diagnosis::{Affected, Command, Step, Target};
 
 use super::Loaded;
@@ -36,8 +38,37 @@ impl Loaded {
             .cases
             .retain(|case| case.is_unprotected() && is_wanted(case));
         let mut cases = self.confirmed_cases(survey)?;
-        cases.retain(Case::is_unprotected);
+        if !cases.is_empty() {
+            let ended = self.of_ended_sandboxes()?;
+            cases.retain(|case| case.is_unprotected() && !ended.contains(&case.ip));
+        }
         Ok(cases)
+    }
+
+    /// Returns the free addresses that a dump shows only in the status of pods whose network the
+    /// plugin has removed. On a cluster, the second read leaves them out.
+    pub(super) fn of_ended_sandboxes(&self) -> Result<BTreeSet<IpAddr>, StoreError> {
+        let waiting = self.dump.requests.waiting();
+        let waiting = BTreeSet::from_iter(waiting.map(|(ns, name)| format!("{ns}/{name}")));
+        if self.cluster.is_some() || waiting.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let waits = |user: &User| {
+            user.pod()
+                .is_some_and(|pod| waiting.contains(&format!("{}/{}", pod.namespace, pod.name)))
+        };
+        let mut survey = self.survey_users();
+        survey
+            .cases
+            .retain(|case| case.is_unprotected() && case.users.iter().all(waits));
+        let mut ended = BTreeSet::from_iter(survey.cases.iter().map(|case| case.ip));
+        if !ended.is_empty() {
+            let confirmed = block_on(adoption::confirm(&self.rows(), &self.dump, survey))?;
+            for case in &confirmed.cases {
+                ended.remove(&case.ip);
+            }
+        }
+        Ok(ended)
     }
 
     /// Returns those of the addresses whose one user is not their owner, sorted, each with what

@@ -413,3 +413,22 @@ fn the_user_of_the_address_of_another_is_named_with_a_remedy() {
         assert!(!says(&overlay(), command).contains("kubectl"));
     }
 }
+
+#[test]
+fn the_old_address_of_a_pod_whose_network_was_removed_is_not_unprotected() {
+    let in_state = |state: Value| {
+        overlay()
+            .pod("late", "a", "10.0.0.2")
+            .with(annotated("podIP", ""))
+            .with(json!({"status": {"containerStatuses": [{"name": "c", "state": state}]}}))
+    };
+    let ended = in_state(json!({"terminated": {}}));
+    // A restore may have rolled the annotation back.
+    let running = in_state(json!({"running": {}}));
+    for command in ["doctor", "check", "show"] {
+        let text = says(&ended, &[command]);
+        assert!(!text.is_empty() && !text.contains("adopt"), "{text}");
+        let text = says(&running, &[command]);
+        assert!(text.contains("ipamctl adopt"), "{text}");
+    }
+}
