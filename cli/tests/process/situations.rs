@@ -166,6 +166,10 @@ fn a_pod_of_another_plugin_is_restarted_only_after_calico_serves_its_node() {
     let found = foreign(JOINED).finds(2, &[outside, "other-plugin Node/a"]);
     for finding in found {
         let advice = text(&finding["advice"]);
+        assert!(
+            advice.starts_with("first make sure that the pods are meant to use Calico"),
+            "{advice}"
+        );
         let order = ["/etc/cni/net.d", "kubectl delete"].map(|part| advice.find(part));
         assert!(order[0].is_some() && order[0] < order[1], "{advice}");
     }

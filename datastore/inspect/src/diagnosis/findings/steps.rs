@@ -172,7 +172,9 @@ impl Remedies<'_> {
         if self.is_all_foreign() {
             text += "; if that plugin is intended, only disable Calico's pools";
         }
-        let mut steps = vec![Step::say(text)];
+        let that = "the pods are meant to use Calico, and do not choose another network, as with \
+                    the annotation v1.multus-cni.io/default-network";
+        let mut steps = vec![Step::say(text).after_checking(that)];
         steps.extend(self.restart_pods(self.pods_of(findings), "this time with Calico's network"));
         steps
     }
