@@ -433,7 +433,7 @@ pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<Ch
 pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
     watched(&args.watch, || {
         let checked = checked(args)?;
-        let listed = names::listed(args, &checked.problems);
+        let listed = names::listed(args, &checked);
         let summary = &checked.summary;
         let text = args.output.render_with(&listed, Some(summary), |screen| {
             text::Layout::new(screen, &args.opt_outs.target(&args.source), args.limit)

@@ -156,3 +156,16 @@ fn a_repair_is_left_only_to_an_operator_that_makes_it() {
         );
     }
 }
+
+#[test]
+fn the_names_of_leaks_come_with_a_note_if_a_block_cannot_be_decoded() {
+    let notes = |cluster: Cluster| {
+        let file = dump(&cluster.0);
+        check(name(&file), &["--only", "leaked", "-o", "name"], None).1
+    };
+    let broken = json!({"cidr": "10.0.9.0/29", "allocations": "none"});
+    let said = notes(leaky(1).calico("IPAMBlock", "10-0-9-0-29", broken));
+    assert!(said.contains("the list may be incomplete"), "{said}");
+    assert!(said.contains("1 object that cannot be decoded"), "{said}");
+    assert!(!notes(leaky(1)).contains("cannot be decoded"));
+}

@@ -4,14 +4,18 @@ use std::borrow::Cow;
 
 use ipam_accounting::plural::quantity;
 
-use super::{CheckArgs, Part, Problem};
+use super::{CheckArgs, Checked, Part, Problem};
 use crate::output::{OutputFormat, note};
 
 /// Returns the problems to print. The names of `--only leaked -o name` have no column for the state,
 /// so they leave out what must be kept.
-pub(super) fn listed<'a>(args: &CheckArgs, problems: &'a [Problem]) -> Cow<'a, [Problem]> {
+pub(super) fn listed<'a>(args: &CheckArgs, checked: &'a Checked) -> Cow<'a, [Problem]> {
+    let problems = checked.problems.as_slice();
     if args.output.output != OutputFormat::Name || args.filter.only != Some(Part::Leaked) {
         return Cow::Borrowed(problems);
+    }
+    if let Some(sentence) = checked.not_judged.sentence() {
+        note(format_args!("note: the list may be incomplete. {sentence}"));
     }
     let mut listed = problems.to_vec();
     listed.retain(|problem| !problem.allocation.as_ref().is_some_and(|a| a.is_kept));
