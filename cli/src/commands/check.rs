@@ -94,6 +94,8 @@ pub enum Part {
     Leaked,
     /// Inconsistencies between IPAM objects.
     Findings,
+    /// Leaked addresses of nodes that no longer exist.
+    Departed,
 }
 
 /// An allocated address with its verdict.

@@ -208,6 +208,21 @@ fn the_leaks_of_a_mass_departure_are_not_released_in_bulk() {
     let found = Diagnosed::of(&cluster, &["--complete", "Node"]);
     found.needs(&["leaks"]).says("the machines are gone");
     assert!(!found.item.to_string().contains("--all-leaked"));
+    assert!(found.item.to_string().contains("check --only departed"));
+    let mixed = cluster.leaking("10.0.0.24/29", "a", 1);
+    let count = |part: &str| {
+        let args = [
+            "check",
+            "--only",
+            part,
+            "--complete",
+            "Node",
+            "--complete",
+            "Pod",
+        ];
+        mixed.run(&args).0.len()
+    };
+    assert_eq!([count("departed"), count("leaked")], [16, 17]);
 }
 
 #[test]

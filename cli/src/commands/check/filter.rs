@@ -70,6 +70,11 @@ impl FilterArgs {
         names.into_iter().all(Option::is_none) && self.kind.is_empty() && self.only.is_none()
     }
 
+    /// Returns whether `--only` selects nothing but leaks.
+    pub(super) fn selects_only_leaks(&self) -> bool {
+        matches!(self.only, Some(Part::Leaked | Part::Departed))
+    }
+
     /// Returns the options that select by node, namespace and pool, and not by verdict.
     pub(super) fn by_place(&self) -> Self {
         Self {
@@ -93,6 +98,9 @@ impl FilterArgs {
         }
         if !self.kind.is_empty() {
             command = command.words("--kind").value(self.kind.join(","));
+        }
+        if self.only == Some(Part::Departed) {
+            command = command.words("--only departed");
         }
         command
     }
@@ -130,11 +138,16 @@ impl FilterArgs {
                 .ok()
                 .and_then(|cidr| owning_node(loaded, cidr))
         };
+        let has_departed = || {
+            let node = a.node.as_deref().and_then(|n| loaded.cache.node_id(n));
+            node.is_some_and(|node| loaded.cache.node(node).is_absent())
+        };
         let on_node = self.node.is_none()
             || is_wanted(&self.node, a.node.as_deref())
             || is_wanted(&self.node, block_owner().as_deref());
         self.only != Some(Part::Findings)
-            && (self.only != Some(Part::Leaked) || a.verdict == VerdictKind::Leaked)
+            && (!self.selects_only_leaks() || a.verdict == VerdictKind::Leaked)
+            && (self.only != Some(Part::Departed) || has_departed())
             && on_node
             && is_wanted(&self.pool, a.pool.as_deref())
             && self
@@ -153,7 +166,7 @@ impl FilterArgs {
         let owners = blocks.filter_map(|(_, block)| owning_node(loaded, block.cidr));
         let mut nodes = owners.chain(case.users.iter().map(|user| user.node.clone()));
         let mut namespaces = (case.users.iter()).map(|user| Some(user.pod()?.namespace.as_str()));
-        self.only != Some(Part::Leaked)
+        !self.selects_only_leaks()
             && self.selects_any_kind(&kinds)
             && is_wanted(&self.pool, Some(case.pool.as_deref().unwrap_or(NO_POOL)))
             && nodes.any(|node| is_wanted(&self.node, Some(&node)))
@@ -162,7 +175,7 @@ impl FilterArgs {
 
     /// Returns whether a finding is selected.
     pub(super) fn selects_finding(&self, loaded: &Loaded, finding: &AnyFinding) -> bool {
-        if self.only == Some(Part::Leaked) || !self.selects_any_kind(&[finding.kind.name()]) {
+        if self.selects_only_leaks() || !self.selects_any_kind(&[finding.kind.name()]) {
             return false;
         }
         let blocks = concerned_blocks(loaded, finding);

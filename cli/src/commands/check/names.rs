@@ -4,14 +4,14 @@ use std::borrow::Cow;
 
 use ipam_accounting::plural::quantity;
 
-use super::{CheckArgs, Checked, Part, Problem};
+use super::{CheckArgs, Checked, Problem};
 use crate::output::{OutputFormat, note};
 
 /// Returns the problems to print. The names of `--only leaked -o name` have no column for the state,
 /// so they leave out what must be kept.
 pub(super) fn listed<'a>(args: &CheckArgs, checked: &'a Checked) -> Cow<'a, [Problem]> {
     let problems = checked.problems.as_slice();
-    if args.output.output != OutputFormat::Name || args.filter.only != Some(Part::Leaked) {
+    if args.output.output != OutputFormat::Name || !args.filter.selects_only_leaks() {
         return Cow::Borrowed(problems);
     }
     if let Some(sentence) = checked.not_judged.sentence() {

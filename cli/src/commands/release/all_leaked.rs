@@ -51,7 +51,7 @@ pub(super) fn note_mass_departure(circumstances: &Circumstances) {
             "note: {missing} nodes are missing, which is most of those that own blocks, so \
              --all-leaked keeps their addresses. If you have made sure that these machines are \
              switched off for good, give the addresses as arguments instead; \
-             `ipamctl check --only leaked -o name` lists them"
+             `ipamctl check --only departed -o name` lists them"
         ));
     }
 }

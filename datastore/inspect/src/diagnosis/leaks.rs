@@ -203,7 +203,7 @@ impl<'a> Forecast<'a> {
             Fate::MassDeparture => vec![
                 Step::run(
                     "list the addresses, and pass them to the command `release`",
-                    Command::ipamctl("check --only leaked -o name"),
+                    Command::ipamctl("check --only departed -o name"),
                 )
                 .after_checking("the machines are gone, and not only their Node objects"),
             ],
