@@ -184,7 +184,11 @@ impl Command {
             }
         }
         if !self.needs_cluster() {
-            options.extend(target.files.iter().map(|file| format!("--from={file}")));
+            for file in &target.files {
+                // Standard input is used up, and without the option a cluster would be read.
+                let file = if file == "-" { "FILE" } else { file.as_str() };
+                options.push(format!("--from={file}"));
+            }
         }
         [self.argv.clone(), options].concat()
     }
@@ -283,6 +287,16 @@ impl Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_does_not_wait_for_standard_input() {
+        let target = Target {
+            files: vec!["-".into(), "pods.yaml".into()],
+            ..Target::default()
+        };
+        let line = Command::ipamctl("check").line(&target);
+        assert_eq!(line, "ipamctl check --from=FILE --from=pods.yaml");
+    }
 
     #[test]
     fn an_input_is_folded_between_its_fields_but_not_within_a_string() {
