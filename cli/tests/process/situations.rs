@@ -436,3 +436,20 @@ fn the_old_address_of_a_pod_whose_network_was_removed_is_not_unprotected() {
         assert!(text.contains("ipamctl adopt"), "{text}");
     }
 }
+
+#[test]
+fn a_second_pool_with_the_same_namespace_selector_gives_room() {
+    let selector = json!({"spec": {"namespaceSelector": "has(team)"}});
+    let full = Cluster::new("v3.32.0")
+        .change("Namespace", json!({"metadata": {"labels": {"team": "x"}}}))
+        .core("Namespace", "other")
+        .pool("p", "10.0.0.0/29")
+        .with(selector.clone())
+        .node("a")
+        .used("10.0.0.0/29", "a", 8);
+    assert_eq!(full.run(&["room"]).2, 2);
+    let followed = full.pool("q", "10.1.0.0/28").with(selector);
+    let text = says(&followed, &["room"]);
+    assert_eq!(followed.run(&["room"]).2, 0, "{text}");
+    assert!(!text.contains("would not help"), "{text}");
+}
