@@ -187,7 +187,7 @@ keys! {
     "log.format" ValueKind::OneOf(&["text", "json"]), "text", restart, Some("log-format"),
         "Log format.";
     "log.tenancies" ValueKind::Flag, "false", restart, Some("log-tenancies"),
-        "Log who had an address whenever its allocation ends, for `ipamctl history ADDRESS`. Every \
+        "Log who had an address whenever its allocation ends, for the command `history`. Every \
          replica does so, in any mode and at any log level. Ignored with --load.";
     "server.listen" ValueKind::Endpoint(false), "127.0.0.1:9094", restart, Some("listen"),
         "Listen address of metrics and health probes.";

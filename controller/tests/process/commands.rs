@@ -113,10 +113,12 @@ impl Shell {
             "cargo test --workspace builds ipamctl, too"
         );
         // Status 2 of `check` and `doctor` means that they found problems, and the example has some.
+        // The option stands for the answer to the question of `adopt`.
         shell.script(
             "ipamctl",
             &format!(
-                "'{}' \"$@\" || [[ $? == 2 && $1 =~ ^(check|doctor)$ ]]",
+                "[[ $* == adopt ]] && set -- adopt --yes\n\
+                 '{}' \"$@\" || [[ $? == 2 && $1 =~ ^(check|doctor)$ ]]",
                 ipamctl.display()
             ),
         );

@@ -7,7 +7,6 @@ use std::path::Path;
 use ipam::{AutoAssign, Ipam, Outcome, Release, SystemClock, Use};
 use ipam_client::KubeStore;
 use ipam_objects::ApiGroup;
-use ipam_tests::control_plane::remove;
 
 use super::{SET_VALUE, Shell, blocks, repo, start_cluster};
 
@@ -139,9 +138,9 @@ async fn runbook_finds_and_protects_a_wrongly_released_address() {
     let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
     let shell = Shell::new(&plane);
     let [first_aid, reserve] = &blocks_below(RUNBOOKS, "After a wrong release")[..] else {
-        panic!("one block stops and lists, and one reserves");
+        panic!("one block stops and adopts, and one reserves");
     };
-    let check = first_aid.lines().last().expect("a command");
+    let adopt = first_aid.lines().last().expect("a command");
     shell.run_ok(Path::new(RUNBOOKS), super::INSTALL);
     output(&shell, "ipamctl configure --ip-cooldown-seconds 0");
 
@@ -152,14 +151,6 @@ async fn runbook_finds_and_protects_a_wrongly_released_address() {
     let release = Release::exact(ip, seen.handle.as_deref(), seen.seq, Some(seen.block));
     let done = ipam.release_ips(&[release]).await.expect("released");
     assert_eq!(done.outcomes[&ip], Outcome::Released);
-
-    let listed = output(&shell, first_aid);
-    assert!(
-        listed.contains(&format!("used-unallocated: IP/{IN_USE}")),
-        "{listed}"
-    );
-    assert!(listed.contains("shop/web-00"), "{listed}");
-    assert_eq!(replicas(&shell), "0");
 
     // A request for more addresses than a block has takes all that are free in the node's block.
     output(&shell, reserve);
@@ -172,9 +163,13 @@ async fn runbook_finds_and_protects_a_wrongly_released_address() {
     assert!(assigned.iter().any(|net| net.contains(&ip)), "{assigned:?}");
     assert!(assigned.iter().all(|net| net.addr() != ip), "{assigned:?}");
 
-    // No kubelet confirms the end of the pod.
-    let pod = "/api/v1/namespaces/shop/pods/web-00?gracePeriodSeconds=0";
-    remove(&plane.client().await, pod).await;
-    let listed = output(&shell, check);
-    assert!(listed.contains("found 0 problems"), "{listed}");
+    let listed = output(&shell, first_aid);
+    assert!(listed.contains(IN_USE), "{listed}");
+    assert!(listed.contains("shop/web-00"), "{listed}");
+    assert_eq!(replicas(&shell), "0");
+    let adopted = ipam.assignment_attributes(ip).await.expect("allocated");
+    assert!(adopted.handle.is_some());
+
+    let listed = output(&shell, adopt);
+    assert!(listed.contains("Nothing to adopt"), "{listed}");
 }
