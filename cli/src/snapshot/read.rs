@@ -204,8 +204,11 @@ fn read_files(
     )?;
     drop(progress);
     if !shows_ipam(&dump, &builder.cache) {
-        // They name the files that could not be read.
-        dump.notes.iter().for_each(note);
+        // The objects may be in a file that could not be read, which a note names.
+        let notes = dump.notes.iter();
+        for text in notes.filter(|text| !text.starts_with("the dump has no ")) {
+            note(format!("note: {text}"));
+        }
         return Err(Error::NoIpam);
     }
     Ok(builder.finish(dump, print_note))

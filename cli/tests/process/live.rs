@@ -111,8 +111,11 @@ impl Lab {
 }
 
 /// Returns what `check` has said of a dump, which does not show that no operator is installed.
+/// The server has created its pods after the time of the check, so none has waited for long.
 fn as_on_a_cluster(text: &str) -> String {
-    without_files(text).replace(Fate::UnknownOperator.reason(), Fate::NoOperator.reason())
+    let waiting = " Also, 1 pod waits for an address: run `ipamctl doctor`.";
+    let text = without_files(text).replace(waiting, "");
+    text.replace(Fate::UnknownOperator.reason(), Fate::NoOperator.reason())
 }
 
 fn reads(lab: &Lab) {

@@ -295,7 +295,7 @@ async fn no_answer_is_wrong_through_a_failover_a_relist_and_a_kill() {
     let scene = Scene::new().await;
     let proxy = Proxy::start(scene.plane.client().await).await;
     tokio::select! {
-        () = disrupt_and_ask(&scene, &proxy) => {}
+        () = Box::pin(disrupt_and_ask(&scene, &proxy)) => {}
         _ = join_all(LIVES.map(|longest| scene.churn(longest))) => {}
     }
 }

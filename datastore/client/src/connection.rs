@@ -25,8 +25,6 @@ use crate::liveness::{Dependency, Liveness};
 use crate::response::{ApiResponse, Purpose};
 use crate::traffic::Traffic;
 
-const LOG_TARGET: &str = "ipam_datastore::live::connection";
-
 mod client;
 mod credentials;
 mod file_lock;
@@ -401,7 +399,8 @@ impl Connection {
                 body.to_bytes().into(),
             ))
         };
-        match timeout(limit, whole).await {
+        // On the heap, the state of a request does not enlarge the future of every caller.
+        match timeout(limit, Box::pin(whole)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(e)) => e.into(),
             Err(_) => ApiResponse::Nothing(format!("no response within {} s", limit.as_secs())),

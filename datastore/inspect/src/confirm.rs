@@ -204,12 +204,12 @@ impl Suspects {
         let (rows, objects) = self.wanted(cache);
         if !is_done && age < SETTLED && rows.most().max(objects.most()) <= self.max_by_name {
             drop(soon.await);
-            self.read_again(store, cache).await?;
+            Box::pin(self.read_again(store, cache)).await?;
             is_done = !self.needs_second_read() || (!self.is_busy && self.changed == 0);
         }
         if !is_done {
             drop(settled.await);
-            self.read_again(store, cache).await?;
+            Box::pin(self.read_again(store, cache)).await?;
         }
         let all_findings: Vec<AnyFinding> = self.findings.into_iter().map(|(f, _)| f).collect();
         Ok(Confirmed {

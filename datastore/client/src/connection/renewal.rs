@@ -11,7 +11,9 @@ use tokio::time::timeout;
 
 use super::client::{NewClient, client};
 use super::credentials::Reuse;
-use super::{Access, ConnectError, Connection, LOG_TARGET, OBJECT_TIMEOUT};
+use super::{Access, ConnectError, Connection, OBJECT_TIMEOUT};
+
+const LOG_TARGET: &str = "ipam_datastore::live::connection";
 
 /// Minimum time between two renewals of the credentials.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);

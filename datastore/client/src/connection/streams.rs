@@ -92,7 +92,7 @@ impl Connection {
     /// Sends a GET request once, without a deadline, and returns its body as soon as the headers
     /// are received.
     pub(crate) async fn open(&self, target: Target<'_>) -> Result<Body, ApiResponse> {
-        let answer = self.begin(Method::GET, target, Vec::new()).await?;
+        let answer = Box::pin(self.begin(Method::GET, target, Vec::new())).await?;
         let (head, body) = answer.into_parts();
         if head.status.is_success() {
             return Ok(body);
