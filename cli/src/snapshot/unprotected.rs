@@ -63,7 +63,7 @@ impl Loaded {
             .retain(|case| case.is_unprotected() && case.users.iter().all(waits));
         let mut ended = BTreeSet::from_iter(survey.cases.iter().map(|case| case.ip));
         if !ended.is_empty() {
-            let confirmed = block_on(adoption::confirm(&self.rows(), &self.dump, survey))?;
+            let confirmed = block_on(adoption::plan(&self.rows(), &self.dump, survey))?;
             for case in &confirmed.cases {
                 ended.remove(&case.ip);
             }

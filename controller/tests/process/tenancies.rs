@@ -30,7 +30,7 @@ use tokio::time::interval;
 const NODE: &str = "n";
 /// Longest lives of the pods that run side by side, in tenths of a second.
 const LIVES: [u64; 8] = [5, 20, 80, 80, 120, 120, 200, 400];
-const QUESTIONS: usize = 150;
+const QUESTIONS: usize = 300;
 
 /// What the plugin has done with an address. Each change happened during its call.
 struct Record {
@@ -65,7 +65,8 @@ fn ipamctl(args: &[&str]) -> std::process::Output {
 }
 
 impl Scene {
-    /// The pools are small, so that each address has many owners.
+    /// The pool of IPv4 is small, so that each address has many owners. Those of IPv6 stay free for
+    /// longer than the uncertainty of an end, so that some answers are "nobody".
     async fn new() -> Self {
         let plane = ControlPlane::start(ApiGroup::V1).await;
         let client = plane.client().await;
@@ -81,7 +82,7 @@ impl Scene {
             (
                 "IPPool",
                 "v6",
-                json!({"cidr": "fd00::/124", "blockSize": 124}),
+                json!({"cidr": "fd00::/122", "blockSize": 122}),
             ),
         ] {
             let path = format!("/apis/{version}/{}s", kind.to_lowercase());

@@ -14,6 +14,7 @@ use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey, pod_request};
 use ipam::pools::Family;
 use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::facts::{Lookup, NodeId};
 use ipam_accounting::plural::quantity;
 use ipam_objects::requests::PodRequest;
@@ -478,16 +479,37 @@ pub fn room_steps(
         _ => None,
     };
     let wishes = nodes.iter().map(|(node, room)| {
-        let wish = Wish::new(
-            facts,
-            *node,
-            family,
-            namespace.labels.clone(),
-            naming.clone(),
-        );
+        let labels = match namespace.name {
+            Some(_) => None,
+            None => labels_of_selected(facts, *node, room),
+        };
+        let labels = labels.unwrap_or(&namespace.labels).clone();
+        let wish = Wish::new(facts, *node, family, labels, naming.clone());
         (wish, (*room).clone())
     });
     steps_for(facts, forecast, &Vec::from_iter(wishes))
+}
+
+/// Returns the labels of a namespace that uses the pools of a room on a node, if all these pools
+/// select namespaces. No remedy would help a pod without such labels.
+fn labels_of_selected<'a>(facts: &Facts<'a>, node: NodeId, room: &NodeRoom) -> Option<&'a Labels> {
+    let mut pools = facts
+        .pools
+        .iter()
+        .filter(|row| room.pools.contains(&row.key));
+    if pools.any(|row| row.value.namespace_selector.is_empty()) {
+        return None;
+    }
+    let cache = facts.cache;
+    let namespaces = &facts.requests?.dump.namespaces;
+    cache.allocations_of(node).find_map(|(_, block, slot)| {
+        let OwnerClass::Pod(pod) = slot.class() else {
+            return None;
+        };
+        let (namespace, _) = cache.pod_name(pod);
+        let is_of_room = room.pools.iter().any(|p| p == cache.pool_text(block.cidr));
+        is_of_room.then(|| namespaces.get(namespace)).flatten()
+    })
 }
 
 /// Returns what leaves room for all of these wishes, once the first has used up its own.
