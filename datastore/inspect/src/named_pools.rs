@@ -52,7 +52,7 @@ pub struct NamespaceRoom {
     /// The nodes on which its next pod gets no address, sorted. Nodes without its pods count only
     /// if it has none: it may be confined to some nodes.
     pub full_nodes: Vec<String>,
-    /// If there are such nodes, what [`other_users`] says of its pools.
+    /// If there are such nodes, what `other_users` says of its pools.
     pub other_users: Option<String>,
 }
 
