@@ -3,7 +3,7 @@
 use ipam::Row;
 use ipam_objects::facts::CoreObject;
 use ipam_objects::group::ApiGroup;
-use ipam_objects::wire::{Wire, WireObject, decode_from};
+use ipam_objects::wire::{Wire, WireObject, decode_from, decode_lean};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -138,28 +138,10 @@ pub fn fields(text: &RawValue) -> serde_json::Result<Map<String, Value>> {
 /// Decodes a block or handle without its further metadata, which is most of a handle. Returns `None`
 /// if the object is half-deleted or cannot be decoded.
 pub fn lean_row<K: Wire>(text: &RawValue, group: ApiGroup) -> Option<Row<K>> {
-    #[derive(Deserialize)]
-    struct Lean {
-        metadata: Identity,
-        spec: Value,
+    if let Some(lean) = decode_lean(text.get()) {
+        return Some(lean.row);
     }
-
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Identity {
-        name: Value,
-        uid: Value,
-        resource_version: Value,
-    }
-
-    let Lean { metadata, spec } = serde_json::from_str(text.get()).ok()?;
-    let mut object = WireObject(Map::from_iter([("spec".to_owned(), spec)]));
-    object.metadata_mut().extend([
-        ("name".into(), metadata.name),
-        ("uid".into(), metadata.uid),
-        ("resourceVersion".into(), metadata.resource_version),
-    ]);
-    let decoded = decode_from::<K>(&mut object, group).ok()?;
+    let decoded = decode_from::<K>(&mut WireObject(fields(text).ok()?), group).ok()?;
     (!decoded.half_deleted).then_some(decoded.row)
 }
 

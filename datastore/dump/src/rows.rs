@@ -10,11 +10,13 @@ use ipam::mem::StoredKind;
 use ipam::model::{BlockKind, HandleKind};
 use ipam::store::{Freshness, Kind, Listing, Row, Scanned, StoreError, Table};
 use ipam_objects::group::ApiGroup;
-use ipam_objects::wire::{Decoded, Wire, WireObject, decode_from};
+use ipam_objects::wire::{Decoded, Wire, WireObject, decode_from, decode_lean};
 use serde_json::{Map, Value};
 
 use crate::batch::Batch;
 use crate::error::DumpError;
+use crate::input::parse::plain_json;
+use crate::input::piece::TextFormat;
 use crate::objects::{hash, objects};
 use crate::packed::{Packed, PackedTable};
 use crate::places::RowsInFiles;
@@ -23,13 +25,19 @@ use crate::workers::Workers;
 
 /// Returns whether the rows of a kind can stay in the files. A large cluster has a million handles,
 /// and blocks with as many attributes.
-pub(crate) fn stays_in_files<K: Kind>() -> bool {
+fn stays_in_files<K: Kind>() -> bool {
     [BlockKind::NAME, HandleKind::NAME].contains(&K::NAME)
 }
 
 /// Returns the hash of the key of a row.
 pub(crate) fn row_hash<K: Wire>(key: &K::Key) -> u64 {
     hash(&(K::NAME, K::object_name(key)))
+}
+
+/// Decodes a usual block or handle, which is much faster than to parse its text into values.
+pub(crate) fn lean_row<K: Wire>(text: &str, form: TextFormat) -> Option<(ApiGroup, Row<K>)> {
+    let lean = decode_lean::<K>(plain_json(text, form)?)?;
+    Some((lean.group?, lean.row))
 }
 
 /// Read access to all rows of a dump.
@@ -155,34 +163,37 @@ fn decode_batch<K: Wire>(
     inputs: &[Input],
     group: ApiGroup,
 ) -> Result<Vec<(u64, Scanned<K>)>, DumpError> {
-    let kind = K::kind(group);
-    let version = group.api_version();
     let mut rows = Vec::new();
-    let mut each = |object: Map<String, Value>| {
-        let is = |field: &str, value: &str| object.get(field).is_some_and(|v| v == value);
-        if !is("kind", kind) || !is("apiVersion", version) {
-            return;
-        }
-        // Objects that cannot be decoded are part of the dump's own list.
-        let Ok(Decoded { row, half_deleted }) = decode_from::<K>(&mut WireObject(object), group)
-        else {
-            return;
-        };
-        let key = row_hash::<K>(&row.key);
-        rows.push(if half_deleted {
-            (key, Scanned::HalfDeleted(row))
-        } else {
-            (key, Scanned::Row(row))
-        });
-    };
     for (text, at) in batch.texts() {
         let source = at.place.source;
+        if let Some((stated, row)) = lean_row::<K>(text, source.form) {
+            if stated == group {
+                rows.push((row_hash::<K>(&row.key), Scanned::Row(row)));
+            }
+            continue;
+        }
         let found = objects(text, source.form, &|| at.head(inputs));
         let found =
             found.map_err(|e| DumpError::new(&inputs[source.input].file.name, e.message))?;
-        found.into_iter().for_each(&mut each);
+        rows.extend(found.into_iter().filter_map(|object| decode(object, group)));
     }
     Ok(rows)
+}
+
+/// Decodes an object if it is of this kind, and returns it with the hash of its key.
+fn decode<K: Wire>(object: Map<String, Value>, group: ApiGroup) -> Option<(u64, Scanned<K>)> {
+    let is = |field: &str, value: &str| object.get(field).is_some_and(|v| v == value);
+    if !is("kind", K::kind(group)) || !is("apiVersion", group.api_version()) {
+        return None;
+    }
+    // Objects that cannot be decoded are part of the dump's own list.
+    let Decoded { row, half_deleted } = decode_from::<K>(&mut WireObject(object), group).ok()?;
+    let key = row_hash::<K>(&row.key);
+    Some(if half_deleted {
+        (key, Scanned::HalfDeleted(row))
+    } else {
+        (key, Scanned::Row(row))
+    })
 }
 
 /// Returns a row of a known kind to generic code that has asked for this kind.

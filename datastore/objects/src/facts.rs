@@ -48,7 +48,7 @@ pub struct CoreObject {
 
 /// Decodes the fields of a part. A list is an error: serde would assign its values to the fields in
 /// their order, and a pod that cannot be decoded would seem to have no address.
-fn fields<'de, T, D>(part: D) -> Result<Option<T>, D::Error>
+pub(crate) fn fields<'de, T, D>(part: D) -> Result<Option<T>, D::Error>
 where
     T: Deserialize<'de>,
     D: Deserializer<'de>,

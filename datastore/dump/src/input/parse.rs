@@ -93,6 +93,12 @@ pub(crate) fn typed<T: DeserializeOwned>(text: &str, form: TextFormat) -> Option
     }
 }
 
+/// Returns a text if a JSON parser alone reads it as [`value`] does, or not at all.
+pub(crate) fn plain_json(text: &str, form: TextFormat) -> Option<&str> {
+    let has_merge_key = || memchr::memmem::find(text.as_bytes(), b"<<").is_some();
+    (form == TextFormat::Flow && text.len() <= VALUES && !has_merge_key()).then_some(text)
+}
+
 /// Parses the documents of a short text that are not empty.
 pub(crate) fn documents(text: &str) -> Result<Vec<Value>, InputError> {
     let text = text.trim_start_matches(BOM);

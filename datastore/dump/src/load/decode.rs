@@ -1,6 +1,8 @@
 //! Decoding of the objects of a dump. An object is decoded without knowledge of the others, so that
 //! several threads can share the work.
 
+use std::hash::Hash;
+
 use ipam::mem::StoredKind;
 use ipam::model::{
     AffinityKind, BlockKind, ClusterKind, ConfigKind, HandleKind, PoolKind, ReservationKind,
@@ -30,7 +32,7 @@ use crate::input::parse::typed;
 use crate::input::piece::{Head, TextFormat};
 use crate::objects::{Contents, contents, error_kind_of_non_object, hash};
 use crate::places::Place;
-use crate::rows::{row_hash, stays_in_files};
+use crate::rows::{lean_row, row_hash};
 use crate::source::Input;
 
 const NO_KIND: &str = "this is not a Kubernetes object: kind or apiVersion is missing";
@@ -85,6 +87,12 @@ fn decode_text(
     head: &dyn Fn() -> Result<Head, InputError>,
     leave_in_files: Option<&Place>,
 ) -> DecodedText {
+    if let Some(place) = leave_in_files
+        && let Some(row) = usual_row::<HandleKind>(text, place, |_| None)
+            .or_else(|| usual_row::<BlockKind>(text, place, block_update))
+    {
+        return vec![Ok(row)];
+    }
     if let Some(core) = core_object(text, form, head) {
         let decoded = decode_core(&core);
         return vec![Ok((core.kind.unwrap_or_default(), decoded))];
@@ -110,6 +118,27 @@ fn decode_text(
         ))
     });
     objects.chain(lists).collect()
+}
+
+/// Decodes a text directly if it is a usual row of a kind that stays in the files.
+fn usual_row<K: Wire<Value: Hash> + StoredKind>(
+    text: &str,
+    place: &Place,
+    update: ToUpdate<K>,
+) -> Option<(String, DecodedObject)> {
+    if !text.contains(K::NAME) {
+        return None;
+    }
+    let (group, row) = lean_row::<K>(text, place.source.form)?;
+    let decoded = Decoded {
+        row,
+        half_deleted: false,
+    };
+    let object = DecodedObject {
+        row: Some((K::NAME.into(), group)),
+        apply: leave(decoded, place, update),
+    };
+    Some((K::NAME.into(), object))
 }
 
 /// Returns the end of the error for a value without a kind: what has written it, and the remedy.
@@ -294,15 +323,11 @@ pub(super) fn decode_row(
     if !is_used(&kind, group) {
         return DecodedObject::other(move |loader| loader.count_unused(&kind, group.api_version()));
     }
-    let row = RawRow {
-        group,
-        object,
-        leave_in_files,
-    };
+    let row = RawRow { group, object };
     let apply: Apply = match kind.as_str() {
-        "IPAMBlock" => put::<BlockKind>(row, |e| Some(Update::Block(e))),
+        "IPAMBlock" => put_or_leave::<BlockKind>(row, leave_in_files, block_update),
         "BlockAffinity" => put::<AffinityKind>(row, |e| Some(Update::Affinity(e))),
-        "IPAMHandle" => put::<HandleKind>(row, |_| None),
+        "IPAMHandle" => put_or_leave::<HandleKind>(row, leave_in_files, |_| None),
         "IPPool" => {
             let name = row.object.get("metadata").and_then(|m| m["name"].as_str());
             let opt_out = name.map(|name| (name.to_owned(), OptOut::read(&row.object)));
@@ -341,36 +366,61 @@ pub(super) fn decode_row(
 }
 
 /// A row that is not decoded yet.
-struct RawRow<'a> {
+struct RawRow {
     group: ApiGroup,
     object: Map<String, Value>,
-    /// Its place, if blocks and handles stay in the files.
-    leave_in_files: Option<&'a Place>,
 }
 
-/// Decodes a row that is stored, or whose place is, and passed to the sink.
-fn put<K: Wire + StoredKind>(
-    RawRow {
-        group,
-        object,
-        leave_in_files,
-    }: RawRow<'_>,
-    update: fn(RowEvent<K>) -> Option<Update>,
-) -> Apply {
+/// Returns what the sink is told about a row, if anything.
+type ToUpdate<K> = fn(RowEvent<K>) -> Option<Update>;
+
+fn block_update(event: RowEvent<BlockKind>) -> Option<Update> {
+    Some(Update::Block(event))
+}
+
+/// Decodes a row that is stored, and passed to the sink.
+fn put<K: Wire + StoredKind>(RawRow { group, object }: RawRow, update: ToUpdate<K>) -> Apply {
     let content = hash(&object);
-    let place = if stays_in_files::<K>() {
-        leave_in_files.cloned()
-    } else {
-        None
+    match decode::<K>(object, group) {
+        Ok(decoded) => record(decoded, content, None, update),
+        Err(e) => Box::new(|_| Some(e)),
+    }
+}
+
+/// Decodes a row that stays in the files if it has a place, and is otherwise stored.
+fn put_or_leave<K: Wire<Value: Hash> + StoredKind>(
+    raw: RawRow,
+    place: Option<&Place>,
+    update: ToUpdate<K>,
+) -> Apply {
+    let Some(place) = place else {
+        return put(raw, update);
     };
-    let decoded = match &place {
-        Some(_) => decode_from::<K>(&mut WireObject(object), group),
-        None => decode::<K>(object, group),
-    };
-    let Decoded { row, half_deleted } = match decoded {
-        Ok(decoded) => decoded,
-        Err(e) => return Box::new(|_| Some(e)),
-    };
+    match decode_from::<K>(&mut WireObject(raw.object), raw.group) {
+        Ok(decoded) => leave(decoded, place, update),
+        Err(e) => Box::new(|_| Some(e)),
+    }
+}
+
+/// Records the place of a row. Its copies are compared by what is read of them.
+fn leave<K: Wire<Value: Hash> + StoredKind>(
+    decoded: Decoded<K>,
+    place: &Place,
+    update: ToUpdate<K>,
+) -> Apply {
+    let row = &decoded.row;
+    let content = hash(&(&row.value, &row.revision, &row.uid, decoded.half_deleted));
+    record(decoded, content, Some(place.clone()), update)
+}
+
+/// Stores a row, or else its place, and passes it to the sink. `content` is the hash by which a
+/// second row of its key is told from a copy.
+fn record<K: Wire + StoredKind>(
+    Decoded { row, half_deleted }: Decoded<K>,
+    content: u64,
+    place: Option<Place>,
+    update: ToUpdate<K>,
+) -> Apply {
     let key = row.key.clone();
     let hashed = row_hash::<K>(&key);
     let stored = place.is_none().then(|| row.clone());

@@ -54,20 +54,15 @@ impl Wire for BlockKind {
             seq: spec.integer("sequenceNumber")?.unwrap_or(0),
             seqs,
         };
-        // Whether a defect makes a block undecodable does not depend on the time.
-        match block
-            .defects(chrono::DateTime::UNIX_EPOCH)
-            .into_iter()
-            .find(|defect| defect.bad)
-        {
-            Some(defect) => Err(field_error("spec", defect.message)),
-            // Whoever finishes the deletion would free addresses that may be in use.
-            None if half_deleted && !block.is_empty() => Err(field_error(
+        require_usable(&block)?;
+        // Whoever finishes the deletion would free addresses that may be in use.
+        if half_deleted && !block.is_empty() {
+            return Err(field_error(
                 "spec.deleted",
                 "is set although addresses are allocated",
-            )),
-            None => Ok((cidr, block, half_deleted)),
+            ));
         }
+        Ok((cidr, block, half_deleted))
     }
 
     fn put(_: &BlockCidr, block: &Block, _: ApiGroup, object: &mut WireObject) {
@@ -107,6 +102,16 @@ impl Wire for BlockKind {
 
     fn plural(_: ApiGroup) -> &'static str {
         "ipamblocks"
+    }
+}
+
+/// Refuses a block that is too damaged to act on.
+pub(super) fn require_usable(block: &Block) -> Result<(), FieldError> {
+    // Whether a defect makes a block undecodable does not depend on the time.
+    let defects = block.defects(chrono::DateTime::UNIX_EPOCH);
+    match defects.into_iter().find(|defect| defect.bad) {
+        Some(defect) => Err(field_error("spec", defect.message)),
+        None => Ok(()),
     }
 }
 

@@ -5,6 +5,7 @@
 //! field is ever lost.
 
 mod block;
+mod lean;
 mod pools;
 mod rows;
 mod singles;
@@ -19,6 +20,7 @@ use serde_json::{Map, Value, json};
 
 use crate::group::ApiGroup;
 
+pub use lean::{LeanRow, decode_lean};
 pub(crate) use pools::{MANAGED_BY, is_of_tigera_operator};
 pub use pools::{PoolControllers, part_of_pool};
 pub use singles::{ClusterDetails, locked};
@@ -272,14 +274,16 @@ impl Fields<'_> {
         let Some(text) = self.text(name)? else {
             return Ok(None);
         };
-        let time = DateTime::parse_from_rfc3339(&text).ok();
-        // A time is rounded up when it is written, and the format ends with the year 9999.
-        let time = time
-            .map(|t| t.to_utc())
-            .filter(|t| (0..9999).contains(&t.year()));
-        time.map(Some)
+        parse_time(&text)
+            .map(Some)
             .ok_or_else(|| self.error(name, format!("{text:?} is not a time")))
     }
+}
+
+fn parse_time(text: &str) -> Option<DateTime<Utc>> {
+    let time = DateTime::parse_from_rfc3339(text).ok()?.to_utc();
+    // A time is rounded up when it is written, and the format ends with the year 9999.
+    (0..9999).contains(&time.year()).then_some(time)
 }
 
 /// Decodes a non-negative integer. A number that `i64` cannot represent exactly is an error. Only an
