@@ -9,12 +9,14 @@ mod losses;
 mod outline;
 mod owners;
 mod reading;
+mod relay;
 mod services;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use ipam::MemStore;
 use ipam::model::{HandleKind, Node, NodeKind};
 use ipam::selector::Labels;
@@ -35,6 +37,7 @@ pub use self::again::read_core_objects;
 use self::coverage::Coverage;
 use self::decode::{DecodedObject, decode_core, decode_row};
 use self::owners::Owners;
+use self::relay::relay;
 use crate::complete::CompleteKind;
 use crate::error::DumpError;
 use crate::groups::{Groups, is_used};
@@ -69,7 +72,9 @@ pub fn load_facts(
     sink: &mut (dyn FnMut(Update) + Send),
     progress: &mut dyn FnMut(u64),
 ) -> Result<Dump, DumpError> {
-    load_with(Loader::new(sink), files, complete, true, progress)
+    relay(sink, |sink| {
+        load_with(Loader::new(sink), files, complete, true, progress)
+    })
 }
 
 /// Loads dumps. `leave_in_files` says whether blocks and handles stay in the files.

@@ -89,14 +89,20 @@ impl Owners {
                 if let Some(ipam::Owner::Host(host)) = row.value.owner() {
                     self.hosts.insert(host);
                 }
+                // Most pods of a block are on one node, which need not be looked up for each.
+                let mut node_of_last_pod = None;
                 for (owner, node) in owners_of(row) {
-                    if let Some(node) = node {
+                    let new_node = node.filter(|_| node != node_of_last_pod);
+                    if let Some(node) = new_node {
                         add(&mut self.hosts, node);
                     }
                     match owner {
                         OwnerClass::Pod((namespace, _)) => {
                             add(&mut self.named.pods, namespace);
-                            node.into_iter().for_each(|n| add(&mut self.named.nodes, n));
+                            if let Some(node) = new_node {
+                                add(&mut self.named.nodes, node);
+                            }
+                            node_of_last_pod = node;
                         }
                         OwnerClass::Vm(Some((namespace, _))) => add(&mut self.named.vms, namespace),
                         _ => {}
@@ -108,10 +114,13 @@ impl Owners {
                 if let Lookup::Seen(pod) = pod
                     && let Some(node) = &pod.node
                 {
-                    add(&mut self.present.nodes, node);
                     self.host_network |= pod.host_network;
+                    if self.busy.contains(node) {
+                        return;
+                    }
+                    add(&mut self.present.nodes, node);
                     if pod.finished.is_none() {
-                        add(&mut self.busy, node);
+                        self.busy.insert(node.clone());
                     }
                 }
             }
