@@ -10,6 +10,7 @@ mod changes;
 mod cluster;
 mod figures;
 mod plan;
+mod planned_pool;
 
 pub use self::args::SimulateArgs;
 pub use self::calculator::BlockSizePlan;

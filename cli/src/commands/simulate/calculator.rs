@@ -3,24 +3,22 @@
 use std::collections::BTreeSet;
 
 use futures::executor::block_on;
-use ipam::audit::TunnelPools;
 use ipam::capacity::Capacity;
-use ipam::pools::{Family, Use};
-use ipam::{MemStore, Owner, Time};
+use ipam::pools::Family;
+use ipam::{MemStore, Time};
 use ipam_accounting::plural::readable;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::args::{SimulateArgs, check_block_size, check_size, share};
+use super::args::{SimulateArgs, check_block_size, check_size};
 use super::changes::{new_pool, reserve};
-use super::figures::{PoolFigures, figures};
+use super::figures::PoolFigures;
 use super::plan::{Plan, preference, remark};
+use super::planned_pool::{POOL, PlannedPool};
 use crate::Error;
 use crate::output::{CommandResult, Item, Screen, TextTable, number, text as column};
-use crate::placement::{Host, Placement, PlacementResult, Shortfall};
-
-const POOL: &str = "planned";
+use crate::placement::Shortfall;
 
 /// What a planned cluster looks like with one block size.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -81,39 +79,18 @@ impl Comparison<'_> {
     fn try_block_size(&self, empty: &Capacity, size: u8, now: Time) -> BlockSizePlan {
         let mut capacity = empty.clone();
         capacity.put_pool(POOL, new_pool(self.cidr, size));
-        let pool_figures =
-            |capacity: &Capacity| figures(capacity, &[]).remove(POOL).unwrap_or_default();
-        let blocks = pool_figures(&capacity).free_blocks;
-        let family = Family::of(self.cidr);
-        let mut placement = Placement::new(capacity, TunnelPools::default(), now);
-        let name = |index: usize| format!("node-{}", index + 1);
-        for index in 0..self.plan.nodes {
-            let host = Host {
-                name: name(index),
-                ..Host::default()
-            };
-            placement.addresses(&host, Use::Tunnel, family, &[], self.plan.tunnels);
-            let pods = share(self.plan.pods, self.plan.nodes, index);
-            placement.addresses(&host, Use::Workload, family, &[], pods);
-        }
-        let PlacementResult {
+        let pool = PlannedPool {
+            plan: &self.plan,
+            cidr: self.cidr,
             capacity,
-            shortfalls,
-        } = placement.finish();
-        // The first node has the most pods, and finds nothing to borrow.
-        let first = Some(Owner::Host(name(0)));
-        let blocks_of_first = capacity.block_values().filter(|b| b.owner() == first);
-        let fits = shortfalls.first().is_none_or(|s| s.node != name(0));
-        let max_nodes = blocks.checked_div(blocks_of_first.count() as u128);
-        let pod_shortfalls = shortfalls.iter().filter(|s| s.is_of_pods());
-        BlockSizePlan {
-            addresses_per_block: 1 << (family.bits() - size),
-            max_nodes: if fits { max_nodes.unwrap_or(0) } else { 0 },
-            pods_without_address: pod_shortfalls.map(|s| s.missing).sum(),
-            recommended: false,
-            pool: pool_figures(&capacity),
-            first_failure: shortfalls.into_iter().next(),
-        }
+            now,
+        };
+        // Reservations make blocks, and so nodes, differ.
+        let are_blocks_alike = self.args.reserve.is_empty();
+        let multiplied = are_blocks_alike.then(|| pool.multiply_alike_nodes());
+        multiplied
+            .flatten()
+            .unwrap_or_else(|| pool.place(0..self.plan.nodes))
     }
 
     fn text(&self, rows: &[BlockSizePlan], screen: &Screen) -> String {
