@@ -513,6 +513,11 @@ const COLOURS: [&str; 4] = ["\u{1b}[31m", "\u{1b}[32m", "\u{1b}[33m", "\u{1b}[0m
 /// JSON keeps its value. This cannot tell a forged newline or colour from a true one, so text from a
 /// cluster must come through a [`TextTable`], [`Screen::fold`] or [`one_line`].
 fn printable(text: &str) -> String {
+    // Without an early exit, this tests many bytes at once.
+    let is_plain = |byte: u8| (b' '..=b'~').contains(&byte) | (byte == b'\n');
+    if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
+        return text.into();
+    }
     let text = &*escape_json(text);
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

@@ -1,5 +1,6 @@
 //! The command `check`: judges every allocated address and audits the IPAM objects.
 
+mod allocations;
 mod doubts;
 mod filter;
 mod names;
@@ -7,25 +8,27 @@ mod remedies;
 mod report;
 mod text;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
+use ipam::Clock as _;
 use ipam::audit::{AnyFinding, ObjectName, Severity};
-use ipam::model::BlockKind;
-use ipam::{Attribute, BlockCidr, Clock as _, Row};
 use ipam_accounting::facts::Attrs;
-use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
+use ipam_accounting::inventory::CachedBlock;
 use ipam_accounting::schedule::{GracePeriods, LeakState};
-use ipam_accounting::{Time, Verdict, VerdictKind};
+use ipam_accounting::{Time, VerdictKind};
 use ipam_inspect::diagnosis::{Facts, Lock, Operator, Remedies};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use self::allocations::each_allocation;
+pub(crate) use self::allocations::each_allocation_of;
+use self::allocations::{all_blocks, each_chosen_allocation, is_suspect, with_problems};
 pub use self::filter::FilterArgs;
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};
@@ -36,8 +39,6 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{
     CommandResult, Item, OutputArgs, OutputFormat, as_optional_text, as_text, name_of,
 };
-use crate::progress::Progress;
-use crate::releasable::UnitStates;
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source, basic_findings};
 use crate::watch::{WatchArgs, watched};
 
@@ -269,140 +270,6 @@ impl Problem {
     }
 }
 
-/// Passes every allocated address of the loaded objects to `each`, with its block and ordinal.
-///
-/// # Errors
-/// The files cannot be read again.
-pub fn each_allocation(
-    loaded: &Loaded,
-    limits: &GracePeriods,
-    now: Time,
-    each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
-) -> Result<(), Error> {
-    each_allocation_of(loaded, &all_blocks(loaded), limits, now, each)
-}
-
-fn all_blocks(loaded: &Loaded) -> BTreeSet<BlockCidr> {
-    let blocks = loaded.cache.blocks().map(|(_, block)| block.cidr);
-    blocks
-        .filter_map(|cidr| BlockCidr::new(cidr).ok())
-        .collect()
-}
-
-/// Passes every allocated address of these blocks to `each`, with its block and ordinal.
-pub(crate) fn each_allocation_of(
-    loaded: &Loaded,
-    blocks: &BTreeSet<BlockCidr>,
-    limits: &GracePeriods,
-    now: Time,
-    mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
-) -> Result<(), Error> {
-    let progress = Progress::new("allocations judged");
-    let mut units = UnitStates::new();
-    let scan = &mut |row: Row<BlockKind>| {
-        let Some((id, block)) = loaded.cache.block_of(row.key.net()) else {
-            return;
-        };
-        for (ordinal, entry) in row.value.allocated() {
-            progress.add();
-            let mut checked = allocation(loaded, &row, block, ordinal, entry);
-            let at = (id, block, ordinal);
-            judge(loaded, &mut units, &mut checked, at, limits, now);
-            each(&row, ordinal, checked);
-        }
-    };
-    Ok(loaded.rows().some(blocks, scan)?)
-}
-
-/// Counts the addresses of blocks in which all addresses are in use or cooling, and returns the other
-/// blocks. Nothing is shown of the former, so they need not be read again.
-fn with_problems(loaded: &Loaded, now: Time, summary: &mut CheckSummary) -> BTreeSet<BlockCidr> {
-    let cache = &loaded.cache;
-    let mut others = BTreeSet::new();
-    for (_, block) in cache.blocks() {
-        let in_use = |slot: &Slot| {
-            let verdict = cache.member(block, slot, now).verdict;
-            verdict.kind() == VerdictKind::InUse
-        };
-        if block.slots.iter().all(in_use) {
-            let slots = block.slots.len() as u64;
-            for (kind, n) in [
-                (VerdictKind::InUse, slots),
-                (VerdictKind::Cooling, block.cooling.into()),
-            ] {
-                if n > 0 {
-                    *summary.verdicts.entry(kind.as_str()).or_default() += n;
-                }
-            }
-        } else {
-            others.extend(BlockCidr::new(block.cidr));
-        }
-    }
-    others
-}
-
-/// Returns an allocation as if it were cooling.
-fn allocation(
-    loaded: &Loaded,
-    row: &Row<BlockKind>,
-    block: &CachedBlock,
-    ordinal: u32,
-    entry: &Attribute,
-) -> CheckedAllocation {
-    let tracker = &loaded.cache.tracker;
-    CheckedAllocation {
-        ip: row.key.ip(ordinal).unwrap_or(row.key.net().network()),
-        block: row.key.to_string(),
-        pool: tracker
-            .pool_of(block.cidr)
-            .map(|p| tracker.pool_name(p).into()),
-        node: None,
-        handle: entry.handle.clone(),
-        owner: None,
-        attributes: entry.active.clone(),
-        alternate: entry.alternate.clone(),
-        verdict: VerdictKind::Cooling,
-        rule: Verdict::Cooling.rule(),
-        why: Verdict::Cooling.reason().into(),
-        state: None,
-        is_kept: false,
-    }
-}
-
-/// Adds the verdict to an allocation that is not cooling.
-fn judge(
-    loaded: &Loaded,
-    units: &mut UnitStates,
-    out: &mut CheckedAllocation,
-    (id, block, ordinal): (BlockId, &CachedBlock, u32),
-    limits: &GracePeriods,
-    now: Time,
-) {
-    let slot = u16::try_from(ordinal).ok().and_then(|o| block.slot(o));
-    let Some(slot) = slot else { return };
-    let cache = &loaded.cache;
-    let member = cache.member(block, slot, now);
-    out.node = slot.node().map(|n| cache.node_text(n).into());
-    out.owner = cache
-        .owner_text(slot)
-        .or_else(|| out.attributes.get("type").cloned());
-    out.verdict = member.verdict.kind();
-    out.rule = member.verdict.rule();
-    out.why = member.verdict.reason().into();
-    if member.verdict.leak().is_some() {
-        let at = AllocRef {
-            block: id,
-            ordinal: slot.ordinal,
-        };
-        let (state, held) = loaded.leak_state_with(units, at, member.wait, limits, now);
-        out.state = Some(state);
-        out.is_kept = held.is_some();
-        if let Some(by) = held {
-            out.why = format!("{}; {}", out.why, by.reason());
-        }
-    }
-}
-
 /// Checks the loaded objects as of `now`.
 ///
 /// # Errors
@@ -497,15 +364,21 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     }
     let mut problems = Vec::new();
     let mut summary = CheckSummary::default();
-    let blocks = if args.show_all_ips || !args.filter.is_empty() {
+    let needs_all = args.show_all_ips || !args.filter.is_empty();
+    let blocks = if needs_all {
         all_blocks(&loaded)
     } else {
         with_problems(&loaded, now, &mut summary)
     };
+    let is_needed = |block: &CachedBlock, ordinal: u32| {
+        let slot = u16::try_from(ordinal).ok().and_then(|o| block.slot(o));
+        needs_all || slot.is_some_and(|slot| is_suspect(&loaded, block, slot, now))
+    };
     let mut uncertain = doubts::UncertainOwners::new(&args.filter);
     let place = args.filter.by_place();
     let mut totals = summary.verdicts.clone();
-    each_allocation_of(&loaded, &blocks, &limits, now, |_, _, checked| {
+    let judging = (&limits, now);
+    each_chosen_allocation(&loaded, &blocks, is_needed, judging, |_, _, checked| {
         if place.selects(&loaded, &checked) {
             *totals.entry(checked.verdict.as_str()).or_default() += 1;
         }

@@ -34,7 +34,10 @@ pub(super) fn check_used_addresses(
     };
     check.check_allocations(findings);
     check.check_node_addresses(findings);
-    for (ip, _) in cluster.reported() {
+    // In this order, the addresses of a block follow each other, which saves time in a large cache.
+    let mut reported: Vec<IpAddr> = cluster.reported().map(|(ip, _)| ip).collect();
+    reported.sort_unstable();
+    for ip in reported {
         check.check_reported(ip, findings);
     }
     for (ip, _) in cluster
