@@ -15,6 +15,10 @@ use crate::schedule::Wait;
 /// The evidence for an address that no pod or node of the cache reports.
 pub const UNREPORTED: &str = "not reported by any running pod or node";
 
+/// Number of the addresses of a pod that its description lists. The explanation of each of them
+/// repeats it.
+const MOST_REPORTED: usize = 8;
+
 /// Everything that the cache knows about one address.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Explanation {
@@ -274,11 +278,15 @@ pub fn pod_line(cache: &Inventory, pod: PodId) -> String {
     if facts.host_network {
         line += ", uses the host network";
     }
-    let ips: Vec<String> = facts.ips.iter().map(ToString::to_string).collect();
+    let listed = facts.ips.iter().take(MOST_REPORTED);
+    let ips: Vec<String> = listed.map(ToString::to_string).collect();
     if ips.is_empty() {
         line += ", reports no address";
     } else {
         line += &format!(", reports {}", ips.join(", "));
+    }
+    if facts.ips.len() > ips.len() {
+        line += &format!(" and {} more", facts.ips.len() - ips.len());
     }
     let attempts = cache.start_attempts(pod);
     if attempts > 1 {

@@ -5,10 +5,13 @@
 //! affect, so that a pass need not examine the whole cluster. The operator and `ipamctl` each own
 //! and update their own instance.
 
+mod answers;
 mod attempts;
 mod blocks;
 mod completeness;
 mod evidence;
+mod lists;
+mod marks;
 mod nodes;
 mod objects;
 mod quarantine;
@@ -46,7 +49,10 @@ use crate::prefix_lengths::PrefixLengths;
 use crate::schedule::{Member, Wait, wait};
 use crate::set::{addr_at, ordinal_of};
 use crate::tracker::Tracker;
+use answers::Answers;
 use completeness::Population;
+use lists::Positions;
+use marks::Marked;
 
 /// Index of a block; reused after the block is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -292,6 +298,9 @@ pub struct Inventory {
     service_names: Names,
     services: Services,
     handle_members: Vec<SmallVec<[AllocRef; 2]>>,
+    in_handles: Positions,
+    /// Positions in the allocations of pods and of VMs.
+    in_owners: Positions,
     pod_slots: Vec<PodSlot>,
     node_slots: Vec<NodeSlot>,
     vm_slots: Vec<VmSlot>,
@@ -321,9 +330,12 @@ pub struct Inventory {
     population: Population,
     forgotten_nodes: u64,
     dirty: Dirty,
+    marked: Marked,
     /// Whether a block may be unmarked. Until then, nothing has to find the blocks that a change
-    /// affects, which takes long if thousands of addresses share a handle.
+    /// affects.
     has_clean_blocks: bool,
+    aliases: Answers<NodeId, Option<NodeId>>,
+    sandbox_counts: Answers<PodId, usize>,
 }
 
 /// Grows a large table by a quarter instead of doubling it, to save memory.
@@ -366,6 +378,7 @@ impl Inventory {
         reason = "collected in no particular order into a set"
     )]
     pub fn take_dirty(&mut self) -> Dirty {
+        self.resolve_marks();
         let mut dirty = std::mem::take(&mut self.dirty);
         self.has_clean_blocks = !self.block_ids.is_empty();
         // A verdict also depends on overlapping blocks that contain the same address.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
+use super::lists::SHORT;
 use super::{AllocRef, Inventory, Known, Slot};
 use crate::facts::{HandleKey, Lookup, NodeId, OwnerClass, PodFacts, PodId, container_of_handle};
 use crate::judge::{Evidence as _, SandboxRelation, node_of_pod};
@@ -25,6 +26,14 @@ impl Inventory {
         if !is_waiting {
             return 0;
         }
+        if self.pod_allocations(pod).len() <= SHORT {
+            return self.count_sandboxes(pod);
+        }
+        self.sandbox_counts
+            .get_or_find(pod, || self.count_sandboxes(pod))
+    }
+
+    fn count_sandboxes(&self, pod: PodId) -> usize {
         let containers: BTreeSet<&str> = self
             .pod_allocations(pod)
             .iter()
@@ -58,8 +67,10 @@ impl Inventory {
     /// Returns the existing node that the plugin calls by the name of the absent `node`, as a pod
     /// proves that runs there and reports an address of `node`.
     pub fn aliased_node(&self, node: NodeId) -> Option<NodeId> {
-        let (_, other) = self.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip))?;
-        Some(other)
+        self.aliases.get_or_find(node, || {
+            let (_, other) = self.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip))?;
+            Some(other)
+        })
     }
 
     /// Compares the allocation of `ip` with the current sandbox of its pod: the one whose address
@@ -157,7 +168,7 @@ impl Inventory {
         };
         let container = self.handle_parts(slot).map(|parts| parts.container);
         if sandbox.networks_unreported || container == sandbox.container.as_deref() {
-            self.mark_allocations(&known.allocs.clone());
+            self.mark_pod(pod);
         }
     }
 }

@@ -6,7 +6,10 @@ use ipnet::IpNet;
 use smallvec::SmallVec;
 
 use super::sums::Direction;
-use super::{AffinityRow, AllocRef, BlockId, CachedBlock, Inventory, NONE, Slot, Tag, grow};
+use super::{
+    AffinityRow, AllocRef, Allocs, BlockId, CachedBlock, Inventory, NONE, PodSlot, Slot, Tag,
+    VmSlot, grow,
+};
 use crate::Time;
 use crate::facts::{
     Attrs, EntryFingerprint, NodeId, OwnerClass, TUNNEL_TYPES, UnixSeconds, allocated_at, classify,
@@ -80,6 +83,19 @@ fn service_key(e: &EntryFacts<'_>) -> Option<String> {
     let namespace = e.active.get("namespace")?;
     let name = e.active.get("service")?;
     Some(format!("{namespace}/{name}"))
+}
+
+/// Returns the list of allocations of the pod or VM that owns `slot`.
+fn allocations_of_owner<'a>(
+    pods: &'a mut [PodSlot],
+    vms: &'a mut [VmSlot],
+    slot: &Slot,
+) -> Option<&'a mut Allocs> {
+    match slot.class() {
+        OwnerClass::Pod(pod) => Some(&mut pods[pod.0 as usize].allocs),
+        OwnerClass::Vm(Some(vm)) => Some(&mut vms[vm.0 as usize].allocs),
+        _ => None,
+    }
 }
 
 /// An attribute entry whose names are interned.
@@ -359,6 +375,7 @@ impl Inventory {
     /// Updates the indexes from the old allocations of a block to the new ones; both must be in
     /// ascending order of ordinals.
     fn relink(&mut self, block: BlockId, old: &[Slot], new: &[Slot]) {
+        self.forget_answers();
         let mut old = old.iter().peekable();
         let mut new = new.iter().peekable();
         loop {
@@ -400,10 +417,8 @@ impl Inventory {
             self.join_handle(slot.handle, at);
         }
         self.mark_other_sandboxes(slot);
-        match slot.tag {
-            Tag::Pod => self.pod_slots[slot.subject as usize].allocs.push(at),
-            Tag::Vm if slot.subject != NONE => self.vm_slots[slot.subject as usize].allocs.push(at),
-            _ => {}
+        if let Some(allocs) = allocations_of_owner(&mut self.pod_slots, &mut self.vm_slots, slot) {
+            self.in_owners.push(allocs, at);
         }
         if slot.node != NONE {
             *self.node_slots[slot.node as usize]
@@ -422,14 +437,8 @@ impl Inventory {
             self.leave_handle(slot.handle, at);
         }
         self.mark_other_sandboxes(slot);
-        match slot.tag {
-            Tag::Pod => self.pod_slots[slot.subject as usize]
-                .allocs
-                .retain(|m| *m != at),
-            Tag::Vm if slot.subject != NONE => self.vm_slots[slot.subject as usize]
-                .allocs
-                .retain(|m| *m != at),
-            _ => {}
+        if let Some(allocs) = allocations_of_owner(&mut self.pod_slots, &mut self.vm_slots, slot) {
+            self.in_owners.remove(allocs, at);
         }
         if slot.node != NONE {
             let touched = &mut self.node_slots[slot.node as usize].touched;

@@ -86,6 +86,7 @@ impl Inventory {
     /// Replaces the facts about a pod and the index of the addresses that the pod vouches for.
     /// Returns the previous facts.
     pub(super) fn replace_pod(&mut self, pod: PodId, facts: Known<PodFacts>) -> Known<PodFacts> {
+        self.forget_answers();
         let before = self.vouched_addresses(pod);
         self.remember_vouched(pod, &facts, &before);
         let old = std::mem::replace(&mut self.pod_slots[pod.0 as usize].facts, facts);
@@ -196,6 +197,7 @@ impl Inventory {
     /// Updates a node that exists, was deleted ([`Lookup::Absent`]) or cannot be decoded
     /// ([`Lookup::Unsure`]).
     pub fn put_node(&mut self, name: &str, facts: Lookup<NodeFacts>) {
+        self.forget_answers();
         let node = self.acquire_node(name);
         match &facts {
             Lookup::Seen(facts) => {

@@ -3,7 +3,7 @@
 use chrono::TimeDelta;
 use ipnet::IpNet;
 
-use super::{AllocRef, BlockOwner, CachedBlock, Inventory, Slot};
+use super::{AllocRef, BlockOwner, CachedBlock, Handles, Inventory, Slot};
 use crate::schedule::{GracePeriods, HeldBy, Member, ReleaseState, release_state_with_rivals};
 
 impl Inventory {
@@ -38,13 +38,12 @@ impl Inventory {
         if !matches!(state, ReleaseState::Open { .. }) {
             return state;
         }
-        let is_quarantined = |_: &CachedBlock, slot: &Slot| self.is_held(slot.handle());
         // The address may also be allocated in a block that cannot be decoded.
         let is_in_undecodable_block = |block: &CachedBlock, slot: &Slot| {
             self.undecodable_block_with(block.ip(slot)).is_some()
         };
-        if self.any_slot(members, is_quarantined)
-            || self.any_slot(&rivals, is_quarantined)
+        if self.any_quarantined(members)
+            || self.any_quarantined(&rivals)
             || self.any_slot(members, is_in_undecodable_block)
         {
             return ReleaseState::Held(HeldBy::BadObject);
@@ -53,6 +52,25 @@ impl Inventory {
             return ReleaseState::Held(HeldBy::OptedOut);
         }
         state
+    }
+
+    /// Returns whether quarantine forbids the release of one of the allocations.
+    fn any_quarantined(&self, allocations: &[AllocRef]) -> bool {
+        // The answer is the same for all handles of a sandbox.
+        let mut checked = Handles::new();
+        for (_, slot) in allocations.iter().filter_map(|at| self.slot(*at)) {
+            let handle = slot.handle();
+            if handle.is_some_and(|handle| checked.binary_search(&handle).is_ok()) {
+                continue;
+            }
+            if self.is_held(handle) {
+                return true;
+            }
+            checked = handle
+                .map(|handle| self.sandbox(handle))
+                .unwrap_or_default();
+        }
+        false
     }
 
     /// Returns whether one of the allocations that still exist passes a test.

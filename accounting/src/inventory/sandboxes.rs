@@ -1,5 +1,6 @@
 //! Pod sandboxes: the handles of one container, one per network, which are released together.
 
+use std::collections::BTreeSet;
 use std::hash::BuildHasher as _;
 
 use smallvec::{SmallVec, smallvec};
@@ -43,9 +44,7 @@ impl Inventory {
     /// is alone in its sandbox.
     pub fn sandbox(&self, handle: HandleKey) -> Handles {
         let mut found: Handles = smallvec![handle];
-        let mut others: SmallVec<[HandleKey; 4]> = self
-            .same_container(handle, self.container_hash(handle.0))
-            .collect();
+        let mut others: SmallVec<[HandleKey; 4]> = self.same_container(handle).collect();
         if others.is_empty() {
             return found;
         }
@@ -79,36 +78,29 @@ impl Inventory {
     /// `members` may be in use.
     pub fn rivals(&self, members: &[AllocRef]) -> Vec<AllocRef> {
         let mut rivals = Vec::new();
+        let mut handles = BTreeSet::new();
         for (block, slot) in members.iter().filter_map(|at| self.slot(*at)) {
             if !self.tracker.overlaps(block.cidr) {
                 continue;
             }
             for (at, _, other) in self.allocations_at(block.ip(slot)) {
                 rivals.push(at);
-                if let Some(handle) = other.handle() {
+                if let Some(handle) = other.handle()
+                    && !handles.contains(&handle)
+                {
+                    handles.extend(self.sandbox(handle));
                     rivals.extend(self.released_with(handle));
                 }
             }
         }
+        if rivals.is_empty() {
+            return rivals;
+        }
+        let members = BTreeSet::from_iter(members.iter().copied());
         rivals.sort_unstable();
         rivals.dedup();
         rivals.retain(|at| !members.contains(at));
         rivals
-    }
-
-    /// Marks the blocks of these allocations, and of all allocations released with them, as
-    /// changed.
-    pub(super) fn mark_allocations(&mut self, allocs: &[AllocRef]) {
-        if !self.has_clean_blocks {
-            return;
-        }
-        for at in allocs {
-            self.dirty.blocks.insert(at.block);
-            if let Some(handle) = self.slot(*at).and_then(|(_, slot)| slot.handle()) {
-                let blocks = self.released_with(handle).into_iter().map(|at| at.block);
-                self.dirty.blocks.extend(blocks);
-            }
-        }
     }
 
     fn places(&self, handle: HandleKey) -> impl Iterator<Item = Place> + '_ {
@@ -124,14 +116,10 @@ impl Inventory {
             .map(|id| self.hasher.hash_one(id.as_bytes()))
     }
 
-    /// Returns every other handle with the same container id as `handle`. `hash` is the hash of
-    /// that container id.
-    fn same_container(
-        &self,
-        handle: HandleKey,
-        hash: Option<u64>,
-    ) -> impl Iterator<Item = HandleKey> + '_ {
-        hash.into_iter()
+    /// Returns every other handle with the same container id as `handle`.
+    pub(super) fn same_container(&self, handle: HandleKey) -> impl Iterator<Item = HandleKey> + '_ {
+        self.container_hash(handle.0)
+            .into_iter()
             .flat_map(|hash| self.containers.iter_hash(hash))
             .copied()
             .filter(move |other| *other != handle.0)
@@ -144,47 +132,34 @@ impl Inventory {
     /// Adds an address to a handle.
     pub(super) fn join_handle(&mut self, handle: u32, at: AllocRef) {
         let members = &mut self.handle_members[handle as usize];
-        members.push(at);
+        self.in_handles.push(members, at);
         let is_first = members.len() == 1;
-        let hash = self.container_hash(handle);
-        if is_first && let Some(hash) = hash {
+        if is_first && let Some(hash) = self.container_hash(handle) {
             let handles = &self.handles;
             let hasher = &self.hasher;
             self.containers.insert_unique(hash, handle, |other| {
                 hasher.hash_one(container(handles, *other))
             });
         }
-        self.mark_others(handle, hash, at);
+        self.mark_handle(HandleKey(handle));
     }
 
     /// Removes an address from a handle.
     pub(super) fn leave_handle(&mut self, handle: u32, at: AllocRef) {
         let members = &mut self.handle_members[handle as usize];
-        members.retain(|member| *member != at);
-        let was_last = members.is_empty();
-        let hash = self.container_hash(handle);
-        if was_last
-            && let Some(hash) = hash
+        self.in_handles.remove(members, at);
+        if !members.is_empty() {
+            return self.mark_handle(HandleKey(handle));
+        }
+        // The handle is gone, so another one stands for its container.
+        let other = self.same_container(HandleKey(handle)).next();
+        if let Some(other) = other {
+            self.mark_handle(other);
+        }
+        if let Some(hash) = self.container_hash(handle)
             && let Ok(entry) = self.containers.find_entry(hash, |other| *other == handle)
         {
             entry.remove();
         }
-        self.mark_others(handle, hash, at);
-    }
-
-    /// Marks the blocks of the other addresses of a handle and its container as changed: a change
-    /// of one address may allow or prevent the release of all.
-    fn mark_others(&mut self, handle: u32, hash: Option<u64>, at: AllocRef) {
-        if !self.has_clean_blocks {
-            return;
-        }
-        let own = self.handle_members[handle as usize]
-            .iter()
-            .filter(|member| **member != at);
-        let others = self
-            .same_container(HandleKey(handle), hash)
-            .flat_map(|other| self.members(other));
-        let blocks: SmallVec<[_; 4]> = own.chain(others).map(|member| member.block).collect();
-        self.dirty.blocks.extend(blocks);
     }
 }

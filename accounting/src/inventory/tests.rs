@@ -1,6 +1,7 @@
 //! Updates of the cache: after every step, the indexes must match the content of the blocks.
 
 mod changes;
+mod many;
 mod pods;
 
 use std::collections::BTreeSet;
