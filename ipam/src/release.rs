@@ -116,7 +116,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             }) = result.released
             {
                 changed.push((result.cidr, owner));
-                add_decrements(&mut decrements, result.cidr, counted, rows, &mut report);
+                let row_of = |handle: &HandleId| rows.get(handle).or_else(|| known.get(handle));
+                add_decrements(&mut decrements, result.cidr, counted, row_of, &mut report);
             }
         }
         self.decrement_handles(decrements, &mut report).await;
@@ -278,14 +279,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 Err(ModifyError::Own(AttemptError::Unread(handles))) => {
                     rows.extend(self.read_handles(handles).await)
                 }
-                done => {
-                    return block_result(cidr, &options, done, |handle| {
-                        rows.remove(handle).or_else(|| known.get(handle).cloned())
-                    });
-                }
+                done => return block_result(cidr, &options, done, rows),
             }
         }
-        block_result(cidr, &options, Err(ModifyError::TooManyRetries), |_| None)
+        block_result(cidr, &options, Err(ModifyError::TooManyRetries), rows)
     }
 
     /// Releases addresses in a copy of a block, and decides whether and how the copy is stored.
@@ -347,7 +344,7 @@ struct BlockResult {
 }
 
 /// A block that was written: the number of released addresses per handle, the owner of the block,
-/// and the rows of the handles as read before the release.
+/// and the rows of those handles that had to be read for this block.
 struct BlockWrite {
     counted: BTreeMap<HandleId, i64>,
     owner: Option<Owner>,
@@ -364,27 +361,28 @@ struct HandleDecrement {
 type Decrements = BTreeMap<(HandleId, Uid), HandleDecrement>;
 
 /// Adds the addresses that were released in a block to what is subtracted from their handles.
-/// Reports the handles whose rows could not be read.
-fn add_decrements(
+/// `row_of` returns a row as read before the release. Reports the handles whose rows could not be
+/// read.
+fn add_decrements<'a>(
     decrements: &mut Decrements,
     cidr: BlockCidr,
     released: BTreeMap<HandleId, i64>,
-    mut rows: Handles,
+    row_of: impl Fn(&HandleId) -> Option<&'a Result<Option<Row<HandleKind>>, StoreError>>,
     report: &mut ReleaseReport,
 ) {
     for (handle, count) in released {
-        match rows.remove(&handle) {
+        match row_of(&handle) {
             Some(Ok(Some(row))) => {
                 let key = (handle, row.uid.clone());
                 let decrement = decrements.entry(key).or_insert_with(|| HandleDecrement {
-                    row,
+                    row: row.clone(),
                     counts: Vec::new(),
                 });
                 decrement.counts.push((cidr, count));
             }
             // A handle without a row has no count to lower.
             Some(Ok(None)) => {}
-            Some(Err(e)) => report.handles_behind.push((handle, chain(&e))),
+            Some(Err(e)) => report.handles_behind.push((handle, chain(e))),
             None => {
                 let why = "its IPAMHandle object was not read".into();
                 report.handles_behind.push((handle, why));
@@ -421,12 +419,12 @@ impl From<AttemptError> for Error {
     }
 }
 
-/// Converts the result of an attempt. `take_row` returns the row of a handle as read before it.
+/// Converts the result of an attempt. `rows` are the handles that were read for it.
 fn block_result(
     cidr: BlockCidr,
     options: &[ReleaseOption],
     done: Result<Attempt, ModifyError<AttemptError>>,
-    mut take_row: impl FnMut(&HandleId) -> Option<Result<Option<Row<HandleKind>>, StoreError>>,
+    rows: Handles,
 ) -> BlockResult {
     let for_all = |outcome: Outcome| options.iter().map(|o| (o.ip, outcome.clone())).collect();
     let outcomes_of = |results: Vec<(IpAddr, Released)>| {
@@ -437,10 +435,6 @@ fn block_result(
         Ok(Attempt::NoBlock) => for_all(Outcome::AlreadyFree),
         Ok(Attempt::Nothing(out)) => outcomes_of(out.results),
         Ok(Attempt::Wrote(BlockRelease { results, counts }, owner)) => {
-            let rows = counts
-                .keys()
-                .filter_map(|handle| Some((handle.clone(), take_row(handle)?)))
-                .collect();
             released = Some(BlockWrite {
                 counted: counts,
                 owner,
