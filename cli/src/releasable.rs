@@ -1,6 +1,5 @@
 //! What every command asks before it releases an address, or advises its release.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
@@ -8,15 +7,15 @@ use ipam::model::ConfigKind;
 use ipam::store::Kind as _;
 use ipam::{Clock, SystemClock};
 use ipam_accounting::Time;
-use ipam_accounting::facts::HandleKey;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::GracePeriods;
+use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::release_rules::{Decision, Obstacle, ReleaseRules};
 
 use crate::snapshot::Loaded;
 
-/// What keeps the leaks of each handle that was judged. A handle may have thousands of addresses.
-pub(crate) type UnitStates = BTreeMap<HandleKey, Option<Obstacle>>;
+/// What keeps the leaks of each release unit that was judged.
+pub(crate) type UnitStates = ByUnit<Option<Obstacle>>;
 
 /// The clock of the API server, which has stamped the objects. That of a workstation may be minutes
 /// off.
@@ -57,9 +56,9 @@ impl Loaded {
 
     /// Returns what keeps the leaked address at `at`; `None` if it may be released.
     pub(crate) fn obstacle(&self, units: &mut UnitStates, at: AllocRef) -> Option<Obstacle> {
-        let decide = || {
+        let decide = |unit: &[AllocRef]| {
             let decision = self.release_rules().decide(
-                &self.cache.release_unit(at),
+                unit,
                 |block, slot| self.cache.member(block, slot, Time::UNIX_EPOCH),
                 &GracePeriods::default(),
             );
@@ -68,10 +67,7 @@ impl Loaded {
                 Decision::NotLeaked | Decision::Open { .. } => None,
             }
         };
-        match self.cache.slot(at)?.1.handle() {
-            Some(handle) => *units.entry(handle).or_insert_with(decide),
-            None => decide(),
-        }
+        units.get_or_find(&self.cache, at, decide)
     }
 
     /// Returns whether something keeps a leaked allocation of an address.

@@ -168,7 +168,7 @@ impl Loaded {
         limits: &GracePeriods,
         now: Time,
     ) -> (LeakState, Option<Obstacle>) {
-        self.leak_state_with(&mut UnitStates::new(), at, wait, limits, now)
+        self.leak_state_with(&mut UnitStates::default(), at, wait, limits, now)
     }
 
     /// Does the same as [`Self::leak_state`], and judges the addresses of a handle only once for all

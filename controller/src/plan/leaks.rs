@@ -23,12 +23,23 @@ pub(super) enum ReleaseUnit {
 }
 
 impl ReleaseUnit {
-    /// Returns the unit with which an allocation is released.
-    pub(super) fn containing(cache: &Inventory, at: AllocRef, slot: &Slot) -> Self {
-        let first = slot
-            .handle()
-            .and_then(|handle| cache.sandbox(handle).first().copied());
-        first.map_or(Self::Single(at), Self::Handle)
+    /// Returns the unit with which an allocation is released, unless its handle is among the
+    /// `known` ones. Adds the handles of the unit to these.
+    pub(super) fn unless_known(
+        cache: &Inventory,
+        at: AllocRef,
+        slot: &Slot,
+        known: &mut FxHashSet<HandleKey>,
+    ) -> Option<Self> {
+        let Some(handle) = slot.handle() else {
+            return Some(Self::Single(at));
+        };
+        if known.contains(&handle) {
+            return None;
+        }
+        let sandbox = cache.sandbox(handle);
+        known.extend(sandbox.iter().copied());
+        sandbox.first().copied().map(Self::Handle)
     }
 }
 
@@ -41,7 +52,7 @@ impl Planner<'_> {
         nodes: &mut FxHashSet<NodeId>,
     ) -> Vec<ReleaseUnit> {
         let mut leaked = Vec::new();
-        let mut known = FxHashSet::default();
+        let mut handles = FxHashSet::default();
         let mut leaked_ordinals = Vec::new();
         let cache = &self.view.cache;
         for id in blocks {
@@ -65,10 +76,7 @@ impl Planner<'_> {
                         block: *id,
                         ordinal: slot.ordinal,
                     };
-                    let unit = ReleaseUnit::containing(cache, at, slot);
-                    if known.insert(unit) {
-                        leaked.push(unit);
-                    }
+                    leaked.extend(ReleaseUnit::unless_known(cache, at, slot, &mut handles));
                 }
             }
             if self.ledger.has_leaks(block.cidr) {

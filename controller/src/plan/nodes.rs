@@ -5,6 +5,7 @@ use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock};
 use ipam_accounting::schedule::{NodeState, departed};
 use ipam_inspect::release_rules::Decision;
+use rustc_hash::FxHashSet;
 
 use super::leaks::ReleaseUnit;
 use super::{Action, Observed, Planner};
@@ -59,14 +60,12 @@ impl Planner<'_> {
             })
             .collect();
         tunnels.sort_unstable();
+        let mut handles = FxHashSet::default();
         for at in tunnels {
-            let unit = view
-                .cache
-                .slot(at)
-                .map_or(ReleaseUnit::Single(at), |(_, slot)| {
-                    ReleaseUnit::containing(&view.cache, at, slot)
-                });
-            if self.may_release_tunnel(node, unit) {
+            if let Some((_, slot)) = view.cache.slot(at)
+                && let Some(unit) = ReleaseUnit::unless_known(&view.cache, at, slot, &mut handles)
+                && self.may_release_tunnel(node, unit)
+            {
                 self.release(unit);
             }
         }

@@ -40,6 +40,7 @@ use tokio::time::timeout;
 
 use self::claims::{Claim, claims, is_still_conflict};
 use self::objects::{CurrentObjects, WantedObjects};
+use crate::by_unit::ByUnit;
 use crate::recheck::LiveEvidence;
 
 /// Time from the first read to the second, in which a call of the CNI plugin usually ends.
@@ -310,10 +311,9 @@ impl Suspects {
     ) {
         let all: Vec<AllocRef> = self.leaks.iter().map(|leak| leak.at).collect();
         let evidence = LiveEvidence::gather(cache, objects, all.into_iter()).await;
-        let sandbox = |leak: &LeakSuspect| {
-            let handle = cache.slot(leak.at)?.1.handle()?;
-            cache.sandbox(handle).first().copied()
-        };
+        let mut firsts = ByUnit::default();
+        let mut sandbox =
+            |leak: &LeakSuspect| firsts.get_or_find(cache, leak.at, |unit| unit.first().copied());
         // An address that turns out to be in use keeps the others of its sandbox.
         let mut used = BTreeSet::new();
         for leak in std::mem::take(&mut self.leaks) {

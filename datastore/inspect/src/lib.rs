@@ -11,6 +11,7 @@
 //! | [`collect`] | a cluster read once, as the objects of a dump |
 //! | [`confirm`] | the second read, which confirms leaks and findings |
 //! | [`release_rules`] | what keeps a leaked address, for the operator and `ipamctl` alike |
+//! | [`by_unit`] | what is worked out once for all addresses that are released together |
 //! | [`brake`] | the rule of the circuit breaker, for the operator and for forecasts |
 //! | [`departures`] | when the absent nodes are a mass departure |
 //! | [`recheck`] | the last read of owners and nodes before a release |
@@ -28,6 +29,7 @@
 pub mod adoption;
 mod audit;
 pub mod brake;
+pub mod by_unit;
 pub mod collect;
 pub mod confirm;
 pub mod departures;

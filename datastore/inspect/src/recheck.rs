@@ -198,7 +198,8 @@ impl Involved {
     /// blocks.
     fn in_allocations(cache: &Inventory, allocations: impl Iterator<Item = AllocRef>) -> Self {
         let mut involved = Self::default();
-        for at in allocations.flat_map(|at| cache.rivals(&[at]).into_iter().chain([at])) {
+        let own = Vec::from_iter(allocations);
+        for at in cache.rivals(&own).into_iter().chain(own) {
             let Some((_, slot)) = cache.slot(at) else {
                 continue;
             };

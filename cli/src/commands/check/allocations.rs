@@ -54,7 +54,7 @@ pub(super) fn each_chosen_allocation(
     mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
 ) -> Result<(), Error> {
     let progress = Progress::new("allocations judged");
-    let mut units = UnitStates::new();
+    let mut units = UnitStates::default();
     let scan = &mut |row: Row<BlockKind>| {
         let Some((id, block)) = loaded.cache.block_of(row.key.net()) else {
             return;

@@ -13,6 +13,7 @@ use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_client::times::object_times;
 use ipam_inspect::adoption::Case;
+use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::diagnosis::{Target, steps_for_unprotected};
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::to_rfc3339;
@@ -36,10 +37,11 @@ pub(super) struct Explainer<'a> {
 }
 
 /// Returns how many addresses are released together with the allocation of `ip`, including it.
-fn unit_size(cache: &Inventory, ip: IpAddr) -> usize {
-    let slot = cache.allocations_at(ip).next().map(|(_, _, slot)| slot);
-    let handles = slot.and_then(|slot| Some(cache.sandbox(slot.handle()?)));
-    handles.map_or(1, |all| all.iter().map(|h| cache.members(*h).len()).sum())
+fn unit_size(cache: &Inventory, sizes: &mut ByUnit<usize>, ip: IpAddr) -> usize {
+    let allocation = cache.allocations_at(ip).next();
+    allocation.map_or(1, |(at, ..)| {
+        sizes.get_or_find(cache, at, |unit| unit.len())
+    })
 }
 
 fn related(list: &[(IpAddr, Verdict)]) -> Vec<RelatedAddress> {
@@ -55,10 +57,11 @@ impl Explainer<'_> {
     /// Explains these addresses, in their order.
     pub fn all(&self, ips: &BTreeSet<IpAddr>) -> Vec<ExplainedAddress> {
         let cache = &self.loaded.cache;
-        let mut units = UnitStates::new();
+        let mut units = UnitStates::default();
+        let mut sizes = ByUnit::default();
         let mut all = Vec::new();
         for &ip in ips {
-            let others = unit_size(cache, ip) - 1;
+            let others = unit_size(cache, &mut sizes, ip) - 1;
             // Judging all others again for each address would take the square of their number.
             let explanation = if ips.len() > 1 && others > MOST_RELATED {
                 Explanation::without_others(cache, ip)

@@ -7,8 +7,9 @@ use ipam::model::BlockKind;
 use ipam::store::Kind as _;
 use ipam::{HandleId, handle_ids};
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass};
-use ipam_accounting::inventory::Slot;
+use ipam_accounting::inventory::{AllocRef, Slot};
 use ipam_accounting::{Evidence as _, Inventory};
+use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::narrow::{Subject, is_in_use};
 use ipam_objects::text::ObjectKind;
 
@@ -48,22 +49,17 @@ pub(super) fn subject(target: &TargetName<'_>) -> Option<Subject> {
 /// Returns whether these addresses and all that are released with them are in use, and the pods and
 /// nodes that the evidence names were found.
 fn are_explained(cache: &Inventory, ips: &BTreeSet<IpAddr>) -> bool {
-    let mut handles = BTreeSet::new();
+    let mut units = ByUnit::default();
+    let is_all_in_use = |unit: &[AllocRef]| {
+        let mut slots = unit.iter().filter_map(|at| cache.slot(*at));
+        slots.all(|(block, slot)| is_in_use(cache, block, slot))
+    };
     for ip in ips {
         let Some((at, _, slot)) = cache.allocations_at(*ip).next() else {
             return false;
         };
-        if !has_owner_and_node(cache, slot) {
+        if !has_owner_and_node(cache, slot) || !units.get_or_find(cache, at, is_all_in_use) {
             return false;
-        }
-        if slot.handle().is_none_or(|handle| handles.insert(handle)) {
-            let mut unit = cache
-                .release_unit(at)
-                .into_iter()
-                .filter_map(|at| cache.slot(at));
-            if !unit.all(|(block, slot)| is_in_use(cache, block, slot)) {
-                return false;
-            }
         }
     }
     true

@@ -1,17 +1,16 @@
 //! Decides which allocations may be released.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam::ids::CidrError;
 use ipam::{BlockCidr, EntryFingerprint, Release};
 use ipam_accounting::explain::{Explanation, UndecodableBlock};
-use ipam_accounting::facts::HandleKey;
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, Unknown};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
 use ipam_accounting::{Time, Verdict};
+use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
 use ipam_inspect::release_rules::{self, Obstacle};
 
@@ -207,13 +206,13 @@ pub(super) fn decide(
     wanted: &[Expected],
     circumstances: &Circumstances,
 ) -> Vec<Decision> {
-    let mut judge = Judge {
+    let judge = Judge {
         loaded,
         fresh,
         circumstances,
         cooldown: loaded.config().cooldown(),
-        units: BTreeMap::new(),
     };
+    let mut units = ByUnit::default();
     let mut decisions = Vec::new();
     for expected in wanted {
         let ip = expected.ip;
@@ -231,8 +230,9 @@ pub(super) fn decide(
         }
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
             let allocation = Allocation { at, block, slot };
+            let unit = units.get_or_find(&loaded.cache, at, |members| judge.unit(members));
             let judged = Candidate::new(loaded, allocation)
-                .and_then(|candidate| judge.candidate(candidate, expected, allocation));
+                .and_then(|candidate| judge.candidate(candidate, expected, allocation, unit));
             match judged {
                 Ok(candidate) => Decision::Release(candidate),
                 Err(refusal) => Decision::Keep(ReleaseResult {
@@ -277,22 +277,22 @@ struct UnitVerdict {
     objection: Option<Objection>,
 }
 
-/// Judges allocations, and those of a handle only once: there may be thousands.
+/// Judges allocations.
 struct Judge<'a> {
     loaded: &'a Loaded,
     fresh: &'a LiveEvidence<'a>,
     circumstances: &'a Circumstances,
     cooldown: TimeDelta,
-    units: BTreeMap<HandleKey, UnitVerdict>,
 }
 
 impl Judge<'_> {
     /// Returns the candidate with the reason for its release, or the reason why it must be kept.
     fn candidate(
-        &mut self,
+        &self,
         mut candidate: Candidate,
         expected: &Expected,
         allocation: Allocation<'_>,
+        unit: UnitVerdict,
     ) -> Result<Candidate, Refusal> {
         let Allocation { at, block, slot } = allocation;
         expected.require(&candidate.handle, slot)?;
@@ -305,7 +305,6 @@ impl Judge<'_> {
             .cache
             .member(block, slot, Time::UNIX_EPOCH)
             .verdict;
-        let unit = self.unit(at, slot.handle());
         match unit.decision {
             release_rules::Decision::Open { .. } => {}
             release_rules::Decision::Kept(obstacle) => return Err(Refusal::Obstacle(obstacle)),
@@ -331,18 +330,11 @@ impl Judge<'_> {
         Ok(candidate)
     }
 
-    fn unit(&mut self, at: AllocRef, handle: Option<HandleKey>) -> UnitVerdict {
-        if let Some(known) = handle.and_then(|handle| self.units.get(&handle)) {
-            return known.clone();
+    fn unit(&self, members: &[AllocRef]) -> UnitVerdict {
+        UnitVerdict {
+            decision: decide_by_release_rules(self.loaded, members, self.accepts_unowned()),
+            objection: members.iter().find_map(|member| self.objection(*member)),
         }
-        let mut members = self.loaded.cache.release_unit(at).into_iter();
-        let unit = UnitVerdict {
-            decision: decide_by_release_rules(self.loaded, at, self.accepts_unowned()),
-            objection: members.find_map(|member| self.objection(member)),
-        };
-        self.units
-            .extend(handle.map(|handle| (handle, unit.clone())));
-        unit
     }
 
     fn objection(&self, at: AllocRef) -> Option<Objection> {
@@ -378,12 +370,12 @@ fn refusal_for(objection: Objection, is_about_sibling: bool, block: &CachedBlock
     }
 }
 
-/// Returns the operator's decision about an allocation. Grace periods do not apply, because a user
+/// Returns the operator's decision about a release unit. Grace periods do not apply, because a user
 /// has decided. With `unowned`, an allocation without a known owner counts as leaked if no pod or
 /// node reports its address.
 fn decide_by_release_rules(
     loaded: &Loaded,
-    at: AllocRef,
+    unit: &[AllocRef],
     unowned: bool,
 ) -> release_rules::Decision {
     let cache = &loaded.cache;
@@ -397,8 +389,7 @@ fn decide_by_release_rules(
             _ => member,
         }
     };
-    let unit = cache.release_unit(at);
     loaded
         .release_rules()
-        .decide(&unit, member, &GracePeriods::default())
+        .decide(unit, member, &GracePeriods::default())
 }

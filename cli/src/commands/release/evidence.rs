@@ -46,14 +46,19 @@ pub(super) fn recheck<'a>(
     ips: impl Iterator<Item = IpAddr>,
 ) -> LiveEvidence<'a> {
     let cache = &loaded.cache;
-    let allocations = ips.flat_map(|ip| cache.allocations_at(ip));
-    let mut handles = BTreeSet::new();
-    let units = allocations
-        .filter(move |(_, _, slot)| slot.handle().is_none_or(|handle| handles.insert(handle)))
-        .flat_map(|(at, ..)| cache.release_unit(at));
+    let mut allocations = BTreeSet::new();
+    for (at, ..) in ips.flat_map(|ip| cache.allocations_at(ip)) {
+        if !allocations.contains(&at) {
+            allocations.extend(cache.release_unit(at));
+        }
+    }
     let recheck = ClusterRecheck {
         connection: cluster.store.connection().clone(),
         at_once: AT_ONCE,
     };
-    cluster.wait(LiveEvidence::gather(cache, &recheck, units))
+    cluster.wait(LiveEvidence::gather(
+        cache,
+        &recheck,
+        allocations.into_iter(),
+    ))
 }

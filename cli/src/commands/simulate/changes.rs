@@ -19,6 +19,7 @@ use super::args::{SimulateArgs, check_block_size, family_of};
 use super::refused;
 use crate::Error;
 use crate::placement::{Host, Placement, find_pool};
+use crate::releasable::UnitStates;
 use crate::snapshot::Loaded;
 
 /// A range from which pods cannot have addresses.
@@ -267,7 +268,7 @@ impl Changed {
     /// Frees the addresses that are reclaimed or move.
     pub fn free(&mut self, args: &SimulateArgs, loaded: &Loaded, now: Time) -> Allocations {
         let cache = &loaded.cache;
-        let limits = args.judging.limits();
+        let mut units = UnitStates::default();
         let mut allocations = Allocations::default();
         let mut freed = Vec::<IpAddr>::new();
         for (id, block) in cache.blocks() {
@@ -281,7 +282,7 @@ impl Changed {
                     block: id,
                     ordinal: slot.ordinal,
                 };
-                let is_open = || loaded.leak_state(at, member.wait, &limits, now).1.is_none();
+                let mut is_open = || loaded.obstacle(&mut units, at).is_none();
                 let moving_tunnel = if is_leaked {
                     None
                 } else {

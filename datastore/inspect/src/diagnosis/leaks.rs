@@ -13,6 +13,7 @@ use super::{
     Affected, Area, Command, Health, Operator, OperatorState, Problem, Severity, Step, Target,
 };
 use crate::brake::{self, Counted};
+use crate::by_unit::ByUnit;
 use crate::departures::mass_departure;
 use crate::release_rules::{Decision, Obstacle, ReleaseRules};
 
@@ -298,17 +299,16 @@ impl Found {
 
 /// Returns the leaks, and the number of addresses whose owner could not be read.
 fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Found>, usize) {
-    let obstacle_at = |at: AllocRef| {
+    let obstacle_of = |unit: &[AllocRef]| {
         let member = |block: &_, slot: &_| cache.member(block, slot, now);
-        match rules.decide(&cache.release_unit(at), member, &GracePeriods::default()) {
+        match rules.decide(unit, member, &GracePeriods::default()) {
             Decision::Kept(obstacle) => Some(obstacle),
             Decision::NotLeaked | Decision::Open { .. } => None,
         }
     };
     let is_alias = |node| cache.aliased_node(node).is_some();
     let departed = mass_departure(cache);
-    // A handle may have thousands of addresses.
-    let mut by_handle = BTreeMap::new();
+    let mut obstacles = ByUnit::default();
     let mut found = Vec::new();
     let mut uncertain = 0;
     for (id, block) in cache.blocks() {
@@ -324,14 +324,10 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Fou
                 block: id,
                 ordinal: slot.ordinal,
             };
-            let obstacle = match slot.handle() {
-                Some(handle) => *by_handle.entry(handle).or_insert_with(|| obstacle_at(at)),
-                None => obstacle_at(at),
-            };
             found.push(Found {
                 at,
                 ip: block.ip(slot),
-                obstacle,
+                obstacle: obstacles.get_or_find(cache, at, obstacle_of),
                 wait: member.wait,
                 is_counted_by_breaker: brake::is_counted(cache, slot, is_alias),
                 has_left_en_masse: slot.node().is_some_and(|node| departed.contains(&node)),

@@ -27,6 +27,10 @@ struct Plan<'a> {
     /// CIDR and block size of each pool.
     pools: Vec<(IpNet, u8)>,
     open: BTreeSet<Query>,
+    /// Pods whose addresses have been located. Each of these addresses leads to its pod again.
+    located: BTreeSet<PodId>,
+    /// Handles whose blocks have been asked for. Each address of a handle leads to it again.
+    handles: BTreeSet<HandleId>,
 }
 
 /// Returns the queries for a subject that have not been answered; none if the read is complete.
@@ -38,6 +42,8 @@ pub(super) fn next(excerpt: &Excerpt, cache: &Inventory, subject: &Subject) -> B
         cache,
         pools: pools.collect(),
         open: BTreeSet::new(),
+        located: BTreeSet::new(),
+        handles: BTreeSet::new(),
     };
     match subject {
         Subject::Verdict(ip) => plan.verdict(*ip),
@@ -93,7 +99,7 @@ impl Plan<'_> {
         let Lookup::Seen(facts) = self.cache.pod(pod) else {
             return;
         };
-        if !facts.vouches() {
+        if !facts.vouches() || !self.located.insert(pod) {
             return;
         }
         for ip in facts.ips.iter() {
@@ -160,6 +166,9 @@ impl Plan<'_> {
     }
 
     fn blocks_of_handle(&mut self, id: &HandleId) {
+        if !self.handles.insert(id.clone()) {
+            return;
+        }
         self.want(Query::handle(id));
         let blocks = self.excerpt.handle(id).map(|row| row.value.blocks);
         for cidr in blocks.unwrap_or_default().into_keys() {

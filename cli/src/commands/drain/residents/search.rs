@@ -91,7 +91,7 @@ impl<'a> Residents<'a> {
             used: BTreeSet::new(),
             addresses_by_pod: BTreeMap::new(),
             moves: Moves::default(),
-            units: UnitStates::new(),
+            units: UnitStates::default(),
             stalled: BTreeMap::new(),
         };
         let blocks = loaded.cache.blocks().map(|(_, block)| block);
