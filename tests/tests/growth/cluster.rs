@@ -18,6 +18,9 @@ pub const LEAKED: Range<u32> = 0..4;
 pub const USED: Range<u32> = 4..10;
 const ALLOCATED: Range<u32> = 0..USED.end;
 const UNALLOCATED: u32 = USED.end;
+/// Number of pods that wait on one node: the kubelet's default limit. The diagnosis makes a real
+/// assignment for each, which looks at all blocks of the node.
+const MOST_WAITING: u32 = 110;
 const CREATED: &str = "2024-01-01T00:00:00Z";
 const DEPARTED: &str = "departed";
 /// The handle of the tunnel addresses of that node.
@@ -249,8 +252,10 @@ impl Cluster {
                 let (_, ips) = pods.entry(owner.pod.clone()).or_insert((owner, Vec::new()));
                 ips.extend(reported);
             }
-            let waiting = self.owner(block, UNALLOCATED + 1);
-            pods.insert(waiting.pod.clone(), (waiting, Vec::new()));
+            if self.shape != Shape::OneNode || block < MOST_WAITING {
+                let waiting = self.owner(block, UNALLOCATED + 1);
+                pods.insert(waiting.pod.clone(), (waiting, Vec::new()));
+            }
         }
         let namespaces = BTreeSet::from_iter(pods.values().map(|(owner, _)| &owner.namespace));
         let nodes = BTreeSet::from_iter(pods.values().map(|(owner, _)| &owner.node));
