@@ -1,6 +1,6 @@
 //! Finds out the state of addresses. What several of them share is worked out once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
@@ -11,7 +11,7 @@ use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
-use ipam_client::times::object_times;
+use ipam_client::times::{ObjectTimes, object_times};
 use ipam_inspect::adoption::Case;
 use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::diagnosis::{Target, steps_for_unprotected};
@@ -36,6 +36,16 @@ pub(super) struct Explainer<'a> {
     pub target: &'a Target,
 }
 
+/// The times of the pods and nodes that were read, by namespace and name.
+type KnownTimes = BTreeMap<(String, String), Option<ObjectTimes>>;
+
+/// What is found out for one address, and holds for others too.
+#[derive(Default)]
+struct Shared {
+    units: UnitStates,
+    times: KnownTimes,
+}
+
 /// Returns how many addresses are released together with the allocation of `ip`, including it.
 fn unit_size(cache: &Inventory, sizes: &mut ByUnit<usize>, ip: IpAddr) -> usize {
     let allocation = cache.allocations_at(ip).next();
@@ -57,7 +67,7 @@ impl Explainer<'_> {
     /// Explains these addresses, in their order.
     pub fn all(&self, ips: &BTreeSet<IpAddr>) -> Vec<ExplainedAddress> {
         let cache = &self.loaded.cache;
-        let mut units = UnitStates::default();
+        let mut shared = Shared::default();
         let mut sizes = ByUnit::default();
         let mut all = Vec::new();
         for &ip in ips {
@@ -68,7 +78,7 @@ impl Explainer<'_> {
             } else {
                 Explanation::of(cache, ip)
             };
-            let mut address = self.one(self.loaded.qualified(explanation), &mut units);
+            let mut address = self.one(self.loaded.qualified(explanation), &mut shared);
             let listed = address.others_of_handle.len() + address.others_of_sandbox.len();
             address.others_omitted = others - listed;
             all.push(address);
@@ -76,7 +86,7 @@ impl Explainer<'_> {
         all
     }
 
-    fn one(&self, e: Explanation, units: &mut UnitStates) -> ExplainedAddress {
+    fn one(&self, e: Explanation, shared: &mut Shared) -> ExplainedAddress {
         let ip = e.ip;
         let (verdict, why) = e.verdict();
         let reported = e.reported_by.iter().map(|who| format!("reported by {who}"));
@@ -88,7 +98,7 @@ impl Explainer<'_> {
             ..ExplainedAddress::new(ip, verdict, why.into_owned())
         };
         if let Some(allocation) = &e.allocation {
-            self.add_allocation(&mut out, allocation, units);
+            self.add_allocation(&mut out, allocation, shared);
         } else if let Some(block) = e.undecodable_block {
             out.obstacles.push(block.reason());
         } else {
@@ -102,7 +112,7 @@ impl Explainer<'_> {
         &self,
         out: &mut ExplainedAddress,
         a: &ExplainedAllocation,
-        units: &mut UnitStates,
+        shared: &mut Shared,
     ) {
         let loaded = self.loaded;
         let since = loaded
@@ -116,12 +126,14 @@ impl Explainer<'_> {
         out.since = since.map(to_rfc3339);
         out.node.clone_from(&a.node);
         out.evidence.clone_from(&a.evidence);
-        out.evidence.extend(read_times(loaded, a));
+        out.evidence
+            .extend(read_times(loaded, a, &mut shared.times));
         out.others_of_handle = related(&a.others);
         out.others_of_sandbox = related(&a.sandbox);
         out.would_change = Some(a.verdict.changes());
         out.obstacles.push("the address is allocated".into());
         let Some(wait) = a.wait else { return };
+        let units = &mut shared.units;
         let (state, _) = loaded.leak_state_with(units, a.at, wait, &self.limits, self.now);
         out.state = Some(state);
         if let Some(outlook) = &self.outlook
@@ -197,15 +209,19 @@ fn cooling_since(loaded: &Loaded, ip: IpAddr) -> Option<Time> {
 
 /// Reads since when the owner of an allocation is being deleted, and its node is not ready. Only a
 /// live cluster is asked.
-fn read_times(loaded: &Loaded, a: &ExplainedAllocation) -> Vec<String> {
+fn read_times(loaded: &Loaded, a: &ExplainedAllocation, known: &mut KnownTimes) -> Vec<String> {
     let Some(cluster) = &loaded.cluster else {
         return Vec::new();
     };
     let cache = &loaded.cache;
     let mut found = Vec::new();
-    let times_of = |namespace: &str, name: &str| match &loaded.by_name.excerpt {
+    let read = |namespace: &str, name: &str| match &loaded.by_name.excerpt {
         Some(excerpt) => excerpt.times(namespace, name),
         None => cluster.wait(object_times(cluster.store.connection(), namespace, name)),
+    };
+    let mut times_of = |namespace: &str, name: &str| {
+        let entry = known.entry((namespace.to_owned(), name.to_owned()));
+        *entry.or_insert_with(|| read(namespace, name))
     };
     let pod = cache.slot(a.at).and_then(|(_, slot)| match slot.class() {
         OwnerClass::Pod(pod) => Some(cache.pod_name(pod)),
