@@ -15,7 +15,9 @@ pub const REQUESTS: &str = "requests";
 
 /// The most that a count may grow for ten times the size.
 const GROWTH: u64 = 15;
-/// The same for the CPU time, which also depends on the caches of the processor.
+/// Fewer bytes say little: they may be those of one table, which doubles to 16 times its size.
+const FEWEST_BYTES: u64 = 32 << 10;
+/// The most for the CPU time, which also depends on the caches of the processor.
 const CPU_GROWTH: u64 = 25;
 /// Shorter times cannot be measured, because the kernel counts in ticks of 10 ms.
 const SHORTEST_MS: u64 = 30;
@@ -46,7 +48,7 @@ impl Cost {
         let is_in_time = large.cpu_ms <= CPU_GROWTH * self.cpu_ms.max(SHORTEST_MS);
         large.output <= GROWTH * self.output
             && large.requests <= GROWTH * self.requests
-            && large.allocated <= GROWTH * self.allocated
+            && large.allocated <= GROWTH * self.allocated.max(FEWEST_BYTES)
             && (is_in_time || !speed::is_checked())
     }
 

@@ -104,7 +104,8 @@ fn process(test: &str, folder: &Path) -> Command {
     let output = File::create(folder.join(OUTPUT)).expect("a file");
     let mut process = Command::new(std::env::current_exe().expect("a program"));
     process
-        .args([test, "--exact", "--nocapture"])
+        // With several threads, the harness would add a line about a slow test to the output.
+        .args([test, "--exact", "--nocapture", "--test-threads=1"])
         .current_dir(folder)
         .env_clear()
         .env("HOME", folder)

@@ -30,9 +30,16 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// takes in one batch: it reads the whole cluster again for every 500, on purpose.
 const BLOCKS: u32 = 12;
 
-/// Returns the smaller size for tests that limit the CPU time, in which a square shows later.
+/// The same if the CPU time is limited, in which a square shows later. The operator releases the
+/// 2000 leaks of the larger one in one batch, for each of which it lists the handles.
+const BLOCKS_IN_TIME: u32 = 50;
+
 fn blocks_in_time() -> u32 {
-    if speed::is_checked() { 150 } else { BLOCKS }
+    if speed::is_checked() {
+        BLOCKS_IN_TIME
+    } else {
+        BLOCKS
+    }
 }
 
 fn commands(lines: &[&str]) -> Job {

@@ -158,6 +158,14 @@ impl Stepped {
         ipam_dump::load(&dump(), &[], &mut apply, &mut |_| {}).expect("a dump");
     }
 
+    /// Removes all blocks from the cache. In a pass, other costs would hide a square in this.
+    fn lose_blocks(&mut self) {
+        let cache = &mut self.session.operator.view.cache;
+        let blocks = Vec::from_iter(cache.blocks().map(|(_, block)| block.cidr));
+        blocks.into_iter().for_each(|cidr| cache.remove_block(cidr));
+        cache.take_dirty();
+    }
+
     /// Answers queries, as the main loop does between passes, until `work` ends.
     async fn answering<T>(&mut self, work: impl Future<Output = T>) -> T {
         let operator = &self.session.operator;
@@ -243,4 +251,5 @@ pub fn run(cluster: Cluster, costs: &mut Costs) {
     }
     let answered = operator.answering(ipamctl_status(router));
     costs.measure("ipamctl status", || runtime.block_on(answered));
+    costs.measure("loss of all blocks", || operator.lose_blocks());
 }
