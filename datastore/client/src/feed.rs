@@ -20,6 +20,7 @@ mod deadlines;
 mod doubts;
 mod known;
 mod layers;
+mod overlap;
 mod revisions;
 mod source;
 mod timings;
@@ -34,7 +35,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use ipam::{Clock as _, SystemClock};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::time::{Interval, interval};
+use tokio::time::{Interval, interval, timeout};
 
 use self::adapter::Step;
 use self::doubts::Doubts;
@@ -132,6 +133,10 @@ fn pauses(timings: Timings) -> ExponentialBackoff {
         .with_min_delay(timings.pace)
         .with_max_delay(timings.pause.max(timings.pace));
     pauses.without_max_times().with_jitter().build()
+}
+
+async fn pause(time: Duration) {
+    drop(timeout(time, std::future::pending::<()>()).await);
 }
 
 /// Returns a timer that ticks after `time`.
@@ -289,12 +294,19 @@ impl KindWatcher {
                 self.known.begin_list();
                 self.link.connection.liveness().expect(self.dependency());
             }
-            Step::Listed(object) => {
+            Step::Listed(object) if self.known.is_overtaken(&object.name) => self.heard(),
+            Step::Listed(object) => self.listed(object),
+            Step::ChangedDuringList(object) => {
+                self.known.overtake(&object.name);
+                self.listed(object);
+            }
+            Step::DeletedDuringList(object) => {
                 self.heard();
-                if self.known.put(&object) {
+                self.known.overtake(&object.name);
+                if self.known.remove(&object.name) {
                     self.missed_a_change();
+                    self.out.push_back(FeedEvent::Gone(object.name));
                 }
-                self.put(object);
             }
             Step::Complete => self.complete(),
             Step::Changed(object) => {
@@ -312,6 +324,15 @@ impl KindWatcher {
                 self.alive();
             }
         }
+    }
+
+    /// Delivers an object during a list. That does not show that the kind is synced.
+    fn listed(&mut self, object: ListedObject) {
+        self.heard();
+        if self.known.put(&object) {
+            self.missed_a_change();
+        }
+        self.put(object);
     }
 
     fn put(&mut self, object: ListedObject) {

@@ -20,7 +20,7 @@ use crate::malformed::Malformed;
 use crate::object::{Shape, escaped};
 use crate::page::{Page, PageParser};
 use crate::protobuf::Schema;
-use crate::response::{Purpose, unreadable};
+use crate::response::{ApiResponse, Purpose, unreadable};
 
 const LOG_TARGET: &str = "ipam_datastore::live::list";
 
@@ -87,6 +87,19 @@ pub(crate) struct Part {
     pub items: Vec<Item>,
     /// Revision of the list, in its last part.
     pub revision: Option<String>,
+    /// Revision of the response that has these items, if the server has named it so far.
+    pub snapshot: Option<String>,
+}
+
+impl Part {
+    /// Returns a last part without items.
+    pub fn end(revision: String) -> Self {
+        Self {
+            items: Vec::new(),
+            snapshot: Some(revision.clone()),
+            revision: Some(revision),
+        }
+    }
 }
 
 /// Why a response with all items cannot be read to its end.
@@ -123,6 +136,8 @@ pub(crate) struct ListReader {
     page_transfer: Duration,
     /// Whether the list is read as JSON, because a page of protobuf was invalid.
     json: bool,
+    /// Whether the list continues at a later revision if its continue token has expired.
+    outlives_tokens: bool,
 }
 
 impl ListReader {
@@ -138,6 +153,16 @@ impl ListReader {
             page_size: 0,
             page_transfer: Duration::ZERO,
             json: false,
+            outlives_tokens: false,
+        }
+    }
+
+    /// Lets a list continue after its continue token has expired, if the server offers that. The
+    /// remaining pages then show a later moment, and the caller must make up for the difference.
+    pub fn outliving_tokens(self) -> Self {
+        Self {
+            outlives_tokens: true,
+            ..self
         }
     }
 
@@ -155,7 +180,7 @@ impl ListReader {
         let part = match std::mem::replace(&mut self.position, Position::Start) {
             Position::Start => self.first().await,
             Position::Page(token) => {
-                let page = self.page(&format!("&continue={}", escaped(&token))).await?;
+                let page = self.page(&continuation(&token)).await?;
                 Ok(self.part(page))
             }
             Position::Within(body, parser) => self.within(body, parser).await,
@@ -217,7 +242,7 @@ impl ListReader {
         Ok(self.part(page))
     }
 
-    async fn page(&mut self, token: &str) -> Result<Page, StoreError> {
+    async fn request_page(&mut self, token: &str) -> ApiResponse {
         let path = &self.path;
         let selector = &self.selector;
         let path = match self.limit {
@@ -233,6 +258,17 @@ impl ListReader {
         };
         let answer = connection.read_page(self.kind, target).await;
         self.page_transfer = transfer.time();
+        answer
+    }
+
+    async fn page(&mut self, token: &str) -> Result<Page, StoreError> {
+        let mut answer = self.request_page(token).await;
+        if self.outlives_tokens
+            && let Some(token) = answer.later_token()
+        {
+            tracing::info!(target: LOG_TARGET, kind = self.kind, "list continues at a later revision");
+            answer = self.request_page(&continuation(&token)).await;
+        }
         let mut parser = PageParser::new(self.schema());
         self.page_size = parser.receive(&answer.into_result(Purpose::List, self.kind)?) as u64;
         parser.finish().map_err(|why| match self.schema() {
@@ -242,9 +278,13 @@ impl ListReader {
     }
 
     fn part(&mut self, Page { items, end }: Page) -> Part {
-        let revision = end.next.is_none().then_some(end.resource_version);
+        let revision = end.next.is_none().then(|| end.resource_version.clone());
         self.position = end.next.map_or(Position::Start, Position::Page);
-        Part { items, revision }
+        Part {
+            items,
+            revision,
+            snapshot: Some(end.resource_version),
+        }
     }
 
     async fn within(
@@ -259,10 +299,12 @@ impl ListReader {
                 return Ok(self.part(parser.finish()?));
             }
             let items = parser.items()?;
+            let snapshot = parser.revision().map(Into::into);
             self.position = Position::Within(body, parser);
             Ok(Part {
                 items,
                 revision: None,
+                snapshot,
             })
         });
         part.map_err(|why| {
@@ -281,6 +323,11 @@ impl ListReader {
         self.json = true;
         StoreError::Conflict
     }
+}
+
+/// Returns the parameter that asks for the page of a continue token.
+fn continuation(token: &str) -> String {
+    format!("&continue={}", escaped(token))
 }
 
 /// Returns whether the link is too slow for one response, by the time that the first page took.

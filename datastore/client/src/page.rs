@@ -105,6 +105,12 @@ impl PageParser {
         Ok(std::mem::take(&mut self.found.items))
     }
 
+    /// Returns the revision of the list, if it was parsed. Custom resources have it after the items.
+    pub fn revision(&self) -> Option<&str> {
+        let revision = self.found.end.resource_version.as_str();
+        (!revision.is_empty()).then_some(revision)
+    }
+
     /// Returns the remaining items and the metadata, after the last byte of the response.
     pub fn finish(mut self) -> Result<Page, Malformed> {
         let items = self.items()?;

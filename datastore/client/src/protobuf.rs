@@ -90,6 +90,19 @@ pub(crate) fn status(body: &[u8]) -> Option<Box<RawValue>> {
     status_as_json(&unwrapped(body).ok()?).ok()
 }
 
+/// The metadata of a `Status`.
+#[derive(Message)]
+struct StatusMetadata {
+    #[prost(message, required, tag = "1")]
+    metadata: ListMeta,
+}
+
+/// Returns the continue token in the body of an error response; `None` if it is not protobuf.
+pub(crate) fn token_of_status(body: &[u8]) -> Option<String> {
+    let status: StatusMetadata = decoded(&unwrapped(body).ok()?).ok()?;
+    status.metadata.next
+}
+
 #[derive(Message)]
 struct WatchEvent {
     #[prost(string, tag = "1")]

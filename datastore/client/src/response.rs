@@ -100,6 +100,19 @@ impl ApiResponse {
         })
     }
 
+    /// Returns the token with which a list can continue at the current revision, if this response
+    /// refuses an expired one.
+    pub(crate) fn later_token(&self) -> Option<String> {
+        let ApiResponse::Http(StatusCode::GONE, body) = self else {
+            return None;
+        };
+        let token = crate::protobuf::token_of_status(body).or_else(|| {
+            let status: serde_json::Value = serde_json::from_slice(body).ok()?;
+            status["metadata"]["continue"].as_str().map(Into::into)
+        });
+        token.filter(|token| !token.is_empty())
+    }
+
     /// Returns whether a failed read may be retried.
     pub(crate) fn is_retryable(&self) -> bool {
         match self {
@@ -213,6 +226,20 @@ mod tests {
         ApiResponse::Http(code, body.to_string().into_bytes())
             .into_result(purpose, "IPAMBlock")
             .expect_err("an error")
+    }
+
+    #[test]
+    fn only_an_expired_list_has_a_later_token() {
+        let token = |code, body: &[u8]| ApiResponse::Http(code, body.to_vec()).later_token();
+        // An envelope, whose `Status` has metadata with the field `continue`, and the code 410.
+        let protobuf = b"k8s\0\x12\x08\x0a\x03\x1a\x01t\x30\x9a\x03";
+        for body in [&protobuf[..], br#"{"metadata":{"continue":"t"}}"#] {
+            assert_eq!(token(StatusCode::GONE, body).as_deref(), Some("t"));
+            assert_eq!(token(StatusCode::OK, body), None);
+        }
+        for body in ["", "[]", r#"{"metadata":{"continue":""}}"#] {
+            assert_eq!(token(StatusCode::GONE, body.as_bytes()), None);
+        }
     }
 
     #[test]

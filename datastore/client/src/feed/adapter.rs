@@ -21,6 +21,7 @@ use serde_json::json;
 use tower::{ServiceExt as _, service_fn};
 
 use super::layers::{Call, Cause, Failure, Reply, Stack};
+use crate::item::Item;
 use crate::list::Part;
 use crate::object::{ListedObject, Shape};
 use crate::watch::Event;
@@ -32,6 +33,10 @@ pub(super) enum Step {
     Listing,
     /// An object of the list.
     Listed(ListedObject),
+    /// An object was added or modified since the list began.
+    ChangedDuringList(ListedObject),
+    /// An object was deleted since the list began.
+    DeletedDuringList(ListedObject),
     /// The list is complete.
     Complete,
     /// An object was added or modified.
@@ -119,6 +124,10 @@ type Answer = Response<StreamBody<BoxStream<'static, Result<Frame<Bytes>, Failur
 async fn answer(stack: Stack, queue: Queue, call: Call) -> Result<Answer, Failure> {
     let texts = match stack.oneshot(call).await? {
         Reply::Part(part) => stream::iter([Ok(queue.push_part(part))]).boxed(),
+        Reply::Changes(steps) => {
+            let page = queue.push_page(steps.into_iter().map(Ok).collect(), None);
+            stream::iter([Ok(page)]).boxed()
+        }
         Reply::Events(events) => events.map(move |e| Ok(queue.push_event(e?))).boxed(),
     };
     // The response ends with its first failure.
@@ -144,16 +153,21 @@ impl Queue {
     /// Queues the objects of a part of a list, and returns a page of their placeholders. Each part
     /// is a page of its own, because the watcher reads a response to its end.
     fn push_part(&self, part: Part) -> String {
-        let metadata = match &part.revision {
+        let listed = |item: Item| {
+            let object = item.into_object(self.shape).map(Step::Listed);
+            object.map_err(|why| Cause::Invalid.because(why.to_string()))
+        };
+        self.push_page(part.items.into_iter().map(listed).collect(), part.revision)
+    }
+
+    /// Queues steps, and returns a page of their placeholders: the last one if it has a revision.
+    fn push_page(&self, steps: Vec<Result<Step, Failure>>, revision: Option<String>) -> String {
+        let metadata = match revision {
             Some(revision) => json!({ "resourceVersion": revision }),
             None => json!({ "continue": "next" }),
         };
-        let placeholders = vec![r#"{"metadata":{}}"#; part.items.len()].join(",");
-        for item in part.items {
-            let object = item.into_object(self.shape);
-            let object = object.map_err(|why| Cause::Invalid.because(why.to_string()));
-            self.steps().push_back(object.map(Step::Listed));
-        }
+        let placeholders = vec![r#"{"metadata":{}}"#; steps.len()].join(",");
+        self.steps().extend(steps);
         format!(r#"{{"metadata":{metadata},"items":[{placeholders}]}}"#)
     }
 

@@ -16,7 +16,7 @@ use super::layers::{Call, Cause, Context, Failure, Reply, Signal, Stack};
 use crate::watch::Event;
 
 /// Time for which the end of a watch may be late. The watcher of kube-runtime waits 5 s.
-const LATE: Duration = Duration::from_secs(4);
+pub(super) const LATE: Duration = Duration::from_secs(4);
 /// Duration of a watch after a failure, so that a quiet kind soon shows that it works again.
 const TRIAL_SECONDS: u32 = 1;
 /// Shortest idle time after which a load balancer is assumed to cut connections.
@@ -25,7 +25,7 @@ const SHORTEST_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const SHORTENED: u32 = 100;
 
 /// A limit on the duration of the next watches.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Shortened {
     max_seconds: u32,
     watches_left: u32,

@@ -7,7 +7,6 @@
 //! none, the watch has passed the change without delivering it, and only a list repairs that.
 
 use std::collections::BTreeMap;
-use std::future::pending;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,7 +18,7 @@ use tokio::time::timeout;
 
 use super::known::Version;
 use super::layers::Link;
-use super::source;
+use super::{pause, source};
 use crate::direct_reads::Found;
 use crate::object::Name;
 use crate::watch::Event;
@@ -117,10 +116,6 @@ impl Doubts {
             }
         }
     }
-}
-
-async fn pause(time: Duration) {
-    drop(timeout(time, pending::<()>()).await);
 }
 
 async fn examine(link: &Link, name: &Name, delivered: Version) -> Outcome {

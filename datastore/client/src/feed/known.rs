@@ -1,6 +1,6 @@
 //! The names of the objects of a kind, from which a list shows the deleted ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use crate::direct_reads::Found;
@@ -12,6 +12,8 @@ pub(super) struct KnownObjects {
     objects: BTreeMap<Box<str>, LastDelivery>,
     /// Number of the list that is being read or was read last.
     list: u32,
+    /// Objects that have changed since that list began, while it is being read.
+    overtaken: BTreeSet<Box<str>>,
 }
 
 #[derive(Clone, Copy)]
@@ -52,6 +54,17 @@ fn key((namespace, name): &Name) -> String {
 impl KnownObjects {
     pub fn begin_list(&mut self) {
         self.list = self.list.wrapping_add(1);
+        self.overtaken.clear();
+    }
+
+    /// Records that the watch has delivered a change of an object during the list.
+    pub fn overtake(&mut self, name: &Name) {
+        self.overtaken.insert(key(name).into());
+    }
+
+    /// Returns whether the watch has made the item of an object in the list obsolete.
+    pub fn is_overtaken(&self, name: &Name) -> bool {
+        !self.overtaken.is_empty() && self.overtaken.contains(key(name).as_str())
     }
 
     /// Records an object. Returns whether it is new or has changed.
@@ -73,12 +86,14 @@ impl KnownObjects {
         }
     }
 
-    pub fn remove(&mut self, name: &Name) {
-        self.objects.remove(key(name).as_str());
+    /// Removes an object. Returns whether it was known.
+    pub fn remove(&mut self, name: &Name) -> bool {
+        self.objects.remove(key(name).as_str()).is_some()
     }
 
     /// Removes and returns the objects that the complete list did not contain.
     pub fn end_list(&mut self) -> Vec<Name> {
+        self.overtaken.clear();
         let list = self.list;
         let gone = self
             .objects

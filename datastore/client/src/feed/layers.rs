@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `adapter` | answers the requests of the watcher, and passes the objects around it |
 //! | `revisions` | notices a revision that goes backwards |
+//! | `overlap` | watches the kind while a long list is read |
 //! | `deadlines` | limits every wait, and reports signs of life |
 //! | `source` | sends the requests, and decodes the responses as they arrive |
 
@@ -17,7 +18,8 @@ use tower::layer::layer_fn;
 use tower::util::BoxCloneService;
 use tower::{Layer, ServiceBuilder, service_fn};
 
-use super::{Timings, deadlines, revisions, source};
+use super::adapter::Step;
+use super::{Timings, deadlines, overlap, revisions, source};
 use crate::connection::Connection;
 use crate::list::Part;
 use crate::object::Shape;
@@ -37,6 +39,8 @@ pub(super) enum Call {
 /// The response to a [`Call`].
 pub(super) enum Reply {
     Part(Part),
+    /// In place of a part: what has changed since the list began.
+    Changes(Vec<Step>),
     /// Nothing may be read after a failure.
     Events(BoxStream<'static, Result<Event, Failure>>),
 }
@@ -88,7 +92,7 @@ pub(super) enum Signal {
     Alive,
     /// The server ended the short watch after a failure at the requested time.
     TrialPassed,
-    /// The list that is about to end has an older revision than one seen before.
+    /// The list that is being read has an older revision than one seen before.
     WentBack,
 }
 
@@ -122,10 +126,18 @@ impl Link {
 pub(super) type Stack = BoxCloneService<Call, Reply, Failure>;
 
 /// The kind, and the state of one layer.
-#[derive(Clone)]
 pub(super) struct Context<S> {
     pub link: Arc<Link>,
     state: Arc<Mutex<S>>,
+}
+
+impl<S> Clone for Context<S> {
+    fn clone(&self) -> Self {
+        Self {
+            link: self.link.clone(),
+            state: self.state.clone(),
+        }
+    }
 }
 
 impl<S> Context<S> {
@@ -140,7 +152,7 @@ fn layer<S, F>(
     handle: fn(Context<S>, Stack, Call) -> F,
 ) -> impl Layer<Stack, Service = Stack> + use<S, F>
 where
-    S: Clone + Default + Send + 'static,
+    S: Default + Send + 'static,
     F: Future<Output = Result<Reply, Failure>> + Send + 'static,
 {
     let link = link.clone();
@@ -158,6 +170,7 @@ where
 pub(super) fn stack(link: &Arc<Link>) -> Stack {
     ServiceBuilder::new()
         .layer(layer(link, revisions::handle))
+        .layer(layer(link, overlap::handle))
         .layer(layer(link, deadlines::handle))
         .service(source::service(link))
 }

@@ -8,15 +8,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures::StreamExt as _;
 use tower::ServiceExt as _;
 
-use super::layers::{Call, Cause, Context, Failure, Link, Reply, Signal, Stack};
+use super::layers::{Call, Cause, Context, Failure, Link, Reply, Stack};
 use crate::list::Part;
 use crate::watch::Event;
 
-const WENT_BACK: &str = "the resource version of the API server has decreased";
+pub(super) const WENT_BACK: &str = "the resource version of the API server has decreased";
 /// Number of watches from the same revision after which the current one is read.
 const QUIET_WATCHES: u32 = 6;
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Checks {
     /// Revision of the last watch.
     revision: String,
@@ -26,7 +26,8 @@ pub(super) struct Checks {
     outage: bool,
 }
 
-fn went_back(link: &Link, revision: &str) -> bool {
+/// Returns whether a revision is older than one seen before.
+pub(super) fn went_back(link: &Link, revision: &str) -> bool {
     let highest = link.highest.load(Relaxed);
     revision.parse().is_ok_and(|found: u64| found < highest)
 }
@@ -50,14 +51,12 @@ pub(super) async fn handle(
     match reply.inspect_err(|failure| failed(&context, failure))? {
         Reply::Part(part) => {
             if let Some(revision) = &part.revision {
-                if went_back(&context.link, revision) {
-                    context.link.signal(Signal::WentBack);
-                }
                 context.link.reached(revision);
                 *context.state() = Checks::default();
             }
             Ok(Reply::Part(part))
         }
+        changes @ Reply::Changes(_) => Ok(changes),
         Reply::Events(events) => {
             let events = events.map(move |event| checked(&context, event));
             Ok(Reply::Events(events.boxed()))

@@ -33,7 +33,9 @@ pub(super) fn service(link: &Arc<Link>) -> Stack {
         limit: Some(small_page(link.kind)),
         shape: link.shape,
     };
-    let reader = Arc::new(Mutex::new(ListReader::new(&link.connection, request)));
+    // The layer `overlap` makes up for pages of different revisions.
+    let reader = ListReader::new(&link.connection, request).outliving_tokens();
+    let reader = Arc::new(Mutex::new(reader));
     let link = link.clone();
     Stack::new(service_fn(move |call| {
         handle(link.clone(), reader.clone(), call)
@@ -77,10 +79,7 @@ async fn revision(link: &Link) -> Result<Part, StoreError> {
     let mut parser = PageParser::new(None);
     parser.receive(&answer.into_result(Purpose::List, link.kind)?);
     let page = parser.finish().map_err(|e| unreadable(link.kind, &e))?;
-    Ok(Part {
-        items: Vec::new(),
-        revision: Some(page.end.resource_version),
-    })
+    Ok(Part::end(page.end.resource_version))
 }
 
 /// Reads one object.

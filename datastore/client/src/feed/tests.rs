@@ -120,6 +120,16 @@ impl Lab {
         request
     }
 
+    /// Returns the next request for a page. The watches beside the list fail.
+    async fn listing(&mut self) -> ReceivedRequest {
+        loop {
+            let request = self.server.request().await;
+            if !request.what.contains("watch=1") {
+                return request;
+            }
+        }
+    }
+
     /// Returns the next request, which must be a watch that resumes from `revision`, after a
     /// possible request for the current revision.
     async fn resumed(&mut self, revision: u64) -> ReceivedRequest {
@@ -610,16 +620,16 @@ async fn stalled_list_page_counts_as_silence() {
     first.page("20", "t1", &[object("b", 11)]).await;
     assert_eq!(lab.take(1).await, ["put b"]);
     // First no headers, then half a body; each attempt times out after a minute.
-    let first = lab.server.request().await;
-    let second = lab.server.request().await;
+    let first = lab.listing().await;
+    let second = lab.listing().await;
     between("a page", first.at, second.at, 60, 62);
     let mut half = second.begin(200, &[]);
     send(&mut half, r#"{"metadata":{},"items":["#).await;
-    let _third = lab.server.request().await;
+    let _third = lab.listing().await;
     let (at, event) = lab.next().await;
     assert_eq!(event, SILENT);
     between("silence", since, at, 180, 182);
-    lab.asked(LIST).await;
+    assert_eq!(lab.listing().await.what, LIST);
 }
 
 #[tokio::test(start_paused = true)]
