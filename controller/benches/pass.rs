@@ -11,6 +11,7 @@ use ipam_metrics::MetricsPage;
 use ipam_objects::Update;
 use ipam_operator::clocks::Now;
 use ipam_operator::execute::index_repair::IndexRepair;
+use ipam_operator::observe::census::Census;
 use ipam_operator::observe::gauges::Gauges;
 use ipam_operator::observe::room::Rooms;
 use ipam_operator::observe::snapshot::StateSnapshot;
@@ -123,14 +124,14 @@ fn ingest_block(bencher: Bencher<'_, '_>, n: u32) {
 #[divan::bench(args = SIZES, sample_count = 10, sample_size = 1)]
 fn make_report(bencher: Bencher<'_, '_>, n: u32) {
     let (view, ledger) = (view(n), Ledger::default());
-    bencher.bench_local(|| black_box(usage(&view, &ledger)));
+    bencher.bench_local(|| black_box(usage(&view, &ledger, &Census::default())));
 }
 
 /// Encodes the metrics page in chunks, as it is sent: 50 pools and every node.
 #[divan::bench(args = SIZES, sample_count = 10, sample_size = 1)]
 fn scrape(bencher: Bencher<'_, '_>, n: u32) {
     let (view, ledger, page) = (view(n), Ledger::default(), MetricsPage::default());
-    page.publish(usage(&view, &ledger));
+    page.publish(usage(&view, &ledger, &Census::default()));
     bencher.bench_local(|| {
         page.pieces()
             .map(|piece| black_box(piece).len())
@@ -158,7 +159,7 @@ fn reserved_of_a_slash_8(bencher: Bencher<'_, '_>) {
 fn make_gauges(bencher: Bencher<'_, '_>, n: u32) {
     let (view, ledger, policy) = (view(n), Ledger::default(), policy());
     let gauges = Gauges::new(&view, &ledger, &policy, Now::both(now()));
-    bencher.bench_local(|| black_box(gauges.samples(&Config::default())));
+    bencher.bench_local(|| black_box(gauges.samples(&Config::default(), &Census::default())));
 }
 
 /// Counts the room of all nodes, each of which may use all 50 pools.

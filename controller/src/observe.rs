@@ -3,6 +3,7 @@
 
 mod adoptions;
 mod audits;
+pub mod census;
 pub(crate) mod changes;
 pub mod cluster_names;
 pub mod conditions;
@@ -25,6 +26,7 @@ pub mod usage;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use chrono::TimeDelta;
 use ipam::Clock as _;
@@ -40,6 +42,7 @@ use crate::clocks::RealClocks;
 use crate::config::file::FollowedConfig;
 use crate::config::{EventSettings, OperatorConfig};
 use crate::execute::report::PassReport;
+use crate::observe::census::Census;
 use crate::observe::conditions::{ConditionType, Conditions};
 use crate::observe::counters::ProcessMetrics;
 use crate::observe::dependencies::Dependencies;
@@ -56,6 +59,10 @@ use crate::state::sources::UpdateSource;
 
 /// Interval at which the expensive gauges of the cluster are computed.
 const GAUGE_INTERVAL: TimeDelta = TimeDelta::seconds(5);
+
+/// Number of addresses for which a survey of all pods and allocations is put off by a second, so
+/// that surveys take the same share of the time in every large cluster.
+const SURVEYED_PER_SECOND: u64 = 40_000;
 
 /// A period in which at least one gate is closed.
 #[derive(Clone, Copy)]
@@ -101,6 +108,11 @@ pub struct Observer {
     was_active: Option<bool>,
     /// When the expensive gauges of the cluster were last computed.
     counted: Option<Time>,
+    census: Census,
+    /// Gauges from the last survey.
+    rooms: Samples,
+    /// When the next survey is due, unless the gauges of the cluster were withdrawn.
+    next_survey: Time,
 }
 
 impl Observer {
@@ -138,6 +150,9 @@ impl Observer {
             room: RoomReporter::default(),
             was_active: None,
             counted: None,
+            census: Census::default(),
+            rooms: Samples::default(),
+            next_survey: Time::MIN_UTC,
         }
     }
 
@@ -265,20 +280,25 @@ impl Observer {
         self.opt_outs
             .report_suspension(config_file.suspension(), &mut self.events);
         self.events.add_pass(pass, policy.mode);
+        if !policy.active || pass.not_ready.is_some() {
+            self.census = Census::default();
+        }
         if !policy.active {
             self.page.withdraw();
             // A replica that leads again must not export what it counted the last time.
             self.cluster = Samples::default();
             self.counted = None;
         } else if pass.not_ready.is_none() {
-            self.page.publish(usage(state.view, state.ledger));
+            self.census.update(&state.gauges());
+            self.page
+                .publish(usage(state.view, state.ledger, &self.census));
             // These gauges are expensive, and scrapes are rarer than passes.
             if self
                 .counted
                 .is_none_or(|at| now.steady - at >= GAUGE_INTERVAL)
             {
-                self.counted = Some(now.steady);
                 self.count_cluster(state);
+                self.counted = Some(now.steady);
             }
         }
         self.totals.clone_from(&state.ledger.done);
@@ -289,16 +309,32 @@ impl Observer {
 
     /// Computes the gauges of the cluster, and reports the states that begin.
     fn count_cluster(&mut self, state: &StateSnapshot<'_>) {
-        let gauges = state.gauges();
+        let gauges = state.gauges().with_departed_of(&mut self.census);
         let ipam_config = state.view.gate().unwrap_or_default();
-        self.cluster = gauges.samples(&ipam_config);
+        self.cluster = gauges.samples(&ipam_config, &self.census);
         let nearly_full = self.event_settings.nearly_full;
-        self.transitions
-            .report(&gauges, &ipam_config, nearly_full, &mut self.events);
-        self.opt_outs.report_effects(state, &mut self.events);
+        self.transitions.report(
+            &gauges,
+            &self.census,
+            &ipam_config,
+            nearly_full,
+            &mut self.events,
+        );
         self.cluster.extend(audits::findings(state.index_repair));
+        if self.counted.is_none() || state.now.steady >= self.next_survey {
+            self.survey(state);
+        }
+        self.cluster.extend(self.rooms.clone());
+    }
+
+    /// Reports what only a look at all pods or allocations shows.
+    fn survey(&mut self, state: &StateSnapshot<'_>) {
+        let pause = state.ledger.tally.sum().total / SURVEYED_PER_SECOND;
+        self.next_survey = state.now.steady + Duration::from_secs(pause);
+        self.opt_outs.report_effects(state, &mut self.events);
+        self.rooms = Samples::default();
         if let Some(rooms) = Rooms::count(state) {
-            self.cluster.extend(rooms.samples());
+            self.rooms = rooms.samples();
             self.room.report(&rooms, &mut self.events);
         }
     }

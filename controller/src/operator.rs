@@ -421,6 +421,7 @@ impl Operator {
         context
             .observer
             .observe(&state, pass, source, &context.config_file);
+        self.ledger.published();
     }
 
     /// Returns the interval between full scans: as configured, else half the grace period, at most

@@ -17,6 +17,7 @@ use ipam_metrics::further as series;
 use ipnet::IpNet;
 
 use crate::clocks::Now;
+use crate::observe::census::Census;
 use crate::observe::departed::DepartedState;
 use crate::plan::brake::is_counted_by_brake;
 use crate::state::brake::BrakeState;
@@ -85,14 +86,25 @@ impl<'a> Gauges<'a> {
 
     /// Returns the departed nodes that are not cleaned up yet, with their states.
     pub fn departed(&self) -> &[(NodeId, DepartedState)] {
-        let cache = &self.view.cache;
-        let gone = || {
-            cache
-                .concerned_nodes()
-                .filter(|n| cache.node(*n).is_absent())
+        let with_state = |node| {
+            let (state, _) = self.state_by_addresses(node);
+            (node, self.after_departure(node, state))
         };
         self.departed
-            .get_or_init(|| gone().map(|node| (node, self.node_state(node))).collect())
+            .get_or_init(|| self.departed_nodes().map(with_state).collect())
+    }
+
+    /// Takes the states of the departed nodes from a census, which saves judging all of them.
+    pub(super) fn with_departed_of(mut self, census: &mut Census) -> Self {
+        self.departed = census.departed(&self).into();
+        self
+    }
+
+    /// Returns the departed nodes that are not cleaned up yet.
+    pub(super) fn departed_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let cache = &self.view.cache;
+        let nodes = cache.concerned_nodes();
+        nodes.filter(|node| cache.node(*node).is_absent())
     }
 
     fn opt_outs(&self) -> ActiveOptOuts<'_> {
@@ -144,10 +156,10 @@ impl<'a> Gauges<'a> {
     }
 
     /// Returns the samples of all gauges.
-    pub fn samples(&self, config: &Config) -> Samples {
+    pub fn samples(&self, config: &Config, census: &Census) -> Samples {
         let mut out = Samples::default();
         self.add_pools(config, &mut out);
-        self.add_leaks(&mut out);
+        self.add_leaks(census, &mut out);
         self.add_departed_nodes(&mut out);
         out.set(
             &series::GRACE,
@@ -172,10 +184,7 @@ impl<'a> Gauges<'a> {
         if counted.due + counted.released == 0 {
             return 0.0;
         }
-        let slots = self.view.cache.blocks().flat_map(|(_, b)| &b.slots);
-        counted.total = slots
-            .filter(|slot| is_counted_by_brake(self.view, self.ledger, slot))
-            .count() as u64;
+        counted.total = self.ledger.tally.sum().total;
         counted.share()
     }
 
@@ -263,48 +272,26 @@ impl<'a> Gauges<'a> {
             .collect()
     }
 
-    fn add_leaks(&self, out: &mut Samples) {
-        let cache = &self.view.cache;
-        let mut oldest: BTreeMap<&str, Time> = BTreeMap::new();
-        let mut held: BTreeMap<&str, BTreeSet<u32>> = BTreeMap::new();
-        for (pool, _, _) in cache.tracker.pools() {
+    fn add_leaks(&self, census: &Census, out: &mut Samples) {
+        for (pool, _, _) in self.view.cache.tracker.pools() {
             for state in LeakState::ALL {
                 out.set(&series::LEAKS, &[pool, state.as_str()], 0.0);
             }
             out.set(&series::OLDEST, &[pool], 0.0);
         }
-        for (cidr, ordinal, entry) in self.ledger.leaks() {
-            let Some((block, slot)) = cache
-                .block_of(cidr)
-                .and_then(|(_, b)| Some((b, b.slot(ordinal)?)))
-            else {
-                continue;
-            };
-            let pool = self.view.cache.pool_text(cidr);
-            let state = self.state(block, slot, entry);
-            out.add(&series::LEAKS, &[pool, state.as_str()], 1.0);
-            if !state.is_held() && state != LeakState::WithNode {
-                let since = oldest.entry(pool).or_insert(entry.since);
-                *since = entry.since.min(*since);
+        for (pool, leaks) in &census.pools {
+            for (state, count) in &leaks.states {
+                out.count(&series::LEAKS, &[pool, state.as_str()], *count);
             }
-            if let (Some(by), Some(handle)) = (entry.held, slot.handle()) {
-                held.entry(held_label(by)).or_default().insert(handle.0);
+            if let Some((since, _)) = leaks.waiting_since.first_key_value() {
+                let age = self.now.steady - *since;
+                out.set(&series::OLDEST, &[pool], age.as_seconds_f64());
             }
-        }
-        for (pool, since) in oldest {
-            out.set(
-                &series::OLDEST,
-                &[pool],
-                (self.now.steady - since).as_seconds_f64(),
-            );
         }
         for by in [HeldBy::InUse, HeldBy::Unknown, HeldBy::OptedOut] {
             let reason = held_label(by);
-            out.count(
-                &series::HELD_HANDLES,
-                &[reason],
-                held.get(reason).map_or(0, BTreeSet::len) as u64,
-            );
+            let handles = census.held.get(reason).map_or(0, BTreeMap::len);
+            out.count(&series::HELD_HANDLES, &[reason], handles as u64);
         }
     }
 
@@ -317,44 +304,46 @@ impl<'a> Gauges<'a> {
         }
     }
 
-    /// Returns the state of a departed node.
-    fn node_state(&self, node: NodeId) -> DepartedState {
+    /// Returns the state of a departed node whose addresses and blocks are in `state`.
+    pub(super) fn after_departure(&self, node: NodeId, state: DepartedState) -> DepartedState {
         let cache = &self.view.cache;
-        if self.opt_outs().touches(node) {
-            return DepartedState::OptedOut;
-        }
         let departures = &self.ledger.departures;
         let ends = departures.wait_ends(cache.node_text(node), self.policy.limits.grace);
+        let is_waiting = ends.is_some_and(|end| self.now.steady < end);
+        let may_be_hidden = !matches!(state, DepartedState::OptedOut | DepartedState::Grace);
         // A node that is only another name of an existing one is kept by the addresses in use.
-        if ends.is_some_and(|end| self.now.steady < end) && cache.aliased_node(node).is_none() {
-            return DepartedState::Grace;
+        if is_waiting && may_be_hidden && cache.aliased_node(node).is_none() {
+            DepartedState::Grace
+        } else {
+            state
+        }
+    }
+
+    /// Returns what the addresses and blocks of a departed node say about it, and when that
+    /// changes by the passage of time.
+    pub(super) fn state_by_addresses(&self, node: NodeId) -> (DepartedState, Option<Time>) {
+        let cache = &self.view.cache;
+        if self.opt_outs().touches(node) {
+            return (DepartedState::OptedOut, None);
         }
         let members = cache
             .allocations_of(node)
             .map(|(_, block, slot)| self.member(block, slot));
+        let is_in_use = |(_, block, slot)| {
+            let verdict = judge(&cache.allocation(block, slot), cache);
+            matches!(verdict, Verdict::InUse(_))
+        };
+        let cools = |(_, id)| cache.block(id).is_some_and(|b| b.cooling > 0);
         match departed(members, &self.policy.limits, self.now.steady) {
-            NodeState::Occupied => {
-                let in_use = |(_, block, slot)| {
-                    matches!(
-                        judge(&cache.allocation(block, slot), cache),
-                        Verdict::InUse(_)
-                    )
-                };
-                if cache.allocations_of(node).any(in_use) {
-                    DepartedState::InUse
-                } else {
-                    DepartedState::Unknown
-                }
+            NodeState::Occupied if cache.allocations_of(node).any(is_in_use) => {
+                (DepartedState::InUse, None)
             }
-            NodeState::Waits(_) => DepartedState::Grace,
-            NodeState::Ready => {
-                let cools = |id| cache.block(id).is_some_and(|b| b.cooling > 0);
-                if cache.owned_blocks(node).any(|(_, id)| cools(id)) {
-                    DepartedState::Cooling
-                } else {
-                    DepartedState::Due
-                }
+            NodeState::Occupied => (DepartedState::Unknown, None),
+            NodeState::Waits(end) => (DepartedState::Grace, end),
+            NodeState::Ready if cache.owned_blocks(node).any(cools) => {
+                (DepartedState::Cooling, None)
             }
+            NodeState::Ready => (DepartedState::Due, None),
         }
     }
 
@@ -372,7 +361,7 @@ impl<'a> Gauges<'a> {
 }
 
 /// Returns the metric label of the reason for which a handle is kept.
-fn held_label(by: HeldBy) -> &'static str {
+pub(super) fn held_label(by: HeldBy) -> &'static str {
     match by {
         HeldBy::InUse | HeldBy::OtherBlock => VerdictKind::InUse.as_str(),
         HeldBy::Unknown | HeldBy::BadObject => VerdictKind::Unknown.as_str(),

@@ -10,6 +10,7 @@ use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::HeldBy;
 use ipam_objects::opt_out::DO_NOT_RELEASE;
 
+use crate::observe::census::Census;
 use crate::observe::departed::DepartedState;
 use crate::observe::events::{EventAggregator, EventReason, Regarding};
 use crate::observe::gauges::{FAMILIES, Gauges};
@@ -53,6 +54,7 @@ impl TransitionTracker {
     pub(super) fn report(
         &mut self,
         gauges: &Gauges<'_>,
+        census: &Census,
         config: &Config,
         nearly_full: f64,
         events: &mut EventAggregator,
@@ -60,7 +62,7 @@ impl TransitionTracker {
         self.report_pools(gauges, nearly_full, events);
         self.report_kept_nodes(gauges, events);
         self.report_block_limits(gauges, config, events);
-        self.report_held_handles(gauges, events);
+        self.report_held_handles(gauges, census, events);
         self.report_unclear_opt_outs(gauges, events);
     }
 
@@ -193,10 +195,16 @@ impl TransitionTracker {
     }
 
     /// Sends an event when a part of a handle is leaked but has been held for an hour.
-    fn report_held_handles(&mut self, gauges: &Gauges<'_>, events: &mut EventAggregator) {
+    fn report_held_handles(
+        &mut self,
+        gauges: &Gauges<'_>,
+        census: &Census,
+        events: &mut EventAggregator,
+    ) {
         let cache = &gauges.view.cache;
         let mut now = BTreeSet::new();
-        for (cidr, ordinal, entry) in gauges.ledger.leaks() {
+        let leaks_of = |cidr| gauges.ledger.leaks_of(cidr).map(move |leak| (cidr, leak));
+        for (cidr, (ordinal, entry)) in census.blocks_with_held_handles().flat_map(leaks_of) {
             let is_held_for_long = gauges.now.steady - entry.since >= HELD_HANDLE_EVENT
                 && matches!(entry.held, Some(HeldBy::InUse | HeldBy::Unknown));
             if !is_held_for_long {

@@ -1,15 +1,15 @@
 //! Computes the usage report for metrics from the cached state.
 
 use ipam_accounting::inventory::{NO_AFFINITY, NO_POOL, UNKNOWN_NODE};
-use ipam_accounting::schedule::Wait;
 use ipam_accounting::set::size;
 use ipam_metrics::{PoolSize, UsageReport};
 
+use crate::observe::census::Census;
 use crate::state::ledger::Ledger;
 use crate::state::view::View;
 
 /// Returns the usage report.
-pub fn usage(view: &View, ledger: &Ledger) -> UsageReport {
+pub fn usage(view: &View, ledger: &Ledger, census: &Census) -> UsageReport {
     let cache = &view.cache;
     let tracker = &cache.tracker;
     let mut report = UsageReport::default();
@@ -52,17 +52,12 @@ pub fn usage(view: &View, ledger: &Ledger) -> UsageReport {
             *report.blocks_per_node.entry(owner.into()).or_default() += sum.blocks;
         }
     }
-    // Calico's own gauge does not count a tunnel address that waits for its node as a candidate.
-    for (cidr, ordinal, _) in ledger.leaks().filter(|(_, _, e)| e.wait != Wait::WithNode) {
-        let pool = cache.pool_text(cidr);
-        let slot = cache.block_of(cidr).and_then(|(_, b)| b.slot(ordinal));
-        let node = slot
-            .and_then(|s| s.node())
-            .map_or(UNKNOWN_NODE, |n| cache.node_text(n));
-        *report
-            .candidates
-            .entry((pool.into(), node.into()))
-            .or_default() += 1;
+    for (pool, leaks) in &census.pools {
+        for (node, count) in &leaks.candidates {
+            report
+                .candidates
+                .insert((pool.clone(), node.clone()), *count);
+        }
     }
     report.reclamations.clone_from(&ledger.reclaimed);
     report

@@ -29,6 +29,7 @@ impl Planner<'_> {
     /// a block, and finally the node itself.
     pub(super) fn clean_up_departed(&mut self, name: &str, node: NodeId) {
         self.ledger.timers.clear(TimerKey::Node(node));
+        self.ledger.touch(TimerKey::Node(node));
         let view = self.view;
         if self.rules().protection(node).is_some() {
             return;

@@ -160,6 +160,24 @@ pub enum PreviewedAction {
     Block(String),
 }
 
+/// Reported actions by block, each with the sequence number at that time.
+type Shown = SharedMap<IpNet, BTreeMap<PreviewedAction, i64>>;
+
+fn keep_shown_of(shown: &mut Shown, block: IpNet, keep: impl Fn(&PreviewedAction) -> bool) {
+    if let Some(actions) = shown.get_mut(&block) {
+        actions.retain(|shown, _| keep(shown));
+        if actions.is_empty() {
+            shown.remove(&block);
+        }
+    }
+}
+
+/// Lets tests count how often a leak is looked at.
+fn visit() {
+    #[cfg(test)]
+    tests::VISITS.set(tests::VISITS.get() + 1);
+}
+
 /// Time for which a block or an affinity is not touched again unless the watch shows the last
 /// write.
 const SETTLE: TimeDelta = TimeDelta::seconds(30);
@@ -180,8 +198,10 @@ pub struct Ledger {
     written: SharedMap<Target, Acted>,
     /// Actions on affinities and nodes.
     acted: SharedMap<Target, Acted>,
-    /// Actions that audit mode has reported for each block, with the sequence number at that time.
-    shown: SharedMap<IpNet, BTreeMap<PreviewedAction, i64>>,
+    /// Actions that audit mode has reported on the addresses of each block.
+    shown: Shown,
+    /// Releases of blocks that it has reported. They are kept apart, because every pass visits them.
+    shown_releases: Shown,
     /// Where the next pass resumes, if the last one had no time for all of its actions.
     pub resume: Option<Order>,
     /// Token bucket of the rate limit.
@@ -194,6 +214,9 @@ pub struct Ledger {
     pub brake: Brake,
     /// Numbers of the circuit breaker. Every change of `leaks` or `written` outdates its block here.
     pub(crate) tally: Tally,
+    /// Blocks and departed nodes whose gauges may have changed since they were last published;
+    /// `None` stands for all.
+    touched: Option<OrdSet<TimerKey>>,
     /// Number of times that the planner has looked at an allocation or node: a measure of its work.
     pub examined: u64,
     /// Recent departures of nodes.
@@ -240,6 +263,29 @@ fn retry_after(failures: u32) -> TimeDelta {
 }
 
 impl Ledger {
+    /// Records that the leaks of a block or the actions on it may have changed.
+    fn outdate(&mut self, block: IpNet) {
+        self.tally.outdate(block);
+        self.touch(TimerKey::Block(block));
+    }
+
+    /// Records that the gauges of a block or a departed node may have changed.
+    pub(crate) fn touch(&mut self, subject: TimerKey) {
+        if let Some(touched) = &mut self.touched {
+            touched.insert(subject);
+        }
+    }
+
+    /// Returns what was touched since [`Self::published`]; `None` stands for everything.
+    pub(crate) fn touched(&self) -> Option<impl Iterator<Item = TimerKey>> {
+        Some(self.touched.as_ref()?.iter().copied())
+    }
+
+    /// Records that the observer has seen this state.
+    pub(crate) fn published(&mut self) {
+        self.touched = Some(OrdSet::new());
+    }
+
     /// Records a leak, and returns the time since which it has been observed. The time is kept only
     /// for the same allocation. It restarts when a new pod takes the name of the owner, because the
     /// new pod gets the whole grace period to report its addresses.
@@ -255,7 +301,7 @@ impl Ledger {
             recreated,
             wait,
         } = seen;
-        self.tally.outdate(block.cidr);
+        self.outdate(block.cidr);
         let entries = self.leaks.entry(block.cidr).or_default();
         let known = entries
             .get(&slot.ordinal)
@@ -298,6 +344,7 @@ impl Ledger {
             return;
         };
         self.tally = Tally::default();
+        self.touched = None;
         for (_, entries) in self.leaks.iter_mut() {
             for entry in entries.values_mut() {
                 entry.since += gap;
@@ -315,19 +362,21 @@ impl Ledger {
 
     /// Returns the recorded leak of an address, if any.
     pub fn leak(&self, block: IpNet, ordinal: u16) -> Option<&LeakEntry> {
+        visit();
         self.leaks.get(&block)?.get(&ordinal)
     }
 
     /// Forgets which actions audit mode has reported.
     pub fn forget_shown(&mut self) {
         self.shown.clear();
+        self.shown_releases.clear();
     }
 
     /// Begins the wait of a leak again at `since`.
     pub(crate) fn restart_leak(&mut self, block: IpNet, ordinal: u16, since: Time) {
         if let Some(entry) = self.leaks.get_mut(&block).and_then(|e| e.get_mut(&ordinal)) {
             entry.since = since;
-            self.tally.outdate(block);
+            self.outdate(block);
         }
     }
 
@@ -335,22 +384,22 @@ impl Ledger {
     pub fn set_held(&mut self, block: IpNet, ordinal: u16, held: Option<HeldBy>) {
         if let Some(entry) = self.leaks.get_mut(&block).and_then(|e| e.get_mut(&ordinal)) {
             entry.held = held;
-            self.tally.outdate(block);
+            self.outdate(block);
         }
     }
 
     /// Forgets the leaks of a block except those with the ordinals `still`, which must be sorted.
     pub fn keep_leaks(&mut self, block: IpNet, still: &[u16]) {
-        self.keep_shown_of(block, |shown| match shown {
+        keep_shown_of(&mut self.shown, block, |shown| match shown {
             PreviewedAction::Address(ordinal) => still.binary_search(ordinal).is_ok(),
             PreviewedAction::Collection | PreviewedAction::Block(_) => true,
         });
         if let Some(entries) = self.leaks.get_mut(&block) {
-            self.tally.outdate(block);
             entries.retain(|o, _| still.binary_search(o).is_ok());
             if entries.is_empty() {
                 self.leaks.remove(&block);
             }
+            self.outdate(block);
         }
     }
 
@@ -362,7 +411,13 @@ impl Ledger {
     /// Returns the recorded leaks of a block, with their ordinals.
     pub(crate) fn leaks_of(&self, block: IpNet) -> impl Iterator<Item = (u16, &LeakEntry)> {
         let entries = self.leaks.get(&block).into_iter().flatten();
+        let entries = entries.inspect(|_| visit());
         entries.map(|(ordinal, entry)| (*ordinal, entry))
+    }
+
+    /// Returns the blocks in which a leak is recorded, in no particular order.
+    pub(crate) fn blocks_with_leaks(&self) -> impl Iterator<Item = IpNet> {
+        self.leaks.keys().copied()
     }
 
     /// Returns whether any leak is recorded in a block.
@@ -375,16 +430,18 @@ impl Ledger {
         self.leaks
             .iter()
             .flat_map(|(cidr, entries)| entries.iter().map(|(o, e)| (*cidr, *o, e)))
+            .inspect(|_| visit())
     }
 
     /// Forgets everything about a block that does not exist any more.
     pub fn forget(&mut self, block: IpNet) {
         self.leaks.remove(&block);
         self.backlog.remove_block(block);
-        self.tally.outdate(block);
+        self.outdate(block);
         self.empties.remove(&block);
         self.written.remove(&Target::Block(block));
         self.shown.remove(&block);
+        self.shown_releases.remove(&block);
         self.timers.clear(TimerKey::Block(block));
     }
 
@@ -412,7 +469,7 @@ impl Ledger {
     ) {
         let acts = match target {
             Target::Block(block) => {
-                self.tally.outdate(block);
+                self.outdate(block);
                 &mut self.written
             }
             _ => &mut self.acted,
@@ -450,17 +507,26 @@ impl Ledger {
     /// Records that audit mode reports an action. Returns whether the action was not yet reported
     /// at this sequence number.
     pub fn show(&mut self, block: IpNet, what: PreviewedAction, seq: i64) -> bool {
-        self.shown.entry(block).or_default().insert(what, seq) != Some(seq)
+        let shown = match what {
+            PreviewedAction::Block(_) => &mut self.shown_releases,
+            _ => &mut self.shown,
+        };
+        shown.entry(block).or_default().insert(what, seq) != Some(seq)
     }
 
     /// Returns whether audit mode has reported an action at this sequence number.
     pub fn was_shown(&self, block: IpNet, what: &PreviewedAction, seq: i64) -> bool {
-        self.shown.get(&block).and_then(|shown| shown.get(what)) == Some(&seq)
+        let shown = match what {
+            PreviewedAction::Block(_) => &self.shown_releases,
+            _ => &self.shown,
+        };
+        shown.get(&block).and_then(|shown| shown.get(what)) == Some(&seq)
     }
 
     /// Returns the number of reported actions that are recorded.
     pub fn shown(&self) -> usize {
-        self.shown.values().map(BTreeMap::len).sum()
+        let blocks = self.shown.values().chain(self.shown_releases.values());
+        blocks.map(BTreeMap::len).sum()
     }
 
     /// Forgets the reported actions for nodes that have neither the block nor an affinity for it
@@ -475,23 +541,13 @@ impl Ledger {
                         .is_some_and(|(_, b)| b.owner == BlockOwner::Host(node))
             })
         };
-        let blocks: Vec<IpNet> = self.shown.keys().copied().collect();
+        let blocks: Vec<IpNet> = self.shown_releases.keys().copied().collect();
         for block in blocks {
-            self.keep_shown_of(block, |shown| match shown {
-                PreviewedAction::Address(_) | PreviewedAction::Collection => {
-                    view.cache.block_of(block).is_some()
-                }
-                PreviewedAction::Block(node) => concerned(block, node),
-            });
-        }
-    }
-
-    fn keep_shown_of(&mut self, block: IpNet, keep: impl Fn(&PreviewedAction) -> bool) {
-        if let Some(actions) = self.shown.get_mut(&block) {
-            actions.retain(|shown, _| keep(shown));
-            if actions.is_empty() {
-                self.shown.remove(&block);
-            }
+            keep_shown_of(
+                &mut self.shown_releases,
+                block,
+                |shown| matches!(shown, PreviewedAction::Block(node) if concerned(block, node)),
+            );
         }
     }
 
@@ -517,4 +573,4 @@ impl Ledger {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -1,7 +1,14 @@
 //! Timers, backoff, and what the ledger forgets.
 
+use std::cell::Cell;
+
 use super::*;
 use crate::testing::cluster;
+
+thread_local! {
+    /// Number of times that this thread has looked at a leak of a ledger.
+    pub(crate) static VISITS: Cell<u64> = const { Cell::new(0) };
+}
 
 #[test]
 fn retry_delay_doubles_up_to_five_minutes() {

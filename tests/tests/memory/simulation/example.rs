@@ -15,6 +15,7 @@ use ipam_objects::text::{time, to_rfc3339};
 use ipam_operator::clocks::Now;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::execute::event::ActionKind;
+use ipam_operator::observe::census::Census;
 use ipam_operator::observe::counters::ProcessMetrics;
 use ipam_operator::observe::gauges::Gauges;
 use ipam_operator::observe::usage::usage;

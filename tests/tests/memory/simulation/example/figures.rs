@@ -1,6 +1,16 @@
 //! The metrics, counts and verdicts of the example cluster.
 
+use ipam_metrics::UsageReport;
+use ipam_operator::operator::Operator;
+
 use super::*;
+
+fn usage_of(operator: &Operator) -> UsageReport {
+    let policy = operator.policy();
+    let now = Now::both(start());
+    let gauges = Gauges::new(&operator.view, &operator.ledger, &policy, now);
+    usage(&operator.view, &operator.ledger, &Census::of(&gauges))
+}
 
 #[test]
 fn the_calico_metrics_match_their_golden_files() {
@@ -8,7 +18,7 @@ fn the_calico_metrics_match_their_golden_files() {
         let mut session = session(file, true);
         session.fast_forward(start());
         let page = ipam_metrics::MetricsPage::default();
-        page.publish(usage(&session.operator.view, &session.operator.ledger));
+        page.publish(usage_of(&session.operator));
         let at_start = page.text();
 
         let (mut session, _) = run(file, false);
@@ -16,7 +26,7 @@ fn the_calico_metrics_match_their_golden_files() {
             .operator
             .ledger
             .prune_counters(&session.operator.view);
-        page.publish(usage(&session.operator.view, &session.operator.ledger));
+        page.publish(usage_of(&session.operator));
         golden([
             ("tests/data/leaky-cluster.metrics.start.txt", at_start),
             ("tests/data/leaky-cluster.metrics.end.txt", page.text()),
@@ -46,7 +56,10 @@ fn the_additional_metrics_match_their_golden_files() {
                 &policy,
                 Now::both(start() + TimeDelta::hours(1)),
             );
-            let mut samples = gauges.samples(&session.operator.view.gate().expect("open"));
+            let mut samples = gauges.samples(
+                &session.operator.view.gate().expect("open"),
+                &Census::of(&gauges),
+            );
             samples
                 .extend(ProcessMetrics::of_leader().samples(&session.operator.ledger.done, true));
             golden([(format!("tests/data/{name}"), samples.text())]);
