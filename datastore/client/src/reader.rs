@@ -37,6 +37,14 @@ pub fn small_page(kind: &str) -> usize {
     }
 }
 
+/// Returns the error of a list that has used up its attempts.
+fn never_ended(kind: &str) -> StoreError {
+    StoreError::Unavailable(format!(
+        "the list of {kind} did not reach its end in {LISTS} attempts: the API server or the \
+         network is too slow to finish it before its continue token expires"
+    ))
+}
+
 /// Gets and lists objects by their API path.
 #[derive(Clone, Copy, Debug)]
 pub struct ObjectReader<'a> {
@@ -82,6 +90,8 @@ impl<'a> ObjectReader<'a> {
                     attempts += 1;
                     f(None);
                 }
+                // A conflict would tell the caller to try again at once.
+                Err(StoreError::Conflict) => return Err(never_ended(request.kind)),
                 Err(e) => return Err(e),
             }
         }

@@ -319,7 +319,9 @@ async fn lists_and_scans_restart_when_their_pages_expire() {
     );
     // The number of restarts is limited.
     (0..3).for_each(|_| proxy.spoil(Method::GET, "continue=", Spoil::Answer(410)));
-    assert_eq!(scan().await.0, Err(StoreError::Conflict));
+    let why = "the list of IPAMBlock did not reach its end in 3 attempts: the API server or the \
+               network is too slow to finish it before its continue token expires";
+    assert_eq!(scan().await.0, Err(StoreError::Unavailable(why.into())));
     assert!(proxy.done());
 }
 

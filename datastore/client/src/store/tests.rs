@@ -204,7 +204,10 @@ async fn list_restarts_a_few_times_if_its_continue_token_expires() {
             Table::<HandleKind>::list(&store, &(), Freshness::Latest),
         )
         .await;
-    assert_eq!((rows, requests.len()), (Err(StoreError::Conflict), 6));
+    let why = "the list of IPAMHandle did not reach its end in 3 attempts: the API server or the \
+               network is too slow to finish it before its continue token expires";
+    let unavailable = StoreError::Unavailable(why.into());
+    assert_eq!((rows, requests.len()), (Err(unavailable), 6));
 }
 
 #[tokio::test(start_paused = true)]
