@@ -85,6 +85,8 @@ pub struct Operator {
     /// The API server's clock minus the local clock; `None` if unknown.
     skew: Option<TimeDelta>,
     audit: Option<AuditReading>,
+    /// Last delay after an audit that found the API server unavailable, until an audit succeeds.
+    audit_backoff: Option<TimeDelta>,
     tenancies: Option<Tenancies>,
     adoption: AdoptionWork,
 }
@@ -100,6 +102,7 @@ impl Operator {
             active: true,
             skew: None,
             audit: None,
+            audit_backoff: None,
             tenancies: None,
             adoption: AdoptionWork::default(),
         };

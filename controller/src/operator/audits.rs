@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use futures::{FutureExt as _, TryFutureExt as _};
-use ipam::audit::{AnyFinding, AuditSnapshot};
+use ipam::audit::{AnyFinding, AuditSnapshot, Severity};
 use ipam::error::chain;
 use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
@@ -27,6 +27,14 @@ use crate::threads::{self, ThreadError};
 
 /// Delay before an audit that could not be read is retried.
 const AUDIT_RETRY: TimeDelta = TimeDelta::minutes(5);
+
+/// Longest delay before a retry. Together with [`AUDIT_TIMEOUT`] it is less than an hour, in which
+/// the alert about failing audits must see a failure.
+const LONGEST_AUDIT_RETRY: TimeDelta = TimeDelta::minutes(20);
+
+/// A standby waits this many intervals between its audits, and at most [`LONGEST_STANDBY_INTERVAL`].
+const STANDBY_INTERVALS: i32 = 6;
+const LONGEST_STANDBY_INTERVAL: TimeDelta = TimeDelta::hours(24);
 
 /// The first audit of a standby waits for this fraction of the interval: a minute by default.
 /// Replicas start together, and their audits would otherwise always coincide.
@@ -90,9 +98,34 @@ impl Operator {
             }
             Err((class, error)) => {
                 context.observer.observe_failed_audit(class, &error);
-                self.index_repair.postpone(now.steady + AUDIT_RETRY);
+                let delay = self.retry_delay(class);
+                self.index_repair.postpone(now.steady + delay);
             }
         }
+    }
+
+    /// Returns the delay after a failed audit. It doubles while the API server is unavailable,
+    /// because the audits themselves may be what overloads it.
+    fn retry_delay(&mut self, class: ErrorClass) -> TimeDelta {
+        if class != ErrorClass::Unavailable {
+            return AUDIT_RETRY;
+        }
+        let delay = self.audit_backoff.map_or(AUDIT_RETRY, |last| last * 2);
+        let delay = delay.min(LONGEST_AUDIT_RETRY);
+        self.audit_backoff = Some(delay);
+        delay
+    }
+
+    /// Returns the time from one audit to the next. A new leader audits at once, so a standby needs
+    /// its findings only until then, and for its status page. It checks errors as often as a leader:
+    /// they raise alerts, and their remedies restart pods.
+    fn audit_interval(&self) -> TimeDelta {
+        let interval = self.config.audit_interval;
+        let mut findings = self.index_repair.findings();
+        if self.active || findings.any(|f| f.kind.severity() == Severity::Error) {
+            return interval;
+        }
+        (interval * STANDBY_INTERVALS).min(LONGEST_STANDBY_INTERVAL)
     }
 
     /// Replaces the findings by those of an audit, and schedules the next one.
@@ -102,8 +135,9 @@ impl Operator {
 
     fn observe_findings(&mut self, found: Vec<AnyFinding>, now: Now, observer: &mut Observer) {
         let new = self.index_repair.replace(found, now);
+        self.audit_backoff = None;
         self.index_repair.schedule(
-            self.config.audit_interval,
+            self.audit_interval(),
             self.config.index_repair,
             &self.policy(),
             now.steady,
@@ -124,8 +158,8 @@ impl Operator {
         }
     }
 
-    /// Starts an audit if one is due, and makes the repairs that are due. A standby audits too, so
-    /// that a change of leadership neither hides findings nor delays their repair.
+    /// Starts an audit if one is due, and makes the repairs that are due. A standby audits too,
+    /// though less often, so that a change of leadership does not hide lasting findings.
     ///
     /// Returns whether due repairs were left for the next pass.
     pub(super) async fn audit_and_repair<S: Datastore, C: Clock>(
@@ -203,3 +237,6 @@ impl Operator {
         repairs
     }
 }
+
+#[cfg(test)]
+mod tests;
