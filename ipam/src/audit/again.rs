@@ -1,7 +1,7 @@
 //! A second read of the rows that findings and leaks are based on. Few rows of a kind are read by
 //! name, and many with one list.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use futures::future::try_join_all;
@@ -9,6 +9,7 @@ use ipam_accounting::facts::{Attrs, is_windows_handle};
 
 use super::confirm::still_holds;
 use super::finding::{Finding, FindingKind, FindingSubject, SubjectRow};
+use crate::block::{Attribute, Block};
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::mem::{MemStore, StoredKind};
 use crate::model::{AffinityKind, BlockKind, HandleKind};
@@ -145,7 +146,27 @@ impl WantedRows {
                 });
             }
         }
+        merge_equal_entries(&mut row.value);
     }
+}
+
+/// Lets addresses with equal entries share one. Most entries are equal once their owners are
+/// removed, and nearly all blocks of a large and busy cluster are read again.
+fn merge_equal_entries(block: &mut Block) {
+    let mut numbers = HashMap::<&Attribute, u32>::new();
+    let mut merged = Vec::new();
+    for index in block.allocations.iter_mut().flatten() {
+        // An index without an entry has none afterwards, either.
+        let Some(entry) = block.attributes.get(*index as usize) else {
+            continue;
+        };
+        *index = *numbers.entry(entry).or_insert_with(|| {
+            merged.push(entry.clone());
+            merged.len() as u32 - 1
+        });
+    }
+    merged.shrink_to_fit();
+    block.attributes = merged;
 }
 
 /// The wanted rows of a kind.

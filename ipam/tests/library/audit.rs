@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::FutureExt as _;
 use futures::executor::block_on;
 use ipam::UndecodableObject;
-use ipam::audit::{AuditSnapshot, Finding, FindingKind, MissingKinds, SubjectRow, audit};
+use ipam::audit::{
+    AuditSnapshot, Finding, FindingKind, MissingKinds, SubjectRow, WantedRows, audit,
+};
 use ipam::mem::Verb;
 use ipam::model::{
     Affinity, AffinityKind, AffinityState, BlockKind, Handle, HandleKind, PoolKind, ReservationKind,
@@ -224,6 +226,27 @@ fn any_number_of_findings_is_confirmed_with_one_more_list() {
     assert_found(&findings(&lab), &want);
     // Five lists, the handles again, and their block.
     assert_eq!(lab.requests_since(&before), 7);
+}
+
+#[test]
+fn a_block_that_is_read_again_has_one_entry_for_all_owners_not_asked_for() {
+    let lab = Lab::new(&["10.0.0.0/26"], &["a"]);
+    let assign = |n: usize| lab.ips(&want("a", 1).handle(&format!("h{n}")))[0];
+    let ips: Vec<_> = (0..40).map(assign).collect();
+    let whole = lab.block_of(ips[7]);
+    let mut wanted = WantedRows::default();
+    wanted.block(whole.cidr, Some(ips[7]));
+    let rows = block_on(wanted.read(&lab.store, 0)).expect("readable");
+    let row = block_on(rows.block(whole.cidr)).expect("decodable");
+    let slim = row.expect("exists").value;
+    assert_eq!(slim.attributes.len(), 2);
+    assert_eq!(slim.in_use(), whole.in_use());
+    let asked = whole.cidr.ordinal(ips[7]).expect("in the block");
+    let entry = slim.entry(asked).expect("allocated");
+    assert_eq!(entry.handle.as_deref(), Some("h7"));
+    assert_eq!(Some(entry), whole.entry(asked));
+    let with_handle = slim.allocated().filter(|(_, e)| e.handle.is_some());
+    assert_eq!(with_handle.count(), 1);
 }
 
 #[test]
