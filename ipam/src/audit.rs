@@ -8,6 +8,7 @@ mod again;
 mod any_finding;
 pub(crate) mod confirm;
 mod finding;
+mod handle_ids;
 mod handles;
 mod hosts;
 mod nodes;

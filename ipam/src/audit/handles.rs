@@ -1,13 +1,13 @@
-//! Compares handles with the blocks. To save memory no row is kept: each handle id is stored once
-//! as text, and the counts are stored in large vectors.
+//! Compares handles with the blocks. To save memory no row is kept: each handle id is stored once,
+//! and the counts are stored in large vectors.
 
 use std::collections::{BTreeSet, HashMap};
 
 use ipam_accounting::facts::{is_windows_handle, sanitise};
-use ipam_accounting::names::Names;
 use ipam_accounting::plural::quantity;
 
 use super::finding::{Finding, FindingKind, ObjectName, SubjectRow};
+use super::handle_ids::HandleIds;
 use super::rows::BlockTable;
 use super::unclear::Unclear;
 use crate::ids::{BlockCidr, HandleId};
@@ -47,7 +47,7 @@ struct Comparison {
 #[derive(Default)]
 pub(super) struct HandleTable {
     /// Handle ids by number. Handles with a row come first, in the order of `rows`.
-    names: Names,
+    ids: HandleIds,
     rows: Vec<RowEnds>,
     revisions: String,
     counts: Vec<Count>,
@@ -64,7 +64,7 @@ fn to_index(len: usize) -> u32 {
 impl HandleTable {
     /// Adds the row of a handle.
     pub(super) fn add_row(&mut self, row: &Row<HandleKind>) {
-        let number = self.names.acquire(row.key.as_str());
+        let number = self.ids.number(row.key.as_str());
         if number as usize != self.rows.len() {
             // A duplicate, which a store never returns: it has one row per key.
             return;
@@ -102,7 +102,7 @@ impl HandleTable {
             .filter(|(_, entry)| entry.released_at.is_none())
             .filter_map(|(_, entry)| entry.handle.as_deref())
             .filter(|h| !is_windows_handle(h));
-        let mut held: Vec<u32> = handles.map(|h| self.names.acquire(sanitise(h))).collect();
+        let mut held: Vec<u32> = handles.map(|h| self.ids.number(sanitise(h))).collect();
         held.sort_unstable();
         for same_handle in held.chunk_by(|a, b| a == b) {
             let handle = same_handle[0];
@@ -141,10 +141,6 @@ impl HandleTable {
         Revision(self.revisions[start..self.rows[handle].revision as usize].into())
     }
 
-    fn id(&self, handle: u32) -> HandleId {
-        HandleId::new(self.names.text(handle))
-    }
-
     /// Compares every handle with the blocks. `half_deleted` holds the handles whose rows are
     /// half-deleted.
     pub(super) fn report(
@@ -166,7 +162,7 @@ impl HandleTable {
             self.check_row(handle, more, blocks, unclear, findings);
         }
         for same_handle in uncounted {
-            let handle = self.id(same_handle[0].handle);
+            let handle = self.ids.id(same_handle[0].handle);
             if unclear.all_handles
                 || unclear.handles.contains(handle.as_str())
                 || half_deleted.contains(&handle)
@@ -217,7 +213,7 @@ impl HandleTable {
         let mut known = self.comparisons(counts, uncounted);
         known.retain(|comparison| is_known(comparison.cidr));
         let cidrs: BTreeSet<BlockCidr> = known.iter().map(|comparison| comparison.cidr).collect();
-        let id = self.id(handle);
+        let id = self.ids.id(handle);
         let seen = self.revision(handle as usize);
         let name = ObjectName::of_handle(&id);
         let subject = || SubjectRow::Handle(id.clone(), cidrs.iter().copied().collect());

@@ -45,7 +45,7 @@ impl AuditSnapshot {
     /// the caller could not decode, `missing` the kinds that the source of the store does not
     /// contain.
     ///
-    /// Uses about 150 bytes of memory per handle. Findings that a write during the read can cause
+    /// Uses about 100 bytes of memory per handle. Findings that a write during the read can cause
     /// are confirmed by reading their rows once more.
     ///
     /// # Errors
