@@ -34,17 +34,17 @@ fn fail(test: &mut Loop, class: ErrorClass) -> Option<i64> {
 async fn standby_audits_less_often_unless_it_has_found_an_error() {
     use FindingKind::{HandleOrphan, UsedTwice};
     for (is_leader, interval, found, minutes) in [
-        (true, 60, &[][..], 60),
-        (false, 60, &[], 360),
-        (false, 60, &[HandleOrphan], 360),
-        (false, 60, &[HandleOrphan, UsedTwice], 60),
-        (false, 5, &[], 30),
-        (false, 600, &[], 1440),
+        (true, 60, vec![], 60),
+        (false, 60, vec![], 360),
+        (false, 60, vec![HandleOrphan], 360),
+        (false, 60, vec![HandleOrphan, UsedTwice], 60),
+        (false, 5, vec![], 30),
+        (false, 600, vec![], 1440),
     ] {
         let interval = TimeDelta::minutes(interval);
         let mut test = Loop::new(QUIET, |config| config.audit_interval = interval);
         test.operator.set_active(is_leader);
-        assert_eq!(succeed(&mut test, found), Some(minutes), "{found:?}");
+        assert_eq!(succeed(&mut test, &found), Some(minutes), "{found:?}");
     }
 }
 
