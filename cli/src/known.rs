@@ -9,6 +9,7 @@ use ipam_client::networks::networks;
 use ipam_inspect::diagnosis::{Facts, Lock, Operator, Requests, Target};
 use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
 use ipam_objects::ApiGroup;
+use ipam_objects::networks::{CONFIG_MAP, Networks};
 use ipam_objects::requests::add_networks;
 use ipam_objects::wire::ClusterDetails;
 
@@ -105,14 +106,17 @@ impl Loaded {
         sandbox_failures_in_files(&self.dump)
     }
 
-    /// Adds the CNI configurations of a cluster, if they can be read. Most clusters store none, so a
-    /// diagnosis never counts on them.
+    /// Adds the CNI configurations of a cluster, or that they could not be read.
     pub(crate) fn read_cni_configs(&mut self) {
-        if let Some(cluster) = &self.cluster
-            && let Ok(found) = cluster.wait(networks(&cluster.store))
-        {
-            add_networks(&mut self.dump.requests, found);
-        }
+        let Some(cluster) = &self.cluster else {
+            return;
+        };
+        let found = cluster.wait(networks(&cluster.store)).unwrap_or_else(|_| {
+            let mut none = Networks::default();
+            none.unread.insert(CONFIG_MAP.into());
+            none
+        });
+        add_networks(&mut self.dump.requests, found);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The command `doctor`: says whether IPAM is healthy, and what to do next.
 
 mod contexts;
+mod gaps;
 mod report;
 mod text;
 
@@ -8,11 +9,12 @@ use chrono::{DateTime, Utc};
 use clap::{ArgAction, Args};
 use ipam::Clock as _;
 use ipam_dump::CompleteKind;
-use ipam_inspect::diagnosis::{Area, Diagnosis, Facts, Gap, Verdict, diagnose};
+use ipam_inspect::diagnosis::{Diagnosis, Facts, Verdict, diagnose_with};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::time;
 
 use self::contexts::Contexts;
+use self::gaps::gaps;
 pub use self::report::DiagnosedCluster;
 pub(crate) use self::text::{details as problem_text, steps as steps_text};
 use crate::args::InputArgs;
@@ -20,7 +22,7 @@ use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::progress::Progress;
-use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source};
+use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
 use crate::{Error, operator_state};
 
 /// Arguments of `doctor`.
@@ -96,31 +98,16 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     let operator = operator_state::read(&loaded, args.opt_outs.config.as_deref());
     let _progress = Progress::new("trying remedies");
     let known = Known::of(&loaded, now, operator).with_requests(events)?;
+    let forecast = known.facts().forecast();
     let facts = Facts {
         findings: Some(&findings),
-        gaps: &gaps(&loaded),
+        gaps: &gaps(&loaded, &forecast),
         ..known.facts()
     };
     let connection = loaded.cluster.as_ref().map(|c| c.store.connection());
     let name = connection.map(|connection| connection.endpoint().context.clone());
-    Ok((name.unwrap_or_default(), diagnose(&facts, None)))
-}
-
-/// Returns the areas that depend on objects that are missing or cannot be decoded.
-fn gaps(loaded: &Loaded) -> Vec<Gap> {
-    let needs: [(Area, &[&str]); 5] = [
-        (Area::Pools, &["IPPool", "IPAMBlock"]),
-        (Area::Pods, &["Pod"]),
-        (Area::Conflicts, NotJudged::AUDITED),
-        (Area::Leaks, &["Pod", "Node", "IPAMBlock"]),
-        (Area::Nodes, &["Node", "IPPool", "IPAMBlock"]),
-    ];
-    let gaps = needs.into_iter().filter_map(|(area, kinds)| {
-        let mut not_judged = loaded.not_judged(kinds);
-        if area == Area::Pools && loaded.were_services_refused() {
-            not_judged.add_cluster_ips();
-        }
-        (!not_judged.0.is_empty()).then(|| Gap::new(area, not_judged.0.join("; ")))
-    });
-    gaps.collect()
+    Ok((
+        name.unwrap_or_default(),
+        diagnose_with(&facts, &forecast, None),
+    ))
 }

@@ -120,7 +120,7 @@ fn doctor(cluster: &Cluster) -> Diagnosed {
 }
 
 /// Diagnoses a cluster whose operator has this configuration.
-fn with_operator(cluster: &Cluster, config: &str) -> Diagnosed {
+pub fn with_operator(cluster: &Cluster, config: &str) -> Diagnosed {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let head = "apiVersion: ipam-operator/v1\nkind: OperatorConfig";
     std::fs::write(file.path(), format!("{head}\n{config}")).expect("written");
@@ -138,28 +138,6 @@ fn a_cluster_with_starting_pods_is_healthy() {
     assert_eq!(found.item["problems"], json!([]));
     assert_eq!(found.area("pods"), "ok");
     assert_eq!(found.area("operator"), "not-checked");
-}
-
-#[test]
-fn what_a_dump_lacks_is_not_green() {
-    for (kind, area) in [
-        ("ClusterInformation", "lock"),
-        ("IPAMConfig", "nodes"),
-        ("IPPool", "pools"),
-        ("Node", "leaks"),
-        ("BlockAffinity", "conflicts"),
-    ] {
-        let mut cluster = roomy();
-        cluster.0.retain(|object| object["kind"] != kind);
-        let found = doctor(&cluster);
-        assert_eq!(found.area(area), "not-checked", "{kind}");
-        assert_eq!(
-            found.item["verdict"], "incomplete",
-            "{kind}: {:#}",
-            found.item
-        );
-        assert_eq!(found.status, 2, "{kind}");
-    }
 }
 
 #[test]

@@ -24,8 +24,10 @@ pub fn response(cluster: &Cluster, path: &str) -> (StatusCode, String) {
         let status = json!({"kind": "Status", "code": 404, "reason": "NotFound"});
         return (StatusCode::NOT_FOUND, status.to_string());
     }
-    let is_listed =
-        |object: &&Value| path.ends_with(&format!("/{}s", text(&object["kind"]).to_lowercase()));
+    let is_listed = |object: &&Value| {
+        let plural = format!("/{}s", text(&object["kind"]).to_lowercase());
+        path.ends_with(&plural.replace("affinitys", "affinities"))
+    };
     let mut items = Vec::from_iter(cluster.0.iter().filter(is_listed).cloned());
     for item in &mut items {
         item["metadata"]["resourceVersion"] = "1".into();

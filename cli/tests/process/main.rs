@@ -10,6 +10,7 @@ mod compat;
 mod docs;
 mod doctor;
 mod doctor_contexts;
+mod doctor_gaps;
 mod doctor_room;
 mod drain;
 mod drain_hazards;

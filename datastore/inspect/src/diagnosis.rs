@@ -67,7 +67,7 @@ pub fn diagnose_with(
         let mut shortages = Shortages::survey(facts, survey);
         let waiting = Waiting::all(facts, forecast, &mut shortages);
         figures.count(&waiting, &shortages);
-        gaps.extend(waiting.gap());
+        gaps.extend(waiting.gap(facts));
         problems.extend(waiting.problems());
         problems.extend(shortages.low_nodes());
         findings = symptoms::unexplained(facts, &shortages, &waiting);

@@ -67,7 +67,8 @@ impl<'a> Facts<'a> {
             ));
         }
         if self.config.is_none() {
-            gaps.push(Gap::new(Area::Nodes, "the IPAM configuration is unknown"));
+            let gap = |area| Gap::new(area, "the IPAM configuration is unknown");
+            gaps.extend([Area::Pools, Area::Nodes].map(gap));
         }
         if *self.lock == Lock::Unknown {
             gaps.push(Gap::new(

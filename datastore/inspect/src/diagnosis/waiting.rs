@@ -135,10 +135,18 @@ impl Waiting {
     }
 
     /// Says if there are pods whose cause is unknown.
-    pub(super) fn gap(&self) -> Option<Gap> {
-        let pods = quantity(self.unexplained, "pod has", "pods have");
-        let why = format!("{pods} no address; `ipamctl doctor` finds out why");
-        (self.unexplained > 0).then(|| Gap::new(Area::Pods, why))
+    pub(super) fn gap(&self, facts: &Facts<'_>) -> Option<Gap> {
+        if self.unexplained > 0 {
+            let pods = quantity(self.unexplained, "pod has", "pods have");
+            let why = format!("{pods} no address; `ipamctl doctor` finds out why");
+            return Some(Gap::new(Area::Pods, why));
+        }
+        // Only an Event shows that a plugin has refused a pod for which the trial finds no obstacle.
+        let lacks_events = facts.requests.is_some_and(|r| r.events.is_none());
+        let pods = self.pods.iter();
+        let stuck = pods.filter(|pod| pod.is_stuck && !pod.is_shortage).count();
+        let why = format!("{stuck} stuck, and no Events were read");
+        (lacks_events && stuck > 0).then(|| Gap::new(Area::Pods, why))
     }
 
     /// Returns what to do for a pod.
