@@ -28,6 +28,8 @@ use crate::{Error, operator_state};
 
 /// Maximum number of pods that are named for an address, and for a cause.
 const MAX_NAMED_PODS: usize = 10;
+/// The `reason` of a pod for which IPAM has room. Scripts compare it, so only the text says more.
+const HAS_ROOM: &str = "IPAM has free addresses for the pod, so it waits for something else";
 
 /// Arguments of `stuck`.
 #[derive(Debug, Args)]
@@ -71,6 +73,9 @@ pub struct StuckPod {
     /// Whether failed attempts to start the pod have left addresses behind.
     #[serde(skip)]
     pub(crate) leaks: bool,
+    /// The reason for people, with what the node and the Events of the pod say.
+    #[serde(skip)]
+    pub(crate) explanation: String,
 }
 
 impl Item for StuckPod {
@@ -88,10 +93,11 @@ impl StuckPod {
             pod: pod.name.clone(),
             node: pod.node.clone(),
             shortage: pod.is_shortage,
-            reason: pod.reason.clone(),
+            reason: if pod.has_room { HAS_ROOM } else { &pod.reason }.into(),
             remedy: Step::joined(waiting.steps(pod), target),
             event: pod.event.clone(),
             leaks: pod.has_left_addresses,
+            explanation: pod.reason.clone(),
         }
     }
 

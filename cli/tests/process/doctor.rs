@@ -417,3 +417,18 @@ fn steps_that_name_one_pod_do_not_forget_the_others() {
         .needs(&["invalid-annotation"])
         .says("do the same for 1 more pod");
 }
+
+#[test]
+fn the_released_reason_of_stuck_stays_unless_an_event_contradicts_it() {
+    let released = "IPAM has free addresses for the pod, so it waits for something else";
+    let corrected = "IPAM has free addresses for the pod now, but the last attempt failed in IPAM";
+    let cluster = || roomy().waiting("w", "a");
+    for (cluster, want) in [
+        (cluster(), released),
+        (cluster().failing("another-pod", "IPAM failed"), released),
+        (cluster().failing("w", "no space left on device"), released),
+        (cluster().failing("w", "No IPs available"), corrected),
+    ] {
+        assert_eq!(cluster.run(&["stuck"]).0[0]["reason"], want);
+    }
+}

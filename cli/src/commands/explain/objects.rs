@@ -66,9 +66,9 @@ fn pod_text(
         out += &field(screen, "Addresses:", &format!("none: {why}"));
     }
     let explained = |pod: &&StuckPod| addresses.is_empty() || pod.leaks;
-    for StuckPod { reason, remedy, .. } in waiting.iter().filter(explained) {
-        out += &field(screen, "Reason:", reason);
-        out += &field(screen, "Remedy:", remedy);
+    for pod in waiting.iter().filter(explained) {
+        out += &field(screen, "Reason:", &pod.explanation);
+        out += &field(screen, "Remedy:", &pod.remedy);
     }
     out
 }
@@ -141,7 +141,7 @@ fn node_text(
     }
     for (i, pod) in waiting.iter().enumerate() {
         let label = if i == 0 { "Waiting pods:" } else { "" };
-        let text = format!("{}: {}", pod.full_name(), pod.reason);
+        let text = format!("{}: {}", pod.full_name(), pod.explanation);
         out += &field(screen, label, &text);
     }
     if !addresses.is_empty() {

@@ -43,6 +43,8 @@ pub struct WaitingPod {
     pub is_stuck: bool,
     /// Whether IPAM has no address for it, or refuses its request.
     pub is_shortage: bool,
+    /// Whether IPAM has addresses for it, and nothing that was read contradicts that.
+    pub has_room: bool,
     /// Whether failed attempts to start it have left addresses behind.
     pub has_left_addresses: bool,
     /// Why it waits.
@@ -183,6 +185,7 @@ impl Waiting {
                 node: facts.cache.node_text(pod.node).into(),
                 is_stuck: pod.is_stuck(),
                 is_shortage: cause.is_shortage,
+                has_room: cause.has_room,
                 has_left_addresses: facts.cache.start_attempts(pod.id) > 1,
                 reason: cause.reason,
                 event: pod.event.map(|event| event.message.clone()),

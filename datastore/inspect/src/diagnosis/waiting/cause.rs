@@ -45,6 +45,8 @@ pub(super) struct Cause {
     pub summary: String,
     /// The cause in words about this pod.
     pub reason: String,
+    /// Whether IPAM has addresses for the pod, and nothing that was read contradicts that.
+    pub has_room: bool,
     /// Whether IPAM has no address for the pod, or refuses its request.
     pub is_shortage: bool,
     /// Whether IPAM or Calico is at fault, or may be.
@@ -66,6 +68,7 @@ impl Cause {
             kind,
             summary: reason.clone(),
             reason,
+            has_room: false,
             is_shortage: true,
             needs_person: true,
             evidence: Vec::new(),
@@ -238,6 +241,14 @@ impl Cause {
     /// Returns the cause for a pod that has got its addresses in the trial. That does not clear
     /// IPAM unless the events of the pod agree.
     pub fn despite_room(facts: &Facts<'_>, pod: &Pod<'_>, has_events: bool) -> Self {
+        Self {
+            has_room: !pod.failure().is_some_and(is_ipam_error),
+            ..Self::of_node_or_events(facts, pod, has_events)
+        }
+    }
+
+    /// Returns what its node and its events say about a pod for which IPAM has addresses.
+    fn of_node_or_events(facts: &Facts<'_>, pod: &Pod<'_>, has_events: bool) -> Self {
         let free = "IPAM has free addresses for the pod";
         let node = facts.cache.node_facts(pod.node);
         if node.is_some_and(|node| node.host.is_not_ready) {
