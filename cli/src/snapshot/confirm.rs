@@ -67,7 +67,9 @@ impl Loaded {
         let mut findings = all_findings(&snapshot, &self.cache, &named, calico, config, now);
         let is_unallocated = |f: &AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
         if findings.iter().any(is_unallocated) {
-            let ended = self.of_ended_sandboxes()?;
+            let unallocated = findings.iter().filter(|f| is_unallocated(f));
+            let ips = unallocated.filter_map(|f| f.object.name.parse().ok());
+            let ended = self.of_ended_sandboxes(ips)?;
             let has_ended = |ip: IpAddr| ended.contains(&ip);
             findings.retain(|f| !(is_unallocated(f) && f.object.name.parse().is_ok_and(has_ended)));
         }

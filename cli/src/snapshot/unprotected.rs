@@ -19,6 +19,12 @@ impl Loaded {
         adoption::survey(&self.cache, self.dump.missing, is_canal)
     }
 
+    /// Does the same for some addresses.
+    fn survey_users_of(&self, ips: impl IntoIterator<Item = IpAddr>) -> Survey {
+        let is_canal = self.dump.capabilities().is_canal();
+        adoption::survey_of(&self.cache, self.dump.missing, is_canal, ips)
+    }
+
     /// Returns the addresses that are in use without an allocation. On a cluster, a second read
     /// leaves out those of pods that have just started or ended.
     ///
@@ -39,15 +45,18 @@ impl Loaded {
             .retain(|case| case.is_unprotected() && is_wanted(case));
         let mut cases = self.confirmed_cases(survey)?;
         if !cases.is_empty() {
-            let ended = self.of_ended_sandboxes()?;
+            let ended = self.of_ended_sandboxes(cases.iter().map(|case| case.ip))?;
             cases.retain(|case| case.is_unprotected() && !ended.contains(&case.ip));
         }
         Ok(cases)
     }
 
-    /// Returns the free addresses that a dump shows only in the status of pods whose network the
-    /// plugin has removed. On a cluster, the second read leaves them out.
-    pub(super) fn of_ended_sandboxes(&self) -> Result<BTreeSet<IpAddr>, StoreError> {
+    /// Returns those of the free addresses that a dump shows only in the status of pods whose network
+    /// the plugin has removed. On a cluster, the second read leaves them out.
+    pub(super) fn of_ended_sandboxes(
+        &self,
+        ips: impl IntoIterator<Item = IpAddr>,
+    ) -> Result<BTreeSet<IpAddr>, StoreError> {
         let waiting = self.dump.requests.waiting();
         let waiting = BTreeSet::from_iter(waiting.map(|(ns, name)| format!("{ns}/{name}")));
         if self.cluster.is_some() || waiting.is_empty() {
@@ -57,7 +66,7 @@ impl Loaded {
             user.pod()
                 .is_some_and(|pod| waiting.contains(&format!("{}/{}", pod.namespace, pod.name)))
         };
-        let mut survey = self.survey_users();
+        let mut survey = self.survey_users_of(ips);
         survey
             .cases
             .retain(|case| case.is_unprotected() && case.users.iter().all(waits));
