@@ -140,12 +140,12 @@ fn explain_addresses(
         target: &args.opt_outs.target(&args.source),
     };
     let mut items = explainer.all(&ips);
-    for (case, steps) in loaded.used_by_others(ips.iter().copied())? {
+    for shared in loaded.used_by_others(ips.iter().copied(), now)? {
         // The items are sorted by address.
-        if let Ok(at) = items.binary_search_by_key(&case.ip, |item| item.ip)
+        if let Ok(at) = items.binary_search_by_key(&shared.ip, |item| item.ip)
             && items[at].steps.is_empty()
         {
-            items[at].advise(steps, explainer.target);
+            items[at].advise(shared.steps, explainer.target);
         }
     }
     Ok(items)

@@ -167,10 +167,10 @@ fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, 
     if !found.used_by.is_empty() {
         steps = steps_for_unprotected(&loaded.unprotected_among(|case| case.ip == ip)?);
     } else if found.state == AssignmentState::InUse
-        && let Some((case, remedy)) = loaded.used_by_others([ip])?.pop()
+        && let Some(shared) = loaded.used_by_others([ip], args.judging.now())?.pop()
     {
-        found.used_by = case.users.iter().map(ToString::to_string).collect();
-        steps = remedy;
+        found.used_by = shared.strangers;
+        steps = shared.steps;
     }
     found.remedy = (!steps.is_empty()).then(|| Step::joined(&steps, &target));
     let found = &found;

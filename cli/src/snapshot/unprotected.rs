@@ -5,12 +5,36 @@ use std::net::IpAddr;
 
 use futures::executor::block_on;
 use ipam::StoreError;
+use ipam::audit::{AnyFinding, AnyFindingKind, ObjectName};
+use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User, restart_steps};
-use ipam_inspect::diagnosis::{Affected, Command, Step, Target};
+use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User};
+use ipam_inspect::diagnosis::{Affected, Command, Operator, Remedies, Step, Target};
 
 use super::Loaded;
+use crate::known::Known;
+
+/// An allocated address that somebody other than its owner uses.
+pub(crate) struct SharedAddress {
+    pub ip: IpAddr,
+    /// The pods and nodes that use it without owning it.
+    pub strangers: Vec<String>,
+    /// What ends that, according to the diagnosis.
+    pub steps: Vec<Step>,
+}
+
+/// Returns the users of an allocated address other than its owner.
+fn strangers(case: &Case) -> Vec<String> {
+    if case.obstacle != Some(Obstacle::NoIpam) {
+        return case.to_restart().map(ToString::to_string).collect();
+    }
+    // A restart does not move a pod that bypasses IPAM, so there the owner is among those to restart.
+    let users = case.users.iter().map(ToString::to_string);
+    users
+        .filter(|user| Some(user) != case.holder.as_ref())
+        .collect()
+}
 
 impl Loaded {
     /// Returns the reported addresses that are not allocated to their user, without a second read.
@@ -80,32 +104,35 @@ impl Loaded {
         Ok(ended)
     }
 
-    /// Returns those of the addresses whose one user is not their owner, sorted, each with what
-    /// ends that.
+    /// Returns those of the allocated addresses that somebody other than their owner uses, sorted.
     pub(crate) fn used_by_others(
         &self,
         ips: impl IntoIterator<Item = IpAddr>,
-    ) -> Result<Vec<(Case, Vec<Step>)>, StoreError> {
-        let is_canal = self.dump.capabilities().is_canal();
-        let is_held = |case: &Case| case.obstacle == Some(Obstacle::Held);
-        let mut survey = adoption::survey_of(&self.cache, self.dump.missing, is_canal, ips);
-        survey.cases.retain(is_held);
+        now: Time,
+    ) -> Result<Vec<SharedAddress>, StoreError> {
+        let is_allocated = |case: &Case| case.holder.is_some();
+        let mut survey = self.survey_users_of(ips);
+        survey.cases.retain(is_allocated);
         let mut cases = self.confirmed_cases(survey)?;
-        cases.retain(is_held);
+        cases.retain(is_allocated);
         if cases.is_empty() {
             return Ok(Vec::new());
         }
         let is_adoptable = |case: &Case| case.obstacle.is_none();
+        // A narrow read does not show the other addresses.
         let must_adopt = self.is_narrow() || self.survey_users().cases.iter().any(is_adoptable);
-        let text = "protect any addresses that are in use without an allocation, before a pod is \
-                    restarted";
-        let adopt = must_adopt.then(|| Step::run(text, Command::ipamctl("adopt")));
-        let with_steps = |case: Case| {
-            let mut steps = Vec::from_iter(adopt.clone());
-            steps.extend(restart_steps([&case]));
-            (case, steps)
+        let known = Known::of(self, now, Operator::Unknown("it was not looked for".into()));
+        let remedies = Remedies::new(&known.facts()).with_adoption(must_adopt);
+        let shared = |case: &Case| {
+            let kind = AnyFindingKind::Basic(case.finding_kind());
+            let finding = AnyFinding::new(kind, ObjectName::of_address(case.ip), String::new());
+            SharedAddress {
+                ip: case.ip,
+                strangers: strangers(case),
+                steps: remedies.steps_for(&finding),
+            }
         };
-        Ok(cases.into_iter().map(with_steps).collect())
+        Ok(cases.iter().map(shared).collect())
     }
 
     /// Returns the cases that a second read of a cluster confirms, and all those of a dump.

@@ -432,3 +432,36 @@ fn the_released_reason_of_stuck_stays_unless_an_event_contradicts_it() {
         assert_eq!(cluster.run(&["stuck"]).0[0]["reason"], want);
     }
 }
+
+#[test]
+fn all_commands_give_one_remedy_for_an_address_that_another_owns() {
+    let gone = json!({"namespace": "ns", "pod": "gone", "node": "a"});
+    let twice = roomy().pod("alien", "a", "10.0.0.1");
+    let by_other = roomy().block("10.0.0.8/29", "a", &[gone]);
+    let by_other = by_other.pod("alien", "a", "10.0.0.8");
+    for (cluster, kind, ip) in [
+        (twice, "used-twice", "10.0.0.1"),
+        (by_other, "used-by-other", "10.0.0.8"),
+    ] {
+        let restart = "kubectl delete pod -n ns alien";
+        let unprotected = cluster.clone().pod("late", "a", "10.0.0.5");
+        for (cluster, want) in [
+            (cluster, &[restart][..]),
+            (unprotected, &["ipamctl adopt", restart]),
+        ] {
+            let found = doctor(&cluster);
+            let problem = found.problems().last().expect("a problem");
+            let steps = problem["steps"].as_array().expect("a list").iter();
+            assert_eq!(Vec::from_iter(steps.map(|s| text(&s["command"]))), want);
+
+            let first = |command: &[&str]| cluster.complete().run(command).0.remove(0);
+            let advice = first(&["check", "--kind", kind])["advice"].clone();
+            let commands = Vec::from_iter(text(&advice).split('`').skip(1).step_by(2));
+            assert_eq!(commands, want, "{advice}");
+            assert_eq!(first(&["explain", ip])["remedy"], advice);
+            let shown = first(&["show", "--ip", ip]);
+            assert_eq!(shown["remedy"], advice);
+            assert_eq!(shown["usedBy"], json!(["pod ns/alien"]));
+        }
+    }
+}

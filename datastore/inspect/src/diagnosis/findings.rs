@@ -41,6 +41,8 @@ pub struct Remedies<'a> {
     twins: BTreeSet<&'a str>,
     /// Addresses that are in use without an allocation.
     unallocated: BTreeSet<&'a str>,
+    /// Whether some of them can be adopted, which must precede the restart of any pod.
+    must_adopt: bool,
     /// Whether a pod or tunnel uses the address of a node.
     is_node_hit: bool,
     /// Whether a pod or tunnel uses a cluster IP.
@@ -59,6 +61,7 @@ impl<'a> Remedies<'a> {
             families_without_pool: BTreeSet::new(),
             twins: BTreeSet::new(),
             unallocated: BTreeSet::new(),
+            must_adopt: super::unprotected::can_adopt(facts),
             is_node_hit: false,
             is_service_hit: false,
             lacks_room: false,
@@ -83,6 +86,13 @@ impl<'a> Remedies<'a> {
             remedies.lacks_room |= cause::is_lack_of_room(finding.kind);
         }
         remedies
+    }
+
+    /// Sets whether addresses must be adopted before a pod is restarted, for a caller whose facts
+    /// have no findings.
+    #[must_use]
+    pub fn with_adoption(self, must_adopt: bool) -> Self {
+        Self { must_adopt, ..self }
     }
 
     /// Groups findings by their cause, the worst first.

@@ -18,9 +18,7 @@ const MOST_RESTARTS: usize = 4;
 
 /// Returns the problem, if the findings show it.
 pub(super) fn problems(facts: &Facts<'_>) -> Option<Problem> {
-    let is_ours = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
-    let findings = facts.findings?.iter().filter(is_ours);
-    let cases = cases(facts, findings.filter_map(address));
+    let cases = cases(facts, addresses(facts));
     let first = cases.first()?;
     let count = quantity(cases.len(), "address is", "addresses are");
     let cause = format!("{count} in use without an allocation, so a new pod may get the same one");
@@ -71,6 +69,20 @@ pub(super) fn before_enabling(facts: &Facts<'_>, pool: &str) -> Option<Step> {
     let is_needed = cases.any(|case| case.is_unprotected() && case.pool.as_deref() == Some(pool));
     let text = format!("allocate the addresses of pool {pool} that are in use, but count as free");
     is_needed.then(|| Step::run(text, Command::ipamctl("adopt")))
+}
+
+/// Returns whether the findings show an address that can be adopted.
+pub(super) fn can_adopt(facts: &Facts<'_>) -> bool {
+    let mut cases = addresses(facts).filter_map(|ip| case_of(facts.cache, facts.scope, ip));
+    cases.any(|case| case.obstacle.is_none())
+}
+
+/// Returns the addresses that the findings call unallocated.
+fn addresses<'a>(facts: &Facts<'a>) -> impl Iterator<Item = IpAddr> + use<'a> {
+    let findings = facts.findings.unwrap_or_default().iter();
+    findings
+        .filter(|f| f.kind.basic() == Some(FindingKind::UsedUnallocated))
+        .filter_map(address)
 }
 
 fn address(finding: &AnyFinding) -> Option<IpAddr> {

@@ -58,6 +58,21 @@ pub(super) enum Cause {
     Unknown,
 }
 
+impl Cause {
+    /// Returns whether its steps give pods other addresses, and do not begin with an adoption.
+    pub fn restarts_pods(&self) -> bool {
+        matches!(
+            self,
+            Self::SharedAddress
+                | Self::NodeNetwork { is_hit: true }
+                | Self::ServiceNetwork { is_hit: true }
+                | Self::BlocksOverlap
+                | Self::OtherPlugin
+                | Self::OutsidePools
+        )
+    }
+}
+
 /// Returns whether findings of a kind mean that a new pod may get no address.
 pub(super) fn is_lack_of_room(kind: AnyFindingKind) -> bool {
     use AnyFindingKind::{Basic, NamespaceWithoutRoom, NoPool};

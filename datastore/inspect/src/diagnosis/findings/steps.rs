@@ -26,6 +26,18 @@ fn of_kind<'f>(findings: &[&'f AnyFinding], kind: AnyFindingKind) -> Vec<&'f Any
 impl Remedies<'_> {
     /// Returns what to do about findings that have this cause.
     pub(super) fn steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
+        let mut steps = self.own_steps(cause, findings);
+        // A filter may hide the findings about those addresses, and a new pod may get one of them.
+        if self.must_adopt && cause.restarts_pods() {
+            let text = "protect any addresses that are in use without an allocation, before a pod \
+                        is restarted";
+            steps.insert(0, Step::run(text, Command::ipamctl("adopt")));
+        }
+        steps
+    }
+
+    /// Returns the steps that end a cause if it is the only one.
+    fn own_steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
         match cause {
             Cause::SharedAddress => self.restart_strangers(findings),
             Cause::Unallocated => crate::diagnosis::unprotected::steps(&self.facts, findings),
