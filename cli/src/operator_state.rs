@@ -3,6 +3,8 @@
 //! Its configuration, its pods and its Lease show most of that. Only its admin port shows its
 //! conditions, and many users may not forward that port.
 
+mod releases;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,6 +19,8 @@ use ipam_objects::update::ControllerSettings;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use self::releases::idle_leader;
+pub use self::releases::with_overdue;
 use crate::opt_outs::find_operators;
 use crate::snapshot::{ClusterClient, Loaded};
 
@@ -127,7 +131,10 @@ impl Reader<'_> {
         }
         let port = values.admin_port();
         match self.status(&installation.namespace, leader, port).await {
-            Ok(status) => add_status(&mut state, &status),
+            Ok(status) => {
+                add_status(&mut state, &status);
+                state.idle_leader = leader.and_then(|pod| idle_leader(&pod.name, port, &status));
+            }
             Err(why) => state.conditions_unread = Some(why),
         }
         Operator::Present(state)
@@ -141,15 +148,7 @@ impl Reader<'_> {
         port: u16,
     ) -> Result<Value, String> {
         let leader = leader.ok_or("the pod of its leader is not known")?;
-        let pod = OperatorPod {
-            namespace: namespace.into(),
-            name: leader.name.clone(),
-            phase: String::new(),
-            images: Vec::new(),
-        };
-        let read = read_admin_port(self.cluster.store.connection(), &pod, port, "/status");
-        let status = timeout(READ_LIMIT, read).await;
-        let status = status.unwrap_or_else(|_| Err(silence(READ_LIMIT)))?;
+        let status = ask(self.cluster, namespace, &leader.name, port, "/status").await?;
         if status["leader"] == true {
             Ok(status)
         } else {
@@ -178,6 +177,25 @@ impl Reader<'_> {
             Err(why) => Operator::Unknown(why.to_string()),
         })
     }
+}
+
+/// Reads a path of the admin port of a pod.
+async fn ask(
+    cluster: &ClusterClient,
+    namespace: &str,
+    pod: &str,
+    port: u16,
+    path: &str,
+) -> Result<Value, String> {
+    let pod = OperatorPod {
+        namespace: namespace.into(),
+        name: pod.into(),
+        phase: String::new(),
+        images: Vec::new(),
+    };
+    let read = read_admin_port(cluster.store.connection(), &pod, port, path);
+    let answer = timeout(READ_LIMIT, read).await;
+    answer.unwrap_or_else(|_| Err(silence(READ_LIMIT)))
 }
 
 fn silence(limit: Duration) -> String {

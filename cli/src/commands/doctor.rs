@@ -102,6 +102,7 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     let facts = Facts {
         findings: Some(&findings),
         gaps: &gaps(&loaded, &forecast),
+        operator: &operator_state::with_overdue(&loaded, known.facts().operator, &forecast),
         ..known.facts()
     };
     let connection = loaded.cluster.as_ref().map(|c| c.store.connection());

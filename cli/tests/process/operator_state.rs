@@ -67,6 +67,25 @@ async fn serve_status(lab: &Lab) {
     let status = json!({"mode": "enforce", "paused": false, "leader": true,
         "conditions": [forbidden]});
     let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
+    use_kubelet(lab, port).await;
+}
+
+/// Lets the admin port answer as that of a leader to which the release of each leak is due since
+/// this time. Without one, it explains no address.
+async fn serve_leaks(lab: &Lab, due: Option<&'static str>) {
+    let answer = move |_: &str, path: &str| {
+        let body = if path == "/status" {
+            json!({"mode": "enforce", "leader": true, "lastPass": "2026-01-01T12:00:00Z"})
+        } else {
+            assert!(path.starts_with("/explain?ip="), "{path}");
+            json!({"state": "due", "due": due?})
+        };
+        Some(body.to_string())
+    };
+    use_kubelet(lab, kubelet::start_with(answer).await).await;
+}
+
+async fn use_kubelet(lab: &Lab, port: u16) {
     let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": port}}}});
     lab.patch("/api/v1/nodes/node-op/status", status).await;
@@ -102,6 +121,20 @@ async fn each_stage_of_an_installation_is_recognised() {
 
     serve_status(&lab).await;
     assert_diagnosis(&lab, "problem", &["may not update ipamblocks"]);
+
+    install(&lab, enforce);
+    serve_leaks(&lab, Some("2026-01-01T11:59:00Z")).await;
+    assert_diagnosis(&lab, "ok", &[]);
+    serve_leaks(&lab, Some("2026-01-01T11:20:00Z")).await;
+    let failing = [
+        "operator-releases-fail",
+        "due for 40 min",
+        "logs -n ops leader",
+    ];
+    assert_diagnosis(&lab, "problem", &failing);
+    serve_leaks(&lab, None).await;
+    assert_diagnosis(&lab, "not-checked", &["its releases cannot be checked"]);
+
     install(&lab, "replicaCount=0");
     assert_diagnosis(&lab, "problem", &["scaled to 0"]);
 }

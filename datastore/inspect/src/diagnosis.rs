@@ -38,7 +38,9 @@ use self::figures::Figures;
 pub use self::findings::{FindingGroup, Remedies, end_borrowing};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
-pub use self::operator::{Breaker, Condition, Health, Operator, OperatorState};
+pub use self::operator::{
+    Breaker, Condition, Health, IdleLeader, Operator, OperatorState, Overdue,
+};
 pub use self::problem::{Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict};
 use self::room::Shortages;
 pub use self::room::room_steps;

@@ -1,8 +1,11 @@
 //! What is known of the operator.
 
+use std::net::IpAddr;
+
+use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
 
-use super::{Area, Command, Gap, Problem, Severity, Step};
+use super::{Affected, Area, Command, Gap, Problem, Severity, Step};
 use crate::brake::{Allowance, Counted, Limit};
 
 /// Conditions for which there is another problem.
@@ -46,6 +49,9 @@ impl Operator {
         if state.breaker.engaged.is_some() {
             parts.push("circuit breaker engaged".into());
         }
+        if !state.overdue.is_empty() {
+            parts.push("releases fail".into());
+        }
         match &state.health {
             Health::Stopped(_) => parts.push("does not work".into()),
             Health::Unverified(why) => parts.push(why.clone()),
@@ -82,7 +88,7 @@ impl Operator {
             let cause = format!("the operator does not work: {why}");
             return vec![problem("operator-stopped", cause)];
         }
-        let mut problems = Vec::new();
+        let mut problems = Vec::from_iter(state.failing_releases());
         if state.paused {
             problems.push(Problem {
                 needs_person: false,
@@ -125,12 +131,58 @@ pub struct OperatorState {
     pub conditions: Vec<Condition>,
     /// Why its conditions could not be read. Its health then rests on its Lease and its pods.
     pub conditions_unread: Option<String>,
+    /// Its leader, if that has answered and has no releases queued.
+    pub idle_leader: Option<IdleLeader>,
+    /// Leaks that the leader should have released long ago, as far as it was asked.
+    pub overdue: Vec<Overdue>,
+}
+
+/// A leader that has done all that it can for now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IdleLeader {
+    /// Name of its pod.
+    pub pod: String,
+    /// Its admin port.
+    pub port: u16,
+    /// When it finished its last pass, by its own clock.
+    pub last_pass: Time,
+}
+
+/// A leak that the operator does not release, although nothing holds it back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Overdue {
+    /// The address.
+    pub ip: IpAddr,
+    /// For how many minutes its release has been due.
+    pub minutes: i64,
 }
 
 impl OperatorState {
     /// Returns whether it writes, as far as is known.
     pub fn writes(&self) -> bool {
         self.enforces && !self.paused && !matches!(self.health, Health::Stopped(_))
+    }
+
+    /// Returns the problem of the overdue leaks. Only the log of the leader has its cause.
+    fn failing_releases(&self) -> Option<Problem> {
+        let Overdue { ip, minutes } = self.overdue.iter().max_by_key(|leak| leak.minutes)?;
+        let logs = Command::kubectl("logs -n").value(&self.namespace);
+        let logs = logs.value(&self.idle_leader.as_ref()?.pod);
+        let text = r#"find the cause in the lines "action failed" or "action refused" of its log"#;
+        let cause = "the operator fails to release leaks that are due";
+        Some(Problem {
+            affected: Affected::of(self.overdue.iter().map(|leak| leak.ip)),
+            evidence: vec![format!(
+                "the release of {ip} has been due for {minutes} min"
+            )],
+            steps: vec![Step::run(text, logs)],
+            ..Problem::new(
+                "operator-releases-fail",
+                Area::Operator,
+                Severity::Risk,
+                cause,
+            )
+        })
     }
 }
 
