@@ -8,6 +8,7 @@ mod state;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
@@ -149,7 +150,24 @@ pub struct Enabled {
 /// Returns the enabled pools of a family, sorted by name, without those that an overlapping pool
 /// masks.
 pub fn enabled(pools: &[Row<PoolKind>], family: Family) -> Vec<Enabled> {
-    let cidr_in_family = |pool: &Pool| {
+    let parsed = enabled_rows(pools, family).map(|(row, cidr)| Enabled {
+        name: row.key.clone(),
+        cidr,
+        node_selector: row.value.node_selector.parse(),
+        namespace_selector: row.value.namespace_selector.parse(),
+        pool: row.value.clone(),
+    });
+    let mut enabled = Vec::from_iter(parsed);
+    enabled.sort_by(|a, b| a.name.cmp(&b.name));
+    enabled
+}
+
+/// Returns the rows of the pools that [`enabled`] returns, each with its CIDR, in their given order.
+fn enabled_rows(
+    pools: &[Row<PoolKind>],
+    family: Family,
+) -> impl Iterator<Item = (&Row<PoolKind>, IpNet)> {
+    let cidr_in_family = move |pool: &Pool| {
         let cidr = pool.cidr.as_ref().ok()?.trunc();
         (Family::of(cidr) == family).then_some(cidr)
     };
@@ -160,31 +178,18 @@ pub fn enabled(pools: &[Row<PoolKind>], family: Family) -> Vec<Enabled> {
         .filter(|row| masks(&row.value))
         .filter_map(|row| Some((row.key.as_str(), cidr_in_family(&row.value)?)))
         .collect();
-    let mut enabled = Vec::new();
-    for row in pools {
+    pools.iter().filter_map(move |row| {
         let pool = &row.value;
         if pool.deleting || pool.disabled || pool.allocatable == Allocatable::False {
-            continue;
+            return None;
         }
-        let Some(cidr) = cidr_in_family(pool) else {
-            continue;
-        };
+        let cidr = cidr_in_family(pool)?;
         let is_masked = pool.allocatable != Allocatable::True
             && masking
                 .iter()
                 .any(|(name, other)| *name != row.key && overlap(*other, cidr));
-        if !is_masked {
-            enabled.push(Enabled {
-                name: row.key.clone(),
-                cidr,
-                node_selector: pool.node_selector.parse(),
-                namespace_selector: pool.namespace_selector.parse(),
-                pool: pool.clone(),
-            });
-        }
-    }
-    enabled.sort_by(|a, b| a.name.cmp(&b.name));
-    enabled
+        (!is_masked).then_some((row, cidr))
+    })
 }
 
 /// Returns the pools, without those over which an undecodable pool may take precedence.
@@ -267,7 +272,7 @@ pub struct QualifiedPools {
     pub pools: Vec<Enabled>,
     /// Pools selected for the node, whatever their allowed uses. The node keeps their empty blocks.
     selected: Vec<Enabled>,
-    enabled: Vec<Enabled>,
+    enabled: Arc<[Enabled]>,
     /// Rejected pools, each with the reason.
     pub not_taken: Vec<(String, &'static str)>,
 }
@@ -323,13 +328,13 @@ fn selects(
 /// Returns the pools that the request names or, if it names none, those that select its node and
 /// namespace. Adds the pools that do not, with the reason, to `not_taken`.
 fn select(
-    pools: Vec<Enabled>,
+    pools: Vec<&Enabled>,
     wanted: &PoolRequest<'_>,
     not_taken: &mut Vec<(String, &'static str)>,
 ) -> Result<Vec<Enabled>, PoolError> {
     if !wanted.named.is_empty() {
         let named = wanted.named.iter().map(|cidr| {
-            let found = pools.iter().find(|p| p.cidr == cidr.trunc());
+            let found = pools.iter().copied().find(|p| p.cidr == cidr.trunc());
             found.cloned().ok_or(PoolError::Unknown(cidr.trunc()))
         });
         return named.collect();
@@ -340,15 +345,15 @@ fn select(
     for p in pools {
         let why = if p.pool.manual {
             "its addresses are assigned only on request (assignmentMode: Manual)"
-        } else if !selects(&p, &p.node_selector, wanted.node)? {
+        } else if !selects(p, &p.node_selector, wanted.node)? {
             NODE_NOT_SELECTED
-        } else if !selects(&p, &p.namespace_selector, namespace)? {
+        } else if !selects(p, &p.namespace_selector, namespace)? {
             NAMESPACE_NOT_SELECTED
         } else {
-            selected.push(p);
+            selected.push(p.clone());
             continue;
         };
-        not_taken.push((p.name, why));
+        not_taken.push((p.name.clone(), why));
     }
     Ok(selected)
 }
@@ -361,13 +366,22 @@ pub fn qualify(
     all: &[Row<PoolKind>],
     wanted: &PoolRequest<'_>,
 ) -> Result<QualifiedPools, PoolError> {
+    qualify_among(all, &enabled(all, wanted.family).into(), wanted)
+}
+
+/// Does the same as [`qualify`] for a caller with many requests, which has the [`enabled`] pools of
+/// the family.
+pub(crate) fn qualify_among(
+    all: &[Row<PoolKind>],
+    enabled: &Arc<[Enabled]>,
+    wanted: &PoolRequest<'_>,
+) -> Result<QualifiedPools, PoolError> {
     let family = wanted.family;
     let intended_use = wanted.intended_use;
     if let Some(wrong) = wanted.named.iter().find(|n| Family::of(**n) != family) {
         return Err(PoolError::WrongFamily(*wrong, family.number()));
     }
     let longest = longest_prefix(family, wanted.reserve)?;
-    let enabled = enabled(all, family);
     let mut qualified = QualifiedPools {
         enabled: enabled.clone(),
         ..QualifiedPools::default()
@@ -377,14 +391,14 @@ pub fn qualify(
         .filter(|r| r.value.cidr.is_err())
         .map(|r| (r.key.clone(), "its CIDR is invalid"));
     qualified.not_taken.extend(unreadable);
-    let (fitting, small): (Vec<_>, Vec<_>) = enabled
-        .into_iter()
-        .partition(|p| p.pool.block_size <= longest);
-    qualified.not_taken.extend(
-        small
-            .into_iter()
-            .map(|p| (p.name, "its blocks cannot hold the host's reservation")),
-    );
+    let (fitting, small): (Vec<_>, Vec<_>) =
+        enabled.iter().partition(|p| p.pool.block_size <= longest);
+    qualified.not_taken.extend(small.into_iter().map(|p| {
+        (
+            p.name.clone(),
+            "its blocks cannot hold the host's reservation",
+        )
+    }));
     if fitting.is_empty() {
         return Err(PoolError::NoQualifiedPool(format!(
             "no enabled IPv{} pool with large enough blocks",

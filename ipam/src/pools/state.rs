@@ -1,6 +1,6 @@
 //! Whether pools can be used.
 
-use super::{Family, enabled};
+use super::{Family, enabled_rows};
 use crate::model::PoolKind;
 use crate::store::Row;
 
@@ -29,7 +29,7 @@ impl PoolState {
         if row.value.disabled {
             return Self::Disabled;
         }
-        let is_enabled_in = |family| enabled(pools, family).iter().any(|pool| pool.name == name);
+        let is_enabled_in = |family| enabled_rows(pools, family).any(|(row, _)| row.key == name);
         if is_enabled_in(Family::V4) || is_enabled_in(Family::V6) {
             Self::Enabled
         } else {

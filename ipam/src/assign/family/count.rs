@@ -41,6 +41,26 @@ struct PoolCriteria {
     deselected: Vec<bool>,
 }
 
+impl PoolCriteria {
+    fn of(args: &AutoAssign, family: Family, node: &Labels, enabled: &[Enabled]) -> Self {
+        let mut criteria = Self {
+            family,
+            intended_use: args.intended_use,
+            named: args.pools[family].clone(),
+            namespace: None,
+            reserve: reserve_size(args, family),
+            windows: args.windows,
+            deselected: Vec::new(),
+        };
+        // The selectors of named pools are ignored.
+        if criteria.named.is_empty() {
+            criteria.namespace.clone_from(&args.namespace);
+            criteria.deselected = enabled.iter().map(|pool| deselects(pool, node)).collect();
+        }
+        criteria
+    }
+}
+
 /// The pools of all requests with the same [`PoolCriteria`].
 #[derive(Debug)]
 struct Group {
@@ -73,7 +93,7 @@ struct FreeAddresses {
 /// The results that are the same for many nodes. Valid for one state of the rows, at one moment.
 #[derive(Debug)]
 pub(crate) struct SharedCounts {
-    enabled: PerFamily<Vec<Enabled>>,
+    enabled: PerFamily<Arc<[Enabled]>>,
     groups: BTreeMap<PoolCriteria, Group>,
     supplies: BTreeMap<SupplyKey, Arc<Supply>>,
 }
@@ -83,8 +103,8 @@ impl SharedCounts {
         let pools = without_uncertain(&snapshot.pools);
         Self {
             enabled: PerFamily {
-                v4: enabled(&pools, Family::V4),
-                v6: enabled(&pools, Family::V6),
+                v4: enabled(&pools, Family::V4).into(),
+                v6: enabled(&pools, Family::V6).into(),
             },
             groups: BTreeMap::new(),
             supplies: BTreeMap::new(),
@@ -132,16 +152,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
     ) -> Result<NodeRoom, Error> {
-        let enabled = shared.enabled[family].iter();
-        let criteria = PoolCriteria {
-            family,
-            intended_use: args.intended_use,
-            named: args.pools[family].clone(),
-            namespace: args.namespace.clone(),
-            reserve: reserve_size(args, family),
-            windows: args.windows,
-            deselected: enabled.map(|p| deselects(p, &snapshot.node)).collect(),
-        };
+        let criteria = PoolCriteria::of(args, family, &snapshot.node, &shared.enabled[family]);
         let mut group = match shared.groups.remove(&criteria) {
             Some(group) => group,
             None => self.count_group(args, family, snapshot, blocks, shared)?,
@@ -172,7 +183,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
     ) -> Result<Group, Error> {
-        let pools = self.qualify_pools(args, family, snapshot)?;
+        let pools = self.qualify_pools_among(args, family, snapshot, &shared.enabled[family])?;
         let assignment = self.begin_dry_run(args, family, snapshot, blocks, pools);
         let pools = &assignment.pools.pools;
         let overlaps = any_overlap(pools);
@@ -199,16 +210,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ) -> Vec<PoolRoom> {
         let mut rooms = Vec::new();
         let PerFamily { v4, v6 } = shared.enabled.clone();
-        for pool in v4.into_iter().chain(v6) {
+        for pool in v4.iter().chain(v6.iter()) {
             let family = Family::of(pool.cidr);
             let assignment =
                 self.begin_dry_run(args, family, snapshot, blocks, QualifiedPools::default());
-            let supply = self.cached_supply(&assignment, std::slice::from_ref(&pool), &[], shared);
+            let supply = self.cached_supply(&assignment, std::slice::from_ref(pool), &[], shared);
             let may_claim =
                 assignment.index().unplaced().is_none() && check_limits(&assignment, None).is_ok();
             *blocks = assignment.blocks.unwrap_or_default();
             rooms.push(PoolRoom {
-                name: pool.name,
+                name: pool.name.clone(),
                 cidr: pool.cidr,
                 block_size: pool.pool.block_size,
                 unclaimed: supply.unclaimed.iter().map(|s| s.all.blocks).sum(),

@@ -10,7 +10,10 @@ use crate::assign::turns::{HostTurn, Lists, ReadPeriod};
 use crate::block_index::BlockIndex;
 use crate::clock::Clock;
 use crate::ids::Owner;
-use crate::pools::{Family, PoolError, PoolRequest, QualifiedPools, qualify, without_uncertain};
+use crate::pools::{
+    Enabled, Family, PoolError, PoolRequest, QualifiedPools, enabled, qualify_among,
+    without_uncertain,
+};
 use crate::store::{Datastore, Freshness, StoreError};
 use crate::{Error, Ipam};
 
@@ -85,6 +88,18 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         family: Family,
         snapshot: &AssignmentSnapshot,
     ) -> Result<QualifiedPools, Error> {
+        let enabled = enabled(&without_uncertain(&snapshot.pools), family).into();
+        self.qualify_pools_among(args, family, snapshot, &enabled)
+    }
+
+    /// Does the same for a caller that has the enabled pools of the snapshot.
+    pub(super) fn qualify_pools_among(
+        &self,
+        args: &AutoAssign,
+        family: Family,
+        snapshot: &AssignmentSnapshot,
+        enabled: &Arc<[Enabled]>,
+    ) -> Result<QualifiedPools, Error> {
         if args.windows && !snapshot.config.strict_affinity {
             return Err(Error::StrictAffinityRequired);
         }
@@ -97,7 +112,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             namespace: args.namespace.as_ref(),
             reserve: args.reserve[family].as_ref(),
         };
-        qualify(&without_uncertain(&snapshot.pools), &wanted).map_err(|e| {
+        qualify_among(&without_uncertain(&snapshot.pools), enabled, &wanted).map_err(|e| {
             let why = match &e {
                 PoolError::NoQualifiedPool(why) => why.clone(),
                 PoolError::NoneForNode(_) | PoolError::Unknown(_) => e.to_string(),
