@@ -1,6 +1,7 @@
 //! The room of namespaces that name their pools in an annotation. Their pods use no other pool, so
 //! the room of a node says nothing about them.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, IpamScope, ObjectName};
@@ -52,7 +53,7 @@ pub struct NamespaceRoom {
     /// The nodes on which its next pod gets no address, sorted. Nodes without its pods count only
     /// if it has none: it may be confined to some nodes.
     pub full_nodes: Vec<String>,
-    /// If there are such nodes, what `other_users` says of its pools.
+    /// If there are such nodes, a clause about other namespaces that use its pools.
     pub other_users: Option<String>,
 }
 
@@ -184,6 +185,7 @@ impl NamedPools {
 
 /// Says for each namespace without room whether others have filled its pools.
 fn add_other_users(rooms: &mut [NamespaceRoom], cache: &Inventory) {
+    let users = PoolUsers::new(cache);
     let mut by_pools = BTreeMap::<Vec<String>, Vec<&mut NamespaceRoom>>::new();
     for room in rooms {
         by_pools.entry(room.pools.clone()).or_default().push(room);
@@ -193,39 +195,61 @@ fn add_other_users(rooms: &mut [NamespaceRoom], cache: &Inventory) {
             continue;
         }
         let own = rooms.iter().map(|room| room.namespace.as_str()).collect();
-        let others = other_users(cache, &pools, &own);
+        let others = users.others(&pools, &own);
         for room in &mut rooms {
             room.other_users.clone_from(&others);
         }
     }
 }
 
-/// Returns a clause about the addresses of pools that belong to other namespaces than `own`. Naming
-/// a pool does not keep others out of it, and they would fill a further pool as well.
-pub(crate) fn other_users(
-    cache: &Inventory,
-    pools: &[String],
-    own: &BTreeSet<&str>,
-) -> Option<String> {
-    let mut counts = BTreeMap::<&str, usize>::new();
-    for (_, block) in cache.blocks() {
-        if !pools.iter().any(|pool| pool == cache.pool_text(block.cidr)) {
-            continue;
-        }
-        for slot in &block.slots {
-            if let OwnerClass::Pod(pod) = slot.class() {
-                let (namespace, _) = cache.pod_name(pod);
-                *counts.entry(namespace).or_default() += 1;
+/// Numbers of addresses, by namespace.
+type ByNamespace<'a> = BTreeMap<&'a str, usize>;
+
+/// The namespaces whose pods have addresses in each pool. They are counted when first asked for.
+pub(crate) struct PoolUsers<'a> {
+    cache: &'a Inventory,
+    by_pool: OnceCell<BTreeMap<&'a str, ByNamespace<'a>>>,
+}
+
+impl<'a> PoolUsers<'a> {
+    pub fn new(cache: &'a Inventory) -> Self {
+        let by_pool = OnceCell::new();
+        Self { cache, by_pool }
+    }
+
+    fn count(&self) -> BTreeMap<&'a str, ByNamespace<'a>> {
+        let cache = self.cache;
+        let mut by_pool = BTreeMap::<&str, ByNamespace<'_>>::new();
+        for (_, block) in cache.blocks() {
+            let counts = by_pool.entry(cache.pool_text(block.cidr)).or_default();
+            for slot in &block.slots {
+                if let OwnerClass::Pod(pod) = slot.class() {
+                    let (namespace, _) = cache.pod_name(pod);
+                    *counts.entry(namespace).or_default() += 1;
+                }
             }
         }
+        by_pool
     }
-    counts.retain(|namespace, _| !own.contains(namespace));
-    let (largest, _) = counts.iter().max_by_key(|(_, count)| **count)?;
-    let addresses = quantity(counts.values().sum::<usize>(), "address", "addresses");
-    Some(format!(
-        "other namespaces, above all {largest}, hold {addresses} there; if they have another \
-         pool, the nodeSelector `!all()` keeps out all pods that do not name this one"
-    ))
+
+    /// Returns a clause about the addresses of pools that belong to other namespaces than `own`.
+    /// Naming a pool does not keep others out of it, and they would fill a further pool as well.
+    pub fn others(&self, pools: &[String], own: &BTreeSet<&str>) -> Option<String> {
+        let by_pool = self.by_pool.get_or_init(|| self.count());
+        let mut counts = ByNamespace::new();
+        for pool in BTreeSet::from_iter(pools) {
+            for (namespace, count) in by_pool.get(pool.as_str()).into_iter().flatten() {
+                *counts.entry(namespace).or_default() += count;
+            }
+        }
+        counts.retain(|namespace, _| !own.contains(namespace));
+        let (largest, _) = counts.iter().max_by_key(|(_, count)| **count)?;
+        let addresses = quantity(counts.values().sum::<usize>(), "address", "addresses");
+        Some(format!(
+            "other namespaces, above all {largest}, hold {addresses} there; if they have another \
+             pool, the nodeSelector `!all()` keeps out all pods that do not name this one"
+        ))
+    }
 }
 
 /// Adds the annotations of the namespaces of a cluster to `requests`.

@@ -25,7 +25,7 @@ pub(super) use self::shortage::{Key, Lack, Shortage};
 use super::naming::{NamedBy, Naming, Unusable};
 use super::symptoms::add_tunnels;
 use super::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
-use crate::named_pools::NamedPools;
+use crate::named_pools::{NamedPools, PoolUsers};
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
@@ -214,9 +214,12 @@ impl<'a> Shortages<'a> {
                 // Any node shows whether the pools are nearly full.
                 nodes.extend(facts.cache.live_nodes().next());
             }
+            let Some(&first) = nodes.first() else {
+                continue;
+            };
+            let mut wish = Wish::new(&facts, first, asked.family, Labels::new(), Some(naming));
             for node in nodes {
-                let naming = Some(naming.clone());
-                let wish = Wish::new(&facts, node, asked.family, Labels::new(), naming);
+                wish.need.node = node;
                 let room = self.room(&wish.need);
                 let is_full = was_full && (wish.unusable.is_some() || room.total() == 0);
                 self.add_next_pod(&wish, room, is_full);
@@ -370,9 +373,10 @@ impl<'a> Shortages<'a> {
             requests: None,
             ..self.facts
         };
+        let users = PoolUsers::new(self.facts.cache);
         let problems = all.into_iter().enumerate().map(|(rank, (key, shortage))| {
             let facts = if rank < TRIED { &self.facts } else { &untried };
-            let mut problem = shortage.problem(facts, forecast, key);
+            let mut problem = shortage.problem(facts, forecast, key, &users);
             let findings = facts.findings.unwrap_or_default().iter();
             let tunnels = findings.filter(|finding| self.is_tunnel_of(key, shortage, finding));
             let nodes = BTreeSet::from_iter(tunnels.map(|finding| finding.object.name.as_str()));

@@ -11,7 +11,7 @@ use ipam_accounting::plural::quantity;
 use super::{Need, Wish, pool_name, remedy};
 use crate::diagnosis::naming::{Namings, Unusable};
 use crate::diagnosis::{Affected, Area, Facts, Forecast, Problem, Severity};
-use crate::named_pools::other_users;
+use crate::named_pools::PoolUsers;
 
 /// Why there is no room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -218,7 +218,13 @@ impl Shortage {
     }
 
     /// Returns the problem. Its remedies are tried if `facts` has requests.
-    pub fn problem(&self, facts: &Facts<'_>, forecast: &Forecast<'_>, key: &Key) -> Problem {
+    pub fn problem(
+        &self,
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        key: &Key,
+        users: &PoolUsers<'_>,
+    ) -> Problem {
         let summary = self.summary(facts, key);
         let plan = remedy::plan(facts, forecast, key, self);
         let area = match key.lack {
@@ -255,9 +261,7 @@ impl Shortage {
         problem.evidence.extend(self.circumstances(key));
         let own = BTreeSet::from_iter(self.namings.namespaces());
         if !own.is_empty() && !self.full_nodes.is_empty() {
-            problem
-                .evidence
-                .extend(other_users(facts.cache, &key.pools, &own));
+            problem.evidence.extend(users.others(&key.pools, &own));
         }
         problem.steps = plan.steps;
         problem
