@@ -272,3 +272,21 @@ fn a_further_named_pool_helps_before_a_pod_has_used_it() {
     let cluster = cluster.change("Namespace", annotated("ipv4pools", r#"["p","p-2"]"#));
     assert_cured(&with_object(cluster, pool_of(&found)));
 }
+
+#[test]
+fn the_advice_for_a_namespace_does_not_grow_with_the_others_that_name_its_pool() {
+    let mut cluster = full(0).pool("spare", "10.1.0.0/24");
+    for n in 0..120 {
+        let named = cluster.core("Namespace", &format!("team-{n:03}"));
+        cluster = named.with(annotated("ipv4pools", r#"["p"]"#));
+    }
+    let (findings, _, _) = cluster.run(&["check", "--kind", "namespace-without-room"]);
+    assert_eq!(findings.len(), 120);
+    for (n, finding) in findings.iter().enumerate() {
+        let advice = finding["advice"].as_str().expect("text");
+        assert!(advice.contains("add a pool") && advice.contains(&format!(" team-{n:03} ")));
+        // One command names at most 50 namespaces.
+        let named = if n < 100 { 50 } else { 20 };
+        assert_eq!(advice.matches("team-").count(), named, "{advice}");
+    }
+}

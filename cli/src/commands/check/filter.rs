@@ -256,6 +256,9 @@ fn concerned_blocks(loaded: &Loaded, finding: &AnyFinding) -> Vec<IpNet> {
         Some(SubjectRow::Handle(_, blocks)) => return blocks.iter().map(|b| b.net()).collect(),
         None => {}
     }
+    if matches!(&*finding.object.kind, "Namespace" | "Node" | "IPPool") && finding.pods.is_empty() {
+        return Vec::new();
+    }
     let name = &finding.object.name;
     let cache = &loaded.cache;
     if matches!(

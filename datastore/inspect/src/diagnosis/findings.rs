@@ -106,7 +106,8 @@ impl<'a> Remedies<'a> {
 
     /// Returns what to do about one finding.
     pub fn steps_for(&self, finding: &AnyFinding) -> Vec<Step> {
-        self.steps(&self.cause(finding), &[finding])
+        let of_namespace = self.room.of_namespace(finding);
+        of_namespace.unwrap_or_else(|| self.steps(&self.cause(finding), &[finding]))
     }
 
     fn by_cause<'f>(&self, findings: &'f [AnyFinding]) -> BTreeMap<Cause, Vec<&'f AnyFinding>> {

@@ -14,6 +14,8 @@ use crate::named_pools::cidrs_of_pools;
 
 /// Maximum number of objects that one command names.
 const PER_COMMAND: usize = 50;
+/// The words of the command that changes the pools of namespaces.
+const ANNOTATE_NAMESPACES: &str = "annotate --overwrite namespace";
 
 /// What names the pools of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -186,12 +188,22 @@ impl Namings {
         }
         let of_namespaces = namespaces.iter().flat_map(|(list, names)| {
             names.chunks(PER_COMMAND).map(move |names| {
-                let command = Command::kubectl("annotate --overwrite namespace").values(names);
+                let command = Command::kubectl(ANNOTATE_NAMESPACES).values(names);
                 let command = command.value(format!("{key}={list}"));
                 Step::run("name the pool in the annotation of the namespace", command)
             })
         });
         of_namespaces.chain(steps).collect()
+    }
+}
+
+/// Returns the namespaces whose pools a step of [`Namings::steps`] changes; none for another step.
+pub(super) fn namespaces_of(step: &Step) -> &[String] {
+    let start = Command::kubectl(ANNOTATE_NAMESPACES).argv;
+    let command = step.command.as_ref();
+    match command.and_then(|command| command.argv.strip_prefix(&start[..])) {
+        Some([names @ .., _annotation]) => names,
+        _ => &[],
     }
 }
 

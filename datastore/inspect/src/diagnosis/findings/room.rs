@@ -11,7 +11,7 @@ use ipam::selector::Labels;
 use super::Remedies;
 use super::cause::is_lack_of_room;
 use super::restarts::restart_calico;
-use crate::diagnosis::naming::{NamedBy, Naming};
+use crate::diagnosis::naming::{NamedBy, Naming, namespaces_of};
 use crate::diagnosis::new_pool::add_pool;
 use crate::diagnosis::room::{Key, Wish, steps_for};
 use crate::diagnosis::{Command, Facts, Step};
@@ -24,6 +24,9 @@ pub(super) struct RoomRemedies<'a> {
     by_finding: BTreeMap<&'a AnyFinding, usize>,
     /// Index into `steps` for each family without a pool.
     by_family: BTreeMap<Family, usize>,
+    /// For the finding of a namespace, the steps of its shortage without the commands that concern
+    /// only other namespaces.
+    of_namespaces: BTreeMap<&'a AnyFinding, Vec<Step>>,
 }
 
 #[derive(Default)]
@@ -53,7 +56,11 @@ impl<'a> RoomRemedies<'a> {
         let mut remedies = Self::default();
         for Shortage { findings, wishes } in shortages.into_values() {
             let index = remedies.steps.len();
-            remedies.steps.push(steps_for(facts, &forecast, &wishes));
+            let steps = steps_for(facts, &forecast, &wishes);
+            remedies
+                .of_namespaces
+                .extend(by_namespace(&findings, &steps));
+            remedies.steps.push(steps);
             for finding in findings {
                 remedies.by_finding.insert(finding, index);
                 if finding.kind == AnyFindingKind::NoPool {
@@ -68,6 +75,10 @@ impl<'a> RoomRemedies<'a> {
 
     pub fn of_finding(&self, finding: &AnyFinding) -> Option<usize> {
         self.by_finding.get(finding).copied()
+    }
+
+    pub fn of_namespace(&self, finding: &AnyFinding) -> Option<Vec<Step>> {
+        self.of_namespaces.get(finding).cloned()
     }
 
     pub fn of_family(&self, family: Family) -> Option<usize> {
@@ -85,6 +96,35 @@ impl<'a> RoomRemedies<'a> {
         };
         known.unwrap_or_else(ask)
     }
+}
+
+/// Returns each finding of a namespace with those of the steps that it needs. With all of them, the
+/// advice for the findings would grow with the square of their number.
+fn by_namespace<'a>(
+    findings: &[&'a AnyFinding],
+    steps: &[Step],
+) -> Vec<(&'a AnyFinding, Vec<Step>)> {
+    let mut common = Vec::new();
+    let mut own = BTreeMap::<&str, usize>::new();
+    for (at, step) in steps.iter().enumerate() {
+        match namespaces_of(step) {
+            [] => common.push(at),
+            names => own.extend(names.iter().map(|name| (name.as_str(), at))),
+        }
+    }
+    let with_steps = |finding: &'a AnyFinding| {
+        let mut needed = BTreeSet::from_iter(&common);
+        needed.insert(own.get(finding.object.name.as_str())?);
+        Some((
+            finding,
+            needed.iter().map(|at| steps[**at].clone()).collect(),
+        ))
+    };
+    let findings = findings.iter().copied();
+    findings
+        .filter(|finding| finding.kind == AnyFindingKind::NamespaceWithoutRoom)
+        .filter_map(with_steps)
+        .collect()
 }
 
 /// Returns the requests of which a finding says that they fail.
