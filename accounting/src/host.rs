@@ -15,6 +15,8 @@ pub struct HostFacts {
     pub addresses: Vec<IpAddr>,
     /// `spec.podCIDRs`: the ranges from which the plugin host-local would assign addresses.
     pub pod_cidrs: Vec<IpNet>,
+    /// Whether calico-node has recorded an address of the node, as it does when it starts.
+    pub has_calico_node: bool,
     /// Whether the node runs WireGuard for IPv4, and for IPv6.
     pub wireguard: [bool; 2],
     /// Whether the node runs Windows.

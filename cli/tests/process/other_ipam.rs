@@ -137,7 +137,36 @@ fn unallocated_addresses_are_errors_where_calico_may_assign_them() {
     let canal = json!({"spec": {"clusterType": "k8s,canal,kdd"}});
     let migrated = unallocated().change("ClusterInformation", canal);
     migrated.change("Node", other_range).finds(2, &errors);
-    host_local().used("10.0.9.0/29", "b", 1).finds(2, &errors);
+    let started = json!({"projectcalico.org/IPv4Address": "192.0.2.1/24"});
+    let mixed = host_local().used("10.0.9.0/29", "b", 1);
+    let with_calico_node = mixed.change("Node", json!({"metadata": {"annotations": started}}));
+    with_calico_node.finds(2, &errors);
+}
+
+#[test]
+fn pods_on_a_node_without_calico_need_a_reservation_and_no_adoption() {
+    let mixed = host_local().used("10.0.9.0/29", "b", 1);
+    let errors = ["used-unreserved IP/10.0.1.2", "used-unreserved IP/10.0.1.3"];
+    mixed.finds(2, &errors);
+    mixed.clone().reserve("10.0.1.0/30").finds(0, &[]);
+
+    let file = dump(&mixed.pod("lost", "b", "10.0.9.5").0);
+    let (json, _, code) = run(&["adopt", "--dry-run", "-ojson", "--from", name(&file)]);
+    let list: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+    let rows = &list["items"];
+    let row = |n: usize| [text(&rows[n]["address"]), text(&rows[n]["result"])];
+    let want = [
+        ["10.0.1.2", "refused"],
+        ["10.0.1.3", "refused"],
+        ["10.0.9.5", "would-adopt"],
+    ];
+    assert_eq!(([0, 1, 2].map(row), code), (want, Some(2)));
+    assert_eq!(rows[0]["obstacle"], "foreign-node");
+
+    for command in [&["show", "--ip"][..], &["explain"]] {
+        let (found, _, _) = run(&[command, &["10.0.1.2", "--from", name(&file)]].concat());
+        assert!(found.contains("in use by pod ns/one"), "{found}");
+    }
 }
 
 fn calico() -> Cluster {

@@ -310,19 +310,9 @@ impl CoreObject {
         let phase = self.status.as_ref().and_then(|s| s.phase.as_deref());
         let starting = phase == Some("Pending") && !self.runs();
         // A status that lacks the pod's own address describes another sandbox.
-        let is_current = |key| {
-            let networks = self.annotation(key).map(serde_json::from_str);
-            let networks: Vec<NetworkStatus> = networks.and_then(Result::ok).unwrap_or_default();
-            let mut listed = networks
-                .iter()
-                .flat_map(|n| &n.ips)
-                .filter_map(|ip| address(ip));
-            listed.any(|ip| reported.iter().any(|own| address(own.trim()) == Some(ip)))
-        };
+        let is_own = |ip: IpAddr| reported.iter().any(|own| address(own.trim()) == Some(ip));
         let networks_unreported = self.annotation(NETWORKS).is_some_and(asks_for_networks)
-            && ![NETWORK_STATUS, NETWORKS_STATUS]
-                .into_iter()
-                .any(is_current);
+            && !self.multus_addresses().into_iter().any(is_own);
         let container = self
             .annotation(CONTAINER_ID)
             .filter(|id| id.len() <= MAX_CONTAINER_ID);
@@ -335,6 +325,15 @@ impl CoreObject {
                 bypasses_ipam,
             })
         })
+    }
+
+    /// Returns the addresses that Multus reports for all interfaces, as far as they can be decoded.
+    fn multus_addresses(&self) -> Vec<IpAddr> {
+        let texts = [NETWORK_STATUS, NETWORKS_STATUS].map(|key| self.annotation(key));
+        let decode = |text| serde_json::from_str::<Vec<NetworkStatus>>(text).unwrap_or_default();
+        let networks = texts.into_iter().flatten().flat_map(decode);
+        let listed = networks.flat_map(|network| network.ips);
+        listed.filter_map(|ip| address(&ip)).collect()
     }
 
     fn finished(&self) -> Option<Finished> {

@@ -237,7 +237,7 @@ impl Layout {
             addresses: usize,
         }
         let mut claims = BTreeMap::<Owner, Claim>::new();
-        for (_, node) in request.used_in(cidr) {
+        for (_, node) in request.used_in(cidr).filter(|(_, node)| !node.is_empty()) {
             claims
                 .entry(Owner::Host(node.into()))
                 .or_default()

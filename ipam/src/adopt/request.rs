@@ -100,7 +100,7 @@ impl Adopt {
     }
 
     /// Names an address that is in use on a node, and is not to be adopted. If its block is written,
-    /// the address is assigned last.
+    /// the address is assigned last. If `node` is empty, the address gives nobody a claim to its block.
     pub fn avoid(&mut self, ip: IpAddr, node: &str) {
         self.used.entry(ip).or_insert_with(|| node.into());
     }

@@ -4,7 +4,7 @@
 //! addresses of the pods. A cluster that has lost its blocks must not pass for one that never had
 //! any: addresses in a pool count as Calico's unless something shows another source.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
@@ -43,6 +43,8 @@ pub struct IpamScope {
     /// What assigns the addresses on all other nodes, if Calico's IPAM does not.
     other: Option<OtherIpam>,
     virtual_nodes: BTreeSet<NodeId>,
+    /// Nodes that another plugin serves, also where Calico's IPAM serves the rest of the cluster.
+    foreign_nodes: BTreeSet<NodeId>,
     is_canal: bool,
     /// Addresses of all pools; `None` if some may be unknown.
     pools: Option<Ranges>,
@@ -75,6 +77,46 @@ pub(super) fn is_served(cluster: &Inventory, pod: PodId, facts: &PodFacts) -> bo
     })
 }
 
+/// Returns the nodes on which nothing is Calico's, and whose pods all have addresses of their pod
+/// CIDRs. The annotations of pods are not asked, because a restore of etcd rolls them back.
+fn nodes_without_calico(cluster: &Inventory) -> BTreeSet<NodeId> {
+    let mut ranges = BTreeMap::new();
+    for node in cluster.live_nodes().filter(|node| !cluster.concerns(*node)) {
+        if let Some(facts) = cluster.node_facts(node)
+            && !facts.host.has_calico_node
+            && facts.tunnels.is_empty()
+            && !facts.unclear
+            && !facts.host.pod_cidrs.is_empty()
+        {
+            ranges.insert(node, &facts.host.pod_cidrs);
+        }
+    }
+    if ranges.is_empty() {
+        return BTreeSet::new();
+    }
+    for (_, pod) in cluster.live_pods().filter(|(_, pod)| pod.vouches()) {
+        if let Some(node) = pod.node
+            && let Some(cidrs) = ranges.get(&node)
+        {
+            let is_inside = |ip: &IpAddr| cidrs.iter().any(|cidr| cidr.contains(ip));
+            if !primary(pod).iter().all(is_inside) {
+                ranges.remove(&node);
+            }
+        }
+    }
+    ranges.into_keys().collect()
+}
+
+/// Returns the nodes whose pods get their addresses from another plugin.
+fn foreign_nodes(cluster: &Inventory, missing: MissingKinds) -> BTreeSet<NodeId> {
+    let has_flannel = |node: &NodeId| cluster.node_facts(*node).is_some_and(|f| f.migrating);
+    let mut nodes: BTreeSet<NodeId> = cluster.live_nodes().filter(has_flannel).collect();
+    if !missing.blocks {
+        nodes.extend(nodes_without_calico(cluster));
+    }
+    nodes
+}
+
 impl IpamScope {
     /// Infers the scope. `missing` are the kinds that the cache may lack, and `is_canal` says
     /// whether Calico was installed as Canal.
@@ -101,6 +143,7 @@ impl IpamScope {
         let mut scope = Self {
             other: None,
             virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
+            foreign_nodes: foreign_nodes(cluster, missing),
             is_canal,
             pools: if is_lost { None } else { pools },
             is_lost,
@@ -164,6 +207,12 @@ impl IpamScope {
         let is_of_host_local =
             self.other == Some(OtherIpam::HostLocal) && cluster.node_reporters(ip).is_empty();
         is_of_host_local || (self.other.is_some() && self.other_source(cluster, node, ip).is_some())
+    }
+
+    /// Returns whether a node itself shows that Calico's IPAM does not serve its pods: it is virtual,
+    /// awaits its migration from flannel, or has only addresses of its pod CIDRs and no sign of Calico.
+    pub fn is_foreign_node(&self, node: NodeId) -> bool {
+        self.is_virtual(node) || self.foreign_nodes.contains(&node)
     }
 
     /// Returns whether a pod has addresses that cannot be from Calico's IPAM: all lie outside of

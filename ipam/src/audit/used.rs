@@ -197,11 +197,20 @@ impl UsageCheck<'_> {
 
     /// Returns whether only pods that need no allocation report an address, as a primary one.
     fn is_only_of_exempt_pods(&self, ip: IpAddr) -> bool {
-        let is_exempt =
-            |(_, pod): &(PodId, &PodFacts)| primary(pod).contains(&ip) && self.scope.is_exempt(pod);
+        self.is_only_primary_of(ip, |pod| self.scope.is_exempt(pod))
+    }
+
+    /// Returns whether only pods on nodes of another plugin report an address, as a primary one.
+    fn is_only_of_foreign_nodes(&self, ip: IpAddr) -> bool {
+        let is_foreign = |node| self.scope.is_foreign_node(node);
+        self.is_only_primary_of(ip, |pod| pod.node.is_some_and(is_foreign))
+    }
+
+    /// Returns whether only pods that meet a condition report an address, as a primary one.
+    fn is_only_primary_of(&self, ip: IpAddr, condition: impl Fn(&PodFacts) -> bool) -> bool {
+        let fits = |(_, pod): &(PodId, &PodFacts)| primary(pod).contains(&ip) && condition(pod);
         self.cluster.node_reporters(ip).is_empty()
-            && self.reporter_facts(ip).filter(is_exempt).count()
-                == self.cluster.reporters(ip).count()
+            && self.reporter_facts(ip).filter(fits).count() == self.cluster.reporters(ip).count()
     }
 
     /// Returns whether an address needs no allocation, because another IPAM has assigned it. With
@@ -306,7 +315,8 @@ impl UsageCheck<'_> {
         if self.space.is_unclear(ip) || self.is_ending(ip) {
             return None;
         }
-        let finding = if !self.is_only_of_exempt_pods(ip) {
+        let bypasses = self.is_only_of_exempt_pods(ip) || self.is_only_of_foreign_nodes(ip);
+        let finding = if !bypasses {
             let message = format!("reported by {}, not allocated", self.join_reporters(ip));
             Finding::of_address(FindingKind::UsedUnallocated, ip, message)
         } else if self.snapshot.capacity.reserved().contains(ip) {

@@ -31,6 +31,10 @@ pub enum Obstacle {
     ReportedTwice,
     /// An annotation gives a pod the address without an allocation.
     NoIpam,
+    /// Calico's IPAM does not serve the node of the pod.
+    ForeignNode,
+    /// The annotations of the pod show that another plugin has set up its network.
+    OtherPlugin,
     /// The pod runs a virtual machine.
     VirtualMachine,
     /// The status of the pod has another address of this family.
@@ -52,6 +56,8 @@ impl Obstacle {
             Self::Held => "held-by-other",
             Self::ReportedTwice => "reported-twice",
             Self::NoIpam => "bypasses-ipam",
+            Self::ForeignNode => "foreign-node",
+            Self::OtherPlugin => "other-plugin",
             Self::VirtualMachine => "virtual-machine",
             Self::StaleAnnotation => "stale-annotation",
             Self::NotInStatus => "not-in-status",
@@ -59,6 +65,11 @@ impl Obstacle {
             Self::FixedAddress => "fixed-address",
             Self::TunnelHandleTaken => "tunnel-handle-taken",
         }
+    }
+
+    /// Returns whether another plugin or IPAM has assigned the address.
+    pub(super) fn is_of_other_ipam(self) -> bool {
+        matches!(self, Self::ForeignNode | Self::OtherPlugin)
     }
 }
 
@@ -68,6 +79,8 @@ impl fmt::Display for Obstacle {
             Self::Held => "it is allocated to another owner",
             Self::ReportedTwice => "more than one pod or node reports it",
             Self::NoIpam => "the annotation ipAddrsNoIpam gives it to a pod without IPAM",
+            Self::ForeignNode => "Calico's IPAM does not serve the node of the pod",
+            Self::OtherPlugin => "Multus reports it for another plugin than Calico's",
             Self::VirtualMachine => "the pod runs a virtual machine",
             Self::StaleAnnotation => "only an outdated annotation of the pod names it",
             Self::NotInStatus => "only an annotation of the pod names it, and not its status",
@@ -122,7 +135,7 @@ pub struct User {
     pub kind: UserKind,
     /// What keeps the address from being adopted even if it is free and nobody else reports it.
     pub(super) obstacle: Option<Obstacle>,
-    /// Whether something other than Calico's IPAM has assigned the address.
+    /// Whether the address is from another IPAM that serves the whole cluster.
     pub(super) is_foreign: bool,
     /// Whether the address is allocated to this user.
     is_owner: bool,
@@ -189,11 +202,21 @@ impl User {
             None
         };
         user.obstacle = user.obstacle.or(obstacle);
+        if pod.status.contains(&ip) && pod.of_other_plugins.contains(&ip) {
+            user.refuse_as_foreign(Obstacle::OtherPlugin);
+        }
         if let UserKind::Pod(known) = &mut user.kind {
             known.uid.clone_from(&pod.uid);
             known.workload.clone_from(&pod.workload);
         }
         user
+    }
+
+    /// Records that Calico's IPAM has not assigned the address, which makes other obstacles moot.
+    pub(super) fn refuse_as_foreign(&mut self, obstacle: Obstacle) {
+        if self.obstacle != Some(Obstacle::NoIpam) {
+            self.obstacle = Some(obstacle);
+        }
     }
 
     /// Returns a node as a user of an address, if one of its tunnels has it.
@@ -335,6 +358,7 @@ impl Case {
     pub fn is_unprotected(&self) -> bool {
         let needs_allocation = |user: &User| {
             !user.is_foreign
+                && !user.obstacle.is_some_and(Obstacle::is_of_other_ipam)
                 && !matches!(
                     user.obstacle,
                     Some(Obstacle::NoIpam | Obstacle::StaleAnnotation)
@@ -343,11 +367,19 @@ impl Case {
         self.holder.is_none() && self.users.iter().any(needs_allocation)
     }
 
+    /// Returns whether an IPReservation ends the case, also for an audit.
+    pub(super) fn needs_only_reservation(&self) -> bool {
+        matches!(
+            self.obstacle,
+            Some(Obstacle::NoIpam | Obstacle::ForeignNode)
+        )
+    }
+
     /// Returns the kind of finding under which `check` lists the address.
     pub fn finding_kind(&self) -> FindingKind {
         match self.users.as_slice() {
             [_] if self.holder.is_some() => FindingKind::UsedByOther,
-            [_] if self.obstacle == Some(Obstacle::NoIpam) => FindingKind::UsedUnreserved,
+            [_] if self.needs_only_reservation() => FindingKind::UsedUnreserved,
             [_] => FindingKind::UsedUnallocated,
             users if users.iter().all(|user| user.pod().is_none()) => FindingKind::TunnelDuplicate,
             _ => FindingKind::UsedTwice,
@@ -373,7 +405,7 @@ impl Case {
         let tunnel_stays =
             self.holder.is_none() && tunnels.count() == 1 && self.users.iter().any(is_unowned_pod);
         self.users.iter().filter(move |user| match self.obstacle {
-            None => false,
+            None | Some(Obstacle::ForeignNode | Obstacle::OtherPlugin) => false,
             Some(Obstacle::NoIpam) => user.obstacle != Some(Obstacle::NoIpam),
             Some(_) => is_unowned_pod(user) || !(user.is_owner || tunnel_stays),
         })

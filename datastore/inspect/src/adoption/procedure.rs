@@ -108,7 +108,8 @@ pub async fn adopt<S: Datastore, C: Clock>(
     };
     let mut written = BTreeMap::new();
     if !plan.unfinished.is_empty() || cases.iter().any(|case| case.obstacle.is_none()) {
-        let done = ipam.adopt(&request(&cases, &before)).await?;
+        let request = request(&cases, &before, &plan.foreign_nodes);
+        let done = ipam.adopt(&request).await?;
         written = done.outcomes;
         for block in done.blocks {
             report.blocks.push(BlockResult {
@@ -147,7 +148,7 @@ fn note_on_handles(behind: &[(HandleId, String)]) -> Option<String> {
     ))
 }
 
-fn request(cases: &[Case], found: &Found) -> Adopt {
+fn request(cases: &[Case], found: &Found, foreign_nodes: &BTreeSet<String>) -> Adopt {
     let mut request = Adopt::default();
     for case in cases.iter().filter(|case| case.obstacle.is_none()) {
         if let Some(adoption) = adoption(case, found) {
@@ -156,7 +157,10 @@ fn request(cases: &[Case], found: &Found) -> Adopt {
     }
     for (ip, users) in found.users() {
         for user in users.iter().filter(|user| !user.node.is_empty()) {
-            request.avoid(ip, &user.node);
+            let is_foreign = foreign_nodes.contains(&user.node)
+                || user.obstacle.is_some_and(Obstacle::is_of_other_ipam);
+            let claimant = if is_foreign { "" } else { user.node.as_str() };
+            request.avoid(ip, claimant);
         }
     }
     for (name, _) in found.nodes.iter().filter(|(_, node)| node.host.windows) {

@@ -80,6 +80,7 @@ impl<'a> Group<'a> {
 pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step> {
     let mut groups = BTreeMap::<Group<'_>, BTreeSet<(&str, &str)>>::new();
     let mut bypassing = Vec::new();
+    let mut foreign = Vec::new();
     let mut has_remaining_tunnel = false;
     for case in cases.into_iter().filter(|case| case.obstacle.is_some()) {
         for user in case.to_restart() {
@@ -88,6 +89,8 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
         }
         if case.obstacle == Some(Obstacle::NoIpam) {
             bypassing.push(case.ip);
+        } else if case.obstacle.is_some_and(Obstacle::is_of_other_ipam) {
+            foreign.push(case.ip);
         } else if case.holder.is_none() {
             has_remaining_tunnel |= case.to_restart().count() < case.users.len();
         }
@@ -98,6 +101,13 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
         steps.push(Step::say(format!(
             "add {addresses} to an IPReservation, because a restart does not change the annotation \
              ipAddrsNoIpam"
+        )));
+    }
+    if !foreign.is_empty() {
+        let addresses = Affected::of(foreign).phrase(NAMED);
+        steps.push(Step::say(format!(
+            "add {addresses} to an IPReservation, or better the whole range of the other plugin, \
+             for as long as that serves pods"
         )));
     }
     steps.extend(groups.iter().map(|(group, pods)| group.step(pods)));

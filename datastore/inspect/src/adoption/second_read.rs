@@ -202,8 +202,7 @@ impl Rows {
             }
             Some(blocks) => blocks?,
         };
-        let bypasses = |case: &Case| case.obstacle == Some(Obstacle::NoIpam);
-        if survey.cases.iter().any(bypasses) {
+        if survey.cases.iter().any(Case::needs_only_reservation) {
             let all = Table::<ReservationKind>::list(store, &(), Freshness::Latest).await?;
             let nets = all
                 .iter()
@@ -241,7 +240,10 @@ impl Rows {
             // These depend on the whole cluster, which only the first read has seen.
             if let Some(earlier) = earlier(user) {
                 user.is_foreign = earlier.is_foreign;
-                if earlier.obstacle == Some(Obstacle::TunnelHandleTaken) {
+                if matches!(
+                    earlier.obstacle,
+                    Some(Obstacle::TunnelHandleTaken | Obstacle::ForeignNode)
+                ) {
                     user.obstacle = earlier.obstacle;
                 }
             }

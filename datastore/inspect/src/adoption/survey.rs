@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam::BlockCidr;
-use ipam::audit::{FindingSubject, IpamScope, MissingKinds, OtherIpam, SubjectRow};
+use ipam::audit::{FindingSubject, IpamScope, MissingKinds, SubjectRow};
 use ipam::handle_ids;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId};
 use ipam_accounting::inventory::{BlockOwner, RowState, Slot};
@@ -23,6 +23,8 @@ pub struct Survey {
     /// Blocks that an interrupted adoption may have left without a confirmed affinity.
     pub(super) unfinished: BTreeSet<BlockCidr>,
     pub(super) handles: KnownHandles,
+    /// The nodes that Calico's IPAM does not serve. No lost block returns to them for their pods.
+    pub(super) foreign_nodes: BTreeSet<String>,
 }
 
 impl Survey {
@@ -45,7 +47,9 @@ impl Survey {
     }
 
     fn of(cache: &Inventory, scope: &IpamScope, ips: impl Iterator<Item = IpAddr>) -> Self {
+        let foreign = cache.live_nodes().filter(|n| scope.is_foreign_node(*n));
         let mut survey = Self {
+            foreign_nodes: foreign.map(|node| cache.node_text(node).into()).collect(),
             cases: ips.filter_map(|ip| case_of(cache, scope, ip)).collect(),
             unfinished: without_affinity(cache),
             ..Self::default()
@@ -160,11 +164,12 @@ fn pod_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, pod: PodId) -> Opt
     }
     let node = facts.node.map_or("", |node| cache.node_text(node));
     let mut user = User::of_facts(ip, cache.pod_name(pod), node, facts);
-    let of_node = facts.node.and_then(|node| cache.node_facts(node));
-    let is_virtual = |node| scope.of_node(node) == Some(OtherIpam::VirtualNode);
-    user.is_foreign = scope.is_foreign(cache, facts.node, ip)
-        || facts.node.is_some_and(is_virtual)
-        || of_node.is_some_and(|node| node.migrating);
+    user.is_foreign = scope.is_foreign(cache, facts.node, ip);
+    // Calico may serve a secondary network of such a node.
+    let mut primary = facts.ips.iter().take(facts.primary.into());
+    if primary.any(|own| *own == ip) && facts.node.is_some_and(|n| scope.is_foreign_node(n)) {
+        user.refuse_as_foreign(Obstacle::ForeignNode);
+    }
     Some(user)
 }
 

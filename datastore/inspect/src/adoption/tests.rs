@@ -1,6 +1,7 @@
 //! Tests of the adoption on a cluster in memory.
 
 mod decisions;
+mod other_plugins;
 mod races;
 
 use std::sync::Mutex;

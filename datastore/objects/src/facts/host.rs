@@ -43,6 +43,7 @@ impl CoreObject {
             .filter(|entry| entry.kind.as_deref() == Some(INTERNAL))
             .filter_map(|entry| entry.address.as_deref());
         let detected = OWN_ADDRESSES.iter().filter_map(|key| self.annotation(key));
+        host.has_calico_node = detected.clone().any(|text| !text.is_empty());
         host.addresses = internal.chain(detected).filter_map(address).collect();
         host.addresses.sort_unstable();
         host.addresses.dedup();

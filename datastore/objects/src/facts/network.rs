@@ -36,6 +36,9 @@ pub struct PodNetwork {
     pub is_of_vm: bool,
     /// Whether an annotation asks IPAM for certain addresses.
     pub has_fixed_addresses: bool,
+    /// The addresses that Multus reports, if Calico's plugin has left no annotation. It writes its own
+    /// before Multus does, so no restore of etcd brings back only those of Multus.
+    pub of_other_plugins: Vec<IpAddr>,
 }
 
 impl PodNetwork {
@@ -49,8 +52,15 @@ impl PodNetwork {
         let single = status.and_then(|s| non_empty(&s.pod_ip));
         let annotations = [POD_IPS, POD_IP].map(|key| pod.annotation(key));
         let annotated = annotations.into_iter().flatten();
+        let of_calico = [POD_IP, POD_IPS, CONTAINER_ID].map(|key| pod.annotation(key));
+        let of_other_plugins = if of_calico.iter().all(Option::is_none) {
+            pod.multus_addresses()
+        } else {
+            Vec::new()
+        };
         Self {
             facts,
+            of_other_plugins,
             uid: metadata.and_then(|m| non_empty(&m.uid)).map(Into::into),
             created: created.and_then(|text| text.parse().ok()),
             workload: pod.workload(),

@@ -211,15 +211,15 @@ fn nothing_is_adopted_for_another_ipam() {
         "flannel".into();
     let mut provider = node("a");
     provider["metadata"]["labels"]["type"] = "virtual-kubelet".into();
-    for (node, is_ours) in [
-        (node("a"), true),
-        (host_local, false),
-        (flannel, false),
-        (provider, false),
+    for (node, want, is_ours) in [
+        (node("a"), &["10.0.0.1 Adopted"][..], true),
+        (host_local, &[], false),
+        (flannel, &["10.0.0.1 foreign-node: "], false),
+        (provider, &["10.0.0.1 foreign-node: "], false),
     ] {
         let mut cluster = Cluster::new([pod("web", &["10.0.0.1"])]);
         cluster.objects[0] = node;
-        assert_eq!(cluster.adopt().addresses.len(), usize::from(is_ours));
+        assert_eq!(lines(&cluster.adopt()), want);
         assert_eq!(cluster.held().len(), usize::from(is_ours));
     }
 }
