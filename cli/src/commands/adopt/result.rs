@@ -70,8 +70,8 @@ pub struct AdoptionResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handle: Option<String>,
     /// Why the address is refused: `held-by-other`, `reported-twice`, `bypasses-ipam`,
-    /// `foreign-node`, `other-plugin`, `virtual-machine`, `stale-annotation`, `not-in-status`,
-    /// `not-running`, `fixed-address` or `tunnel-handle-taken`.
+    /// `foreign-node`, `other-plugin`, `virtual-machine`, `stale-annotation`, `stale-status`,
+    /// `not-in-status`, `not-running`, `fixed-address` or `tunnel-handle-taken`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<&'static str>,
     /// The users that must be restarted, because the address is refused.

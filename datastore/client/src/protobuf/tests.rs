@@ -22,8 +22,9 @@ const NUMBERS: &str = "
     ownerReferences: kind=1 name=3 apiVersion=5 controller=6
     spec: containers=2 nodeName=10 hostNetwork=11 hostPID=12 podCIDR=1 providerID=3 podCIDRs=7
     containers: name=1 image=2
-    status: phase=1 hostIP=5 podIP=6 containerStatuses=8 initContainerStatuses=10 podIPs=12
-    status: ephemeralContainerStatuses=13 addresses=5 volumesInUse=9 allocatable=2 conditions=4
+    PodStatus: phase=1 conditions=2 hostIP=5 podIP=6 containerStatuses=8 podIPs=12
+    PodStatus: initContainerStatuses=10 ephemeralContainerStatuses=13
+    NodeStatus: addresses=5 volumesInUse=9 allocatable=2 conditions=4
     conditions: type=1 status=2
     podIPs: ip=1
     addresses: type=1 address=2
@@ -59,6 +60,10 @@ fn encoded(parent: &str, object: &Value) -> Vec<u8> {
     for (name, number) in fields {
         let number = number.parse().expect("a number");
         bytes.extend(match left.remove(name) {
+            // Pods and nodes have different numbers for their conditions.
+            Some(value) if name == "status" && value.is_object() => {
+                field(number, &encoded(&format!("{parent}Status"), &value))
+            }
             Some(value) => encoded_field(name, number, &value),
             // Go writes the zero values that JSON omits.
             None if ["namespace", "uid", "creationTimestamp"].contains(&name) => field(number, b""),
@@ -142,7 +147,8 @@ fn examples() -> [(Schema, &'static str, Value); 2] {
         "status": {"phase": "Pending", "hostIP": "192.0.2.1", "podIP": "10.0.0.1",
             "podIPs": [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}], "containerStatuses": containers,
             "initContainerStatuses": [containers[1], containers[0]],
-            "ephemeralContainerStatuses": [containers[2]]}});
+            "ephemeralContainerStatuses": [containers[2]],
+            "conditions": [{"type": "PodReadyToStartContainers", "status": "False"}]}});
     let node = json!({"metadata": metadata,
         "spec": {"podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd01::/64"],
             "providerID": "TEXT"},

@@ -39,6 +39,8 @@ pub enum Obstacle {
     VirtualMachine,
     /// The status of the pod has another address of this family.
     StaleAnnotation,
+    /// The status of the pod still has the address of a sandbox that was replaced.
+    StaleStatus,
     /// The status of the pod lacks the address, as it does those of secondary networks.
     NotInStatus,
     /// No container of the pod runs.
@@ -60,6 +62,7 @@ impl Obstacle {
             Self::OtherPlugin => "other-plugin",
             Self::VirtualMachine => "virtual-machine",
             Self::StaleAnnotation => "stale-annotation",
+            Self::StaleStatus => "stale-status",
             Self::NotInStatus => "not-in-status",
             Self::NotRunning => "not-running",
             Self::FixedAddress => "fixed-address",
@@ -83,6 +86,7 @@ impl fmt::Display for Obstacle {
             Self::OtherPlugin => "Multus reports it for another plugin than Calico's",
             Self::VirtualMachine => "the pod runs a virtual machine",
             Self::StaleAnnotation => "only an outdated annotation of the pod names it",
+            Self::StaleStatus => "the pod has a new sandbox, which its status does not show yet",
             Self::NotInStatus => "only an annotation of the pod names it, and not its status",
             Self::NotRunning => "no container of the pod runs",
             Self::FixedAddress => {
@@ -204,6 +208,8 @@ impl User {
         user.obstacle = user.obstacle.or(obstacle);
         if pod.status.contains(&ip) && pod.of_other_plugins.contains(&ip) {
             user.refuse_as_foreign(Obstacle::OtherPlugin);
+        } else if pod.has_left(ip) {
+            user.obstacle = Some(Obstacle::StaleStatus);
         }
         if let UserKind::Pod(known) = &mut user.kind {
             known.uid.clone_from(&pod.uid);
@@ -361,7 +367,7 @@ impl Case {
                 && !user.obstacle.is_some_and(Obstacle::is_of_other_ipam)
                 && !matches!(
                     user.obstacle,
-                    Some(Obstacle::NoIpam | Obstacle::StaleAnnotation)
+                    Some(Obstacle::NoIpam | Obstacle::StaleAnnotation | Obstacle::StaleStatus)
                 )
         };
         self.holder.is_none() && self.users.iter().any(needs_allocation)
@@ -405,7 +411,9 @@ impl Case {
         let tunnel_stays =
             self.holder.is_none() && tunnels.count() == 1 && self.users.iter().any(is_unowned_pod);
         self.users.iter().filter(move |user| match self.obstacle {
-            None | Some(Obstacle::ForeignNode | Obstacle::OtherPlugin) => false,
+            None | Some(Obstacle::ForeignNode | Obstacle::OtherPlugin | Obstacle::StaleStatus) => {
+                false
+            }
             Some(Obstacle::NoIpam) => user.obstacle != Some(Obstacle::NoIpam),
             Some(_) => is_unowned_pod(user) || !(user.is_owner || tunnel_stays),
         })

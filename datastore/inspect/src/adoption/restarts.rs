@@ -92,7 +92,8 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
         } else if case.obstacle.is_some_and(Obstacle::is_of_other_ipam) {
             foreign.push(case.ip);
         } else if case.holder.is_none() {
-            has_remaining_tunnel |= case.to_restart().count() < case.users.len();
+            let restarted = case.to_restart().count();
+            has_remaining_tunnel |= restarted > 0 && restarted < case.users.len();
         }
     }
     let mut steps = Vec::new();

@@ -9,6 +9,9 @@ use super::{CONTAINER_ID, CoreObject, POD_IP, POD_IPS, Status, address, lacks_ne
 use crate::requests::ADDRESSES;
 use crate::workloads::Workload;
 
+/// Type of the condition by which the kubelet says whether the sandbox of a pod runs.
+pub(super) const SANDBOX_READY: &str = "PodReadyToStartContainers";
+
 /// What an adoption needs to know of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodNetwork {
@@ -28,6 +31,8 @@ pub struct PodNetwork {
     pub container: Option<String>,
     /// Whether a container runs.
     pub runs: bool,
+    /// Whether the kubelet found no running sandbox when it wrote the status.
+    pub was_sandbox_down: bool,
     /// Whether the annotations say that the plugin has removed the network.
     pub lacks_network: bool,
     /// Whether the pod is being deleted.
@@ -68,6 +73,7 @@ impl PodNetwork {
             annotated: addresses(annotated.flat_map(|list| list.split(','))),
             container: pod.annotation(CONTAINER_ID).map(Into::into),
             runs: pod.runs() || status.is_some_and(has_only_a_running_phase),
+            was_sandbox_down: status.is_some_and(has_no_ready_sandbox),
             lacks_network: lacks_network(pod),
             is_deleted: pod.is_deleted(),
             is_of_vm: pod.is_owned_by("VirtualMachineInstance"),
@@ -80,6 +86,16 @@ impl PodNetwork {
     pub fn has_sandbox(&self) -> bool {
         let has_ended = self.lacks_network && (self.is_deleted || !self.runs);
         self.facts.vouches() && !has_ended
+    }
+
+    /// Returns whether the status has an address only from a sandbox that was replaced. The kubelet
+    /// writes the status before it creates a sandbox, and again only after it has pulled the images.
+    ///
+    /// Without the kubelet's word, the status could be the newer one: a restore of etcd rolls back the
+    /// annotations, and the containers of a running sandbox may have crashed.
+    pub fn has_left(&self, ip: IpAddr) -> bool {
+        let has_moved = !self.annotated.is_empty() && !self.annotated.contains(&ip);
+        self.was_sandbox_down && !self.runs && self.status.contains(&ip) && has_moved
     }
 
     /// Returns the container id of the sandbox that the status describes, if the annotations are of
@@ -98,6 +114,11 @@ impl PodNetwork {
 /// kubelet always lists them.
 fn has_only_a_running_phase(status: &Status) -> bool {
     status.container_statuses.is_none() && status.phase.as_deref() == Some("Running")
+}
+
+fn has_no_ready_sandbox(status: &Status) -> bool {
+    let mut conditions = status.conditions.iter().flatten();
+    conditions.any(|c| c.kind == SANDBOX_READY && (c.status == "False" || c.status == false))
 }
 
 fn addresses<'a>(entries: impl Iterator<Item = &'a str>) -> Vec<IpAddr> {

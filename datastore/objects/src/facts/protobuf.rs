@@ -129,6 +129,9 @@ struct PodStatus {
     #[prost(message, repeated, tag = "13")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ephemeral_container_statuses: Vec<ContainerStatus>,
+    #[prost(message, repeated, tag = "2")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<Condition>,
 }
 
 #[derive(Message, Serialize)]
@@ -173,11 +176,11 @@ struct NodeStatus {
     allocatable: Vec<Resource>,
     #[prost(message, repeated, tag = "4")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    conditions: Vec<NodeCondition>,
+    conditions: Vec<Condition>,
 }
 
 #[derive(Message, Serialize)]
-struct NodeCondition {
+struct Condition {
     #[prost(bytes = "vec", tag = "1")]
     #[serde(serialize_with = "text", rename = "type")]
     kind: Vec<u8>,

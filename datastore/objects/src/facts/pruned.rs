@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::host::{INTERNAL, OWN_ADDRESSES, READY, WIREGUARD};
+use super::network::SANDBOX_READY;
 use super::{
     AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
     NODE_LABELS, POD_IP, POD_IPS, SOURCES, TUNNELS,
@@ -124,6 +125,15 @@ fn add_pod_fields(object: &Value, out: &mut Map<String, Value>) {
             status.insert(field.into(), containers.iter().map(running).collect());
         }
     }
+    let mut conditions = object["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    // Nearly all pods have the condition with the status `True`, which means the same as none.
+    if let Some(down) = conditions.find(|c| c["type"] == SANDBOX_READY && c["status"] != "True") {
+        let down = selected_fields(down, &["type", "status"]);
+        status.insert("conditions".into(), json!([down]));
+    }
     out.insert("spec".into(), spec.into());
     out.insert("status".into(), status.into());
 }
@@ -159,7 +169,7 @@ mod tests {
     use serde::Deserialize as _;
 
     use super::*;
-    use crate::facts::CoreObject;
+    use crate::facts::{CoreObject, PodNetwork};
 
     #[test]
     fn pruned_objects_give_the_same_facts_without_private_data() {
@@ -176,6 +186,7 @@ mod tests {
         let status = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}],
             "allocatable": {"pods": "110", "example.com/secret": "1"},
             "conditions": [{"type": "secret", "status": "True"},
+                {"type": SANDBOX_READY, "status": "False", "message": "secret"},
                 {"type": READY, "status": "Unknown", "message": "secret"}],
             "addresses": [{"type": "Hostname", "address": "secret"},
                 {"type": INTERNAL, "address": "192.0.2.1"}],
@@ -198,6 +209,7 @@ mod tests {
             }
             if kind == "Pod" {
                 assert_eq!(a.pod(), b.pod());
+                assert!(PodNetwork::new(&b, b.pod()).was_sandbox_down);
             } else if kind != "VirtualMachineInstance" {
                 assert_eq!(a.node_labels(), b.node_labels());
             }

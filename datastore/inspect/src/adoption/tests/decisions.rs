@@ -192,6 +192,42 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
     );
 }
 
+/// After a restore, the same pod has the newer address in its status, and its sandbox is ready.
+#[test]
+fn the_old_address_of_a_new_sandbox_is_harmless_only_if_the_kubelet_says_so() {
+    let moved = || with_sandbox(pod("web", &["10.0.0.1"]), "10.0.0.2/32", 'b');
+    let stayed = || with_sandbox(pod("web", &["10.0.0.1"]), "10.0.0.1/32", 'a');
+    let not_running = "10.0.0.1 not-running: pod ns/web";
+    for (mut web, is_ready, want, is_unprotected) in [
+        (
+            stopped(moved()),
+            Some("False"),
+            "10.0.0.1 stale-status: ",
+            false,
+        ),
+        (stopped(moved()), Some("True"), not_running, true),
+        (stopped(moved()), None, not_running, true),
+        (stopped(stayed()), Some("False"), not_running, true),
+        (moved(), Some("False"), "10.0.0.1 Adopted", true),
+    ] {
+        if let Some(status) = is_ready {
+            web["status"]["conditions"] =
+                json!([{"type": "PodReadyToStartContainers", "status": status}]);
+        }
+        let cluster = Cluster::new([web]);
+        cluster.allocate("10.0.0.2", "web", &handle("net", 'b'));
+        let users = decoded(&cluster.objects);
+        let alarm = block_on(confirm(&cluster.lab.store, &users, cluster.survey()));
+        let alarm = alarm.expect("readable").cases;
+        assert_eq!(alarm[0].is_unprotected(), is_unprotected, "{want}");
+        assert_eq!(
+            restart_steps(&alarm).len(),
+            usize::from(want == not_running)
+        );
+        assert_eq!(lines(&cluster.adopt()), [want]);
+    }
+}
+
 #[test]
 fn a_fixed_address_is_adopted_under_the_handle_of_the_plugin() {
     let web = with_sandbox(pod("web", &["10.0.0.1"]), "10.0.0.1/32", 'a');

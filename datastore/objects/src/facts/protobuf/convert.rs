@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{
-    ContainerStatus, Entry, Metadata, Node, NodeAddress, NodeCondition, OwnerReference, Pod, PodIp,
+    Condition, ContainerStatus, Entry, Metadata, Node, NodeAddress, OwnerReference, Pod, PodIp,
     Resource,
 };
 use crate::facts::{self, CoreObject};
@@ -25,6 +25,7 @@ impl From<Pod> for CoreObject {
             container_statuses: list(pod.status.container_statuses),
             init_container_statuses: list(pod.status.init_container_statuses),
             ephemeral_container_statuses: list(pod.status.ephemeral_container_statuses),
+            conditions: list(pod.status.conditions),
             ..facts::Status::default()
         };
         Self {
@@ -109,8 +110,8 @@ impl From<NodeAddress> for facts::NodeAddress {
     }
 }
 
-impl From<NodeCondition> for facts::Condition {
-    fn from(condition: NodeCondition) -> Self {
+impl From<Condition> for facts::Condition {
+    fn from(condition: Condition) -> Self {
         Self {
             kind: lossy(condition.kind).into(),
             status: lossy(condition.status).into(),
