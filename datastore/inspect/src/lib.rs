@@ -24,6 +24,7 @@
 //! | [`diagnosis`] | the verdict on a cluster, its problems, and what to do about them |
 //! | [`tenancy`] | who had an address when: the lines of the operator's log, and what they prove |
 //! | `audit` | the findings about a cluster |
+//! | `restarts` | the steps that give pods and tunnels new addresses, for adoptions and diagnoses |
 //! | `explained` | the explanation of an address as JSON |
 
 pub mod adoption;
@@ -42,6 +43,7 @@ pub mod opt_outs;
 pub mod recheck;
 pub mod release_rules;
 pub mod remembered;
+mod restarts;
 pub mod sandboxes;
 mod selection;
 pub mod snapshot;

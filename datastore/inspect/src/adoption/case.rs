@@ -10,8 +10,7 @@ use ipam_accounting::facts::{NamespacedName, NodeFacts, OwnerClass, PodFacts};
 use ipam_objects::facts::PodNetwork;
 use ipam_objects::workloads::Workload;
 
-/// Prefix of the names of the pods in which KubeVirt runs VMs.
-const LAUNCHER: &str = "virt-launcher-";
+use crate::restarts::LAUNCHER;
 
 /// The tunnels in the order of [`TUNNEL_TYPES`](ipam_accounting::facts::TUNNEL_TYPES).
 const TUNNELS: [Tunnel; 5] = [

@@ -1,91 +1,41 @@
 //! The steps that end the cases which cannot be adopted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use ipam_accounting::plural::quantity;
-use ipam_objects::workloads::Workload;
-
-use super::case::{Case, Obstacle, PodUser, User};
+use super::case::{Case, Obstacle, PodUser};
 use crate::diagnosis::{Affected, Command, Step};
+use crate::restarts::{PodKind, PodRestarts, restart_calico_node};
 
-/// Number of names in the text of a step.
+/// Number of addresses in the text of a step.
 const NAMED: usize = 3;
 
-/// Users that are restarted in the same way.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Group<'a> {
-    Workload(&'a str, &'a Workload),
-    /// Pods of a namespace whose controller is unknown, or that have none.
-    Pods(&'a str),
-    StaticPods,
-    VirtualMachines,
-    Tunnel(&'a str),
-}
-
-impl<'a> Group<'a> {
-    fn of(user: &'a User) -> Self {
-        match user.pod() {
-            None => Self::Tunnel(&user.node),
-            Some(pod) if pod.is_static => Self::StaticPods,
-            Some(pod) if pod.is_of_vm() => Self::VirtualMachines,
-            Some(PodUser {
-                namespace,
-                workload: Some(workload),
-                ..
-            }) => Self::Workload(namespace, workload),
-            Some(pod) => Self::Pods(&pod.namespace),
-        }
-    }
-
-    /// Returns the step for these pods, which are given by namespace and name.
-    fn step(&self, pods: &BTreeSet<(&str, &str)>) -> Step {
-        let count = quantity(pods.len(), "pod", "pods");
-        let names = Affected::of(pods.iter().map(|(ns, name)| format!("{ns}/{name}")));
-        let names = names.phrase(NAMED);
-        let delete = |namespace: &str| {
-            let command = Command::kubectl("delete pod -n").value(namespace);
-            pods.iter().fold(command, |all, (_, name)| all.value(name))
-        };
-        match *self {
-            Self::Workload(namespace, Workload { kind, name, .. }) => {
-                let text = format!("restart {count} of {kind} {namespace}/{name}");
-                let step = Step::run(text, delete(namespace));
-                if pods.len() == 1 {
-                    step
-                } else {
-                    step.after_checking("the workload can lose these pods at once")
-                }
-            }
-            Self::Pods(namespace) => {
-                Step::run(format!("replace {count} in {namespace}"), delete(namespace))
-                    .after_checking("a controller or you will create each pod again")
-            }
-            Self::StaticPods => Step::say(format!(
-                "on their nodes, move the manifests of these static pods away and back: {names}"
-            )),
-            Self::VirtualMachines => Step::say(format!(
-                "restart the virtual machines of these pods: {names}"
-            )),
-            Self::Tunnel(node) => Step::run(
-                format!("restart calico-node on {node}, which gets another tunnel address"),
-                Command::kubectl("delete pod -A -l k8s-app=calico-node --field-selector")
-                    .value(format!("spec.nodeName={node}")),
-            ),
-        }
+fn kind_of(pod: &PodUser) -> PodKind<'_> {
+    if pod.is_static {
+        PodKind::Static
+    } else if pod.is_of_vm() {
+        PodKind::OfVm
+    } else {
+        pod.workload
+            .as_ref()
+            .map_or(PodKind::Plain, PodKind::OfWorkload)
     }
 }
 
 /// Returns what ends the cases that cannot be adopted, with one step for each workload. The others
 /// must be adopted first, or a new pod may get one of their addresses.
 pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step> {
-    let mut groups = BTreeMap::<Group<'_>, BTreeSet<(&str, &str)>>::new();
+    let mut pods = PodRestarts::default();
+    let mut nodes = BTreeSet::new();
     let mut bypassing = Vec::new();
     let mut foreign = Vec::new();
     let mut has_remaining_tunnel = false;
     for case in cases.into_iter().filter(|case| case.obstacle.is_some()) {
         for user in case.to_restart() {
-            let pod = user.pod().map(|pod| (&*pod.namespace, &*pod.name));
-            groups.entry(Group::of(user)).or_default().extend(pod);
+            if let Some(pod) = user.pod() {
+                pods.add((pod.namespace.as_str(), pod.name.as_str()), kind_of(pod));
+            } else {
+                nodes.insert(user.node.as_str());
+            }
         }
         if case.obstacle == Some(Obstacle::NoIpam) {
             bypassing.push(case.ip);
@@ -111,7 +61,15 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
              for as long as that serves pods"
         )));
     }
-    steps.extend(groups.iter().map(|(group, pods)| group.step(pods)));
+    steps.extend(pods.of_workloads());
+    steps.extend(pods.of_plain_pods("for another address", None));
+    steps.extend(pods.without_commands());
+    for node in nodes {
+        steps.push(restart_calico_node(
+            node,
+            "which gets another tunnel address",
+        ));
+    }
     if has_remaining_tunnel {
         let text = "record the tunnel addresses that these pods have left";
         steps.push(Step::run(text, Command::ipamctl("adopt")));

@@ -360,8 +360,8 @@ fn restarts_are_grouped_by_workload() {
     let want = [
         "first make sure that the workload can lose these pods at once; then restart 2 pods of \
          StatefulSet ns/db: `kubectl delete pod -n ns db-0 db-1`",
-        "first make sure that a controller or you will create each pod again; then replace 1 pod \
-         in ns: `kubectl delete pod -n ns bare`",
+        "first make sure that a controller will replace each pod; then restart ns/bare, for another \
+         address: `kubectl delete pod -n ns bare`",
         "record the tunnel addresses that these pods have left: `ipamctl adopt`",
     ];
     assert_eq!(steps, want);

@@ -1,6 +1,6 @@
 //! The steps that give pods and tunnels other addresses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
@@ -10,14 +10,12 @@ use ipam_objects::facts::TUNNELS;
 
 use super::Remedies;
 use super::cause::address;
-use crate::diagnosis::{Affected, Command, Step};
+use crate::diagnosis::{Command, Step};
+pub(super) use crate::restarts::MOST_NAMES;
+use crate::restarts::{LAUNCHER, PodKind, PodRestarts, restart_calico_node};
 
-/// Maximum number of commands of one sort, and of the names in one command.
+/// Maximum number of commands of one sort.
 pub(super) const MOST_COMMANDS: usize = 5;
-pub(super) const MOST_NAMES: usize = 10;
-
-/// Prefix of the names of the pods in which KubeVirt runs VMs.
-const LAUNCHER: &str = "virt-launcher-";
 
 /// Returns the first steps, and one that stands for the others.
 pub(super) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
@@ -34,11 +32,8 @@ pub(in crate::diagnosis) fn restart_calico<'n>(
     nodes: impl IntoIterator<Item = &'n str>,
     purpose: &str,
 ) -> Vec<Step> {
-    first_steps(BTreeSet::from_iter(nodes).into_iter().map(|node| {
-        let command = Command::kubectl("delete pod -A -l k8s-app=calico-node --field-selector")
-            .value(format!("spec.nodeName={node}"));
-        Step::run(format!("restart calico-node on {node}, {purpose}"), command)
-    }))
+    let nodes = BTreeSet::from_iter(nodes).into_iter();
+    first_steps(nodes.map(|node| restart_calico_node(node, purpose)))
 }
 
 impl Remedies<'_> {
@@ -54,58 +49,23 @@ impl Remedies<'_> {
     /// Returns the steps that give pods new sandboxes. `which` follows their names.
     pub(super) fn restart_pods(&self, pods: Vec<PodId>, which: &str) -> Vec<Step> {
         let cache = self.facts.cache;
-        let mut fixed = BTreeSet::new();
-        let mut mirrors = BTreeSet::new();
-        let mut by_namespace = BTreeMap::<&str, BTreeSet<&str>>::new();
+        let mut restarts = PodRestarts::default();
         for pod in pods {
             let Lookup::Seen(facts) = cache.pod(pod) else {
                 continue;
             };
-            if facts.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam) {
-                fixed.insert(cache.pod_text(pod));
+            let kind = if facts.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam) {
+                PodKind::Fixed
             } else if facts.mirror {
-                mirrors.insert(cache.pod_text(pod));
+                PodKind::Static
             } else {
-                let (namespace, name) = cache.pod_name(pod);
-                by_namespace.entry(namespace).or_default().insert(name);
-            }
+                PodKind::Plain
+            };
+            restarts.add(cache.pod_name(pod), kind);
         }
-        let mut deletions = Vec::new();
-        for (namespace, names) in by_namespace {
-            for names in Vec::from_iter(names).chunks(MOST_NAMES) {
-                let command = Command::kubectl("delete pod -n").value(namespace);
-                let command = names.iter().fold(command, Command::value);
-                let pods = Affected::of(names.iter().map(|name| format!("{namespace}/{name}")));
-                let text = if deletions.is_empty() {
-                    format!("restart {}, {which}", pods.phrase(2))
-                } else {
-                    format!("likewise restart {}", pods.phrase(2))
-                };
-                deletions.push(Step::run(text, command));
-            }
-        }
-        let mut steps = first_steps(deletions);
-        if let Some(first) = steps.first_mut() {
-            let mut that = "a controller will replace each pod".to_owned();
-            if self.lacks_room {
-                that += ", and that new pods get addresses again";
-            }
-            first.first = Some(that);
-        }
-        if !fixed.is_empty() {
-            steps.push(Step::say(format!(
-                "give {} another address in the annotation ipAddrsNoIpam: a restart alone changes \
-                 nothing",
-                Affected::of(fixed).phrase(MOST_NAMES)
-            )));
-        }
-        if !mirrors.is_empty() {
-            steps.push(Step::say(format!(
-                "restart the static pod {} by moving its manifest away and back: kubectl deletes \
-                 only its mirror",
-                Affected::of(mirrors).phrase(MOST_NAMES)
-            )));
-        }
+        let also_check = self.lacks_room.then_some("new pods get addresses again");
+        let mut steps = first_steps(restarts.of_plain_pods(which, also_check));
+        steps.extend(restarts.without_commands());
         steps
     }
 
