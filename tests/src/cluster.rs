@@ -42,6 +42,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::interval;
 use writes::Write;
 
+pub use self::restore::BeforeRestore;
 use crate::control_plane::{ControlPlane, Process, create, free_ports, helm, tool};
 use crate::proxy::Proxy;
 use crate::{repo, say};

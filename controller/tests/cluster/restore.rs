@@ -10,10 +10,10 @@ use std::time::Duration;
 use axum::http::Method;
 use ipam_metrics::further::{ADOPTED, USED_UNALLOCATED};
 use ipam_objects::ApiGroup;
-use ipam_tests::cluster::TestCluster;
 use ipam_tests::cluster::agents::path;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::view::{ObservedAddress, ObservedBlock, Pod};
+use ipam_tests::cluster::{BeforeRestore, TestCluster};
 use serde_json::{Value, json};
 
 use crate::ALONE;
@@ -158,6 +158,8 @@ async fn ipamctl(cluster: &TestCluster, args: &[&str]) -> (Option<i32>, String) 
 async fn adopt_as_advised(cluster: &TestCluster) {
     let (code, text) = ipamctl(cluster, &["doctor"]).await;
     assert!(code == Some(2) && text.contains("ipamctl adopt"), "{text}");
+    let (earlier, _) = text.split_once("ipamctl adopt").expect("is advised");
+    assert!(!earlier.contains("ipamctl unlock"), "{text}");
     let (code, text) = ipamctl(cluster, &["adopt", "--yes"]).await;
     assert_eq!(code, Some(0), "{text}");
 }
@@ -201,9 +203,29 @@ async fn until_events(cluster: &TestCluster, site: &str, reason: &str) {
     cluster.until(&format!("events {reason}"), are_sent).await;
 }
 
+/// Lets a Deployment replace its only pod, and returns the name of the earlier one.
+async fn replace_pod(cluster: &TestCluster, name: &str) -> BTreeSet<String> {
+    let replaced = pods(cluster, name);
+    for pod in &replaced {
+        cluster.send(Method::DELETE, &path(pod), json!({})).await;
+    }
+    let is_replaced = async || pods(cluster, name).difference(&replaced).count() == 1;
+    cluster.until("there is a new pod", is_replaced).await;
+    until_running(cluster, name, 1).await;
+    replaced
+}
+
+async fn restart_sandboxes(cluster: &TestCluster, prefix: &str) {
+    for pod in pods(cluster, prefix) {
+        let restarted = cluster.agents().restart_sandbox(&pod).await;
+        restarted.expect("a new sandbox");
+    }
+}
+
 /// Backs up etcd, replaces the pod `site/web-*`, restarts the sandboxes of the two pods `site/db-*`,
 /// and restores the backup. Returns the four addresses of the latter, which are now free in IPAM,
-/// and the next that their node assigns.
+/// and the next that their node assigns. The pod that returns gets those of its successor, which is
+/// gone; the operator does not adopt under a lock, and could not prevent it from taking others.
 async fn roll_back(cluster: &mut TestCluster, site: &str) -> BTreeMap<IpAddr, Vec<String>> {
     let web = format!("{site}/web");
     let db = format!("{site}/db");
@@ -212,19 +234,11 @@ async fn roll_back(cluster: &mut TestCluster, site: &str) -> BTreeMap<IpAddr, Ve
     deploy(cluster, &db, 2).await;
     let backup = cluster.plane.get_mut().back_up();
 
-    let replaced = pods(cluster, &web);
-    for pod in &replaced {
-        cluster.send(Method::DELETE, &path(pod), json!({})).await;
-    }
-    let is_replaced = async || pods(cluster, &web).difference(&replaced).count() == 1;
-    cluster.until("web has a new pod", is_replaced).await;
-    until_running(cluster, &web, 1).await;
-    for pod in pods(cluster, &db) {
-        let restarted = cluster.agents().restart_sandbox(&pod).await;
-        restarted.expect("a new sandbox");
-    }
+    let replaced = replace_pod(cluster, &web).await;
+    restart_sandboxes(cluster, &db).await;
 
-    cluster.restore(backup.path()).await;
+    let before = cluster.restore(backup.path()).await;
+    cluster.resume(before).await;
     let has_returned = async || pods(cluster, &web) == replaced;
     cluster.until("web has its old pod", has_returned).await;
     until_running(cluster, &web, 1).await;
@@ -237,12 +251,8 @@ async fn roll_back(cluster: &mut TestCluster, site: &str) -> BTreeMap<IpAddr, Ve
     lost
 }
 
-/// Checks that the addresses are recorded for their pods, that new pods do not get them, and that
-/// they are freed when their pods end.
-async fn assert_protected(cluster: &TestCluster, site: &str, lost: &BTreeMap<IpAddr, Vec<String>>) {
-    // These pods need more addresses than the blocks have left.
-    deploy(cluster, &format!("{site}/later"), 6).await;
-    assert_eq!(doubled(cluster), [] as [IpAddr; 0]);
+/// Checks that the addresses are recorded for their pods.
+async fn assert_adopted(cluster: &TestCluster, site: &str, lost: &BTreeMap<IpAddr, Vec<String>>) {
     let allocated = allocations(cluster).await;
     for (ip, pods) in lost {
         let pod = cluster.read(&path(&pods[0])).await;
@@ -254,6 +264,15 @@ async fn assert_protected(cluster: &TestCluster, site: &str, lost: &BTreeMap<IpA
         };
         assert_eq!(allocated.get(ip), Some(&wanted), "{ip}");
     }
+}
+
+/// Checks that the addresses are recorded for their pods, that new pods do not get them, and that
+/// they are freed when their pods end.
+async fn assert_protected(cluster: &TestCluster, site: &str, lost: &BTreeMap<IpAddr, Vec<String>>) {
+    // These pods need more addresses than the blocks have left.
+    deploy(cluster, &format!("{site}/later"), 6).await;
+    assert_eq!(doubled(cluster), [] as [IpAddr; 0]);
+    assert_adopted(cluster, site, lost).await;
     // The pod that has returned has a new sandbox, so the addresses of its first one are leaked.
     let web = format!("{site}/web");
     let are_released = async || {
@@ -295,6 +314,76 @@ async fn after_a_restore_of_etcd_only_adoption_keeps_addresses_from_being_double
     until_metrics(&cluster, 0.0, 4.0).await;
     until_events(&cluster, "automatic", "AddressAdopted").await;
     assert_protected(&cluster, "automatic", &lost).await;
+}
+
+/// Returns the commands of the runbook up to `unlock`, in the order of its numbered steps.
+fn commands_of_runbook() -> Vec<&'static str> {
+    let runbooks = include_str!("../../../docs/runbooks.md");
+    let (_, runbook) = runbooks
+        .split_once("\n## After a restore of etcd\n")
+        .expect("a runbook");
+    let (_, steps) = runbook.split_once("\n1. ").expect("a first step");
+    let quoted = steps.split('`').skip(1).step_by(2);
+    let mut commands = Vec::from_iter(quoted.filter_map(|text| text.strip_prefix("ipamctl ")));
+    let unlock = commands.iter().position(|command| *command == "unlock");
+    commands.truncate(unlock.expect("the runbook unlocks") + 1);
+    commands
+}
+
+/// Restores a backup after which `site/db-*` got a new sandbox, and then `site/web-*` was replaced.
+/// The next addresses of the node are now those of the former, and the latter returns to ask for them.
+async fn restore_with_returning_pod(cluster: &mut TestCluster, site: &str) -> BeforeRestore {
+    let web = format!("{site}/web");
+    let db = format!("{site}/db");
+    add_site(cluster, site).await;
+    deploy(cluster, &web, 1).await;
+    deploy(cluster, &db, 1).await;
+    let backup = cluster.plane.get_mut().back_up();
+    restart_sandboxes(cluster, &db).await;
+    replace_pod(cluster, &web).await;
+    cluster.restore(backup.path()).await
+}
+
+/// Waits until the only pod of a Deployment has asked for an address in vain.
+async fn until_refused(cluster: &TestCluster, name: &str) {
+    let is_refused = async || {
+        cluster.checker().pods(name, |pod| pod.stuck) == 1
+            && cluster.agents().networks(name).is_empty()
+    };
+    cluster.until("the pod gets no address", is_refused).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn the_lock_of_the_runbook_keeps_a_returning_pod_off_addresses_in_use() {
+    let _alone = ALONE.lock().await;
+    let mut cluster = start(ApiGroup::V1).await;
+    assert_eq!(commands_of_runbook(), ["lock", "doctor", "adopt", "unlock"]);
+
+    let before = restore_with_returning_pod(&mut cluster, "locked").await;
+    let (code, text) = ipamctl(&cluster, &["lock"]).await;
+    assert_eq!(code, Some(0), "{text}");
+    cluster.resume(before).await;
+    until_refused(&cluster, "locked/web").await;
+    let lost = used(&cluster, "locked/db");
+    assert_eq!(lost.len(), 2);
+    adopt_as_advised(&cluster).await;
+    assert_adopted(&cluster, "locked", &lost).await;
+    assert_eq!(used(&cluster, "locked/"), lost, "the pod still waits");
+    let (code, text) = ipamctl(&cluster, &["unlock"]).await;
+    assert_eq!(code, Some(0), "{text}");
+    until_running(&cluster, "locked/web", 1).await;
+    assert_eq!(doubled(&cluster), [] as [IpAddr; 0]);
+
+    // Without the lock, the pod has taken the addresses before anybody can adopt them.
+    let before = restore_with_returning_pod(&mut cluster, "open").await;
+    let successor = pods(&cluster, "open/web");
+    cluster.resume(before).await;
+    let has_returned = async || pods(&cluster, "open/web").difference(&successor).count() == 1;
+    cluster.until("web has its old pod", has_returned).await;
+    let lost: Vec<IpAddr> = used(&cluster, "open/db").into_keys().collect();
+    assert_eq!(lost.len(), 2);
+    assert_eq!(doubled(&cluster), lost);
 }
 
 /// Returns the `spec` of each handle and affinity, by the name of its object.

@@ -12,14 +12,17 @@ use crate::control_plane::create;
 /// leases that often within minutes.
 const LATER_WRITES: usize = 2000;
 
+/// The objects as the kubelets knew them before a restore.
+#[must_use = "the cluster stands still until it resumes"]
+pub struct BeforeRestore(Vec<Write>);
+
 impl TestCluster {
-    /// Restores a [backup](crate::control_plane::ControlPlane::back_up), and restarts the API server
-    /// and the controllers. The kubelets then end the pods that are unknown, start those that have
-    /// returned, and report the addresses of the others in their status.
+    /// Restores a [backup](crate::control_plane::ControlPlane::back_up), and restarts the API server.
+    /// The kubelets and the controllers notice nothing until they [resume](Self::resume).
     ///
     /// # Panics
     /// A request fails.
-    pub async fn restore(&mut self, backup: &Path) {
+    pub async fn restore(&mut self, backup: &Path) -> BeforeRestore {
         self._controllers.clear();
         self.observing[0].abort();
         let plane = self.plane.get_mut();
@@ -29,6 +32,16 @@ impl TestCluster {
         }
         let (before, _) = writes::current(&etcd).await;
         plane.restore(backup).await;
+        BeforeRestore(before)
+    }
+
+    /// Restarts the controllers after a restore. The kubelets end the pods that are unknown, start
+    /// those that have returned, and report the addresses of the others in their status.
+    ///
+    /// # Panics
+    /// A request fails.
+    pub async fn resume(&mut self, BeforeRestore(before): BeforeRestore) {
+        let plane = self.plane.get_mut();
         let etcd = plane.etcd_client();
         let (after, revision) = writes::current(&etcd).await;
         let running = self.observers.agents.sandboxes();
