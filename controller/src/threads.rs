@@ -111,8 +111,10 @@ async fn run_until_dropped<T, F: Future<Output = T>>(
     work: impl FnOnce() -> F,
 ) {
     let done = tokio::select! {
-        done = work() => done,
+        // Work that was dropped must not send another request.
+        biased;
         () = outcome.closed() => return,
+        done = work() => done,
     };
     drop(outcome.send(done));
 }

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
-use ipam::{ErrorClass, Ipam, StoreError, SystemClock};
+use ipam::{Datastore, ErrorClass, Ipam, StoreError, SystemClock};
 use ipam_accounting::Time;
-use ipam_client::KubeStore;
-use ipam_inspect::adoption::{self, Case, Report, Survey};
+use ipam_inspect::adoption::{self, Case, Report, Survey, Users};
 
 use crate::execute::cancellation::Cancellation;
 use crate::observe::Observer;
@@ -175,7 +174,7 @@ impl Operator {
             Ok(AdoptionStep::Read(read, Ok(confirmed))) => {
                 let due = self.observe_suspects(&read, &confirmed, observer);
                 if let (Some(due), Some(cluster)) = (due, source.cluster()) {
-                    self.start_adoption(due, cluster, context);
+                    self.start_adoption(due, cluster.clone(), cluster, context);
                 }
             }
             Ok(AdoptionStep::Adopted(Ok(report))) => observer.observe_adoptions(&report),
@@ -185,16 +184,21 @@ impl Operator {
         }
     }
 
-    fn start_adoption(&mut self, due: DueAdoption, cluster: KubeStore, context: &mut RunContext) {
-        let ipam =
-            Ipam::new(cluster.clone(), SystemClock).with_in_flight(self.config.max_in_flight);
+    fn start_adoption(
+        &mut self,
+        due: DueAdoption,
+        store: impl Datastore,
+        users: impl Users + Send + 'static,
+        context: &mut RunContext,
+    ) {
+        let ipam = Ipam::new(store, SystemClock).with_in_flight(self.config.max_in_flight);
         // The main loop may be busy when leadership ends, so the thread checks that itself.
         let leadership = context.observer.status.clone();
         let adopt = async move {
             let stop = Cancellation::default();
             let ipam = stop.over(&ipam);
             let is_wanted = |case: &Case| due.wanted.contains(&case.ip);
-            let work = adoption::adopt(&ipam, &cluster, due.survey, &is_wanted);
+            let work = adoption::adopt(&ipam, &users, due.survey, &is_wanted);
             AdoptionStep::Adopted(stop.watch(&leadership, |_| true, work).await)
         };
         self.start_adoption_step(adopt, context);
@@ -217,21 +221,4 @@ impl Operator {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn blocks_are_looked_at_again_after_every_adoption_and_every_failure() {
-        let down = StoreError::Unavailable("down".into());
-        for step in [
-            Ok(AdoptionStep::Adopted(Ok(Report::default()))),
-            Ok(AdoptionStep::Adopted(Err(ipam::Error::Conflict))),
-            Ok(AdoptionStep::Read(Vec::new(), Err(down))),
-            Err(ThreadError::Panicked("adoption")),
-        ] {
-            assert!(may_leave_blocks_unfinished(&step), "{step:?}");
-        }
-        let read = Ok(AdoptionStep::Read(Vec::new(), Ok(Survey::default())));
-        assert!(!may_leave_blocks_unfinished(&read));
-    }
-}
+mod tests;

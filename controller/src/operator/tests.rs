@@ -80,6 +80,8 @@ impl UpdateSource for Feed {
 /// An operator on an in-memory cluster, with its observer.
 pub(crate) struct Loop {
     pub(crate) store: Faulty,
+    /// The same objects, without faults.
+    pub(crate) memory: ipam::MemStore,
     pub(crate) operator: Operator,
     pub(crate) feed: Feed,
     pub(crate) context: RunContext,
@@ -114,6 +116,7 @@ impl Loop {
             grace: None,
         };
         Self {
+            memory: store.clone(),
             store: Faulty::new(store),
             operator,
             feed,
