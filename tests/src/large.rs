@@ -9,12 +9,11 @@ mod fill;
 mod fixture;
 mod install;
 mod objects;
-pub(crate) mod observe;
-pub mod probe;
-pub mod process;
+mod observe;
 pub mod reader;
-pub(crate) mod report;
 mod run;
 
 pub use fixture::fixture;
+pub(crate) use ipam_million::report;
+pub use ipam_million::{probe, process};
 pub use run::{LargeOptions, run};

@@ -13,6 +13,7 @@ mod exposure;
 mod image;
 mod live;
 mod lost_events;
+mod million;
 mod monitoring;
 mod named_pools;
 mod objects;

@@ -14,8 +14,7 @@ use tempfile::TempDir;
 use super::view::Pod;
 use super::writes::{Write, WrittenKind};
 use crate::control_plane::{Process, free_ports};
-use crate::large::observe::sum;
-use crate::large::probe::ask;
+use crate::large::probe::{ask, sum};
 use crate::large::process::{memory, signal};
 
 /// Namespace of the operator.

@@ -20,8 +20,7 @@ use super::machines::Machine;
 use super::operators::{NAME, NAMESPACE};
 use super::view::{FIXED, POOLS_V4, POOLS_V6, Pod};
 use crate::control_plane::Process;
-use crate::large::observe::sum;
-use crate::large::probe::ask;
+use crate::large::probe::{ask, sum};
 use crate::proxy::Spoil;
 use crate::say;
 

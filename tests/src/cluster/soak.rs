@@ -12,8 +12,7 @@ use tokio::time::interval;
 use super::TestCluster;
 use super::disruptions::{DISRUPTIONS, Disruption, Stage, Step};
 use super::scenario::Scenario;
-use crate::large::observe::sum;
-use crate::large::probe::ask;
+use crate::large::probe::{ask, sum};
 use crate::large::process::{descriptors, memory};
 use crate::say;
 

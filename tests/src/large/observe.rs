@@ -9,7 +9,7 @@ use ipam_metrics::further::LAST_AUDIT;
 use tokio::runtime::Runtime;
 use tokio::time::{interval, timeout};
 
-use super::probe::{Health, ask, watch_health};
+use super::probe::{Health, ask, sum, watch_health};
 use super::process::{Memory, cpu_seconds, limit_memory, memory, signal};
 use crate::control_plane::ControlPlane;
 use crate::say;
@@ -230,20 +230,6 @@ async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Meas
     (measured.audited, measured.metrics) = (spent(), page);
 }
 
-/// Returns the sum of all series of a name; labels that a series must have follow the name, as
-/// `name{kind="x"`.
-pub fn sum(page: &str, series: &str) -> f64 {
-    let value = |line: &str| {
-        let rest = line.strip_prefix(series)?;
-        rest.starts_with(['{', ' ', ',', '}'])
-            .then(|| rest.rsplit_once(' ')?.1.parse::<f64>().ok())
-            .flatten()
-    };
-    page.lines()
-        .filter_map(value)
-        .fold(0.0, |sum, value| sum + value)
-}
-
 /// Stops an operator with SIGTERM; returns its exit status.
 async fn end(child: &mut Child) -> String {
     if let Ok(Some(status)) = child.try_wait() {
@@ -260,20 +246,5 @@ async fn end(child: &mut Child) -> String {
                 END.as_secs()
             )
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::sum;
-
-    #[test]
-    fn series_are_added_up_by_name_and_first_label() {
-        let page = "# HELP a x\na{k=\"1\",l=\"2\"} 3\na{k=\"2\"} 4\na_total 5\nb 6\n";
-        assert_eq!(
-            (sum(page, "a"), sum(page, "b"), sum(page, "c")),
-            (7.0, 6.0, 0.0)
-        );
-        assert_eq!(sum(page, "a{k=\"1\""), 3.0);
     }
 }

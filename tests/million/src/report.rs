@@ -1,10 +1,8 @@
 //! Table of checks with expected and measured values.
 
-use crate::say;
-
 /// One row of the table.
 struct Check {
-    what: &'static str,
+    what: String,
     found: String,
     wanted: String,
     holds: bool,
@@ -26,10 +24,10 @@ impl Checks {
     }
 
     /// Adds a check that a number is at most `most`; a missing number fails.
-    pub fn at_most(&mut self, what: &'static str, found: Option<f64>, most: f64, unit: &str) {
+    pub fn at_most(&mut self, what: impl Into<String>, found: Option<f64>, most: f64, unit: &str) {
         let text = found.map_or_else(|| "none".into(), |n| format!("{n:.2} {unit}"));
         self.lines.push(Check {
-            what,
+            what: what.into(),
             found: text,
             wanted: format!("≤ {most:.2} {unit}"),
             holds: found.is_some_and(|n| n <= most),
@@ -37,9 +35,9 @@ impl Checks {
     }
 
     /// Adds a number without a requirement.
-    pub fn note(&mut self, what: &'static str, found: impl std::fmt::Display) {
+    pub fn note(&mut self, what: impl Into<String>, found: impl std::fmt::Display) {
         self.lines.push(Check {
-            what,
+            what: what.into(),
             found: found.to_string(),
             wanted: "–".into(),
             holds: true,
@@ -47,11 +45,16 @@ impl Checks {
     }
 
     /// Adds a check that two texts are equal.
-    pub fn is(&mut self, what: &'static str, found: impl Into<String>, wanted: impl Into<String>) {
+    pub fn is(
+        &mut self,
+        what: impl Into<String>,
+        found: impl Into<String>,
+        wanted: impl Into<String>,
+    ) {
         let (found, wanted) = (found.into(), wanted.into());
         let holds = found == wanted;
         self.lines.push(Check {
-            what,
+            what: what.into(),
             found,
             wanted,
             holds,
@@ -60,18 +63,18 @@ impl Checks {
 
     /// Prints the table.
     pub fn print(&self) {
-        say(format!(
+        println!(
             "\n{}\n\n| | measured | required | |\n|---|---|---|---|",
             self.variant
-        ));
+        );
         for line in &self.lines {
-            say(format!(
+            println!(
                 "| {} | {} | {} | {} |",
                 line.what,
                 line.found,
                 line.wanted,
                 if line.holds { "pass" } else { "FAIL" }
-            ));
+            );
         }
     }
 

@@ -1,4 +1,4 @@
-//! HTTP probes like those of a kubelet, with a new connection for each.
+//! HTTP probes like those of a kubelet, with a new connection for each, and sums of metrics.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -70,4 +70,33 @@ pub fn watch_health(port: u16, clock: MonotonicClock, stop: &Receiver<()>) -> He
         }
     }
     health
+}
+
+/// Returns the sum of all series of a name; labels that a series must have follow the name, as
+/// `name{kind="x"`.
+pub fn sum(page: &str, series: &str) -> f64 {
+    let value = |line: &str| {
+        let rest = line.strip_prefix(series)?;
+        rest.starts_with(['{', ' ', ',', '}'])
+            .then(|| rest.rsplit_once(' ')?.1.parse::<f64>().ok())
+            .flatten()
+    };
+    page.lines()
+        .filter_map(value)
+        .fold(0.0, |sum, value| sum + value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::sum;
+
+    #[test]
+    fn series_are_added_up_by_name_and_first_label() {
+        let page = "# HELP a x\na{k=\"1\",l=\"2\"} 3\na{k=\"2\"} 4\na_total 5\nb 6\n";
+        assert_eq!(
+            (sum(page, "a"), sum(page, "b"), sum(page, "c")),
+            (7.0, 6.0, 0.0)
+        );
+        assert_eq!(sum(page, "a{k=\"1\""), 3.0);
+    }
 }

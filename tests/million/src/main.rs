@@ -1,0 +1,39 @@
+//! Measures the operator on a test API server with a million addresses.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::ExitCode;
+
+use clap::Parser;
+// The readers are compared with the operator, so they have its allocator.
+use ipam_allocator as _;
+use ipam_million::reader;
+use ipam_million::run::{Options, run};
+
+#[derive(Parser)]
+enum Command {
+    /// Run the scenarios, and print a table of goals. Exit status: 1 if a goal is missed.
+    Run(Box<Options>),
+    /// Read what the operator reads at its start from the server on this port of loopback.
+    Read {
+        port: u16,
+        /// Also decode the fields that the operator uses.
+        #[arg(long)]
+        decode: bool,
+    },
+}
+
+fn main() -> std::io::Result<ExitCode> {
+    match Command::parse() {
+        Command::Run(options) => {
+            let checks = run(&options);
+            checks.print();
+            let (_, missed) = checks.count();
+            Ok(ExitCode::from(u8::from(missed > 0)))
+        }
+        Command::Read { port, decode } => {
+            let read = reader::read(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), decode)?;
+            println!("{}", serde_json::to_string(&read)?);
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}

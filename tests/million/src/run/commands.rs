@@ -1,0 +1,64 @@
+//! Time and memory of the commands of `ipamctl` that read the whole cluster.
+
+use std::io;
+use std::path::Path;
+
+use ipam::MonotonicClock;
+
+use super::{MB_PER_MIB, Options, Stage, pause};
+use crate::process::{cpu_seconds, memory};
+use crate::report::Checks;
+use crate::server::Server;
+
+const LEAKS: u32 = 10;
+/// The exit status of a command that has found problems.
+const FOUND_PROBLEMS: &str = "exit status: 1";
+
+pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
+    let Some(ipamctl) = &options.ipamctl else {
+        return Ok(());
+    };
+    let size = options.largest();
+    let stage = Stage::new(options, size, Server::start(size, LEAKS, options.limits)?)?;
+    for command in ["doctor", "check"] {
+        measure(&stage, ipamctl, command, checks)?;
+    }
+    stage.check_writes(checks);
+    Ok(())
+}
+
+fn measure(
+    stage: &Stage<'_>,
+    ipamctl: &Path,
+    command: &str,
+    checks: &mut Checks,
+) -> io::Result<()> {
+    let clock = MonotonicClock::start();
+    let mut child = stage.command(ipamctl, command)?.arg(command).spawn()?;
+    let pid = child.id();
+    println!("{}: {command} has the pid {pid}", stage.name);
+    let mut peak = 0.0;
+    let mut cpu = 0.0;
+    let status = loop {
+        peak = memory(pid).map_or(peak, |memory| memory.peak * MB_PER_MIB);
+        cpu = cpu_seconds(&pid.to_string()).unwrap_or(cpu);
+        if let Some(status) = child.try_wait()? {
+            break status;
+        }
+        if clock.elapsed().as_secs_f64() > stage.options.give_up {
+            child.kill()?;
+        }
+        pause();
+    };
+    let seconds = clock.elapsed().as_secs_f64();
+    checks.note(
+        stage.row(command),
+        format!("{seconds:.2} s, CPU {cpu:.2} s, peak {peak:.0} MB"),
+    );
+    checks.is(
+        stage.row(&format!("end of {command}")),
+        status.to_string(),
+        FOUND_PROBLEMS,
+    );
+    Ok(())
+}

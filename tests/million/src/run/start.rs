@@ -1,0 +1,229 @@
+//! At each size, the operator starts, reclaims leaks, audits, and lists again.
+
+use std::io;
+
+use ipam::MonotonicClock;
+use ipam_metrics::further::{FINDINGS, LAST_AUDIT, RELISTS};
+
+use super::operator::Operator;
+use super::{Options, Scenario, Stage};
+use crate::probe::sum;
+use crate::process::cpu_seconds;
+use crate::reader::Read;
+use crate::report::Checks;
+use crate::server::{BLOCKS, PODS, Server};
+
+/// Maximum time until ready, as a multiple of the plain reader's.
+const TIMES_PLAIN: f64 = 1.3;
+/// Maximum CPU time until ready, as a multiple of the decoding reader's.
+const TIMES_DECODING: f64 = 1.5;
+/// Maximum growth of time and memory, as a multiple of the growth of the cluster.
+const GROWTH: f64 = 1.1;
+const PEAK_MB: f64 = 750.0;
+/// Number of planted leaks.
+const LEAKS: u32 = 100;
+
+/// Seconds and CPU seconds of a process.
+#[derive(Clone, Copy)]
+struct Spent {
+    seconds: f64,
+    cpu: f64,
+}
+
+struct Readers {
+    plain: Spent,
+    decoding: Spent,
+}
+
+/// The figures of an operator that are compared between sizes.
+struct Measured {
+    size: u32,
+    ready: Spent,
+    peak: f64,
+}
+
+pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
+    let mut all = Vec::new();
+    for &size in &options.sizes {
+        let server = Server::start(size, LEAKS.min(size / 20), options.limits)?;
+        let stage = Stage::new(options, size, server)?;
+        let readers = options
+            .wants(Scenario::Readers)
+            .then(|| readers(&stage, checks))
+            .transpose()?;
+        if options.wants(Scenario::Operator) {
+            let measured = measure(&stage, size, readers, checks);
+            stage.check_writes(checks);
+            all.push(measured?);
+        }
+    }
+    if let [small, .., large] = &all[..] {
+        let most = GROWTH * f64::from(large.size) / f64::from(small.size);
+        let row = |what| format!("{} to {}: growth of {what}", small.size, large.size);
+        let time = large.ready.seconds / small.ready.seconds;
+        checks.at_most(row("the time until ready"), Some(time), most, "×");
+        checks.at_most(
+            row("the peak memory"),
+            Some(large.peak / small.peak),
+            most,
+            "×",
+        );
+    }
+    Ok(())
+}
+
+fn readers(stage: &Stage<'_>, checks: &mut Checks) -> io::Result<Readers> {
+    Ok(Readers {
+        plain: reader(stage, "plain reader", &[], checks)?,
+        decoding: reader(stage, "decoding reader", &["--decode"], checks)?,
+    })
+}
+
+fn reader(stage: &Stage<'_>, name: &str, flags: &[&str], checks: &mut Checks) -> io::Result<Spent> {
+    let mut command = stage.command(&std::env::current_exe()?, "reader")?;
+    command
+        .args(["read", &stage.server.address().port().to_string()])
+        .args(flags);
+    let before = server_cpu();
+    let clock = MonotonicClock::start();
+    let status = command.status()?;
+    let seconds = clock.elapsed().as_secs_f64();
+    let output = std::fs::read_to_string(stage.log("reader"))?;
+    if !status.success() {
+        return Err(io::Error::other(format!("{name}: {}", output.trim())));
+    }
+    let Read { bytes, cpu, .. } = serde_json::from_str(&output)?;
+    let server = server_cpu() - before;
+    let megabytes = bytes / 1_000_000;
+    let figures = format!("{seconds:.2} s, CPU {cpu:.2} s, server {server:.2} s, {megabytes} MB");
+    checks.note(stage.row(name), figures);
+    Ok(Spent { seconds, cpu })
+}
+
+/// Returns the CPU seconds of this process, which contains the server.
+fn server_cpu() -> f64 {
+    cpu_seconds("self").unwrap_or_default()
+}
+
+fn measure(
+    stage: &Stage<'_>,
+    size: u32,
+    readers: Option<Readers>,
+    checks: &mut Checks,
+) -> io::Result<Measured> {
+    let grace = format!("--leak-grace-period={}s", stage.options.grace);
+    let before = server_cpu();
+    let mut operator = Operator::start(stage, &[&grace])?;
+    let ready = Spent {
+        seconds: operator.seconds(),
+        cpu: operator.cpu(),
+    };
+    let server = server_cpu() - before;
+    checks.note(
+        stage.row("ready"),
+        format!("{}, server {server:.2} s", progress(&operator)?),
+    );
+    if let Some(Readers { plain, decoding }) = readers {
+        let time = ready.seconds / plain.seconds;
+        checks.at_most(
+            stage.row("time until ready, to the plain reader's"),
+            Some(time),
+            TIMES_PLAIN,
+            "×",
+        );
+        let cpu = ready.cpu / decoding.cpu;
+        checks.at_most(
+            stage.row("CPU until ready, to the decoding reader's"),
+            Some(cpu),
+            TIMES_DECODING,
+            "×",
+        );
+    }
+    reclaim_and_audit(stage, &mut operator, checks)?;
+    let mut unready = operator.take_unready();
+    relist(stage, &mut operator, checks)?;
+
+    let lists = stage.server.lists_begun();
+    operator.observe(stage.options.observe)?;
+    unready += operator.take_unready();
+    let further = stage.server.lists_begun() - lists;
+    checks.is(stage.row("further lists"), further.to_string(), "0");
+    checks.at_most(
+        stage.row("not ready, apart from the relist"),
+        Some(unready),
+        0.0,
+        "s",
+    );
+    check_releases(stage, checks);
+    let peak = operator.peak()?;
+    checks.at_most(stage.row("peak memory"), Some(peak), PEAK_MB, "MB");
+    Ok(Measured { size, ready, peak })
+}
+
+/// Describes what the operator has used since its start.
+fn progress(operator: &Operator) -> io::Result<String> {
+    let peak = operator.peak()?;
+    Ok(format!(
+        "{:.2} s, CPU {:.2} s, peak {peak:.0} MB",
+        operator.seconds(),
+        operator.cpu()
+    ))
+}
+
+fn reclaim_and_audit(
+    stage: &Stage<'_>,
+    operator: &mut Operator,
+    checks: &mut Checks,
+) -> io::Result<()> {
+    let leaks = stage.server.leaks();
+    operator.wait("done with the leaks", |_| {
+        let outcome = stage.server.outcome();
+        outcome.freed.is_superset(&leaks) && outcome.deleted_handles >= leaks.len()
+    })?;
+    checks.note(stage.row("leaks reclaimed"), progress(operator)?);
+    operator.wait_for_metrics("done with an audit", |page| {
+        sum(page, LAST_AUDIT.name) > 0.0
+    })?;
+    checks.note(stage.row("first audit done"), progress(operator)?);
+    let findings = sum(&operator.scrape()?, FINDINGS.name);
+    checks.is(
+        stage.row("findings of the audit"),
+        findings.to_string(),
+        "0",
+    );
+    Ok(())
+}
+
+fn relist(stage: &Stage<'_>, operator: &mut Operator, checks: &mut Checks) -> io::Result<()> {
+    let completed = || [PODS, BLOCKS].map(|resource| stage.server.counts(resource).completed);
+    let [pods, blocks] = completed();
+    let relists = sum(&operator.scrape()?, RELISTS.name);
+    stage.server.force_relist(PODS);
+    stage.server.force_relist(BLOCKS);
+    operator.wait_for_metrics("done with the relist", |page| {
+        sum(page, RELISTS.name) >= relists + 2.0
+    })?;
+    operator.wait("ready after the relist", Operator::is_ready)?;
+    let unready = operator.take_unready();
+    let figures = format!("{}, not ready for {unready:.2} s", progress(operator)?);
+    checks.note(stage.row("forced relist done"), figures);
+    let [pods_now, blocks_now] = completed();
+    let found = format!("{}, {}", pods_now - pods, blocks_now - blocks);
+    checks.is(
+        stage.row("lists of pods and of blocks for it"),
+        found,
+        "1, 1",
+    );
+    Ok(())
+}
+
+fn check_releases(stage: &Stage<'_>, checks: &mut Checks) {
+    let leaks = stage.server.leaks();
+    let freed = stage.server.outcome().freed;
+    let planted = freed.intersection(&leaks).count();
+    checks.is(
+        stage.row("addresses freed"),
+        format!("{planted} leaks, {} others", freed.len() - planted),
+        format!("{} leaks, 0 others", leaks.len()),
+    );
+}
