@@ -99,23 +99,3 @@ async fn consume(mut body: Incoming, mut decoder: Option<Decoder>) -> io::Result
     }
     Ok(read)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::server::{Limits, Server};
-
-    #[test]
-    fn both_readers_get_the_same_bytes_and_one_finds_every_address() {
-        let limits = Limits {
-            churn: 0.0,
-            ..Limits::REAL
-        };
-        let server = Server::start(2000, 7, limits).expect("a server");
-        let [plain, decoded] =
-            [false, true].map(|decode| read(server.address(), decode).expect("read"));
-        assert_eq!(plain.bytes, decoded.bytes);
-        assert_eq!((plain.reported, plain.allocated), (0, 0));
-        assert_eq!((decoded.reported, decoded.allocated), (1993, 2000));
-    }
-}

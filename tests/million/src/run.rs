@@ -7,7 +7,7 @@ mod slow;
 mod start;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -124,6 +124,9 @@ impl<'a> Stage<'a> {
     fn new(options: &'a Options, name: impl ToString, server: Server) -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
         std::fs::write(folder.path().join("kubeconfig"), server.kubeconfig())?;
+        if let Some(logs) = &options.logs {
+            std::fs::create_dir_all(logs)?;
+        }
         let name = name.to_string();
         Ok(Self {
             options,
@@ -145,7 +148,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Returns a command that knows no other server or proxy, and whose output goes to a log.
-    fn command(&self, program: &std::path::Path, log: &str) -> io::Result<Command> {
+    fn command(&self, program: &Path, log: &str) -> io::Result<Command> {
         let log = std::fs::File::create(self.log(log))?;
         let inherited = std::env::vars_os().filter(|(name, _)| {
             let name = name.to_string_lossy();

@@ -39,25 +39,25 @@ const TICK: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Limits {
     /// Seconds after which a response is cut, unless it is a watch.
-    #[arg(long, default_value_t = Self::REAL.cut)]
+    #[arg(long, default_value_t = Limits::REAL.cut)]
     pub cut: f64,
     /// Seconds after the start of a list at which its continue tokens expire.
-    #[arg(long, default_value_t = Self::REAL.token_life)]
+    #[arg(long, default_value_t = Limits::REAL.token_life)]
     pub token_life: f64,
     /// Seconds for which changes are kept for watches.
-    #[arg(long, default_value_t = Self::REAL.history)]
+    #[arg(long, default_value_t = Limits::REAL.history)]
     pub history: f64,
     /// Number of pods that change each second.
-    #[arg(long, default_value_t = Self::REAL.churn)]
+    #[arg(long, default_value_t = Limits::REAL.churn)]
     pub churn: f64,
     /// Share of these pods that are replaced; the others get a new status.
-    #[arg(long, default_value_t = Self::REAL.replaced)]
+    #[arg(long, default_value_t = Limits::REAL.replaced)]
     pub replaced: f64,
     /// Objects per second of a list in one response.
-    #[arg(long, default_value_t = Self::REAL.list_rate)]
+    #[arg(long, default_value_t = Limits::REAL.list_rate)]
     pub list_rate: f64,
     /// Objects per second of a list in pages.
-    #[arg(long, default_value_t = Self::REAL.page_rate)]
+    #[arg(long, default_value_t = Limits::REAL.page_rate)]
     pub page_rate: f64,
 }
 

@@ -12,7 +12,7 @@ use crate::server::Server;
 
 const LEAKS: u32 = 10;
 /// The exit status of a command that has found problems.
-const FOUND_PROBLEMS: &str = "exit status: 1";
+const FOUND_PROBLEMS: &str = "exit status: 2";
 
 pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
     let Some(ipamctl) = &options.ipamctl else {

@@ -84,7 +84,9 @@ pub async fn answer(state: Arc<State>, request: Request) -> Response {
         None if id == LATEST => take_snapshot(&state, &request),
         None => return expired(&last),
     };
-    let limit: Option<usize> = request.parameter("limit").filter(|limit| *limit > 0);
+    let limit = request
+        .parameter::<usize>("limit")
+        .filter(|limit| *limit > 0);
     let all = snapshot.objects.len();
     let first = snapshot
         .objects
