@@ -57,8 +57,8 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
     if !foreign.is_empty() {
         let addresses = Affected::of(foreign).phrase(NAMED);
         steps.push(Step::say(format!(
-            "add {addresses} to an IPReservation, or better the whole range of the other plugin, \
-             for as long as that serves pods"
+            "add {addresses} to an IPReservation for as long as the other plugin serves pods; \
+             reserve its range only if the pool has enough room outside of that"
         )));
     }
     steps.extend(pods.of_workloads());

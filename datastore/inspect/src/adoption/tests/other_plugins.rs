@@ -51,8 +51,8 @@ fn a_pod_on_a_node_without_calico_is_refused_until_its_address_is_reserved() {
     assert_eq!(
         Vec::from_iter(steps.iter().map(|step| step.clause(&Target::default()))),
         [
-            "add 10.0.0.17 to an IPReservation, or better the whole range of the other plugin, for \
-          as long as that serves pods"
+            "add 10.0.0.17 to an IPReservation for as long as the other plugin serves pods; \
+             reserve its range only if the pool has enough room outside of that"
         ]
     );
     cluster.lab.reserve("r", &["10.0.0.17"]);
