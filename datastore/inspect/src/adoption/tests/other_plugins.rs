@@ -67,6 +67,7 @@ fn any_sign_of_calico_on_the_node_lets_its_pods_be_adopted() {
     started["metadata"]["annotations"]["projectcalico.org/IPv4Address"] = "192.0.2.2/24".into();
     let outside = on("b", pod("outside", &["10.0.0.33"]));
     let with_affinity = mixed([bare_node(), web()]);
+    with_affinity.lab.node("b");
     let request = AssignIp::new(ip("10.0.0.65"), "b");
     block_on(with_affinity.lab.ipam.assign_ip(&request)).expect("assigned");
     let block = ipam_lab::cidr("10.0.0.64/29");
