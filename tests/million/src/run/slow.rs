@@ -1,4 +1,4 @@
-//! A list of pods that is cut, and whose pages take longer than the server keeps changes.
+//! A list of pods that is cut, and whose pages outlast the history and their continue token.
 //!
 //! A watch from the revision of such a list has expired by the time that its last page is read.
 
@@ -10,13 +10,14 @@ use crate::report::Checks;
 use crate::server::{Limits, PODS, Server};
 
 const ADDRESSES: u32 = 10_000;
-/// The whole list would take 4 s, and the pages take 6 s.
+/// The whole list would take 4 s, and the pages take 20 s. The operator begins to watch 10 s into a
+/// list, so the history must be longer than that.
 const LIMITS: Limits = Limits {
     cut: 2.0,
-    history: 2.5,
-    token_life: 10.0,
+    history: 15.0,
+    token_life: 12.0,
     list_rate: ADDRESSES as f64 / 4.0,
-    page_rate: ADDRESSES as f64 / 6.0,
+    page_rate: ADDRESSES as f64 / 20.0,
     ..Limits::REAL
 };
 
@@ -24,12 +25,8 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
     let stage = Stage::new(options, "slow lists", Server::start(ADDRESSES, 0, LIMITS)?)?;
     let mut operator = Operator::start(&stage, &["--index-repair=off"])?;
     let at_start = stage.server.counts(PODS);
-    let figures = format!(
-        "{:.2} s, {} responses cut",
-        operator.seconds(),
-        at_start.cut
-    );
-    checks.note(stage.row("ready"), figures);
+    checks.note(stage.row("ready"), format!("{:.2} s", operator.seconds()));
+    checks.is(stage.row("responses cut"), at_start.cut.to_string(), "1");
 
     operator.observe(options.observe)?;
     let at_end = stage.server.counts(PODS);
