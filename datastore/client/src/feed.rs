@@ -64,7 +64,8 @@ const KEPT_IF_UNSERVED: [&str; 2] = ["VirtualMachine", "VirtualMachineInstance"]
 /// An event of a watched kind.
 #[derive(Debug)]
 pub enum FeedEvent {
-    /// An object exists, with this content.
+    /// An object exists, with this content. During a list that outlasts its continue token, an
+    /// earlier state of an object may follow a later one; the kind is not synced meanwhile.
     Put(Name, Content),
     /// An object does not exist any more.
     Gone(Name),
