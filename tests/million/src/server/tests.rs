@@ -1,7 +1,7 @@
 use serde_json::Value;
 
 use super::*;
-use crate::objects::FIRST_REVISION;
+use crate::objects::{FIRST_REVISION, Format};
 use crate::probe::ask;
 
 const QUIET: Limits = Limits {
@@ -90,4 +90,14 @@ fn a_watch_ends_with_a_bookmark_unless_its_revision_is_older_than_the_history() 
     drop(cluster);
     assert_eq!(watch(latest - 1)["object"]["code"], 410);
     assert_eq!(watch(latest)["type"], "BOOKMARK");
+}
+
+#[test]
+fn a_pod_has_about_the_size_of_those_on_the_real_server() {
+    let protobuf = Format {
+        is_protobuf: true,
+        is_metadata: false,
+    };
+    let size = Cluster::new(200, 0).list(PODS)[0].bytes(protobuf).len();
+    assert!((2800..3000).contains(&size), "{size}");
 }
