@@ -82,9 +82,12 @@ impl Block {
         for (index, allocation) in self.allocations.iter().enumerate() {
             indexes[allocation.sandbox.ordinal() as usize] = Some(index);
         }
+        let metadata = self.metadata();
+        let head =
+            format!(r#"{{"apiVersion":"{CALICO}","kind":"IPAMBlock","metadata":{metadata},"#);
+        out.extend_from_slice(head.as_bytes());
         let start = format!(
-            r#"{{"apiVersion":"{CALICO}","kind":"IPAMBlock","metadata":{},"spec":{{"affinity":"{}","allocations":{},"attributes":["#,
-            self.metadata(),
+            r#""spec":{{"affinity":"{}","allocations":{},"attributes":["#,
             self.affinity(),
             json!(indexes),
         );
