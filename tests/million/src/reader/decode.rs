@@ -13,11 +13,11 @@ use super::Read;
 
 /// The fields of Calico's objects that are used, for all kinds together.
 #[derive(Deserialize)]
-struct Row {
+struct Row<'a> {
     #[expect(dead_code, reason = "only the cost of decoding counts")]
     metadata: Metadata,
-    #[serde(default)]
-    spec: Spec,
+    #[serde(default, borrow)]
+    spec: Spec<'a>,
 }
 
 #[derive(Deserialize)]
@@ -32,7 +32,7 @@ struct Metadata {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Spec {
+struct Spec<'a> {
     cidr: String,
     affinity: String,
     node: String,
@@ -41,7 +41,9 @@ struct Spec {
     unallocated: Vec<u32>,
     attributes: Vec<Attribute>,
     sequence_number: u64,
-    sequence_number_for_allocation: BTreeMap<u32, u64>,
+    /// With numbers as keys, a text that ends inside a key would not count as incomplete.
+    #[serde(borrow)]
+    sequence_number_for_allocation: BTreeMap<&'a str, u64>,
 }
 
 #[derive(Deserialize)]
@@ -147,7 +149,7 @@ fn row<'a>(bytes: &'a [u8], read: &mut Read) -> io::Result<Option<&'a [u8]>> {
     if !bytes.starts_with(b"{") {
         return Ok(None);
     }
-    let mut rows = serde_json::Deserializer::from_slice(bytes).into_iter::<Row>();
+    let mut rows = serde_json::Deserializer::from_slice(bytes).into_iter::<Row<'_>>();
     match rows.next() {
         Some(Ok(row)) => {
             read.allocated += black_box(row).spec.allocations.iter().flatten().count();
