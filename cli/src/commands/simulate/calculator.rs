@@ -85,12 +85,11 @@ impl Comparison<'_> {
             capacity,
             now,
         };
-        // Reservations make blocks, and so nodes, differ.
-        let are_blocks_alike = self.args.reserve.is_empty();
-        let multiplied = are_blocks_alike.then(|| pool.multiply_alike_nodes());
-        multiplied
-            .flatten()
-            .unwrap_or_else(|| pool.place(0..self.plan.nodes))
+        if self.args.reserve.is_empty() {
+            pool.count()
+        } else {
+            pool.place()
+        }
     }
 
     fn text(&self, rows: &[BlockSizePlan], screen: &Screen) -> String {

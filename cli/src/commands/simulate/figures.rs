@@ -34,7 +34,7 @@ pub struct PoolFigures {
 
 impl PoolFigures {
     /// Counts borrowed addresses, each of which needs a route of its own.
-    fn add_borrowed(&mut self, addresses: usize) {
+    pub(super) fn add_borrowed(&mut self, addresses: usize) {
         self.borrowed += addresses;
         self.routes += addresses;
     }

@@ -168,7 +168,7 @@ impl Plan {
         rows.find(|row| row.recommended)
     }
 
-    fn block_limit(&self) -> usize {
+    pub fn block_limit(&self) -> usize {
         match self.config.max_blocks_per_host {
             0 => DEFAULT_MAX_BLOCKS as usize,
             limit => limit as usize,

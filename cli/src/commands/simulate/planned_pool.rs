@@ -1,9 +1,7 @@
 //! Gives the nodes of a planned cluster their addresses from a pool with one block size.
 
-use std::ops::Range;
-
 use ipam::audit::TunnelPools;
-use ipam::capacity::Capacity;
+use ipam::capacity::{Capacity, Shortage};
 use ipam::pools::{Family, Use};
 use ipam::{Owner, Time};
 use ipnet::IpNet;
@@ -13,7 +11,7 @@ use super::calculator::BlockSizePlan;
 use super::figures::{PoolFigures, figures};
 use super::plan::Plan;
 use crate::commands::show::percent;
-use crate::placement::{Host, Placement, PlacementResult};
+use crate::placement::{Host, Placement, PlacementResult, Shortfall};
 
 /// Name of the pool.
 pub(super) const POOL: &str = "planned";
@@ -26,8 +24,11 @@ pub(super) struct PlannedPool<'a> {
     pub now: Time,
 }
 
-fn node_name(index: usize) -> String {
-    format!("node-{}", index + 1)
+fn host(index: usize) -> Host {
+    Host {
+        name: format!("node-{}", index + 1),
+        ..Host::default()
+    }
 }
 
 fn pool_figures(capacity: &Capacity) -> PoolFigures {
@@ -35,20 +36,16 @@ fn pool_figures(capacity: &Capacity) -> PoolFigures {
 }
 
 impl PlannedPool<'_> {
-    /// Assigns the addresses of the nodes with these indexes, one after the other.
-    pub fn place(&self, nodes: Range<usize>) -> BlockSizePlan {
+    /// Assigns the addresses of the nodes, one after the other.
+    pub fn place(&self) -> BlockSizePlan {
         let empty = pool_figures(&self.capacity);
         let family = Family::of(self.cidr);
-        let first = node_name(nodes.start);
+        let first = host(0).name;
         let mut placement = Placement::new(self.capacity.clone(), TunnelPools::default(), self.now);
-        for index in nodes {
-            let host = Host {
-                name: node_name(index),
-                ..Host::default()
-            };
-            placement.addresses(&host, Use::Tunnel, family, &[], self.plan.tunnels);
-            let pods = share(self.plan.pods, self.plan.nodes, index);
-            placement.addresses(&host, Use::Workload, family, &[], pods);
+        for index in 0..self.plan.nodes {
+            for (purpose, wanted) in self.demand(index) {
+                placement.addresses(&host(index), purpose, family, &[], wanted);
+            }
         }
         let PlacementResult {
             capacity,
@@ -70,51 +67,119 @@ impl PlannedPool<'_> {
         }
     }
 
-    /// Returns the result of placing all nodes, from one node of each size. As long as blocks are
-    /// left to claim, no node borrows, and so nodes with as many pods fare alike. Returns `None` if
-    /// the blocks run out. The pool must have no reservations.
-    pub fn multiply_alike_nodes(&self) -> Option<BlockSizePlan> {
+    /// Returns the result of [`Self::place`] for a pool without reservations. All its blocks are
+    /// alike, so it is enough to count them and their addresses.
+    pub fn count(&self) -> BlockSizePlan {
         let empty = pool_figures(&self.capacity);
-        let Plan { nodes, pods, .. } = *self.plan;
-        // These nodes have one pod more than the others.
-        let larger = pods.checked_rem(nodes)?;
-        let mut all = BlockSizePlan {
-            pods_without_address: 0,
-            pool: empty.clone(),
-            first_failure: None,
-            ..self.place(0..1)
+        let family = Family::of(self.cidr);
+        let addresses_per_block: u32 = 1 << (family.bits() - empty.block_size);
+        let mut pool = Counts {
+            plan: self.plan,
+            addresses_per_block: addresses_per_block as usize,
+            figures: empty.clone(),
+            spare: 0,
         };
-        for alike in [0..larger, larger..nodes] {
-            if alike.is_empty() {
-                continue;
+        let mut max_nodes = 0;
+        let mut pods_without_address = 0;
+        let mut first_failure = None;
+        for index in 0..self.plan.nodes {
+            let mut node = Node::default();
+            for (purpose, wanted) in self.demand(index) {
+                let Some((missing, why)) = pool.assign(&mut node, wanted) else {
+                    continue;
+                };
+                if purpose == Use::Workload {
+                    pods_without_address += missing;
+                }
+                first_failure.get_or_insert_with(|| Shortfall {
+                    missing,
+                    ..Shortfall::new(&host(index), purpose, family, wanted, why.to_string())
+                });
             }
-            let one = self.place(alike.start..alike.start + 1);
-            let times = alike.len();
-            let blocks = (empty.free_blocks - one.pool.free_blocks) * times as u128;
-            let blocks_left = all.pool.free_blocks.checked_sub(blocks);
-            all.pool.free_blocks = blocks_left.filter(|left| *left > 0)?;
-            all.pool.free -= (empty.free - one.pool.free) * times as u128;
-            all.pool.routes += one.pool.routes * times;
-            all.pods_without_address += one.pods_without_address * times;
-            all.first_failure = all.first_failure.or(one.first_failure);
+            pool.spare += node.free;
+            if index == 0 && first_failure.is_none() {
+                max_nodes = (empty.free_blocks.checked_div(node.blocks as u128)).unwrap_or(0);
+            }
         }
-        all.pool.fill = Some(percent(1.0 - all.pool.free as f64 / empty.free as f64));
-        Some(all)
+        let mut figures = pool.figures;
+        figures.fill = Some(percent(1.0 - figures.free as f64 / empty.free as f64));
+        BlockSizePlan {
+            addresses_per_block,
+            max_nodes,
+            pods_without_address,
+            recommended: false,
+            pool: figures,
+            first_failure,
+        }
+    }
+
+    /// Returns the numbers of addresses that a node asks for, in their order.
+    fn demand(&self, index: usize) -> [(Use, usize); 2] {
+        let pods = share(self.plan.pods, self.plan.nodes, index);
+        [(Use::Tunnel, self.plan.tunnels), (Use::Workload, pods)]
+    }
+}
+
+/// A pool whose blocks are only counted.
+struct Counts<'a> {
+    plan: &'a Plan,
+    addresses_per_block: usize,
+    figures: PoolFigures,
+    /// Free addresses in the blocks of earlier nodes.
+    spare: usize,
+}
+
+/// The blocks of a node, and their free addresses.
+#[derive(Default)]
+struct Node {
+    blocks: usize,
+    free: usize,
+}
+
+impl Counts<'_> {
+    /// Assigns addresses from the node's blocks, then from new ones, and then from those of others.
+    /// Returns how many are missing, and why.
+    fn assign(&mut self, node: &mut Node, wanted: usize) -> Option<(usize, Shortage)> {
+        let limit = self.plan.block_limit();
+        while node.free < wanted && node.blocks < limit && self.figures.free_blocks > 0 {
+            node.blocks += 1;
+            node.free += self.addresses_per_block;
+            self.figures.free_blocks -= 1;
+            self.figures.routes += 1;
+        }
+        let own = wanted.min(node.free);
+        node.free -= own;
+        let is_at_limit = node.blocks == limit;
+        let may_borrow = !is_at_limit && !self.plan.config.strict_affinity;
+        let borrowed = (wanted - own).min(if may_borrow { self.spare } else { 0 });
+        self.spare -= borrowed;
+        self.figures.add_borrowed(borrowed);
+        self.figures.free -= (own + borrowed) as u128;
+        let why = if is_at_limit {
+            Shortage::Refused(ipam::Error::BlockLimit(limit as u32))
+        } else if self.spare > 0 {
+            Shortage::StrictAffinity
+        } else {
+            Shortage::Exhausted
+        };
+        let missing = wanted - own - borrowed;
+        (missing > 0).then_some((missing, why))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use futures::executor::block_on;
     use ipam::MemStore;
     use ipam::model::Config;
-    use serde_json::json;
 
     use super::super::changes::new_pool;
     use super::*;
 
-    /// Compares both ways, and returns the result if nodes could be multiplied.
-    fn compare(plan: &Plan, cidr: &str, block_size: u8) -> Option<BlockSizePlan> {
+    /// Compares both ways, and returns the result.
+    fn compare(plan: &Plan, cidr: &str, block_size: u8) -> BlockSizePlan {
         let cidr = cidr.parse().expect("a CIDR");
         let empty = block_on(Capacity::read(&MemStore::new(), Vec::new())).expect("read");
         let mut capacity = empty.with_config(plan.config.clone());
@@ -125,48 +190,46 @@ mod tests {
             capacity,
             now: Time::UNIX_EPOCH,
         };
-        let multiplied = pool.multiply_alike_nodes()?;
-        let placed = pool.place(0..plan.nodes);
-        assert_eq!(format!("{multiplied:?}"), format!("{placed:?}"));
-        Some(multiplied)
-    }
-
-    fn plan(nodes: usize, pods: usize, tunnels: usize, config: &Config) -> Plan {
-        Plan {
-            nodes,
-            pods,
-            tunnels,
-            config: config.clone(),
-        }
+        let counted = pool.count();
+        assert_eq!(format!("{counted:?}"), format!("{:?}", pool.place()));
+        counted
     }
 
     #[test]
-    fn multiplied_nodes_give_the_result_of_placing_each() {
-        let limited = Config {
-            strict_affinity: true,
-            max_blocks_per_host: 2,
+    fn counting_gives_the_result_of_real_assignments() {
+        let configs = [(false, 0), (true, 0), (true, 2)].map(|(strict, limit)| Config {
+            strict_affinity: strict,
+            max_blocks_per_host: limit,
             ..Config::default()
-        };
-        let pools = [("10.0.0.0/25", 29), ("10.0.0.0/24", 32), ("fd00::/48", 125)];
-        for config in [&Config::default(), &limited] {
-            for (nodes, tunnels) in [(1, 1), (3, 0), (4, 1), (8, 1)] {
-                for pods in [0, 2, 29, 61, 64, 100] {
+        });
+        let pools = [
+            ("10.0.0.0/28", 28),
+            ("10.0.0.0/26", 29),
+            ("10.0.0.0/26", 31),
+            ("10.0.0.0/26", 32),
+            ("fd00::/48", 125),
+        ];
+        let mut reasons = BTreeSet::new();
+        let mut borrowed = 0;
+        for config in configs {
+            for (nodes, tunnels) in [(1, 1), (3, 0), (4, 1), (7, 2), (12, 1)] {
+                for pods in [0, 2, 29, 48, 61, 64, 130] {
+                    let plan = Plan {
+                        nodes,
+                        pods,
+                        tunnels,
+                        config: config.clone(),
+                    };
                     for (cidr, block_size) in pools {
-                        compare(&plan(nodes, pods, tunnels, config), cidr, block_size);
+                        let result = compare(&plan, cidr, block_size);
+                        borrowed += result.pool.borrowed;
+                        reasons.extend(result.first_failure.map(|failure| failure.reason));
                     }
                 }
             }
         }
-    }
-
-    #[test]
-    fn nodes_are_multiplied_only_while_blocks_are_left() {
-        // One node has 8 pods and needs two blocks; three have 7 pods and need one.
-        let small = plan(4, 29, 1, &Config::default());
-        let result = compare(&small, "10.0.0.0/26", 29).expect("5 of 8 blocks");
-        let expected = json!({"state": "enabled", "blockSize": 29, "fill": 52, "free": 31,
-            "freeBlocks": 3, "borrowed": 0, "routes": 5});
-        assert_eq!(json!(result.pool), expected);
-        assert!(compare(&small, "10.0.0.0/27", 29).is_none());
+        // Both limits, strict affinity, and an exhausted pool.
+        assert_eq!(reasons.len(), 4, "{reasons:?}");
+        assert!(borrowed > 0);
     }
 }
