@@ -47,6 +47,14 @@ impl UnixSeconds {
     /// -0700 MST`, optionally followed by the monotonic clock reading). Returns `None` for any
     /// other text.
     pub fn parse(text: &str) -> Option<Self> {
+        // The parser for every form takes several times as long as that for the usual ones.
+        let usual = match text.strip_suffix(" +0000 UTC") {
+            Some(time) => DateTime::parse_from_rfc3339(&[time, "Z"].concat()),
+            None => DateTime::parse_from_rfc3339(text),
+        };
+        if let Ok(time) = usual {
+            return Self::of(time.to_utc());
+        }
         // The offset is sufficient: the zone name and the monotonic clock reading after it are cut
         // off.
         let end = text

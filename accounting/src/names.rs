@@ -34,11 +34,12 @@ fn hash(hasher: &DefaultHashBuilder, text: &[u8]) -> u64 {
 impl Names {
     /// Returns the id of `text`, if it is interned.
     pub fn find(&self, text: &str) -> Option<u32> {
-        self.index
-            .find(hash(&self.hasher, text.as_bytes()), |&id| {
-                self.bytes(id) == text.as_bytes()
-            })
-            .copied()
+        self.find_hashed(hash(&self.hasher, text.as_bytes()), text)
+    }
+
+    fn find_hashed(&self, hash: u64, text: &str) -> Option<u32> {
+        let is_it = |id: &u32| self.bytes(*id) == text.as_bytes();
+        self.index.find(hash, is_it).copied()
     }
 
     /// Returns the id of `text`, interning it if necessary, and adds a reference.
@@ -46,9 +47,13 @@ impl Names {
     /// # Panics
     /// Panics if all texts together exceed 4 GiB.
     pub fn acquire(&mut self, text: &str) -> u32 {
-        if let Some(id) = self.find(text) {
+        let hashed = hash(&self.hasher, text.as_bytes());
+        if let Some(id) = self.find_hashed(hashed, text) {
             self.spans[id as usize].users += 1;
             return id;
+        }
+        if self.index.len() == self.index.capacity() {
+            self.grow_index();
         }
         let start = u32::try_from(self.arena.len()).expect("names take less than 4 GiB");
         self.arena.extend_from_slice(text.as_bytes());
@@ -67,14 +72,25 @@ impl Names {
                 (self.spans.len() - 1) as u32
             }
         };
-        let arena = &self.arena;
-        let spans = &self.spans;
-        let hasher = &self.hasher;
-        self.index
-            .insert_unique(hash(hasher, text.as_bytes()), id, |&id| {
-                hash(hasher, slice(arena, spans[id as usize]))
-            });
+        self.insert(hashed, id);
         id
+    }
+
+    fn insert(&mut self, hashed: u64, id: u32) {
+        let rehash = |id: &u32| hash(&self.hasher, slice(&self.arena, self.spans[*id as usize]));
+        self.index.insert_unique(hashed, id, rehash);
+    }
+
+    /// Replaces the index by one with room for half as many names again. The table would grow by
+    /// itself, but read the texts in random order, which takes much longer.
+    fn grow_index(&mut self) {
+        let names = self.index.len();
+        self.index = HashTable::with_capacity(names + names / 2 + 1);
+        for id in 0..self.spans.len() as u32 {
+            if self.spans[id as usize].users > 0 {
+                self.insert(hash(&self.hasher, self.bytes(id)), id);
+            }
+        }
     }
 
     /// Adds a reference to an id that is in use.

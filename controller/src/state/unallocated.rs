@@ -43,9 +43,12 @@ pub struct Unallocated {
 }
 
 fn is_suspect(cache: &Inventory, ip: IpAddr) -> bool {
+    if cache.allocations_at(ip).next().is_some() {
+        return false;
+    }
     let is_reported = cache.reporters(ip).next().is_some() || !cache.node_reporters(ip).is_empty();
     let mut pools = cache.tracker.pools().filter_map(|(_, _, cidr)| cidr);
-    is_reported && cache.allocations_at(ip).next().is_none() && pools.any(|net| net.contains(&ip))
+    is_reported && pools.any(|net| net.contains(&ip))
 }
 
 impl Unallocated {
@@ -87,7 +90,10 @@ impl Unallocated {
         if !std::mem::replace(&mut self.is_scanned, true) {
             let of_pods = cache.reported().map(|(ip, _)| ip);
             let of_nodes = cache.reported_by_nodes().map(|(ip, _)| ip);
-            self.examine(of_pods.chain(of_nodes), cache);
+            // In this order, the addresses of a block follow each other, which saves time.
+            let mut reported: Vec<IpAddr> = of_pods.chain(of_nodes).collect();
+            reported.sort_unstable();
+            self.examine(reported.into_iter(), cache);
         }
         let mut due = Vec::new();
         for (ip, suspect) in &mut self.suspects {
