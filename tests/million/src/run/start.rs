@@ -113,7 +113,8 @@ fn measure(
 ) -> io::Result<Measured> {
     let grace = format!("--leak-grace-period={}s", stage.options.grace);
     let before = server_cpu();
-    let mut operator = Operator::start(stage, &[&grace])?;
+    // Full scans keep the interval that the default grace period gives them.
+    let mut operator = Operator::start(stage, &[&grace, "--full-scan-interval=450s"])?;
     let ready = Spent {
         seconds: operator.seconds(),
         cpu: operator.cpu(),
