@@ -115,7 +115,7 @@ fn on_cluster(
 ) -> Result<Option<Results>, Error> {
     let store = &cluster.store;
     let mut cases = survey.cases.iter().filter(|case| is_selected(case));
-    if cases.any(|case| case.obstacle.is_none()) && !args.write.dry_run {
+    if cases.any(|case| case.obstacle.is_none() || case.is_in_doubt()) && !args.write.dry_run {
         cluster.wait(pause(SETTLED.saturating_sub(loaded.dump.age())));
     }
     let mut shown = BTreeSet::new();

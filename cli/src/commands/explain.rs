@@ -120,11 +120,12 @@ fn explain_addresses(
 ) -> Result<Vec<ExplainedAddress>, Error> {
     let cache = &loaded.cache;
     let mut ips = target.addresses(loaded);
-    let unprotected = loaded.unprotected_among(|case| match target {
+    let unallocated = loaded.unallocated_among(|case| match target {
         ExplainTarget::Node(node) => loaded.concerns_node(case, cache.node_text(*node)),
         _ => ips.contains(&case.ip),
     })?;
-    ips.extend(unprotected.iter().map(|case| case.ip));
+    let unprotected = unallocated.iter().filter(|case| case.is_unprotected());
+    ips.extend(unprotected.map(|case| case.ip));
     let config = args.opt_outs.config.as_deref();
     let operator = has_leak(loaded, &ips).then(|| operator_state::read(loaded, config));
     let limits = args.judging.limits();
@@ -136,7 +137,7 @@ fn explain_addresses(
         outlook: operator
             .as_ref()
             .map(|o| Outlook::new(loaded, o, limits, now)),
-        unprotected: &unprotected,
+        unallocated: &loaded.steps_by_address(&unallocated, now),
         target: &args.opt_outs.target(&args.source),
     };
     let mut items = explainer.all(&ips);

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use clap::Args;
 use ipam::model::Config;
 use ipam_inspect::adoption::Case;
-use ipam_inspect::diagnosis::{Step, steps_for_unprotected};
+use ipam_inspect::diagnosis::Step;
 use ipam_objects::text::node_name;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -165,7 +165,9 @@ fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, 
     let mut found = assignment(loaded, ip);
     let mut steps = Vec::new();
     if !found.used_by.is_empty() {
-        steps = steps_for_unprotected(&loaded.unprotected_among(|case| case.ip == ip)?);
+        let cases = loaded.unallocated_among(|case| case.ip == ip)?;
+        let mut by_address = loaded.steps_by_address(&cases, args.judging.now());
+        steps = by_address.remove(&ip).unwrap_or_default();
     } else if found.state == AssignmentState::InUse
         && let Some(shared) = loaded.used_by_others([ip], args.judging.now())?.pop()
     {

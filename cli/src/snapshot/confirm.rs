@@ -7,6 +7,7 @@ use ipam::audit::{AnyFinding, AuditSnapshot, Finding, FindingKind};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
+use ipam_inspect::adoption::FindingReview;
 use ipam_inspect::all_findings;
 use ipam_inspect::confirm::Suspects;
 use ipam_inspect::named_pools::NamedPools;
@@ -46,13 +47,24 @@ impl Loaded {
     pub(crate) fn confirmed_findings(&self, now: Time) -> Result<Vec<AnyFinding>, StoreError> {
         let findings = self.audit(now)?;
         let Some(cluster) = &self.cluster else {
-            return Ok(findings);
+            return self.reviewed(findings);
         };
         let _progress = Progress::new("reading suspect objects again");
         let suspects = self.suspects(findings);
         let confirmed = cluster.wait(suspects.confirm(&cluster.store, self.dump.age()))?;
         note_changed(confirmed.changed, "");
-        Ok(confirmed.all_findings)
+        self.reviewed(confirmed.all_findings)
+    }
+
+    /// Corrects the findings about free addresses by what only their pods say.
+    fn reviewed(&self, findings: Vec<AnyFinding>) -> Result<Vec<AnyFinding>, StoreError> {
+        let is_canal = self.dump.capabilities().is_canal();
+        let review = FindingReview::new(&findings, &self.cache, self.dump.missing, is_canal);
+        let rows = self.rows();
+        match &self.cluster {
+            Some(cluster) => cluster.wait(review.correct(&rows, &cluster.store, findings)),
+            None => block_on(review.correct(&rows, &self.dump, findings)),
+        }
     }
 
     /// Returns the findings of the objects as they were read.
@@ -87,7 +99,8 @@ impl Loaded {
     ) -> Result<Vec<AnyFinding>, StoreError> {
         self.cache.set_time(Some(now));
         let findings = self.audit(now)?;
-        self.confirm(findings, for_report)
+        let findings = self.confirm(findings, for_report)?;
+        self.reviewed(findings)
     }
 
     /// Confirms the leaks of a cluster. The other leaks are no longer in the objects.

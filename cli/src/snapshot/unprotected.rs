@@ -1,16 +1,18 @@
 //! Addresses that are in use although IPAM calls them free.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use futures::executor::block_on;
 use ipam::StoreError;
-use ipam::audit::{AnyFinding, AnyFindingKind, ObjectName};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User};
-use ipam_inspect::diagnosis::{Affected, Command, Operator, Remedies, Step, Target};
+use ipam_inspect::diagnosis::{
+    Affected, Command, Operator, Remedies, Step, Target, steps_for_unprotected,
+};
 
 use super::Loaded;
 use crate::known::Known;
@@ -34,6 +36,12 @@ fn strangers(case: &Case) -> Vec<String> {
     users
         .filter(|user| Some(user) != case.holder.as_ref())
         .collect()
+}
+
+/// Returns the finding of a case, as far as its remedy depends on it.
+fn finding_of(case: &Case) -> AnyFinding {
+    let kind = AnyFindingKind::Basic(case.finding_kind());
+    AnyFinding::new(kind, ObjectName::of_address(case.ip), String::new())
 }
 
 impl Loaded {
@@ -63,16 +71,49 @@ impl Loaded {
         &self,
         is_wanted: impl Fn(&Case) -> bool,
     ) -> Result<Vec<Case>, StoreError> {
+        let may_be_unprotected = |case: &Case| case.is_unprotected() || case.is_in_doubt();
+        let mut cases =
+            self.unallocated_among(|case| may_be_unprotected(case) && is_wanted(case))?;
+        cases.retain(Case::is_unprotected);
+        Ok(cases)
+    }
+
+    /// Does the same as [`Self::unprotected_among`], and includes the addresses that need no
+    /// allocation, but something else.
+    pub(crate) fn unallocated_among(
+        &self,
+        is_wanted: impl Fn(&Case) -> bool,
+    ) -> Result<Vec<Case>, StoreError> {
         let mut survey = self.survey_users();
         survey
             .cases
-            .retain(|case| case.is_unprotected() && is_wanted(case));
+            .retain(|case| case.holder.is_none() && is_wanted(case));
         let mut cases = self.confirmed_cases(survey)?;
-        if !cases.is_empty() {
+        if self.cluster.is_none() && !cases.is_empty() {
             let ended = self.of_ended_sandboxes(cases.iter().map(|case| case.ip))?;
-            cases.retain(|case| case.is_unprotected() && !ended.contains(&case.ip));
+            cases.retain(|case| !ended.contains(&case.ip));
+            cases = block_on(adoption::review(&self.rows(), &self.dump, cases))?;
         }
+        cases.retain(|case| case.holder.is_none());
         Ok(cases)
+    }
+
+    /// Returns what the diagnosis advises for each of these unallocated addresses.
+    pub(crate) fn steps_by_address(
+        &self,
+        cases: &[Case],
+        now: Time,
+    ) -> BTreeMap<IpAddr, Vec<Step>> {
+        if cases.is_empty() {
+            return BTreeMap::new();
+        }
+        let known = Known::of(self, now, Operator::Unknown("it was not looked for".into()));
+        let remedies = Remedies::new(&known.facts());
+        let steps = |case: &Case| match case.finding_kind() {
+            FindingKind::UsedUnreserved => remedies.steps_for(&finding_of(case)),
+            _ => steps_for_unprotected(std::slice::from_ref(case)),
+        };
+        cases.iter().map(|case| (case.ip, steps(case))).collect()
     }
 
     /// Returns those of the free addresses that a dump shows only in the status of pods whose network
@@ -123,14 +164,10 @@ impl Loaded {
         let must_adopt = self.is_narrow() || self.survey_users().cases.iter().any(is_adoptable);
         let known = Known::of(self, now, Operator::Unknown("it was not looked for".into()));
         let remedies = Remedies::new(&known.facts()).with_adoption(must_adopt);
-        let shared = |case: &Case| {
-            let kind = AnyFindingKind::Basic(case.finding_kind());
-            let finding = AnyFinding::new(kind, ObjectName::of_address(case.ip), String::new());
-            SharedAddress {
-                ip: case.ip,
-                strangers: strangers(case),
-                steps: remedies.steps_for(&finding),
-            }
+        let shared = |case: &Case| SharedAddress {
+            ip: case.ip,
+            strangers: strangers(case),
+            steps: remedies.steps_for(&finding_of(case)),
         };
         Ok(cases.iter().map(shared).collect())
     }

@@ -52,6 +52,7 @@ mod situations;
 mod slow_link;
 mod status;
 mod suggestions;
+mod unallocated_advice;
 mod values;
 mod version;
 mod waiting;

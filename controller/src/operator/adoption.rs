@@ -95,7 +95,9 @@ impl Operator {
             return None;
         }
         let mut survey = self.survey(due.iter().copied());
-        survey.cases.retain(Case::is_unprotected);
+        survey
+            .cases
+            .retain(|case| case.is_unprotected() || case.is_in_doubt());
         let kept: BTreeSet<IpAddr> = addresses(&survey.cases).collect();
         let harmless = due.into_iter().filter(|ip| !kept.contains(ip));
         self.view.unallocated.dismiss(harmless);
@@ -113,6 +115,7 @@ impl Operator {
     ) -> Option<DueAdoption> {
         let new = self.view.unallocated.record(read, &confirmed.cases);
         observer.observe_unallocated(&new);
+        self.dismiss_foreign(read);
         if !self.may_adopt() || !confirmed.has_work() {
             return None;
         }
@@ -120,6 +123,20 @@ impl Operator {
             survey: self.survey(self.view.unallocated.suspects()),
             wanted: addresses(&confirmed.cases).collect(),
         })
+    }
+
+    /// Stops following the addresses on foreign nodes that a read has not shown to be Calico's.
+    fn dismiss_foreign(&mut self, read: &[IpAddr]) {
+        let mut unconfirmed = BTreeSet::from_iter(read.iter().copied());
+        for case in self.view.unallocated.confirmed() {
+            unconfirmed.remove(&case.ip);
+        }
+        if unconfirmed.is_empty() {
+            return;
+        }
+        let mut survey = self.survey(unconfirmed.into_iter());
+        survey.cases.retain(|case| !case.is_unprotected());
+        self.view.unallocated.dismiss(addresses(&survey.cases));
     }
 
     /// Ends an adoption that is no longer permitted. The next one completes what it has begun.

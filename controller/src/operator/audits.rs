@@ -9,6 +9,7 @@ use ipam::error::chain;
 use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_client::KubeStore;
+use ipam_inspect::adoption::FindingReview;
 use ipam_inspect::confirm::{Confirmed, Suspects};
 use ipam_inspect::named_pools::NamedPools;
 use tokio::time::error::Elapsed;
@@ -54,6 +55,18 @@ pub(super) enum AuditStep {
     Confirmed(Confirmed),
 }
 
+/// Reads the objects of the findings again.
+async fn confirm_findings(
+    suspects: Suspects,
+    review: FindingReview,
+    cluster: KubeStore,
+) -> Result<Confirmed, StoreError> {
+    let mut confirmed = suspects.confirm(&cluster, Duration::ZERO).await?;
+    let findings = std::mem::take(&mut confirmed.all_findings);
+    confirmed.all_findings = review.correct(&cluster, &cluster, findings).await?;
+    Ok(confirmed)
+}
+
 impl Operator {
     /// Handles the end of a reading.
     pub(super) fn audit_read(
@@ -88,8 +101,11 @@ impl Operator {
                 self.view.named_pools = named_pools;
                 // Each watch lags by another time, so the cache shows no single moment either.
                 let found = self.view.findings(&snapshot, now.wall);
-                let suspects = Suspects::of_any(found, &self.view.cache, &snapshot.pools, now.wall);
-                let confirm = async move { suspects.confirm(&cluster, Duration::ZERO).await };
+                let cache = &self.view.cache;
+                let is_canal = self.view.capabilities().is_canal();
+                let review = FindingReview::new(&found, cache, snapshot.missing, is_canal);
+                let suspects = Suspects::of_any(found, cache, &snapshot.pools, now.wall);
+                let confirm = confirm_findings(suspects, review, cluster);
                 self.start_audit_step(confirm.map_ok(AuditStep::Confirmed), context);
             }
             Ok(AuditStep::Confirmed(confirmed)) => {

@@ -46,6 +46,8 @@ pub struct IpamScope {
     /// Nodes that another plugin serves, also where Calico's IPAM serves the rest of the cluster.
     foreign_nodes: BTreeSet<NodeId>,
     is_canal: bool,
+    /// Whether calico-node has recorded the address of any node. It need not if it only enforces policy.
+    records_addresses: bool,
     /// Addresses of all pools; `None` if some may be unknown.
     pools: Option<Ranges>,
     /// Whether nodes have tunnel addresses, although there is neither a pool nor a block.
@@ -140,11 +142,13 @@ impl IpamScope {
             && cluster.tracker.pools().next().is_none()
             && cluster.blocks().next().is_none()
             && cluster.live_nodes().any(has_tunnel);
+        let mut nodes = cluster.live_nodes().filter_map(|n| cluster.node_facts(n));
         let mut scope = Self {
             other: None,
             virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
             foreign_nodes: foreign_nodes(cluster, missing),
             is_canal,
+            records_addresses: nodes.any(|facts| facts.host.has_calico_node),
             pools: if is_lost { None } else { pools },
             is_lost,
         };
@@ -213,6 +217,17 @@ impl IpamScope {
     /// awaits its migration from flannel, or has only addresses of its pod CIDRs and no sign of Calico.
     pub fn is_foreign_node(&self, node: NodeId) -> bool {
         self.is_virtual(node) || self.foreign_nodes.contains(&node)
+    }
+
+    /// Returns whether an address on a [foreign node](Self::is_foreign_node) is from Calico's IPAM if
+    /// Calico's plugin has set it up. The plugin also does that with the addresses of host-local.
+    pub fn trusts_plugin(&self, cluster: &Inventory, node: NodeId, ip: IpAddr) -> bool {
+        let fits_host_local =
+            self.other_source(cluster, Some(node), ip) == Some(OtherIpam::HostLocal);
+        let is_migrating = cluster.node_facts(node).is_some_and(|f| f.migrating);
+        // Neither flannel nor a calico-node that records addresses leaves a node like this.
+        let was_rolled_back = !self.is_canal && (is_migrating || self.records_addresses);
+        !self.is_virtual(node) && (!fits_host_local || was_rolled_back)
     }
 
     /// Returns whether a pod has addresses that cannot be from Calico's IPAM: all lie outside of

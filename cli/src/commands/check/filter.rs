@@ -159,7 +159,7 @@ impl FilterArgs {
     /// Returns whether an address is selected that is not allocated to its user.
     pub(crate) fn selects_case(&self, loaded: &Loaded, case: &Case) -> bool {
         let mut kinds = vec![case.finding_kind().name()];
-        if case.is_unprotected() {
+        if case.is_unprotected() || case.is_in_doubt() {
             kinds.push(FindingKind::UsedUnallocated.name());
         }
         let blocks = loaded.cache.blocks_with(case.ip);

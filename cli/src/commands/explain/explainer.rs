@@ -12,9 +12,8 @@ use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_client::times::{ObjectTimes, object_times};
-use ipam_inspect::adoption::Case;
 use ipam_inspect::by_unit::ByUnit;
-use ipam_inspect::diagnosis::{Target, steps_for_unprotected};
+use ipam_inspect::diagnosis::{Step, Target};
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::to_rfc3339;
 
@@ -31,8 +30,8 @@ pub(super) struct Explainer<'a> {
     pub now: Time,
     /// `None` if no address is leaked.
     pub outlook: Option<Outlook<'a>>,
-    /// The addresses that are in use without an allocation, sorted.
-    pub unprotected: &'a [Case],
+    /// The steps for the addresses that are reported without an allocation.
+    pub unallocated: &'a BTreeMap<IpAddr, Vec<Step>>,
     pub target: &'a Target,
 }
 
@@ -168,9 +167,8 @@ impl Explainer<'_> {
         let conflict = "the address is used without an allocation: whoever receives it will \
                         conflict with its user";
         out.obstacles.push(conflict.into());
-        if let Ok(at) = self.unprotected.binary_search_by_key(&out.ip, |c| c.ip) {
-            let steps = steps_for_unprotected(&self.unprotected[at..=at]);
-            out.advise(steps, self.target);
+        if let Some(steps) = self.unallocated.get(&out.ip) {
+            out.advise(steps.clone(), self.target);
         }
     }
 }

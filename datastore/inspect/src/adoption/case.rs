@@ -140,6 +140,11 @@ pub struct User {
     pub(super) obstacle: Option<Obstacle>,
     /// Whether the address is from another IPAM that serves the whole cluster.
     pub(super) is_foreign: bool,
+    /// Whether only the annotations of the pod can tell if its node just looks foreign. A cache does
+    /// not have them.
+    pub(super) is_in_doubt: bool,
+    /// Whether Calico's annotations and the status both have the address.
+    is_annotated: bool,
     /// Whether the address is allocated to this user.
     is_owner: bool,
 }
@@ -151,6 +156,8 @@ impl User {
             kind,
             obstacle,
             is_foreign: false,
+            is_in_doubt: false,
+            is_annotated: false,
             is_owner: false,
         }
     }
@@ -205,6 +212,7 @@ impl User {
             None
         };
         user.obstacle = user.obstacle.or(obstacle);
+        user.is_annotated = pod.status.contains(&ip) && pod.annotated.contains(&ip);
         if pod.status.contains(&ip) && pod.of_other_plugins.contains(&ip) {
             user.refuse_as_foreign(Obstacle::OtherPlugin);
         } else if pod.has_left(ip) {
@@ -221,6 +229,20 @@ impl User {
     pub(super) fn refuse_as_foreign(&mut self, obstacle: Obstacle) {
         if self.obstacle != Some(Obstacle::NoIpam) {
             self.obstacle = Some(obstacle);
+        }
+    }
+
+    /// Takes over what depends on the whole cluster, which only the first read has seen. A reserved
+    /// address on a foreign node is protected, whoever has assigned it.
+    pub(super) fn inherit(&mut self, earlier: &Self, is_reserved: bool) {
+        self.is_foreign = earlier.is_foreign;
+        let is_calicos = earlier.is_in_doubt && self.is_annotated && !is_reserved;
+        let still_holds = matches!(
+            earlier.obstacle,
+            Some(Obstacle::TunnelHandleTaken | Obstacle::ForeignNode)
+        );
+        if still_holds && !is_calicos {
+            self.obstacle = earlier.obstacle;
         }
     }
 
@@ -372,11 +394,17 @@ impl Case {
         self.holder.is_none() && self.users.iter().any(needs_allocation)
     }
 
+    /// Returns whether a second read may show that the address is unprotected, although its node
+    /// looks foreign.
+    pub fn is_in_doubt(&self) -> bool {
+        self.holder.is_none() && self.users.iter().any(|user| user.is_in_doubt)
+    }
+
     /// Returns whether an IPReservation ends the case, also for an audit.
     pub(super) fn needs_only_reservation(&self) -> bool {
         matches!(
             self.obstacle,
-            Some(Obstacle::NoIpam | Obstacle::ForeignNode)
+            Some(Obstacle::NoIpam | Obstacle::ForeignNode | Obstacle::OtherPlugin)
         )
     }
 

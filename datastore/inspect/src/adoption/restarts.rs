@@ -28,6 +28,7 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
     let mut nodes = BTreeSet::new();
     let mut bypassing = Vec::new();
     let mut foreign = Vec::new();
+    let mut left = Vec::new();
     let mut has_remaining_tunnel = false;
     for case in cases.into_iter().filter(|case| case.obstacle.is_some()) {
         for user in case.to_restart() {
@@ -41,6 +42,8 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
             bypassing.push(case.ip);
         } else if case.obstacle.is_some_and(Obstacle::is_of_other_ipam) {
             foreign.push(case.ip);
+        } else if case.obstacle == Some(Obstacle::StaleStatus) {
+            left.push(case.ip);
         } else if case.holder.is_none() {
             let restarted = case.to_restart().count();
             has_remaining_tunnel |= restarted > 0 && restarted < case.users.len();
@@ -59,6 +62,13 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
         steps.push(Step::say(format!(
             "add {addresses} to an IPReservation for as long as the other plugin serves pods; \
              reserve its range only if the pool has enough room outside of that"
+        )));
+    }
+    if !left.is_empty() {
+        let addresses = Affected::of(left).phrase(NAMED);
+        steps.push(Step::say(format!(
+            "wait: no sandbox uses {addresses} any more, and the kubelet corrects the status of a \
+             pod once it has pulled its images"
         )));
     }
     steps.extend(pods.of_workloads());

@@ -33,9 +33,10 @@ pub async fn confirm(
     if survey.cases.is_empty() && survey.unfinished.is_empty() {
         return Ok(survey);
     }
-    let rows = Rows::read(store, &survey, FEW).await?;
+    let mut rows = Rows::read(store, &survey, FEW).await?;
     let wanted = Wanted::named(survey.cases.iter().flat_map(|case| &case.users));
     let found = users.read(&wanted).await?;
+    rows.reserved = reserved_for(store, &survey.cases, &found).await?;
     rows.decide_again(&mut survey, &found);
     Ok(survey)
 }
@@ -63,12 +64,13 @@ pub(super) async fn plan_with_users(
         return Ok((survey, Found::default()));
     }
     // The files of a dump can only be scanned.
-    let rows = Rows::read(store, &survey, 0).await?;
+    let mut rows = Rows::read(store, &survey, 0).await?;
     let of_cases = survey.cases.iter().map(|case| IpNet::from(case.ip));
     let lost = rows.places.values().filter(|cidr| rows.is_lost(**cidr));
     let addresses = of_cases.chain(lost.map(|cidr| cidr.net())).collect();
     let wanted = Wanted::default().and_all_users_of(addresses);
     let found = users.read(&wanted).await?;
+    rows.reserved = reserved_for(store, &survey.cases, &found).await?;
     rows.decide_again(&mut survey, &found);
 
     let adoptable = survey.cases.iter().filter(|case| case.obstacle.is_none());
@@ -94,6 +96,23 @@ pub(super) async fn plan_with_users(
         }
     }
     Ok((survey, found))
+}
+
+/// Returns the reserved addresses, or none if no case depends on them.
+pub(super) async fn reserved_for(
+    store: &impl Table<ReservationKind>,
+    cases: &[Case],
+    found: &Found,
+) -> Result<Ranges, StoreError> {
+    let has_other_plugin = (found.pods.values()).any(|pod| !pod.of_other_plugins.is_empty());
+    if !has_other_plugin && !cases.iter().any(Case::needs_only_reservation) {
+        return Ok(Ranges::default());
+    }
+    let all = store.list(&(), Freshness::Latest).await?;
+    let nets = all
+        .iter()
+        .flat_map(|row| Vec::from_iter(row.value.set().nets()));
+    Ok(nets.collect())
 }
 
 /// What the IPAM objects say about the cases now.
@@ -202,13 +221,6 @@ impl Rows {
             }
             Some(blocks) => blocks?,
         };
-        if survey.cases.iter().any(Case::needs_only_reservation) {
-            let all = Table::<ReservationKind>::list(store, &(), Freshness::Latest).await?;
-            let nets = all
-                .iter()
-                .flat_map(|row| Vec::from_iter(row.value.set().nets()));
-            rows.reserved = nets.collect();
-        }
         Ok(rows)
     }
 
@@ -237,15 +249,8 @@ impl Rows {
             return None;
         }
         for user in &mut users {
-            // These depend on the whole cluster, which only the first read has seen.
             if let Some(earlier) = earlier(user) {
-                user.is_foreign = earlier.is_foreign;
-                if matches!(
-                    earlier.obstacle,
-                    Some(Obstacle::TunnelHandleTaken | Obstacle::ForeignNode)
-                ) {
-                    user.obstacle = earlier.obstacle;
-                }
+                user.inherit(earlier, self.reserved.contains(ip));
             }
         }
         let holder = entry.map(|entry| {

@@ -93,6 +93,26 @@ pub fn survey_of(
 
 /// Returns the case of an address, if it has one. The cache must have its block, if there is one.
 pub fn case_of(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
+    let user = |pod| {
+        let mut user = pod_user(cache, scope, ip, pod)?;
+        refuse_on_foreign_node(cache, scope, (ip, pod), &mut user);
+        Some(user)
+    };
+    case_with(cache, scope, ip, user)
+}
+
+/// Does the same as [`case_of`] for an address that a finding calls unallocated. Its node may look
+/// foreign, but a second read has then shown otherwise.
+pub(crate) fn case_of_finding(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
+    case_with(cache, scope, ip, |pod| pod_user(cache, scope, ip, pod))
+}
+
+fn case_with(
+    cache: &Inventory,
+    scope: &IpamScope,
+    ip: IpAddr,
+    pod_user: impl Fn(PodId) -> Option<User>,
+) -> Option<Case> {
     let slot = cache.allocations_at(ip).next().map(|(_, _, slot)| slot);
     let is_in_order = match slot {
         Some(slot) => is_only_of_its_owner(cache, ip, slot),
@@ -102,7 +122,7 @@ pub fn case_of(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case>
         return None;
     }
     let pods = cache.reporters(ip);
-    let mut users = Vec::from_iter(pods.filter_map(|pod| pod_user(cache, scope, ip, pod)));
+    let mut users = Vec::from_iter(pods.filter_map(pod_user));
     users.sort_by_cached_key(ToString::to_string);
     let mut nodes = cache.node_reporters(ip).to_vec();
     nodes.sort_by_key(|node| cache.node_text(*node));
@@ -165,12 +185,28 @@ fn pod_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, pod: PodId) -> Opt
     let node = facts.node.map_or("", |node| cache.node_text(node));
     let mut user = User::of_facts(ip, cache.pod_name(pod), node, facts);
     user.is_foreign = scope.is_foreign(cache, facts.node, ip);
-    // Calico may serve a secondary network of such a node.
-    let mut primary = facts.ips.iter().take(facts.primary.into());
-    if primary.any(|own| *own == ip) && facts.node.is_some_and(|n| scope.is_foreign_node(n)) {
-        user.refuse_as_foreign(Obstacle::ForeignNode);
-    }
     Some(user)
+}
+
+fn refuse_on_foreign_node(
+    cache: &Inventory,
+    scope: &IpamScope,
+    (ip, pod): (IpAddr, PodId),
+    user: &mut User,
+) {
+    // Calico may serve a secondary network of such a node.
+    if let Lookup::Seen(facts) = cache.pod(pod)
+        && let Some(node) = facts.node.filter(|node| scope.is_foreign_node(*node))
+        && facts
+            .ips
+            .iter()
+            .take(facts.primary.into())
+            .any(|own| *own == ip)
+    {
+        user.refuse_as_foreign(Obstacle::ForeignNode);
+        user.is_in_doubt =
+            user.obstacle == Some(Obstacle::ForeignNode) && scope.trusts_plugin(cache, node, ip);
+    }
 }
 
 fn node_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, node: NodeId) -> Option<User> {

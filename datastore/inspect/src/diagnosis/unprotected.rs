@@ -7,7 +7,7 @@ use ipam::audit::{AnyFinding, FindingKind};
 use ipam_accounting::plural::quantity;
 
 use super::{Affected, Area, Command, Facts, Problem, Severity, Step};
-use crate::adoption::{Case, UserKind, case_of, restart_steps};
+use crate::adoption::{Case, UserKind, case_of, case_of_finding, restart_steps};
 
 /// Kind of the problem, which comes before all others: every restart that these advise may hand out
 /// one of its addresses.
@@ -73,7 +73,7 @@ pub(super) fn before_enabling(facts: &Facts<'_>, pool: &str) -> Option<Step> {
 
 /// Returns whether the findings show an address that can be adopted.
 pub(super) fn can_adopt(facts: &Facts<'_>) -> bool {
-    let mut cases = addresses(facts).filter_map(|ip| case_of(facts.cache, facts.scope, ip));
+    let mut cases = addresses(facts).filter_map(|ip| case_of_finding(facts.cache, facts.scope, ip));
     cases.any(|case| case.obstacle.is_none())
 }
 
@@ -91,7 +91,8 @@ fn address(finding: &AnyFinding) -> Option<IpAddr> {
 
 /// Returns the cases of the addresses that the cache still shows, with the workloads if known.
 fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
-    let mut cases = Vec::from_iter(ips.filter_map(|ip| case_of(facts.cache, facts.scope, ip)));
+    let mut cases =
+        Vec::from_iter(ips.filter_map(|ip| case_of_finding(facts.cache, facts.scope, ip)));
     cases.retain(|case| case.holder.is_none());
     cases.sort_by_key(|case| case.ip);
     cases.dedup_by_key(|case| case.ip);

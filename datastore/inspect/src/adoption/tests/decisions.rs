@@ -222,7 +222,7 @@ fn the_old_address_of_a_new_sandbox_is_harmless_only_if_the_kubelet_says_so() {
         assert_eq!(alarm[0].is_unprotected(), is_unprotected, "{want}");
         assert_eq!(
             restart_steps(&alarm).len(),
-            usize::from(want == not_running)
+            usize::from(want != "10.0.0.1 Adopted")
         );
         assert_eq!(lines(&cluster.adopt()), [want]);
     }

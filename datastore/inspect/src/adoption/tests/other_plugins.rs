@@ -136,3 +136,38 @@ fn pods_of_other_plugins_give_their_node_no_claim_to_a_lost_block() {
     let block = cluster.lab.block("10.0.0.16/29").expect("restored");
     assert_eq!(block.unallocated, [5, 6, 7, 0, 1, 2, 3]);
 }
+
+#[test]
+fn a_reservation_ends_the_case_of_a_pod_that_only_multus_knows() {
+    let cluster = mixed([with_multus(pod("alien", &["10.0.0.1"]), "10.0.0.1")]);
+    cluster.lab.reserve("r", &["10.0.0.1"]);
+    assert_eq!(lines(&cluster.adopt()), ["10.0.0.1 Changed"]);
+}
+
+/// The operator's alarm takes its cases from `confirm`.
+#[test]
+fn the_annotation_of_calico_outweighs_a_label_that_was_rolled_back() {
+    let mut rolled_back = bare_node();
+    rolled_back["metadata"]["labels"]["projectcalico.org/node-network-during-migration"] =
+        "flannel".into();
+    let web = with_sandbox(pod("web", &["10.0.0.17"]), "10.0.0.17/32", 'a');
+    let moved = with_sandbox(pod("moved", &["10.0.0.18"]), "192.0.2.1/32", 'b');
+    let cluster = mixed([rolled_back, on("b", web), on("b", moved)]);
+    let survey = cluster.survey();
+    assert!(survey.cases.iter().all(Case::is_in_doubt));
+    let alarm = block_on(confirm(
+        &cluster.lab.store,
+        &decoded(&cluster.objects),
+        survey,
+    ));
+    let alarm = alarm.expect("readable").cases;
+    let alarm = Vec::from_iter(alarm.iter().map(Case::is_unprotected));
+    assert_eq!(alarm, [true, false]);
+    let report = cluster.adopt();
+    assert_eq!(
+        lines(&report),
+        ["10.0.0.17 Adopted", "10.0.0.18 foreign-node: "]
+    );
+    let owners = Vec::from_iter(report.blocks.iter().map(|block| &block.node));
+    assert_eq!(owners, ["b"]);
+}
