@@ -5,11 +5,10 @@ use ipam::capacity::Capacity;
 use ipam::model::{Config, PoolKind};
 use ipam::{Row, StoreError};
 use ipam_accounting::Time;
-use ipam_client::networks::networks;
+use ipam_client::networks::readable_networks;
 use ipam_inspect::diagnosis::{Facts, Lock, Operator, Requests, Target};
 use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
 use ipam_objects::ApiGroup;
-use ipam_objects::networks::{CONFIG_MAP, Networks};
 use ipam_objects::requests::add_networks;
 use ipam_objects::wire::ClusterDetails;
 
@@ -111,11 +110,7 @@ impl Loaded {
         let Some(cluster) = &self.cluster else {
             return;
         };
-        let found = cluster.wait(networks(&cluster.store)).unwrap_or_else(|_| {
-            let mut none = Networks::default();
-            none.unread.insert(CONFIG_MAP.into());
-            none
-        });
+        let (found, _) = cluster.wait(readable_networks(&cluster.store));
         add_networks(&mut self.dump.requests, found);
     }
 }

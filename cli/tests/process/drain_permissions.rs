@@ -126,3 +126,21 @@ async fn check_and_simulate_read_the_services_of_a_cluster_without_load_balancer
         assert!(out.contains("pool-contains-services"), "{out}{err}");
     }
 }
+
+#[tokio::test]
+async fn doctor_misses_calico_config_only_if_that_cannot_be_read() {
+    const CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/calico-config";
+    const LIST: &str = "/apis/k8s.cni.cncf.io/v1/network-attachment-definitions";
+    let cluster = quiet().attachment("[]");
+    for (broken, is_missed) in [(CONFIG, true), (LIST, false)] {
+        let refuse = axum::routing::get(|| async { StatusCode::BAD_REQUEST });
+        let app = server(&cluster, "nothing").route(broken, refuse);
+        let (out, err, _) = run_against(app, &["doctor", "-o", "json"]).await;
+        assert!(out.contains("\"areas\""), "{err}");
+        assert_eq!(
+            out.contains("calico-config names pools"),
+            is_missed,
+            "{out}"
+        );
+    }
+}

@@ -14,17 +14,27 @@ use crate::store::KubeStore;
 /// # Errors
 /// An object cannot be read for another reason than a missing permission.
 pub async fn networks(store: &KubeStore) -> Result<Networks, StoreError> {
+    let (all, errors) = readable_networks(store).await;
+    let is_failure = |e: &StoreError| !matches!(e, StoreError::Forbidden(_));
+    errors.into_iter().find(is_failure).map_or(Ok(all), Err)
+}
+
+/// Does the same as [`networks`], but a kind counts as unread after any error. Also returns the errors.
+pub async fn readable_networks(store: &KubeStore) -> (Networks, Vec<StoreError>) {
     let mut all = Networks::default();
+    let mut errors = Vec::new();
     let (default, secondary) = futures::join!(calico_config(store), attachments(store));
     for (kind, read) in [(CONFIG_MAP, default), (ATTACHMENT, secondary)] {
         match read {
             Ok(found) => all.merge(found),
             Err(StoreError::Absent | StoreError::NotServed(_)) => {}
-            Err(StoreError::Forbidden(_)) => drop(all.unread.insert(kind.into())),
-            Err(e) => return Err(e),
+            Err(e) => {
+                all.unread.insert(kind.into());
+                errors.push(e);
+            }
         }
     }
-    Ok(all)
+    (all, errors)
 }
 
 async fn calico_config(store: &KubeStore) -> Result<Networks, StoreError> {
