@@ -52,11 +52,20 @@ impl World {
     }
 }
 
-/// Returns a pod that has its name as UID.
+/// Returns a pod that has its name as UID. If its sandbox is known, Calico has annotated its addresses.
 fn running_pod(namespace: &str, name: &str, facts: &PodFacts<String>) -> Value {
     let ips: Vec<Value> = facts.ips.iter().map(|ip| json!({ "ip": ip })).collect();
+    let mut annotations = json!({});
+    if facts
+        .sandbox
+        .as_ref()
+        .is_some_and(|s| s.container.is_some())
+    {
+        let ips = Vec::from_iter(facts.ips.iter().map(ToString::to_string));
+        annotations["cni.projectcalico.org/podIPs"] = ips.join(",").into();
+    }
     json!({ "kind": "Pod",
-        "metadata": { "namespace": namespace, "name": name, "uid": name,
+        "metadata": { "namespace": namespace, "name": name, "uid": name, "annotations": annotations,
             "creationTimestamp": super::start().to_rfc3339() },
         "spec": { "nodeName": facts.node, "hostNetwork": facts.host_network },
         "status": { "phase": if facts.finished.is_some() { "Succeeded" } else { "Running" },
