@@ -29,23 +29,26 @@ fn flannel() -> Value {
     json!({"metadata": {"labels": {"projectcalico.org/node-network-during-migration": "flannel"}}})
 }
 
+/// Returns the items of a command's result. Unlike [`Cluster::run`], it passes no time.
+fn items(cluster: &Cluster, command: &[&str]) -> Vec<Value> {
+    let file = dump(&cluster.0);
+    let (json, notes, _) = run(&[command, &["-o", "json", "--from", name(&file)]].concat());
+    let result: Value = serde_json::from_str(&json).unwrap_or_else(|_| panic!("{notes}"));
+    result["items"].as_array().expect("a list").clone()
+}
+
 /// Returns the remedy for the address, on which `show --ip` and `explain` must agree.
 #[track_caller]
 fn remedy(cluster: &Cluster) -> String {
-    let file = dump(&cluster.0);
-    let [shown, explained] = [&["show", "--ip", IP][..], &["explain", IP]].map(|command| {
-        let further = ["-o", "json", "--from", name(&file)];
-        let (json, notes, _) = run(&[command, &further].concat());
-        let result: Value = serde_json::from_str(&json).unwrap_or_else(|_| panic!("{notes}"));
-        text(&result["items"][0]["remedy"]).to_owned()
-    });
+    let [shown, explained] = [&["show", "--ip", IP][..], &["explain", IP]]
+        .map(|command| text(&items(cluster, command)[0]["remedy"]).to_owned());
     assert_eq!(shown, explained);
     shown
 }
 
 /// Returns the obstacle for which `adopt` refuses the address, or else its result.
 fn adoption(cluster: &Cluster) -> Vec<String> {
-    let (rows, ..) = cluster.run(&["adopt", "--dry-run"]);
+    let rows = items(cluster, &["adopt", "--dry-run"]);
     let word = |row: &Value| {
         row["obstacle"]
             .as_str()
