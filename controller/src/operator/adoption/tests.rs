@@ -19,21 +19,21 @@ use crate::operator::tests::Loop;
 const PODS: [(&str, &str); 4] = [
     ("p0", "10.0.0.0"),
     ("p1", "10.0.0.1"),
-    ("p8", "10.0.0.8"),
-    ("p9", "10.0.0.9"),
+    ("p8", "10.0.0.64"),
+    ("p9", "10.0.0.65"),
 ];
 
 /// The objects after the adoption.
 const ADOPTED: [&str; 10] = [
     "10.0.0.0 h0",
     "10.0.0.1 adopted.p1",
-    "10.0.0.8 adopted.p8",
-    "10.0.0.9 adopted.p9",
+    "10.0.0.64 adopted.p8",
+    "10.0.0.65 adopted.p9",
     "adopted.p1 counts 1",
     "adopted.p8 counts 1",
     "adopted.p9 counts 1",
-    "affinity 10.0.0.0/29 true",
-    "affinity 10.0.0.8/29 true",
+    "affinity 10.0.0.0/26 true",
+    "affinity 10.0.0.64/26 true",
     "h0 counts 1",
 ];
 
@@ -106,7 +106,7 @@ fn pods_and_nodes() -> Vec<CoreObject> {
 /// Returns an operator that adopts with one request at a time, and its store.
 fn operator() -> (Loop, MemStore) {
     let mut script =
-        "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/29 a .0=h0:ns/p0@a\nhandles".to_owned();
+        "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/26 a .0=h0:ns/p0@a\nhandles".to_owned();
     for (name, ip) in PODS {
         script += &format!("\npod ns/{name} on a ips {ip}");
     }
@@ -175,12 +175,12 @@ fn objects(store: &MemStore) -> Vec<String> {
 fn assert_harmless(found: &[String]) {
     let has = |prefix: &str| found.iter().any(|line| line.starts_with(prefix));
     let is_expected =
-        |line: &String| ADOPTED.contains(&line.as_str()) || line == "affinity 10.0.0.8/29 false";
+        |line: &String| ADOPTED.contains(&line.as_str()) || line == "affinity 10.0.0.64/26 false";
     assert!(found.iter().all(is_expected), "{found:?}");
     assert!(has("10.0.0.0 h0") && has("h0 counts 1"), "{found:?}");
-    assert_eq!(has("10.0.0.8 "), has("10.0.0.9 "), "{found:?}");
+    assert_eq!(has("10.0.0.64 "), has("10.0.0.65 "), "{found:?}");
     assert!(
-        has("10.0.0.8 ") || !has("affinity 10.0.0.8/29"),
+        has("10.0.0.64 ") || !has("affinity 10.0.0.64/26"),
         "{found:?}"
     );
     for (name, ip) in &PODS[1..] {
