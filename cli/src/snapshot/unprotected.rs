@@ -196,6 +196,11 @@ impl Loaded {
             || blocks.any(|(cidr, _)| cidr.contains(&case.ip))
     }
 
+    /// Returns whether several pods or nodes report an address. Its remedy needs a full read.
+    pub(crate) fn is_used_twice(&self, ip: IpAddr) -> bool {
+        self.cache.reporters(ip).count() + self.cache.node_reporters(ip).len() > 1
+    }
+
     /// Returns whether a node or one of its pods reports an address of a pool for which no
     /// allocation was read. A narrow read cannot tell what that means.
     pub(crate) fn may_lack_allocation(&self, node: NodeId) -> bool {

@@ -54,7 +54,7 @@ const NARROW: [&str; 20] = [
 ];
 
 /// Commands that need the whole cluster.
-const WHOLE: [&str; 14] = [
+const WHOLE: [&str; 16] = [
     // Leaked, cooling, free, in no block, and reported only by a pod of another node.
     "show --ip 10.48.7.10",
     "show --ip 10.48.7.16",
@@ -62,6 +62,9 @@ const WHOLE: [&str; 14] = [
     "show --ip 192.0.2.1",
     "show --ip 10.60.0.16",
     "explain 10.60.0.16",
+    // In use twice, so that the remedy depends on all other addresses.
+    "explain 10.60.0.56",
+    "explain shared",
     // In use, with a leak of the same pod, handle or node.
     "explain shop/db-1",
     "explain 10.48.46.142",
@@ -104,7 +107,6 @@ fn more() -> Cluster {
         .node("empty")
         .node("odd")
         .pod("own", "plain", "10.60.0.0")
-        .pod("twin", "plain", "10.60.0.0")
         .pod("guest", "odd", "10.60.0.1")
         .block(
             "10.60.0.0/29",
@@ -117,6 +119,10 @@ fn more() -> Cluster {
         .pod("squatter", "node-b", "10.60.0.16")
         .used("10.61.0.0/29", "odd", 1)
         .used("10.70.0.0/29", "odd", 1)
+        .node("shared")
+        .pod("first", "shared", "10.60.0.56")
+        .pod("twin", "shared", "10.60.0.56")
+        .block("10.60.0.56/29", "shared", &[of_pod("first", "shared")])
         .node("chooser")
         .pod("picky", "chooser", "10.60.0.24")
         .with(annotated("ipFamilies", r#"["IPv4"]"#))
@@ -258,8 +264,9 @@ async fn narrow_and_full_reads_agree() {
     add(&lab.plane, more()).await;
     agrees_with_the_full_read(&lab.kubeconfig, &NARROW, true);
     agrees_with_the_full_read(&lab.kubeconfig, &WHOLE, false);
-    let (out, ..) = answer(&lab.kubeconfig, "explain 10.60.0.0");
-    assert!(out.contains("ns/own") && out.contains("ns/twin"), "{out}");
+    let (out, ..) = answer(&lab.kubeconfig, "explain 10.60.0.56");
+    assert!(out.contains("ns/first"), "{out}");
+    assert!(out.contains("kubectl delete pod -n ns twin"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "show --ip 10.60.0.16");
     assert!(out.starts_with("IP 10.60.0.16 is in use"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "explain k8s-pod-network.dead0000");

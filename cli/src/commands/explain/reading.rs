@@ -80,7 +80,7 @@ fn has_owner_and_node(cache: &Inventory, slot: &Slot) -> bool {
 pub(super) fn need(loaded: &Loaded, target: &ExplainTarget) -> Need {
     let cache = &loaded.cache;
     let addresses = target.addresses(loaded);
-    if !are_explained(cache, &addresses) {
+    if !are_explained(cache, &addresses) || addresses.iter().any(|ip| loaded.is_used_twice(*ip)) {
         return Need::Everything;
     }
     let waiting = loaded.dump.requests.waiting();

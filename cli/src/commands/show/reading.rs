@@ -74,6 +74,7 @@ fn kinds_shown(args: &ShowArgs) -> Kinds {
 
 fn for_address(loaded: &Loaded, ip: IpAddr) -> Need {
     match loaded.cache.allocations_at(ip).next() {
+        _ if loaded.is_used_twice(ip) => Need::Everything,
         Some((_, block, slot)) if is_in_use(&loaded.cache, block, slot) => Need::Nothing,
         _ => Need::Everything,
     }
