@@ -22,11 +22,13 @@ use super::adapter::Step;
 use super::deadlines::LATE;
 use super::layers::{Call, Cause, Context, Failure, Link, Reply, Signal, Stack};
 use super::revisions::{WENT_BACK, went_back};
-use super::{LOG_TARGET, LONGEST_PAUSE, pause, pauses, source};
+use super::{LONGEST_PAUSE, pause, pauses, source};
 use crate::item::Item;
 use crate::list::Part;
 use crate::object::ListedObject;
 use crate::watch::Event;
+
+const LOG_TARGET: &str = "ipam_datastore::live::feed";
 
 /// Time after which a list gets a watch. Most lists have ended by then.
 const HEAD_START: Duration = Duration::from_secs(10);
