@@ -60,5 +60,12 @@ fn measure(
         status.to_string(),
         FOUND_PROBLEMS,
     );
+    let output = std::fs::read_to_string(stage.log(command))?;
+    let names_leaks = output.contains(&format!(" {LEAKS} addresses"));
+    checks.is(
+        stage.row(&format!("{command} names the {LEAKS} leaks")),
+        names_leaks.to_string(),
+        "true",
+    );
     Ok(())
 }

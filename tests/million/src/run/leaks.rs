@@ -13,8 +13,9 @@ use crate::server::Server;
 /// Maximum cost with leaks as a multiple of that without, plus an allowance for noise.
 const TIMES: f64 = 1.5;
 const NOISE_CPU_MS: f64 = 10.0;
-const NOISE_PASS_MS: f64 = 0.2;
 const NOISE_SCRAPE_MS: f64 = 2.0;
+/// Share of the growth of the leaks by which the time of a pass may grow, at their same density.
+const PASS_GROWTH: f64 = 0.3;
 /// Number of scrapes, one a second. They outlast the 5 s after which gauges are counted again.
 const SCRAPES: usize = 7;
 /// Seconds in which the operator catches up with the changes during its start.
@@ -30,9 +31,10 @@ struct Costs {
 }
 
 pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
-    let leaks = options.largest() / 10;
-    let without = measure(options, 0, checks)?;
-    let with = measure(options, leaks, checks)?;
+    let size = options.largest();
+    let leaks = size / 10;
+    let without = measure(options, size, 0, checks)?;
+    let with = measure(options, size, leaks, checks)?;
     let mut compare = |what: &str, cost: fn(&Costs) -> f64, noise: f64| {
         let most = TIMES * cost(&without) + noise;
         checks.at_most(
@@ -43,13 +45,22 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
         );
     };
     compare("CPU per second", |costs| costs.cpu_per_second, NOISE_CPU_MS);
-    compare("planning of a pass", |costs| costs.pass, NOISE_PASS_MS);
     compare("scrape", |costs| costs.scrape, NOISE_SCRAPE_MS);
+    // A pass judges the leaks of the blocks that have changed. A smaller cluster has as many of those.
+    if let [small, .., _] = options.sizes[..] {
+        let few = measure(options, small, small / 10, checks)?;
+        checks.at_most(
+            format!("{} to {leaks} leaks: growth of a pass", small / 10),
+            Some(with.pass / few.pass),
+            1.0f64.max(PASS_GROWTH * f64::from(size) / f64::from(small)),
+            "×",
+        );
+    }
     Ok(())
 }
 
-fn measure(options: &Options, leaks: u32, checks: &mut Checks) -> io::Result<Costs> {
-    let server = Server::start(options.largest(), leaks, options.limits)?;
+fn measure(options: &Options, size: u32, leaks: u32, checks: &mut Checks) -> io::Result<Costs> {
+    let server = Server::start(size, leaks, options.limits)?;
     let stage = Stage::new(options, format!("{leaks} leaks"), server)?;
     let mut operator = Operator::start(&stage, &["--leak-grace-period=1h", "--index-repair=off"])?;
     operator.wait_for_metrics("showing the leaks", |page| {
