@@ -135,7 +135,7 @@ runtimeClassName: ""
 # -- Scheduler of the pods. Empty: the default scheduler of the cluster.
 schedulerName: ""
 # -- Resource requests and limits of the operator container. The memory that it needs by cluster
-# size is in [docs/performance.md](../../docs/performance.md). There is no CPU limit by default.
+# size is in [the manual](../../docs/configuration.md#large-clusters). There is no CPU limit by default.
 resources:
   requests:
     cpu: 50m
