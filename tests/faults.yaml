@@ -407,8 +407,8 @@
   noticed_by: {scenario: TwoAddresses, rule: running pod, random: true}
   changes:
     - file: controller/src/plan/leaks.rs
-      old: '«first.map_or(Self::Single(at), Self::Handle)»'
-      new: 'Self::Single(at)'
+      old: 'let Some(handle) = «slot.handle()» else'
+      new: 'None'
 
 # Everything that undecodable objects may refer to counts as known.
 - name: IgnoreQuarantine
