@@ -340,7 +340,16 @@ impl Example {
                 let _logging = log.finish().set_default();
                 operator(alert, *leads)
             };
-            let port = kubelet::start(pod, "/status", status).await;
+            let answer = move |asked_pod: &str, path: &str| {
+                assert_eq!(asked_pod, pod);
+                match path.split('?').next() {
+                    Some("/status") => Some(status.clone()),
+                    // No release is overdue.
+                    Some("/explain") => Some(json!({ "state": "grace" }).to_string()),
+                    _ => None,
+                }
+            };
+            let port = kubelet::start_with(answer).await;
             let kubelet = json!({ "addresses": [{ "type": "InternalIP", "address": "127.0.0.1" }],
                 "daemonEndpoints": { "kubeletEndpoint": { "Port": port } } });
             let path = format!("/api/v1/nodes/{node}");
