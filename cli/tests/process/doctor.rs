@@ -388,8 +388,8 @@ fn an_event_about_used_up_addresses_does_not_clear_ipam() {
     }
 }
 
-#[test]
-fn a_used_up_range_of_host_local_is_not_healthy() {
+/// Returns a cluster whose pod `w` waits on a node with the plugin host-local.
+pub fn waiting_for_host_local() -> Cluster {
     let cluster = Cluster::new("v3.31.0")
         .pool("p", "10.0.0.0/16")
         .node("a")
@@ -398,7 +398,12 @@ fn a_used_up_range_of_host_local_is_not_healthy() {
         let pod = all.pod(&format!("p{n}"), "a", &format!("10.0.0.{n}"));
         pod.with(annotated("podIP", &format!("10.0.0.{n}/32")))
     };
-    let cluster = (2..7).fold(cluster, running).waiting("w", "a");
+    (2..7).fold(cluster, running).waiting("w", "a")
+}
+
+#[test]
+fn a_used_up_range_of_host_local_is_not_healthy() {
+    let cluster = waiting_for_host_local();
     doctor(&cluster.failing("w", "no IP addresses available in range set"))
         .needs(&["waits-for-other-plugin"])
         .says("host-local");

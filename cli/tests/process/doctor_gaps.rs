@@ -5,8 +5,8 @@ use axum::Router;
 use http::{StatusCode, Uri};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, annotated, text};
-use crate::doctor::{Diagnosed, roomy, with_operator};
+use crate::cluster::{Cluster, text};
+use crate::doctor::{Diagnosed, roomy, waiting_for_host_local, with_operator};
 use crate::drain_races::{response, run_against};
 
 /// Returns the areas that are not checked, except the operator, which a dump never shows.
@@ -86,19 +86,6 @@ fn an_owner_of_a_kind_that_a_dump_lacks_may_be_gone() {
         let cluster = roomy().block("10.0.0.8/29", "a", &[owner]);
         assert_unchecked(&Diagnosed::of(&cluster, &[]), "leaks", &case);
     }
-}
-
-/// Returns a cluster whose pod `w` waits on a node with the plugin host-local.
-fn waiting_for_host_local() -> Cluster {
-    let cluster = Cluster::new("v3.31.0")
-        .pool("p", "10.0.0.0/16")
-        .node("a")
-        .with(json!({"spec": {"podCIDR": "10.0.0.0/29", "podCIDRs": ["10.0.0.0/29"]}}));
-    let running = |all: Cluster, n: u8| {
-        let pod = all.pod(&format!("p{n}"), "a", &format!("10.0.0.{n}"));
-        pod.with(annotated("podIP", &format!("10.0.0.{n}/32")))
-    };
-    (2..7).fold(cluster, running).waiting("w", "a")
 }
 
 #[test]
