@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures::executor::block_on;
+use ipam::MemStore;
 use ipam::capacity::Capacity;
 use ipam::pools::Family;
-use ipam::{MemStore, Time};
 use ipam_accounting::plural::readable;
 use ipnet::IpNet;
 use schemars::JsonSchema;
@@ -76,20 +76,16 @@ impl Comparison<'_> {
         Ok(host_bits.map(|bits| address_bits - bits).collect())
     }
 
-    fn try_block_size(&self, empty: &Capacity, size: u8, now: Time) -> BlockSizePlan {
+    fn try_block_size(&self, empty: &Capacity, size: u8) -> BlockSizePlan {
         let mut capacity = empty.clone();
         capacity.put_pool(POOL, new_pool(self.cidr, size));
         let pool = PlannedPool {
             plan: &self.plan,
             cidr: self.cidr,
+            reserved: &self.args.reserve,
             capacity,
-            now,
         };
-        if self.args.reserve.is_empty() {
-            pool.count()
-        } else {
-            pool.place()
-        }
+        pool.count()
     }
 
     fn text(&self, rows: &[BlockSizePlan], screen: &Screen) -> String {
@@ -182,7 +178,7 @@ pub(super) fn run(args: &SimulateArgs, cidr: IpNet) -> Result<CommandResult, Err
     let empty = block_on(Capacity::read(&MemStore::new(), Vec::new()))?;
     let mut empty = empty.with_config(plan.config.clone());
     reserve(&mut empty, &args.reserve, &[cidr])?;
-    let try_size = |size| comparison.try_block_size(&empty, size, args.judging.now());
+    let try_size = |size| comparison.try_block_size(&empty, size);
     let mut rows: Vec<BlockSizePlan> = sizes.into_iter().map(try_size).collect();
     recommend(&mut rows);
     let text = |screen: &Screen| comparison.text(&rows, screen);

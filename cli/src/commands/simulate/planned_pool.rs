@@ -1,9 +1,15 @@
 //! Gives the nodes of a planned cluster their addresses from a pool with one block size.
+//!
+//! Real assignments take seconds for thousands of nodes, so the addresses are only counted. The tests
+//! compare both ways.
 
-use ipam::audit::TunnelPools;
+use std::net::IpAddr;
+
+use ipam::Ranges;
 use ipam::capacity::{Capacity, Shortage};
+use ipam::order::BlockOrder;
 use ipam::pools::{Family, Use};
-use ipam::{Owner, Time};
+use ipam_accounting::set::{addr_at, number, size};
 use ipnet::IpNet;
 
 use super::args::share;
@@ -11,7 +17,7 @@ use super::calculator::BlockSizePlan;
 use super::figures::{PoolFigures, figures};
 use super::plan::Plan;
 use crate::commands::show::percent;
-use crate::placement::{Host, Placement, PlacementResult, Shortfall};
+use crate::placement::{Host, Shortfall};
 
 /// Name of the pool.
 pub(super) const POOL: &str = "planned";
@@ -20,8 +26,9 @@ pub(super) const POOL: &str = "planned";
 pub(super) struct PlannedPool<'a> {
     pub plan: &'a Plan,
     pub cidr: IpNet,
+    pub reserved: &'a [IpNet],
+    /// Has the pool and the reservations.
     pub capacity: Capacity,
-    pub now: Time,
 }
 
 fn host(index: usize) -> Host {
@@ -36,46 +43,15 @@ fn pool_figures(capacity: &Capacity) -> PoolFigures {
 }
 
 impl PlannedPool<'_> {
-    /// Assigns the addresses of the nodes, one after the other.
-    pub fn place(&self) -> BlockSizePlan {
-        let empty = pool_figures(&self.capacity);
-        let family = Family::of(self.cidr);
-        let first = host(0).name;
-        let mut placement = Placement::new(self.capacity.clone(), TunnelPools::default(), self.now);
-        for index in 0..self.plan.nodes {
-            for (purpose, wanted) in self.demand(index) {
-                placement.addresses(&host(index), purpose, family, &[], wanted);
-            }
-        }
-        let PlacementResult {
-            capacity,
-            shortfalls,
-        } = placement.finish();
-        // The first node has the most pods, and finds nothing to borrow.
-        let fits = shortfalls.first().is_none_or(|s| s.node != first);
-        let first = Some(Owner::Host(first));
-        let blocks_of_first = capacity.block_values().filter(|b| b.owner() == first);
-        let max_nodes = (empty.free_blocks).checked_div(blocks_of_first.count() as u128);
-        let pod_shortfalls = shortfalls.iter().filter(|s| s.is_of_pods());
-        BlockSizePlan {
-            addresses_per_block: 1 << (family.bits() - empty.block_size),
-            max_nodes: if fits { max_nodes.unwrap_or(0) } else { 0 },
-            pods_without_address: pod_shortfalls.map(|s| s.missing).sum(),
-            recommended: false,
-            pool: pool_figures(&capacity),
-            first_failure: shortfalls.into_iter().next(),
-        }
-    }
-
-    /// Returns the result of [`Self::place`] for a pool without reservations. All its blocks are
-    /// alike, so it is enough to count them and their addresses.
+    /// Counts the blocks and addresses that the nodes get, one after the other.
     pub fn count(&self) -> BlockSizePlan {
         let empty = pool_figures(&self.capacity);
         let family = Family::of(self.cidr);
         let addresses_per_block: u32 = 1 << (family.bits() - empty.block_size);
         let mut pool = Counts {
             plan: self.plan,
-            addresses_per_block: addresses_per_block as usize,
+            cidr: self.cidr.trunc(),
+            taken: self.reserved.iter().copied().collect(),
             figures: empty.clone(),
             spare: 0,
         };
@@ -83,7 +59,12 @@ impl PlannedPool<'_> {
         let mut pods_without_address = 0;
         let mut first_failure = None;
         for index in 0..self.plan.nodes {
-            let mut node = Node::default();
+            let host = host(index);
+            let mut node = Node {
+                name: &host.name,
+                blocks: 0,
+                free: 0,
+            };
             for (purpose, wanted) in self.demand(index) {
                 let Some((missing, why)) = pool.assign(&mut node, wanted) else {
                     continue;
@@ -93,7 +74,7 @@ impl PlannedPool<'_> {
                 }
                 first_failure.get_or_insert_with(|| Shortfall {
                     missing,
-                    ..Shortfall::new(&host(index), purpose, family, wanted, why.to_string())
+                    ..Shortfall::new(&host, purpose, family, wanted, why.to_string())
                 });
             }
             pool.spare += node.free;
@@ -102,7 +83,9 @@ impl PlannedPool<'_> {
             }
         }
         let mut figures = pool.figures;
-        figures.fill = Some(percent(1.0 - figures.free as f64 / empty.free as f64));
+        if empty.free > 0 {
+            figures.fill = Some(percent(1.0 - figures.free as f64 / empty.free as f64));
+        }
         BlockSizePlan {
             addresses_per_block,
             max_nodes,
@@ -120,18 +103,20 @@ impl PlannedPool<'_> {
     }
 }
 
-/// A pool whose blocks are only counted.
+/// A pool whose addresses are only counted.
 struct Counts<'a> {
     plan: &'a Plan,
-    addresses_per_block: usize,
+    cidr: IpNet,
+    /// The reserved addresses, and those of claimed blocks.
+    taken: Ranges,
     figures: PoolFigures,
     /// Free addresses in the blocks of earlier nodes.
     spare: usize,
 }
 
 /// The blocks of a node, and their free addresses.
-#[derive(Default)]
-struct Node {
+struct Node<'a> {
+    name: &'a str,
     blocks: usize,
     free: usize,
 }
@@ -139,11 +124,14 @@ struct Node {
 impl Counts<'_> {
     /// Assigns addresses from the node's blocks, then from new ones, and then from those of others.
     /// Returns how many are missing, and why.
-    fn assign(&mut self, node: &mut Node, wanted: usize) -> Option<(usize, Shortage)> {
+    fn assign(&mut self, node: &mut Node<'_>, wanted: usize) -> Option<(usize, Shortage)> {
         let limit = self.plan.block_limit();
-        while node.free < wanted && node.blocks < limit && self.figures.free_blocks > 0 {
+        while node.free < wanted
+            && node.blocks < limit
+            && let Some(free) = self.claim(node.name)
+        {
             node.blocks += 1;
-            node.free += self.addresses_per_block;
+            node.free += free;
             self.figures.free_blocks -= 1;
             self.figures.routes += 1;
         }
@@ -165,71 +153,32 @@ impl Counts<'_> {
         let missing = wanted - own - borrowed;
         (missing > 0).then_some((missing, why))
     }
+
+    /// Claims the first block, in the order of a node, that is neither claimed nor wholly reserved.
+    /// Returns the number of its addresses that are not reserved.
+    fn claim(&mut self, node: &str) -> Option<usize> {
+        let block_size = self.figures.block_size;
+        // The nonce orders only blocks of one address, which are all alike.
+        let start = BlockOrder::new(self.cidr, block_size, node, 0).next()?;
+        let after_start = self.first_not_taken(start.net().network());
+        let ip = after_start.or_else(|| self.first_not_taken(self.cidr.network()))?;
+        let block = IpNet::new(ip, block_size).ok()?.trunc();
+        let free = size(block) - self.taken.count_in(block);
+        self.taken.insert(block);
+        Some(free as usize)
+    }
+
+    /// Returns the first address from `from` to the end of the pool that is not taken.
+    fn first_not_taken(&self, from: IpAddr) -> Option<IpAddr> {
+        match self.taken.end_of(from.into()) {
+            None => Some(from),
+            Some(last) => addr_at(
+                self.cidr,
+                last.checked_add(1)? - number(self.cidr.network()),
+            ),
+        }
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use futures::executor::block_on;
-    use ipam::MemStore;
-    use ipam::model::Config;
-
-    use super::super::changes::new_pool;
-    use super::*;
-
-    /// Compares both ways, and returns the result.
-    fn compare(plan: &Plan, cidr: &str, block_size: u8) -> BlockSizePlan {
-        let cidr = cidr.parse().expect("a CIDR");
-        let empty = block_on(Capacity::read(&MemStore::new(), Vec::new())).expect("read");
-        let mut capacity = empty.with_config(plan.config.clone());
-        capacity.put_pool(POOL, new_pool(cidr, block_size));
-        let pool = PlannedPool {
-            plan,
-            cidr,
-            capacity,
-            now: Time::UNIX_EPOCH,
-        };
-        let counted = pool.count();
-        assert_eq!(format!("{counted:?}"), format!("{:?}", pool.place()));
-        counted
-    }
-
-    #[test]
-    fn counting_gives_the_result_of_real_assignments() {
-        let configs = [(false, 0), (true, 0), (true, 2)].map(|(strict, limit)| Config {
-            strict_affinity: strict,
-            max_blocks_per_host: limit,
-            ..Config::default()
-        });
-        let pools = [
-            ("10.0.0.0/28", 28),
-            ("10.0.0.0/26", 29),
-            ("10.0.0.0/26", 31),
-            ("10.0.0.0/26", 32),
-            ("fd00::/48", 125),
-        ];
-        let mut reasons = BTreeSet::new();
-        let mut borrowed = 0;
-        for config in configs {
-            for (nodes, tunnels) in [(1, 1), (3, 0), (4, 1), (7, 2), (12, 1)] {
-                for pods in [0, 2, 29, 48, 61, 64, 130] {
-                    let plan = Plan {
-                        nodes,
-                        pods,
-                        tunnels,
-                        config: config.clone(),
-                    };
-                    for (cidr, block_size) in pools {
-                        let result = compare(&plan, cidr, block_size);
-                        borrowed += result.pool.borrowed;
-                        reasons.extend(result.first_failure.map(|failure| failure.reason));
-                    }
-                }
-            }
-        }
-        // Both limits, strict affinity, and an exhausted pool.
-        assert_eq!(reasons.len(), 4, "{reasons:?}");
-        assert!(borrowed > 0);
-    }
-}
+mod tests;
