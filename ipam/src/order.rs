@@ -76,6 +76,22 @@ impl BlockOrder {
         }
     }
 
+    /// Returns those of the `sorted` items whose block lies in the pool, in this order. They are
+    /// sorted by their blocks, so no other item is visited.
+    pub(crate) fn arrange<'a, T>(
+        &self,
+        sorted: &'a [T],
+        block: fn(&T) -> BlockCidr,
+    ) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        let net = |item: &T| block(item).net();
+        let from_pool = &sorted[sorted.partition_point(|item| net(item) < self.pool)..];
+        let in_pool =
+            &from_pool[..from_pool.partition_point(|item| self.pool.contains(&net(item)))];
+        let is_before_start = |item: &T| self.index_of(number(net(item).network())) < self.next;
+        let (before_start, from_start) = in_pool.split_at(in_pool.partition_point(is_before_start));
+        from_start.iter().chain(before_start)
+    }
+
     /// Returns the number of blocks of the pool.
     pub(crate) fn blocks(&self) -> u128 {
         self.count
@@ -229,6 +245,37 @@ mod tests {
                     .copied()
                     .collect();
                 assert_eq!(order.collect::<Vec<_>>(), want, "{host} {at} {to}");
+            }
+        }
+    }
+
+    #[test]
+    fn arranging_equals_filtering_and_sorting() {
+        let mut all = Vec::new();
+        for (around, size) in [
+            ("10.0.0.0/22", 23),
+            ("10.0.0.0/22", 26),
+            ("10.0.0.0/22", 28),
+            ("10.0.1.0/26", 30),
+            ("::a00:100/120", 124),
+        ] {
+            all.extend(BlockOrder::ascending(net(around), size));
+        }
+        all.sort();
+        for (pool, size, count) in [
+            ("10.0.0.0/24", 28, 20),
+            ("10.0.1.0/24", 28, 36),
+            ("10.0.4.0/24", 28, 0),
+            ("::a00:100/121", 124, 8),
+        ] {
+            for host in ["a", "b", "c", "d", "e"] {
+                let order = BlockOrder::new(net(pool), size, host, 0);
+                let mut want = all.clone();
+                want.retain(|block| net(pool).contains(&block.net()));
+                want.sort_by_key(|block| order.place(*block));
+                assert_eq!(want.len(), count, "{pool}");
+                let arranged = order.arrange(&all, |block| *block).copied();
+                assert_eq!(arranged.collect::<Vec<_>>(), want, "{pool} {host}");
             }
         }
     }

@@ -13,6 +13,8 @@ mod state;
 mod supply;
 mod take;
 
+use std::collections::BTreeSet;
+
 pub(crate) use self::count::SharedCounts;
 use self::lists::AssignmentLists;
 use self::prefetched::Prefetched;
@@ -21,7 +23,7 @@ use self::take::BlockSource;
 use super::request::{AutoAssign, FamilyAssignment};
 use super::turns::{HostTurn, Lists};
 use crate::claim::CREATED_PER_READING;
-use crate::clock::Clock;
+use crate::clock::{Clock, Time};
 use crate::ids::BlockCidr;
 use crate::model::HandleKind;
 use crate::order::BlockOrder;
@@ -152,13 +154,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 &assignment.args.host,
                 nonce,
             );
-            let mut candidates: Vec<BlockCidr> = assignment
-                .blocks_with_room(now)
-                .map(|(block, _)| block.key)
-                .filter(|cidr| pool.cidr.contains(&cidr.net()))
-                .collect();
-            candidates.sort_by_cached_key(|cidr| order.place(*cidr));
-            for cidr in candidates {
+            let mut tried = BTreeSet::new();
+            while let Some(cidr) = next_to_borrow_from(assignment, &order, &tried, now) {
+                tried.insert(cidr);
                 let block = assignment.index().get(cidr).cloned();
                 if assignment.missing() == 0
                     || self
@@ -178,6 +176,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
         Ok(())
     }
+}
+
+/// Returns the first block in an order that has room and was not `tried`.
+fn next_to_borrow_from(
+    assignment: &Assignment<'_>,
+    order: &BlockOrder,
+    tried: &BTreeSet<BlockCidr>,
+    now: Time,
+) -> Option<BlockCidr> {
+    let blocks = assignment.blocks_with_room(order, now);
+    blocks
+        .map(|(block, _)| block.key)
+        .find(|cidr| !tried.contains(cidr))
 }
 
 /// Ends an assignment, and returns its result. If what it has read `is_intact`, the other family

@@ -1,6 +1,6 @@
 //! What-if: changes of a [`Capacity`], and assignments for all nodes of a large cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -85,6 +85,15 @@ impl Capacity {
 
     /// Frees addresses, as a release and the end of their cooldown would.
     pub fn free(&mut self, ips: impl IntoIterator<Item = IpAddr>, now: Time) {
+        self.free_in_blocks(ips, now);
+    }
+
+    /// Does the same as [`Self::free`], and returns the blocks that have changed.
+    fn free_in_blocks(
+        &mut self,
+        ips: impl IntoIterator<Item = IpAddr>,
+        now: Time,
+    ) -> Vec<BlockCidr> {
         let mut by_block = BTreeMap::<BlockCidr, Vec<ReleaseOption>>::new();
         for ip in ips {
             let option = ReleaseOption {
@@ -98,13 +107,16 @@ impl Capacity {
                 by_block.entry(block).or_default().push(option.clone());
             }
         }
+        let mut changed = Vec::new();
         for (cidr, options) in by_block {
             if let Some(mut row) = self.blocks.get(cidr).cloned()
                 && row.value.release(&options, now, None).is_ok()
             {
                 self.blocks.put(row);
+                changed.push(cidr);
             }
         }
+        changed
     }
 
     /// Removes the blocks that `goes` selects, with their allocations and affinities.
@@ -196,9 +208,8 @@ impl Simulation {
     /// Frees addresses again, which nothing has used.
     pub fn free(&mut self, ips: &[IpAddr]) {
         let now = self.ipam.clock.now();
-        self.capacity.free(ips.iter().copied(), now);
+        let changed = self.capacity.free_in_blocks(ips.iter().copied(), now);
         let blocks = &self.capacity.blocks;
-        let changed: BTreeSet<_> = ips.iter().filter_map(|ip| blocks.containing(*ip)).collect();
         for row in changed.into_iter().filter_map(|cidr| blocks.get(cidr)) {
             self.ipam.store().put(row.clone(), false);
         }

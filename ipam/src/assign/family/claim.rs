@@ -334,11 +334,10 @@ fn first_empty<'a>(
             && !block.value.belongs_to(&assignment.owner)
     };
     assignment
-        .blocks_with_room(now)
+        .blocks_with_room(&order, now)
         .filter(|(_, availability)| availability.is_empty)
         .map(|(block, _)| block)
-        .filter(is_candidate)
-        .min_by_key(|block| order.place(block.key))
+        .find(is_candidate)
 }
 
 /// Returns whether a host other than its owner may take over an empty block for a pool.

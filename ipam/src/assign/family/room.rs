@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use super::claim::claim_order;
 use super::state::Assignment;
 use crate::Ipam;
 use crate::assign::{AssignmentSnapshot, AutoAssign};
 use crate::block_index::BlockIndex;
 use crate::capacity::{Room, Shortage};
 use crate::clock::Clock;
-use crate::pools::Family;
+use crate::pools::{Enabled, Family};
 use crate::store::Datastore;
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
@@ -43,17 +44,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .filter(|cidr| pools.may_use(**cidr))
             .filter_map(|cidr| index.get(*cidr))
             .any(|block| assignment.availability(&block.value, now).has_room);
-        let can_borrow = || {
-            let mut blocks = assignment
-                .blocks_with_room(now)
-                .map(|(block, _)| block.key.net());
-            blocks.any(|block| pools.pools.iter().any(|pool| pool.cidr.contains(&block)))
+        let can_borrow_from = |pool: &Enabled| {
+            let order = claim_order(assignment, pool, now);
+            assignment.blocks_with_room(&order, now).next().is_some()
         };
         let shortage = if has_free || !claimable.is_empty() {
             None
         } else if let Some(e) = limit {
             Some(Shortage::Refused(e))
-        } else if !can_borrow() {
+        } else if !pools.pools.iter().any(can_borrow_from) {
             Some(Shortage::Exhausted)
         } else if assignment.required_owner().is_some() {
             Some(Shortage::StrictAffinity)

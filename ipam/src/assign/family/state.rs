@@ -16,6 +16,7 @@ use crate::block_index::BlockIndex;
 use crate::clock::Time;
 use crate::ids::{BlockCidr, Owner};
 use crate::model::{AffinityKind, BlockKind, HandleKind};
+use crate::order::BlockOrder;
 use crate::pools::{Family, QualifiedPools};
 use crate::release::Release;
 use crate::store::{Row, StoreError};
@@ -150,14 +151,16 @@ impl<'a> Assignment<'a> {
         block.availability(now, cooldown, &self.snapshot.reserved)
     }
 
-    /// Returns the blocks with an address to assign.
+    /// Returns the blocks of a pool that have an address to assign, in an order of this pool.
     pub(super) fn blocks_with_room(
         &self,
+        order: &BlockOrder,
         now: Time,
-    ) -> impl Iterator<Item = (&Row<BlockKind>, Availability)> {
+    ) -> impl Iterator<Item = (&Row<BlockKind>, Availability)> + use<'_> {
         let cooldown = crate::frees_after(self.collects, &self.snapshot.config);
-        let blocks = self.index().with_room(&self.snapshot.reserved).iter();
-        blocks
+        let blocks = self.index().with_room(&self.snapshot.reserved);
+        order
+            .arrange(blocks, |block| block.row.key)
             .map(move |block| (&*block.row, block.prospect.at(now, cooldown)))
             .filter(|(_, availability)| availability.has_room)
     }
