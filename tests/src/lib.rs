@@ -30,6 +30,25 @@ pub fn repo(path: &str) -> PathBuf {
     package.parent().expect("a parent").join(path)
 }
 
+/// Returns the program to run for one that Cargo has `built` for the tests: that one, or the one of
+/// its name in the folder `IPAM_PROGRAMS`, which is absolute or relative to the repository.
+///
+/// # Panics
+/// The folder lacks the program.
+pub fn program(built: &str) -> PathBuf {
+    let Some(folder) = std::env::var_os("IPAM_PROGRAMS") else {
+        return built.into();
+    };
+    let name = Path::new(built).file_name().expect("a file");
+    let other = repo("").join(folder).join(name);
+    assert!(
+        other.is_file(),
+        "there is no {}: IPAM_PROGRAMS must name a folder with ipamctl and ipam-operator",
+        other.display()
+    );
+    other
+}
+
 /// Returns whether a file of the repository contains only tests or tools for tests.
 pub fn is_test(file: &Path) -> bool {
     let path = file.strip_prefix(repo("")).unwrap_or(file);

@@ -6,7 +6,7 @@ use std::process::Command;
 use ipam_tests::forms::{
     ENCODINGS, Files, PACKINGS, SYNTAXES, cluster, gzip, tar, velero, write, zip,
 };
-use ipam_tests::{say, speed};
+use ipam_tests::{program, say, speed};
 use serde_json::Value;
 
 use crate::shell::{NOW, example, folder, result};
@@ -177,10 +177,9 @@ _, _, used = os.wait4(os.spawnv(os.P_NOWAIT, sys.argv[1], sys.argv[1:]), 0)
 print(used.ru_utime + used.ru_stime, used.ru_maxrss, file=sys.stderr)";
     let once = || {
         let mut command = Command::new("python3");
+        command.args(["-c", USAGE]);
+        command.arg(program(env!("CARGO_BIN_EXE_ipamctl")));
         command.args([
-            "-c",
-            USAGE,
-            env!("CARGO_BIN_EXE_ipamctl"),
             "check",
             // Otherwise, the result for a Velero backup says that pods may be missing.
             "--complete=Pod",

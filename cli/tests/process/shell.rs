@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use ipam_tests::program;
 pub use ipam_tests::repo;
 
 use crate::version::with_fixed_revision;
@@ -19,7 +20,7 @@ pub const GROUPS: [&str; 2] = [
 
 /// Returns a call of the program, without the configuration of the user.
 pub fn ipamctl(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ipamctl"));
+    let mut command = Command::new(program(env!("CARGO_BIN_EXE_ipamctl")));
     command.args(args).current_dir(repo("."));
     for name in [
         "KUBECONFIG",

@@ -3,14 +3,13 @@
 mod restore;
 mod room;
 
-use std::path::Path;
 use std::time::Duration;
 
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::load::{self, LoadOptions};
 use ipam_tests::cluster::{TestCluster, scenario, soak};
-use ipam_tests::{files, speed};
+use ipam_tests::{files, program, speed};
 use tokio::sync::Mutex;
 
 /// A leak may wait for the grace period of 3 s, for a scan after 1.5 s, and for the 10 s that the
@@ -55,8 +54,8 @@ fn limits() -> Limits {
 
 /// Starts a cluster on which the operator is installed.
 async fn start(group: ApiGroup, limits: Limits) -> TestCluster {
-    let program = Path::new(env!("CARGO_BIN_EXE_ipam-operator"));
-    let cluster = TestCluster::start(group, program, limits).await;
+    let operator = program(env!("CARGO_BIN_EXE_ipam-operator"));
+    let cluster = TestCluster::start(group, &operator, limits).await;
     cluster.add_pool("v4", "10.0.0.0/16@26", "").await;
     cluster.add_pool("v6", "fd00:10::/112@122", "").await;
     for name in ["system-1", "system-2"] {
@@ -105,7 +104,7 @@ async fn leaks_are_reclaimed_in_time_and_no_address_in_use_is_released_v3() {
 async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {
     let _alone = ALONE.lock().await;
     let options = LoadOptions {
-        operator: env!("CARGO_BIN_EXE_ipam-operator").into(),
+        operator: program(env!("CARGO_BIN_EXE_ipam-operator")),
         group: ApiGroup::V1,
         nodes: 20,
         pods: 200,

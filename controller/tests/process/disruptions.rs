@@ -1,10 +1,9 @@
 //! Tests the operator with faults of everything that it depends on.
 
-use std::path::Path;
-
 use futures::join;
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::disruptions::{DISRUPTIONS, Disruption, trial};
+use ipam_tests::program;
 
 /// Injects faults one after the other. `DISRUPTION` selects those whose name contains a text. With
 /// `DISRUPTIONS=complete`, they last for a minute or longer.
@@ -13,7 +12,7 @@ async fn recovers(group: ApiGroup, faults: impl Iterator<Item = &'static Disrupt
     let only = std::env::var("DISRUPTION").unwrap_or_default();
     let faults: Vec<_> = faults.filter(|fault| fault.name.contains(&only)).collect();
     if !faults.is_empty() {
-        let cluster = trial::start(group, Path::new(env!("CARGO_BIN_EXE_ipam-operator"))).await;
+        let cluster = trial::start(group, &program(env!("CARGO_BIN_EXE_ipam-operator"))).await;
         trial::run(&cluster, &faults, complete).await;
     }
 }

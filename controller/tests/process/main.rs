@@ -49,7 +49,7 @@ fn repo(path: &str) -> PathBuf {
 }
 
 fn operator(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ipam-operator"));
+    let mut command = Command::new(ipam_tests::program(env!("CARGO_BIN_EXE_ipam-operator")));
     command.args(args).current_dir(repo("."));
     command
         .env("IPAM_OPERATOR_ADMIN_LISTEN", "127.0.0.1:0")
