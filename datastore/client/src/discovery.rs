@@ -3,16 +3,21 @@
 //! The group that serves `IPAMBlock` counts. Calico's API server shows some v1 objects in v3, but
 //! never the blocks. If both groups serve blocks, the state of Calico's [`Migration`] decides.
 
+use futures::future::join_all;
 use http::StatusCode;
 use ipam::StoreError;
-use ipam_objects::capabilities::{Capabilities, with_schemas};
+use ipam_objects::capabilities::{Capabilities, Feature, with_definitions, with_schemas};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::migration::{Migration, Readiness, migration_state};
+use ipam_objects::wire::stored_kinds;
 use serde_json::Value;
 
 use crate::connection::{ConnectError, Connection};
 use crate::response::{ApiResponse, Purpose};
 use crate::store::KubeStore;
+
+/// API path of the CustomResourceDefinitions.
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Returns the groups of Calico among the names of API groups, v1 first.
 pub fn listed<'a>(groups: impl IntoIterator<Item = &'a str>) -> Vec<ApiGroup> {
@@ -206,16 +211,42 @@ async fn read_migration(connection: &Connection) -> Result<Option<Migration>, St
 /// Adds what the schemas of the store's API group say to the capabilities of the cluster
 /// information. Schemas that cannot be read add nothing.
 pub async fn with_served_schemas(store: &KubeStore, known: Capabilities) -> Capabilities {
-    let path = format!("/openapi/v3/apis/{}", store.group().api_version());
-    let answer = store
-        .connection()
-        .read(Purpose::Get, "OpenAPI", &path)
-        .await;
-    let body = answer.into_result(Purpose::Get, "OpenAPI").ok();
-    match body.and_then(|body| serde_json::from_slice(&body).ok()) {
-        Some(document) => with_schemas(known, store.group(), &document),
+    let connection = store.connection();
+    let group = store.group();
+    if let Some(definitions) = definitions_with_features(connection, group).await {
+        return with_definitions(known, group, &definitions);
+    }
+    // Every user may read this, but it has all kinds of the group, and is never compressed.
+    let path = format!("/openapi/v3/apis/{}", group.api_version());
+    match read_json(connection, "OpenAPI", &path).await {
+        Some(document) => with_schemas(known, group, &document),
         None => known,
     }
+}
+
+/// Returns the CustomResourceDefinitions of the kinds whose fields show features, if all of them can
+/// be read.
+async fn definitions_with_features(connection: &Connection, group: ApiGroup) -> Option<Vec<Value>> {
+    let (group_name, _) = group.api_version().split_once('/')?;
+    let mut reads = Vec::new();
+    for (kind, plural) in stored_kinds(group) {
+        if Feature::ALL
+            .iter()
+            .any(|feature| feature.field(group).0 == kind)
+        {
+            let path = format!("{DEFINITIONS}/{plural}.{group_name}");
+            reads.push(
+                async move { read_json(connection, "CustomResourceDefinition", &path).await },
+            );
+        }
+    }
+    join_all(reads).await.into_iter().collect()
+}
+
+async fn read_json(connection: &Connection, kind: &'static str, path: &str) -> Option<Value> {
+    let answer = connection.read(Purpose::Get, kind, path).await;
+    let body = answer.into_result(Purpose::Get, kind).ok()?;
+    serde_json::from_slice(&body).ok()
 }
 
 #[cfg(test)]
@@ -241,6 +272,54 @@ mod tests {
             ("failing", _) => refusal(500),
             ("empty", _) => (200, page("1", "", &[])),
             _ => (200, page("1", "", &[information])),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_large_document_of_schemas_is_read_only_if_a_definition_is_refused() {
+        let kinds = [
+            ("ipamblocks", "IPAMBlock", "cidr"),
+            ("ippools", "IPPool", "assignmentMode"),
+            (
+                "ipamconfigurations",
+                "IPAMConfiguration",
+                "ipCooldownSeconds",
+            ),
+        ];
+        let schema = |kind: &str, field: &str| {
+            json!({"x-kubernetes-group-version-kind": [{"kind": kind}],
+                "properties": {"spec": {"properties": {field: {}}}}})
+        };
+        for (refused, documents) in [("nothing", 0), ("ippools", 1)] {
+            let mut asked = Vec::new();
+            let cluster = |request: &ReceivedRequest| {
+                asked.push(request.what.clone());
+                for (plural, kind, field) in kinds {
+                    if request.what != format!("GET {DEFINITIONS}/{plural}.projectcalico.org") {
+                        continue;
+                    }
+                    if plural == refused {
+                        return refusal(403);
+                    }
+                    let versions = json!([
+                        {"name": "v2", "schema": {"openAPIV3Schema": schema(kind, "other")}},
+                        {"name": "v3", "schema": {"openAPIV3Schema": schema(kind, field)}},
+                    ]);
+                    let spec = json!({"names": {"kind": kind}, "versions": versions});
+                    return (200, json!({ "spec": spec }).to_string());
+                }
+                assert_eq!(request.what, "GET /openapi/v3/apis/projectcalico.org/v3");
+                let schemas = kinds.map(|(_, kind, field)| (kind, schema(kind, field)));
+                let schemas = Value::from_iter(schemas);
+                (200, json!({"components": {"schemas": schemas}}).to_string())
+            };
+            let mut server = Server::new();
+            let store = server.store();
+            let read = with_served_schemas(&store, Capabilities::default());
+            let calico = server.during(read, cluster).await;
+            let known: Vec<_> = Feature::ALL.iter().map(|f| calico.known(*f)).collect();
+            assert_eq!(known, [true, false, false, true].map(Some), "{refused}");
+            assert_eq!(asked.len(), kinds.len() + documents, "{asked:?}");
         }
     }
 

@@ -210,18 +210,42 @@ pub fn uses_bgp(calico: &Capabilities) -> bool {
 }
 
 /// Adds what the OpenAPI v3 document of an API group says.
-pub fn with_schemas(mut known: Capabilities, group: ApiGroup, document: &Value) -> Capabilities {
-    let schemas = document["components"]["schemas"].as_object();
+pub fn with_schemas(known: Capabilities, group: ApiGroup, document: &Value) -> Capabilities {
+    with_fields(known, group, |kind| {
+        let mut schemas = document["components"]["schemas"].as_object()?.values();
+        schemas.find(|schema| schema["x-kubernetes-group-version-kind"][0]["kind"] == kind)
+    })
+}
+
+/// Adds what the CustomResourceDefinitions of an API group say.
+pub fn with_definitions(
+    known: Capabilities,
+    group: ApiGroup,
+    definitions: &[Value],
+) -> Capabilities {
+    with_fields(known, group, |kind| {
+        let (_, name) = group.api_version().split_once('/')?;
+        let mut specs = definitions.iter().map(|definition| &definition["spec"]);
+        let spec = specs.find(|spec| spec["names"]["kind"] == kind)?;
+        let mut versions = spec["versions"].as_array()?.iter();
+        let version = versions.find(|version| version["name"] == name)?;
+        Some(&version["schema"]["openAPIV3Schema"])
+    })
+}
+
+/// Records for each feature whether the schema of its kind has its field.
+fn with_fields<'a>(
+    mut known: Capabilities,
+    group: ApiGroup,
+    schema_of: impl Fn(&str) -> Option<&'a Value>,
+) -> Capabilities {
     for feature in Feature::ALL {
         let (kind, field) = feature.field(group);
-        let fields = schemas
-            .into_iter()
-            .flat_map(|schemas| schemas.values())
-            .find(|schema| schema["x-kubernetes-group-version-kind"][0]["kind"] == kind)
-            .and_then(|schema| schema["properties"]["spec"]["properties"].as_object());
-        known
-            .served
-            .extend(fields.map(|fields| (*feature, fields.contains_key(field))));
+        if let Some(schema) = schema_of(kind)
+            && let Some(fields) = schema["properties"]["spec"]["properties"].as_object()
+        {
+            known.served.insert(*feature, fields.contains_key(field));
+        }
     }
     known
 }
