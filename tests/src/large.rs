@@ -5,6 +5,7 @@
 //! `tests/large` builds and runs it.
 
 mod commands;
+mod details;
 mod fill;
 mod fixture;
 mod install;
@@ -13,7 +14,7 @@ mod observe;
 pub mod reader;
 mod run;
 
-pub use fixture::fixture;
+pub use fixture::{Detail, fixture};
 pub(crate) use ipam_million::report;
 pub use ipam_million::{probe, process};
 pub use run::{LargeOptions, run};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ipam::MonotonicClock;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, tool};
-use ipam_tests::large::fixture;
+use ipam_tests::large::{Detail, fixture};
 use ipam_tests::{say, speed};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
@@ -92,7 +92,7 @@ async fn commands_end_in_time_on_a_slow_link() {
     } else {
         (20, 50_000_000)
     };
-    let data = fixture(ApiGroup::V1, nodes).await;
+    let data = fixture(ApiGroup::V1, nodes, Detail::Full).await;
     let plane = ControlPlane::over(ApiGroup::V1, &data, &[]).await;
     let text = std::fs::read_to_string(plane.file("kubeconfig")).expect("readable");
     let mut config: Value = serde_json::from_str(&text).expect("JSON");
@@ -122,11 +122,12 @@ async fn commands_end_in_time_on_a_slow_link() {
     link.measure("kubectl, first call", kubectl(), &kubeconfig);
     let theirs = link.measure("kubectl", kubectl(), &kubeconfig);
     // Beside the pods, `show` reads blocks and nodes, and `doctor` the handles as well.
-    for (name, most_bytes, most_time) in [("show", 2.5, 1.0), ("doctor", 5.0, 2.0)] {
+    // kubectl leaves the link idle while it decodes a page.
+    for (name, most_bytes) in [("show", 2.5), ("doctor", 5.0)] {
         let ours = link.measure(name, ipamctl(&[name]), &kubeconfig);
         assert!(ours.megabytes <= most_bytes * theirs.megabytes, "{name}");
         if speed::is_checked() {
-            assert!(ours.seconds <= most_time * theirs.seconds, "{name}");
+            assert!(ours.seconds <= theirs.seconds, "{name}");
         }
     }
 }

@@ -13,7 +13,7 @@ use ipam_objects::wire::encode;
 use kube::Client;
 use serde_json::{Value, json};
 
-use super::objects;
+use super::{Detail, details, objects};
 use crate::control_plane::{ControlPlane, create, create_namespace, get, replace};
 use crate::say;
 
@@ -58,7 +58,7 @@ async fn with_status(client: &Client, path: &str, mut object: Value) {
 }
 
 /// Writes the objects of a cluster with this number of nodes, and stops the API server.
-pub async fn fill(plane: &mut ControlPlane, nodes: u32) {
+pub async fn fill(plane: &mut ControlPlane, nodes: u32, detail: Detail) {
     let (client, store) = (
         &plane.client().await,
         &KubeStore::new(plane.connection().await, plane.group),
@@ -100,7 +100,10 @@ pub async fn fill(plane: &mut ControlPlane, nodes: u32) {
     })
     .await;
     each("blocks", 0..nodes, async |node| {
-        let (key, block) = objects::block(node);
+        let (key, mut block) = objects::block(node);
+        if detail == Detail::Full {
+            details::add_to_block(&mut block);
+        }
         Table::<BlockKind>::create(store, &key, block)
             .await
             .expect("a block is created");
@@ -110,10 +113,10 @@ pub async fn fill(plane: &mut ControlPlane, nodes: u32) {
             .expect("an affinity is created");
     })
     .await;
-    pods_and_handles(plane, store, nodes).await;
+    pods_and_handles(plane, store, nodes, detail).await;
 }
 
-async fn pods_and_handles(plane: &mut ControlPlane, store: &KubeStore, nodes: u32) {
+async fn pods_and_handles(plane: &mut ControlPlane, store: &KubeStore, nodes: u32, detail: Detail) {
     // The first handle shows what the API server adds to an object.
     let (group, mut handles) = (plane.group, objects::handles(nodes));
     let (key, value) = handles.next().expect("a handle");
@@ -132,19 +135,25 @@ async fn pods_and_handles(plane: &mut ControlPlane, store: &KubeStore, nodes: u3
             ..first.clone()
         };
         let mut handle = Value::Object(encode(&row, group));
-        for field in ["generation", "managedFields"] {
+        for field in ["creationTimestamp", "generation", "managedFields"] {
             handle["metadata"][field] = added[field].clone();
+        }
+        if detail == Detail::Full {
+            details::add_to_handle(&mut handle);
         }
         (format!("{name}/ipamhandles"), handle)
     });
-    let pods = objects::places(nodes).map(objects::pod).map(|pod| {
+    let pods = objects::places(nodes).map(objects::pod).map(|mut pod| {
+        pod["metadata"]["creationTimestamp"] = added["creationTimestamp"].clone();
+        if detail == Detail::Full {
+            details::add_to_pod(&mut pod);
+        }
         let namespace = pod["metadata"]["namespace"].as_str().expect("a namespace");
         (format!("pods/{namespace}"), pod)
     });
     let mut puts = (handles.chain(pods).zip(0..)).map(|((folder, mut object), number)| {
         let metadata = &mut object["metadata"];
         metadata["uid"] = objects::uid(number).into();
-        metadata["creationTimestamp"] = added["creationTimestamp"].clone();
         let name = metadata["name"].as_str().expect("a name");
         let key = BASE64.encode(format!("/registry/{folder}/{name}").as_bytes());
         let value = BASE64.encode(object.to_string().as_bytes());

@@ -9,14 +9,28 @@ use super::fill::fill;
 use crate::control_plane::{ControlPlane, snapshot};
 use crate::say;
 
+/// How much the pods, handles and blocks contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// So little that an API server with 100 000 pods fits into 8 GB of memory.
+    Brief,
+    /// Also the times, IDs and managed fields of a real cluster.
+    Full,
+}
+
 /// Returns the folder with the data. The first use creates the data.
-pub async fn fixture(group: ApiGroup, nodes: u32) -> PathBuf {
-    let sources = [include_str!("objects.rs"), include_str!("fill.rs")];
+pub async fn fixture(group: ApiGroup, nodes: u32, detail: Detail) -> PathBuf {
+    let sources = [
+        include_str!("objects.rs"),
+        include_str!("details.rs"),
+        include_str!("fill.rs"),
+    ];
     let create = async {
         say("filling a cluster for the first time");
         let mut plane = ControlPlane::start(group).await;
-        fill(&mut plane, nodes).await;
+        fill(&mut plane, nodes, detail).await;
         plane
     };
-    snapshot(&format!("large-{nodes}"), group, &sources, create).await
+    let name = format!("large-{nodes}-{detail:?}").to_lowercase();
+    snapshot(&name, group, &sources, create).await
 }

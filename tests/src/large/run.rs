@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio::time::interval;
 
 use super::commands;
-use super::fixture::fixture;
+use super::fixture::{Detail, fixture};
 use super::install::LargeRelease;
 use super::objects;
 use super::observe::{Measured, Spent, Start, observe};
@@ -73,7 +73,7 @@ pub fn run(options: &LargeOptions) -> (usize, usize) {
     } else {
         ApiGroup::V3
     };
-    let data = runtime.block_on(fixture(group, options.nodes));
+    let data = runtime.block_on(fixture(group, options.nodes, Detail::Brief));
     let plane = runtime.block_on(ControlPlane::over(group, &data, &[]));
     let installed = runtime.block_on(LargeRelease::new(&plane));
     // The API server is slower the first time, so the first reader is not used for comparison.
