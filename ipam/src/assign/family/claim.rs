@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ipam_accounting::set::Ranges;
-use ipam_accounting::set::overlap;
 
 use super::state::Assignment;
 use crate::affinity::ReleaseConditions;
@@ -352,7 +351,7 @@ pub(super) fn may_take_over(
         .claim_time
         .is_none_or(|claimed| now - claimed >= MIN_CLAIM_AGE);
     block.key.net().prefix_len() == pool.pool.block_size
-        && overlap(pool.cidr, block.key.net())
+        && pool.cidr.contains(&block.key.net())
         && (old || block.value.owner().is_none())
         // The block is deleted and created again, and nothing is created over another block.
         && assignment.index().is_separate(block.key)
