@@ -49,6 +49,16 @@ fn takes_over_empty_blocks_of_other_hosts_after_a_minute() {
 }
 
 #[test]
+fn does_not_take_over_a_block_that_is_larger_than_its_pool() {
+    let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
+    lab.release(lab.ips(&want("a", 1))[0]);
+    lab.wait(61);
+    lab.change_pool("10.0.0.0/26", |p| p.cidr = Ok(cidr("10.0.0.0/28").net()));
+    assert!(lab.ips(&want("b", 1)).is_empty());
+    assert_eq!(lab.rows(), ["host:a 10.0.0.0/26 confirmed"]);
+}
+
+#[test]
 fn a_failed_takeover_does_not_fail_the_request() {
     let lab = Lab::new(&["10.0.0.0/26"], &["a", "b"]);
     lab.strict(true);
