@@ -123,7 +123,7 @@ async fn commands_end_in_time_on_a_slow_link() {
     let theirs = link.measure("kubectl", kubectl(), &kubeconfig);
     // Beside the pods, `show` reads blocks and nodes, and `doctor` the handles as well.
     // kubectl leaves the link idle while it decodes a page.
-    for (name, most_bytes) in [("show", 2.5), ("doctor", 5.0)] {
+    for (name, most_bytes) in [("show", 2.0), ("doctor", 3.0)] {
         let ours = link.measure(name, ipamctl(&[name]), &kubeconfig);
         assert!(ours.megabytes <= most_bytes * theirs.megabytes, "{name}");
         if speed::is_checked() {
