@@ -1,7 +1,7 @@
 //! Clusters of any size, even and skewed.
 //!
 //! For each block there are four leaks, six addresses in use, a pod whose address is not allocated,
-//! a pod that waits, and a handle without addresses.
+//! a pod that waits, and a handle without addresses, unless the shape says otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -10,6 +10,7 @@ use std::ops::Range;
 use ipam::Time;
 use ipam_inspect::tenancy::{Ended, Event, Line, LineId, Tenancy};
 use ipam_objects::opt_out::DO_NOT_RELEASE;
+use ipam_objects::requests::POOLS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -18,9 +19,6 @@ pub const LEAKED: Range<u32> = 0..4;
 pub const USED: Range<u32> = 4..10;
 const ALLOCATED: Range<u32> = 0..USED.end;
 const UNALLOCATED: u32 = USED.end;
-/// Number of pods that wait on one node: the kubelet's default limit. The diagnosis makes a real
-/// assignment for each, which looks at all blocks of the node.
-const MOST_WAITING: u32 = 110;
 const CREATED: &str = "2024-01-01T00:00:00Z";
 const DEPARTED: &str = "departed";
 /// The handle of the tunnel addresses of that node.
@@ -36,23 +34,28 @@ pub enum Shape {
     /// The leaks have one handle, and the other addresses another.
     HandleOfLeaks,
     /// All are on one node, except that half of the leaks are on one that has departed: those of
-    /// pods, and tunnel addresses.
+    /// pods, and tunnel addresses. More pods wait than the blocks have room for, and no further
+    /// block may be claimed.
     OneNode,
     /// All are in one namespace.
     OneNamespace,
     /// One pod has a sandbox with many networks, and all leaks: half in a sandbox each, and half in
     /// the networks of one. Another pod fails to start, and has many sandboxes.
     OnePod,
+    /// Each namespace has a full pool of its own: half of them name it, and the others are selected
+    /// by it. More pods wait than a release would start.
+    OwnPools,
 }
 
 impl Shape {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Even,
         Self::OneHandle,
         Self::HandleOfLeaks,
         Self::OneNode,
         Self::OneNamespace,
         Self::OnePod,
+        Self::OwnPools,
     ];
 }
 
@@ -115,11 +118,19 @@ fn pod(owner: &Owner, ips: &[Ipv4Addr]) -> Value {
 }
 
 /// Returns the objects that do not depend on the size.
-fn settings() -> Vec<Value> {
+fn settings(shape: Shape) -> Vec<Value> {
     let information = json!({"calicoVersion": "v3.30.0", "clusterType": "k8s,kdd",
         "clusterGUID": "guid", "datastoreReady": true});
-    let config = json!({"strictAffinity": false, "autoAllocateBlocks": true});
-    let pool = |name, cidr| calico("IPPool", name, json!({"cidr": cidr, "blockSize": 28}));
+    let may_claim = shape != Shape::OneNode;
+    let config = json!({"strictAffinity": !may_claim, "autoAllocateBlocks": may_claim});
+    let (main, namespaces) = match shape {
+        Shape::OwnPools => ("10.32.0.0/12", "!has(team)"),
+        _ => ("10.0.0.0/12", ""),
+    };
+    let pool = |name, cidr| {
+        let spec = json!({"cidr": cidr, "blockSize": 28, "namespaceSelector": namespaces});
+        calico("IPPool", name, spec)
+    };
     // With an opt-out, every leak is checked against it.
     let mut excluded = core("Node", "excluded");
     excluded["metadata"]["annotations"] = json!({DO_NOT_RELEASE: "true"});
@@ -131,12 +142,27 @@ fn settings() -> Vec<Value> {
     vec![
         calico("ClusterInformation", "default", information),
         calico("IPAMConfig", "default", config),
-        pool("main", "10.0.0.0/12"),
+        pool("main", main),
         pool("spare", "10.16.0.0/12"),
         core("Namespace", "kube-system"),
         excluded,
         agent,
     ]
+}
+
+/// Returns the namespace of a block, and a pool of that block which serves no other namespace.
+fn namespace_with_pool(block: u32) -> [Value; 2] {
+    let name = format!("team-{block}");
+    let mut namespace = core("Namespace", &name);
+    let mut spec = json!({"cidr": cidr(block), "blockSize": 28});
+    namespace["metadata"]["labels"] = json!({"team": name});
+    if block.is_multiple_of(2) {
+        namespace["metadata"]["annotations"] = json!({POOLS[0]: json!([name]).to_string()});
+        spec["nodeSelector"] = "!all()".into();
+    } else {
+        spec["namespaceSelector"] = format!("team == '{name}'").into();
+    }
+    [namespace, calico("IPPool", &name, spec)]
 }
 
 impl Cluster {
@@ -146,6 +172,27 @@ impl Cluster {
             Shape::OneHandle => 0,
             _ => self.blocks as usize * LEAKED.len(),
         }
+    }
+
+    /// Returns the ordinals that are allocated in each block.
+    fn allocated(self) -> Range<u32> {
+        match self.shape {
+            Shape::OwnPools => 0..BLOCK_SIZE,
+            _ => ALLOCATED,
+        }
+    }
+
+    /// Returns the pods that wait for an address, and belong to a block.
+    fn waiting(self, block: u32) -> impl Iterator<Item = Owner> {
+        let count = match self.shape {
+            Shape::OneNode => 8,
+            Shape::OwnPools => 5,
+            _ => 1,
+        };
+        (0..count).map(move |number| Owner {
+            pod: format!("waiting-{block}-{number}"),
+            ..self.owner(block, UNALLOCATED)
+        })
     }
 
     fn node_of(self, block: u32) -> String {
@@ -200,7 +247,8 @@ impl Cluster {
     }
 
     fn block(self, block: u32) -> [Value; 2] {
-        let attributes = ALLOCATED.map(|ordinal| {
+        let allocated = self.allocated();
+        let attributes = self.allocated().map(|ordinal| {
             let owner = self.owner(block, ordinal);
             let secondary = match owner.handle.as_str() {
                 TUNNELS => json!({"node": owner.node, "type": "vxlanTunnelAddress"}),
@@ -209,16 +257,16 @@ impl Cluster {
             };
             json!({"handle_id": owner.handle, "secondary": secondary})
         });
-        let allocations = (0..BLOCK_SIZE).map(|n| ALLOCATED.contains(&n).then_some(n));
-        let sequence = ALLOCATED.map(|n| (n.to_string(), n));
+        let allocations = (0..BLOCK_SIZE).map(|n| allocated.contains(&n).then_some(n));
+        let sequence = self.allocated().map(|n| (n.to_string(), n));
         let node = self.node_of(block);
         let cidr = cidr(block);
         let name = cidr.replace(['.', '/'], "-");
         let spec = json!({"cidr": cidr, "affinity": format!("host:{node}"), "deleted": false,
             "strictAffinity": false, "allocations": Value::from_iter(allocations),
-            "attributes": Value::from_iter(attributes), "sequenceNumber": ALLOCATED.end,
+            "attributes": Value::from_iter(attributes), "sequenceNumber": allocated.end,
             "sequenceNumberForAllocation": Value::from_iter(sequence),
-            "unallocated": Value::from_iter(ALLOCATED.end..BLOCK_SIZE)});
+            "unallocated": Value::from_iter(allocated.end..BLOCK_SIZE)});
         let affinity =
             json!({"cidr": cidr, "node": node, "state": "confirmed", "deleted": "false"});
         [
@@ -230,7 +278,9 @@ impl Cluster {
     fn handles(self) -> Vec<Value> {
         let mut counts = BTreeMap::<String, BTreeMap<String, u32>>::new();
         for block in 0..self.blocks {
-            let handles = ALLOCATED.map(|ordinal| self.owner(block, ordinal).handle);
+            let handles = self
+                .allocated()
+                .map(|ordinal| self.owner(block, ordinal).handle);
             for handle in handles.chain([format!("orphan-{block}")]) {
                 let blocks = counts.entry(handle).or_default();
                 *blocks.entry(cidr(block)).or_default() += 1;
@@ -242,31 +292,34 @@ impl Cluster {
         counts.into_iter().map(handle).collect()
     }
 
-    /// Returns the pods, with their namespaces and nodes.
+    /// Returns the pods, with their nodes, their namespaces and the pools of these.
     fn workloads(self) -> Vec<Value> {
         let mut pods = BTreeMap::<String, (Owner, Vec<Ipv4Addr>)>::new();
         for block in 0..self.blocks {
-            for ordinal in USED.chain([UNALLOCATED]) {
+            for ordinal in USED.start..self.allocated().end.max(UNALLOCATED + 1) {
                 let owner = self.owner(block, ordinal);
                 let reported = owner.reports.then(|| address(block, ordinal));
                 let (_, ips) = pods.entry(owner.pod.clone()).or_insert((owner, Vec::new()));
                 ips.extend(reported);
             }
-            if self.shape != Shape::OneNode || block < MOST_WAITING {
-                let waiting = self.owner(block, UNALLOCATED + 1);
+            for waiting in self.waiting(block) {
                 pods.insert(waiting.pod.clone(), (waiting, Vec::new()));
             }
         }
         let namespaces = BTreeSet::from_iter(pods.values().map(|(owner, _)| &owner.namespace));
         let nodes = BTreeSet::from_iter(pods.values().map(|(owner, _)| &owner.node));
         let mut objects = Vec::from_iter(pods.values().map(|(owner, ips)| pod(owner, ips)));
-        objects.extend(namespaces.iter().map(|name| core("Namespace", name)));
+        if self.shape == Shape::OwnPools {
+            objects.extend((0..self.blocks).flat_map(namespace_with_pool));
+        } else {
+            objects.extend(namespaces.iter().map(|name| core("Namespace", name)));
+        }
         objects.extend(nodes.iter().map(|name| core("Node", name)));
         objects
     }
 
     pub fn objects(self) -> Vec<Value> {
-        let mut objects = settings();
+        let mut objects = settings(self.shape);
         objects.extend((0..self.blocks).flat_map(|block| self.block(block)));
         objects.extend(self.handles());
         objects.extend(self.workloads());

@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tower::ServiceExt as _;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Shape};
 use crate::commands::{self, ON_THE_OPERATOR, expanded};
 use crate::cost::Costs;
 
@@ -97,8 +97,13 @@ struct Stepped {
 }
 
 impl Stepped {
-    fn new(start: Time) -> Self {
-        let (file, config) = configured(&["--releases-per-second", "0"]);
+    fn new(shape: Shape, start: Time) -> Self {
+        let mut flags = vec!["--releases-per-second", "0"];
+        // By default there is a series for each combination of pool and node, as in Calico.
+        if shape == Shape::OwnPools {
+            flags.extend(["--metrics-node-series", "nonzero"]);
+        }
+        let (file, config) = configured(&flags);
         let session = load(&config);
         let clocks = RealClocks::starting_at(Some(start));
         let leadership = Leadership::alone(clocks);
@@ -229,7 +234,7 @@ pub fn run(cluster: Cluster, costs: &mut Costs) {
     }
 
     let runtime = Runtime::new().expect("a runtime");
-    let mut operator = costs.measure("start", || Stepped::new(start));
+    let mut operator = costs.measure("start", || Stepped::new(cluster.shape, start));
     let mut released = costs.measure("first pass", || runtime.block_on(operator.pass_in_memory()));
     costs.measure("audit", || runtime.block_on(operator.audit()));
     released += costs.measure("relist", || {
