@@ -1,4 +1,4 @@
-//! The prefix lengths that blocks have, so that the blocks around an address are found without
+//! The prefix lengths that blocks or pools have, so that those around an address are found without
 //! trying every length.
 
 use std::collections::BTreeMap;

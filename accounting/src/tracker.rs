@@ -1,14 +1,16 @@
 //! Assignment of blocks to pools, and address counts of both.
 
-use std::cmp::Reverse;
+mod pools_by_cidr;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 
 use ipnet::IpNet;
 
+use self::pools_by_cidr::PoolsByCidr;
 use crate::prefix_lengths::PrefixLengths;
-use crate::set::{AddrSet, Ranges, addr_at, ordinal_of, overlap, size};
+use crate::set::{AddrSet, Ranges, addr_at, ordinal_of, size};
 
 /// Index of a pool; reused after the pool is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -113,6 +115,7 @@ pub type Moved = (IpNet, Option<PoolId>, Option<PoolId>);
 pub struct Tracker {
     pools: Vec<Option<Pool>>,
     pool_ids: BTreeMap<String, PoolId>,
+    pools_by_cidr: PoolsByCidr,
     blocks: BTreeMap<IpNet, Tracked>,
     lengths: PrefixLengths,
     /// Blocks that overlap another block, which is a misconfiguration of the cluster.
@@ -133,12 +136,7 @@ impl Tracker {
             Some(id) => *id,
             None => self.new_pool(name),
         };
-        match &mut self.pools[id.0 as usize] {
-            Some(pool) if pool.cidr == cidr => return Vec::new(),
-            Some(pool) => pool.cidr = cidr,
-            None => {}
-        }
-        self.reassign_blocks()
+        self.set_pool_cidr(id, cidr)
     }
 
     /// Removes a pool. Returns the blocks that moved to another pool.
@@ -146,8 +144,9 @@ impl Tracker {
         let Some(id) = self.pool_ids.remove(name) else {
             return Vec::new();
         };
+        let moved = self.set_pool_cidr(id, None);
         self.pools[id.0 as usize] = None;
-        self.reassign_blocks()
+        moved
     }
 
     /// Sets the reserved class of a pool; `None` removes the pool from its class.
@@ -185,7 +184,7 @@ impl Tracker {
     /// Adds or changes a block.
     pub fn put_block(&mut self, cidr: IpNet, usage: BlockUse) {
         let known = self.blocks.get(&cidr).map(|b| b.pool);
-        let pool = known.unwrap_or_else(|| self.best_pool(cidr));
+        let pool = known.unwrap_or_else(|| self.pools_by_cidr.best_for(cidr));
         self.blocks.insert(cidr, Tracked { usage, pool });
         if known.is_none() {
             self.lengths.add(cidr);
@@ -240,6 +239,18 @@ impl Tracker {
             .range((Bound::Excluded(cidr), Bound::Unbounded))
             .map(|(other, _)| *other)
             .take_while(move |other| cidr.contains(other))
+    }
+
+    /// Returns the blocks that `cidr` contains, also one that equals it.
+    fn blocks_within(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
+        let cidr = cidr.trunc();
+        let equal = self.blocks.contains_key(&cidr).then_some(cidr);
+        equal.into_iter().chain(self.blocks_inside(cidr))
+    }
+
+    /// Returns the blocks that have an address in common with `cidr`.
+    fn blocks_touching(&self, cidr: IpNet) -> impl Iterator<Item = IpNet> + '_ {
+        self.blocks_around(cidr).chain(self.blocks_within(cidr))
     }
 
     /// Returns the number of available addresses that count for a block which overlaps other
@@ -337,8 +348,9 @@ impl Tracker {
             reserved: self.pool_reserved(pool),
             ..Counts::default()
         };
-        for (block, _) in self.blocks.iter().filter(|(_, b)| b.pool == Some(pool)) {
-            let b = self.block_counts(*block).unwrap_or_default();
+        let blocks = self.blocks_within(cidr);
+        for block in blocks.filter(|block| self.pool_of(*block) == Some(pool)) {
+            let b = self.block_counts(block).unwrap_or_default();
             counts.in_use += b.in_use;
             counts.cooling += b.cooling;
             counts.available += b.available;
@@ -354,12 +366,7 @@ impl Tracker {
         let reserved = reserved
             .within(cidr)
             .flat_map(|(first, last)| to_nets(cidr, first, last));
-        let blocks = self
-            .blocks
-            .keys()
-            .copied()
-            .filter(|block| overlap(*block, cidr));
-        let taken: Ranges = reserved.chain(blocks).collect();
+        let taken: Ranges = reserved.chain(self.blocks_touching(cidr)).collect();
         size(cidr).saturating_sub(taken.count_in(cidr))
     }
 
@@ -379,12 +386,7 @@ impl Tracker {
         let widen = |net: IpNet| {
             IpNet::new(net.network(), prefix.min(net.prefix_len())).map_or(net, |n| n.trunc())
         };
-        let existing = self
-            .blocks
-            .keys()
-            .copied()
-            .filter(|block| overlap(*block, cidr))
-            .map(widen);
+        let existing = self.blocks_touching(cidr).map(widen);
         // Only blocks that lie completely in a reserved range are excluded.
         let fully_reserved =
             self.reserved_for(Some(pool))
@@ -414,21 +416,29 @@ impl Tracker {
         id
     }
 
-    fn best_pool(&self, block: IpNet) -> Option<PoolId> {
-        let containing = self
-            .pools()
-            .filter_map(|(_, id, cidr)| Some((id, cidr?)))
-            .filter(|(_, cidr)| cidr.contains(&block));
-        // Pools are ordered by name, so the first of the most specific ones wins.
-        let (id, _) = containing.min_by_key(|(_, cidr)| Reverse(cidr.prefix_len()))?;
-        Some(id)
+    /// Changes the CIDR of a pool. Only blocks within the old or the new one can move.
+    fn set_pool_cidr(&mut self, id: PoolId, new: Option<IpNet>) -> Vec<Moved> {
+        let pool = self.pools[id.0 as usize].as_mut();
+        let Some(pool) = pool.filter(|pool| pool.cidr != new) else {
+            return Vec::new();
+        };
+        let old = std::mem::replace(&mut pool.cidr, new);
+        if let Some(old) = old {
+            self.pools_by_cidr.remove(old, &pool.name);
+        }
+        if let Some(new) = new {
+            self.pools_by_cidr.insert(new, &pool.name, id);
+        }
+        let cidrs = old.into_iter().chain(new);
+        let blocks = cidrs.flat_map(|cidr| self.blocks_within(cidr)).collect();
+        self.reassign(blocks)
     }
 
-    fn reassign_blocks(&mut self) -> Vec<Moved> {
+    fn reassign(&mut self, blocks: BTreeSet<IpNet>) -> Vec<Moved> {
         let mut moved = Vec::new();
-        let before: Vec<_> = self.blocks().collect();
-        for (cidr, from) in before {
-            let to = self.best_pool(cidr);
+        for cidr in blocks {
+            let from = self.pool_of(cidr);
+            let to = self.pools_by_cidr.best_for(cidr);
             if to != from {
                 moved.push((cidr, from, to));
                 if let Some(block) = self.blocks.get_mut(&cidr) {

@@ -317,3 +317,38 @@ fn a_pool_is_filled_by_what_is_taken_of_the_addresses_that_are_not_reserved() {
         );
     }
 }
+
+proptest::proptest! {
+    /// Compared with a search through all pools. Their CIDRs may have host bits.
+    #[test]
+    fn blocks_follow_each_change_of_a_pool(
+        blocks in proptest::collection::vec((0u32..64, 27u8..=30), 0..8),
+        changes in proptest::collection::vec((0u8..4, proptest::option::of((0u32..64, 25u8..=29))), 0..12),
+    ) {
+        let cidr = |(at, prefix): (u32, u8)| net(&format!("10.0.0.{at}/{prefix}"));
+        let mut tracker = Tracker::default();
+        for block in blocks.into_iter().map(|block| cidr(block).trunc()) {
+            tracker.put_block(block, one_used(block, 0));
+        }
+        for (name, pool) in changes {
+            let before = Vec::from_iter(tracker.blocks());
+            let moved = match pool {
+                Some(pool) => tracker.put_pool(&name.to_string(), Some(cidr(pool))),
+                None => tracker.remove_pool(&name.to_string()),
+            };
+            let mut want = Vec::new();
+            for (block, from) in before {
+                let pools = tracker.pools().filter_map(|(_, id, cidr)| Some((id, cidr?)));
+                let around = pools.filter(|(_, cidr)| cidr.contains(&block));
+                let to = around.min_by_key(|(_, cidr)| size(*cidr)).map(|(id, _)| id);
+                proptest::prop_assert_eq!(tracker.pool_of(block), to);
+                want.extend((from != to).then_some((block, from, to)));
+            }
+            proptest::prop_assert_eq!(moved, want);
+            for (_, id, _) in tracker.pools() {
+                let blocks = tracker.blocks().filter(|(_, pool)| *pool == Some(id));
+                proptest::prop_assert_eq!(tracker.pool_counts(id).in_use, blocks.count() as u128);
+            }
+        }
+    }
+}
