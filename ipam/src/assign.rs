@@ -2,6 +2,7 @@
 
 mod family;
 mod ip;
+mod known_pools;
 mod reads;
 mod request;
 mod turns;
@@ -9,6 +10,7 @@ mod undo;
 
 use self::family::FamilyHandover;
 pub(crate) use self::family::SharedCounts;
+pub(crate) use self::known_pools::{KnownPools, RoomQuestion};
 pub use self::reads::AssignmentSnapshot;
 pub use self::request::{
     AssignIp, Assigned, AutoAssign, DEFAULT_MAX_BLOCKS, EnsureBlock, EnsuredBlocks,

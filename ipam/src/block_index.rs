@@ -94,7 +94,10 @@ impl BlockIndex {
         if let Some(occupied) = self.occupied.get_mut() {
             occupied.insert(cidr.net());
         }
-        if let Some(by_owner) = self.by_owner.get_mut() {
+        let keeps_owner = old
+            .as_ref()
+            .is_some_and(|old| old.value.affinity == row.value.affinity);
+        if let Some(by_owner) = self.by_owner.get_mut().filter(|_| !keeps_owner) {
             let owner = old.and_then(|old| old.value.owner());
             if let Some(blocks) = owner.and_then(|owner| by_owner.get_mut(&owner)) {
                 blocks.retain(|other| *other != cidr);
@@ -135,6 +138,16 @@ impl BlockIndex {
     /// Returns the blocks that can be decoded, in the order of their CIDRs.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row<BlockKind>> {
         self.blocks.values().filter_map(Option::as_deref)
+    }
+
+    /// Returns an index of only these blocks.
+    pub(crate) fn excerpt(&self, cidrs: impl Iterator<Item = BlockCidr>) -> Self {
+        let blocks = cidrs.filter_map(|cidr| Some((cidr, self.blocks.get(&cidr)?.clone())));
+        Self {
+            blocks: blocks.collect(),
+            unplaced: self.unplaced.clone(),
+            ..Self::default()
+        }
     }
 
     /// Returns the block that contains an address.

@@ -9,6 +9,7 @@
 mod cache;
 mod contest;
 mod demand;
+mod excerpt;
 mod limit;
 mod survey;
 
@@ -26,7 +27,7 @@ pub use self::demand::{Demand, NamespaceRequest};
 pub(crate) use self::demand::{families_in_use, usual_families};
 pub use self::limit::Limit;
 pub use self::survey::{NodeRoom, PoolRoom, Survey};
-use crate::assign::{AssignmentSnapshot, AutoAssign};
+use crate::assign::{AssignmentSnapshot, AutoAssign, KnownPools, RoomQuestion};
 use crate::block::{Attribute, Block, HostReserve};
 use crate::block_index::BlockIndex;
 use crate::clock::{Clock, Time};
@@ -36,6 +37,7 @@ use crate::mem::{MemStore, StoredKind};
 use crate::model::{
     AffinityKind, BlockKind, Config, ConfigKind, NodeKind, PoolKind, ReservationKind,
 };
+use crate::per_family::PerFamily;
 use crate::pools::{Family, Use};
 use crate::selector::Labels;
 use crate::store::{
@@ -137,12 +139,26 @@ pub(crate) struct AssignmentRows {
 /// A copy of the objects that decide whether a node can get an address.
 #[derive(Clone, Debug)]
 pub struct Capacity {
-    /// Has the labels and affinities of the node that was asked about last.
+    /// Has the labels and affinities of the node that was asked about last. Has no pools, because
+    /// an assignment copies it for each claim.
     snapshot: Arc<AssignmentSnapshot>,
+    pools: Arc<KnownPools>,
     blocks: BlockIndex,
     affinities: BTreeMap<Owner, Vec<Row<AffinityKind>>>,
     reservations: Vec<Row<ReservationKind>>,
     bad: Vec<UndecodableObject>,
+    takes_over: bool,
+    /// The results of [`Self::room`] since the last change of the objects, so that the pods of a
+    /// node share them.
+    rooms: PerFamily<BTreeMap<RoomCall, Room>>,
+}
+
+/// All that a result of [`Capacity::room`] depends on, apart from the objects.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RoomCall {
+    question: RoomQuestion,
+    most: usize,
+    now: Time,
     takes_over: bool,
 }
 
@@ -180,17 +196,19 @@ impl Capacity {
         let snapshot = AssignmentSnapshot {
             config: Config::default(),
             node: Labels::new(),
-            pools: listing(rows.pools, &bad),
+            pools: listing(Vec::new(), &[]),
             reserved: sets.iter().flat_map(|set| set.nets()).collect(),
             rows: Vec::new(),
         };
         Self {
             snapshot: Arc::new(snapshot),
+            pools: Arc::new(KnownPools::new(listing(rows.pools, &bad))),
             blocks: listing(rows.blocks, &bad).into(),
             affinities,
             reservations: rows.reservations,
             bad,
             takes_over: true,
+            rooms: PerFamily::default(),
         }
     }
 
@@ -198,6 +216,7 @@ impl Capacity {
     #[must_use]
     pub fn with_config(mut self, config: Config) -> Self {
         Arc::make_mut(&mut self.snapshot).config = config;
+        self.forget_rooms();
         self
     }
 
@@ -213,10 +232,22 @@ impl Capacity {
     /// address.
     #[must_use]
     pub fn for_any_namespace(mut self) -> Self {
-        for row in &mut Arc::make_mut(&mut self.snapshot).pools.rows {
+        let mut rows = self.pools.rows().to_vec();
+        for row in &mut rows {
             row.value.namespace_selector.clear();
         }
+        self.set_pools(rows);
         self
+    }
+
+    fn set_pools(&mut self, rows: Vec<Row<PoolKind>>) {
+        self.pools = Arc::new(KnownPools::new(listing(rows, &self.bad)));
+        self.forget_rooms();
+    }
+
+    /// Must be called after each change that may concern both families.
+    fn forget_rooms(&mut self) {
+        self.rooms = PerFamily::default();
     }
 
     /// Returns the addresses of all reservations.
@@ -234,17 +265,29 @@ impl Capacity {
         most: usize,
         now: Time,
     ) -> Room {
+        let call = RoomCall {
+            question: self.pools.question(request, family, &labels),
+            most,
+            now,
+            takes_over: self.takes_over,
+        };
+        if let Some(room) = self.rooms[family].get(&call) {
+            return room.clone();
+        }
         if let Err(e) = self.select_node(request, labels) {
             return Room::refused(e);
         }
         let ipam = self.client(MemStore::new(), now);
-        ipam.room(
+        let room = ipam.room(
             request,
             family,
             &self.snapshot,
+            &self.pools,
             &mut self.blocks,
             most.max(1),
-        )
+        );
+        self.rooms[family].insert(call, room.clone());
+        room
     }
 
     /// Makes the snapshot that of the node of a request.
@@ -307,7 +350,7 @@ impl Capacity {
         put(&store, nodes);
         put(&store, self.blocks.rows().cloned());
         put(&store, self.affinities.values().flatten().cloned());
-        put(&store, self.snapshot.pools.rows.clone());
+        put(&store, self.pools.rows().to_vec());
         put(&store, self.reservations.clone());
         for object in undecodable_of_kind::<BlockKind>(&self.bad) {
             store.put_undecodable::<BlockKind>(object.block, object);

@@ -167,29 +167,34 @@ fn enabled_rows(
     pools: &[Row<PoolKind>],
     family: Family,
 ) -> impl Iterator<Item = (&Row<PoolKind>, IpNet)> {
-    let cidr_in_family = move |pool: &Pool| {
-        let cidr = pool.cidr.as_ref().ok()?.trunc();
-        (Family::of(cidr) == family).then_some(cidr)
-    };
-    let masks =
-        |pool: &Pool| !pool.disabled && (pool.deleting || pool.allocatable == Allocatable::True);
-    let masking: Vec<(&str, IpNet)> = pools
-        .iter()
-        .filter(|row| masks(&row.value))
-        .filter_map(|row| Some((row.key.as_str(), cidr_in_family(&row.value)?)))
-        .collect();
+    let masking = pools.iter().filter(|row| masks(&row.value));
+    let masking = Vec::from_iter(masking);
     pools.iter().filter_map(move |row| {
-        let pool = &row.value;
-        if pool.deleting || pool.disabled || pool.allocatable == Allocatable::False {
-            return None;
-        }
-        let cidr = cidr_in_family(pool)?;
-        let is_masked = pool.allocatable != Allocatable::True
-            && masking
-                .iter()
-                .any(|(name, other)| *name != row.key && overlap(*other, cidr));
-        (!is_masked).then_some((row, cidr))
+        let cidr = cidr_if_enabled(row, masking.iter().copied())?;
+        (Family::of(cidr) == family).then_some((row, cidr))
     })
+}
+
+/// Returns whether a pool takes precedence over those that overlap it and are not checked yet.
+fn masks(pool: &Pool) -> bool {
+    !pool.disabled && (pool.deleting || pool.allocatable == Allocatable::True)
+}
+
+/// Returns the CIDR of a pool, without host bits, if the pool is enabled beside the `masking` ones.
+fn cidr_if_enabled<'a>(
+    row: &Row<PoolKind>,
+    mut masking: impl Iterator<Item = &'a Row<PoolKind>>,
+) -> Option<IpNet> {
+    let pool = &row.value;
+    if pool.deleting || pool.disabled || pool.allocatable == Allocatable::False {
+        return None;
+    }
+    let cidr = pool.cidr.as_ref().ok()?.trunc();
+    let overlaps = |other: &IpNet| overlap(other.trunc(), cidr);
+    let is_masked = pool.allocatable != Allocatable::True
+        && masking
+            .any(|other| other.key != row.key && other.value.cidr.as_ref().is_ok_and(overlaps));
+    (!is_masked).then_some(cidr)
 }
 
 /// Returns the pools, without those over which an undecodable pool may take precedence.
@@ -286,19 +291,6 @@ impl QualifiedPools {
             .any(|p| p.cidr.contains(&block.net().network()))
     }
 
-    /// Returns whether the request could use a pool if the selectors of the pool matched.
-    pub(crate) fn is_only_unselected(&self, pool: &Enabled, intended_use: Use) -> bool {
-        let is_unselected = self.not_taken.iter().any(|(name, why)| {
-            *name == pool.name && matches!(*why, NODE_NOT_SELECTED | NAMESPACE_NOT_SELECTED)
-        });
-        is_unselected
-            && pool
-                .pool
-                .allowed_uses
-                .iter()
-                .any(|u| u == intended_use.as_str())
-    }
-
     /// Returns whether the node should release an empty block: the pool of the block is enabled,
     /// and its node selector does not select the node. Conditions that concern only this request,
     /// such as the intended use, never cause a release.
@@ -325,37 +317,108 @@ fn selects(
     }
 }
 
-/// Returns the pools that the request names or, if it names none, those that select its node and
-/// namespace. Adds the pools that do not, with the reason, to `not_taken`.
-fn select(
-    pools: Vec<&Enabled>,
+fn allows(pool: &Enabled, intended_use: &str) -> bool {
+    pool.pool.allowed_uses.iter().any(|u| u == intended_use)
+}
+
+/// Returns why a request that names no pools passes over a pool; `None` if it selects the pool.
+fn why_passed_over(
+    pool: &Enabled,
     wanted: &PoolRequest<'_>,
-    not_taken: &mut Vec<(String, &'static str)>,
-) -> Result<Vec<Enabled>, PoolError> {
+) -> Result<Option<&'static str>, PoolError> {
+    static NO_LABELS: Labels = Labels::new();
+    let namespace = wanted.namespace.unwrap_or(&NO_LABELS);
+    Ok(if pool.pool.manual {
+        Some("its addresses are assigned only on request (assignmentMode: Manual)")
+    } else if !selects(pool, &pool.node_selector, wanted.node)? {
+        Some(NODE_NOT_SELECTED)
+    } else if !selects(pool, &pool.namespace_selector, namespace)? {
+        Some(NAMESPACE_NOT_SELECTED)
+    } else {
+        None
+    })
+}
+
+/// Returns whether a request that names no pools could use a pool if its selectors matched.
+pub(crate) fn is_only_unselected(pool: &Enabled, wanted: &PoolRequest<'_>) -> bool {
+    let longest = longest_prefix(wanted.family, wanted.reserve);
+    longest.is_ok_and(|longest| pool.pool.block_size <= longest)
+        && allows(pool, wanted.intended_use)
+        && matches!(
+            why_passed_over(pool, wanted),
+            Ok(Some(NODE_NOT_SELECTED | NAMESPACE_NOT_SELECTED))
+        )
+}
+
+/// Returns the pools that the request names or, if it names none, those that select its node and
+/// namespace. Calls `reject` with the name of each pool that does not, and the reason.
+fn select<'a>(
+    pools: impl Iterator<Item = &'a Enabled> + Clone,
+    wanted: &PoolRequest<'_>,
+    reject: &mut impl FnMut(&str, &'static str),
+) -> Result<Vec<&'a Enabled>, PoolError> {
     if !wanted.named.is_empty() {
-        let named = wanted.named.iter().map(|cidr| {
-            let found = pools.iter().copied().find(|p| p.cidr == cidr.trunc());
-            found.cloned().ok_or(PoolError::Unknown(cidr.trunc()))
+        let named = wanted.named.iter().map(IpNet::trunc).map(|cidr| {
+            let found = pools.clone().find(|p| p.cidr == cidr);
+            found.ok_or(PoolError::Unknown(cidr))
         });
         return named.collect();
     }
-    let none = Labels::new();
-    let namespace = wanted.namespace.unwrap_or(&none);
     let mut selected = Vec::new();
-    for p in pools {
-        let why = if p.pool.manual {
-            "its addresses are assigned only on request (assignmentMode: Manual)"
-        } else if !selects(p, &p.node_selector, wanted.node)? {
-            NODE_NOT_SELECTED
-        } else if !selects(p, &p.namespace_selector, namespace)? {
-            NAMESPACE_NOT_SELECTED
-        } else {
-            selected.push(p.clone());
-            continue;
-        };
-        not_taken.push((p.name.clone(), why));
+    for pool in pools {
+        match why_passed_over(pool, wanted)? {
+            Some(why) => reject(&pool.name, why),
+            None => selected.push(pool),
+        }
     }
     Ok(selected)
+}
+
+/// Returns the pools that are selected for a request, if one of them allows its intended use. Calls
+/// `reject` for the pools that it may not use.
+fn choose<'a>(
+    enabled: &'a [Enabled],
+    wanted: &PoolRequest<'_>,
+    reject: &mut impl FnMut(&str, &'static str),
+) -> Result<Vec<&'a Enabled>, PoolError> {
+    let family = wanted.family;
+    let intended_use = wanted.intended_use;
+    if let Some(wrong) = wanted.named.iter().find(|n| Family::of(**n) != family) {
+        return Err(PoolError::WrongFamily(*wrong, family.number()));
+    }
+    let longest = longest_prefix(family, wanted.reserve)?;
+    let fits = |pool: &&Enabled| pool.pool.block_size <= longest;
+    for pool in enabled.iter().filter(|pool| !fits(pool)) {
+        reject(&pool.name, "its blocks cannot hold the host's reservation");
+    }
+    if !enabled.iter().any(|pool| fits(&pool)) {
+        return Err(PoolError::NoQualifiedPool(format!(
+            "no enabled IPv{} pool with large enough blocks",
+            family.number()
+        )));
+    }
+    let selected = select(enabled.iter().filter(fits), wanted, reject)?;
+    if selected.is_empty() {
+        return Err(PoolError::NoneForNode(wanted.host.into()));
+    }
+    for pool in selected.iter().filter(|pool| !allows(pool, intended_use)) {
+        reject(
+            &pool.name,
+            "its allowedUses do not include the intended use",
+        );
+    }
+    if !selected.iter().any(|pool| allows(pool, intended_use)) {
+        return Err(PoolError::NoQualifiedPool(format!(
+            "no pools match the required use {intended_use}"
+        )));
+    }
+    Ok(selected)
+}
+
+/// Returns the pools that every request rejects, with the reason.
+fn unreadable(all: &[Row<PoolKind>]) -> impl Iterator<Item = (String, &'static str)> {
+    let rows = all.iter().filter(|row| row.value.cidr.is_err());
+    rows.map(|row| (row.key.clone(), "its CIDR is invalid"))
 }
 
 /// Determines the pools that a request may use.
@@ -366,65 +429,48 @@ pub fn qualify(
     all: &[Row<PoolKind>],
     wanted: &PoolRequest<'_>,
 ) -> Result<QualifiedPools, PoolError> {
-    qualify_among(all, &enabled(all, wanted.family).into(), wanted)
+    let mut not_taken = Vec::from_iter(unreadable(all));
+    let mut reject = |name: &str, why| not_taken.push((name.to_owned(), why));
+    let qualified = qualify_among(&enabled(all, wanted.family).into(), wanted, &mut reject)?;
+    Ok(QualifiedPools {
+        not_taken,
+        ..qualified
+    })
 }
 
-/// Does the same as [`qualify`] for a caller with many requests, which has the [`enabled`] pools of
-/// the family.
+/// Does the same as [`qualify`] for a caller that has the [`enabled`] pools of the family, but
+/// passes the rejected ones to `reject` instead of listing them.
 pub(crate) fn qualify_among(
-    all: &[Row<PoolKind>],
     enabled: &Arc<[Enabled]>,
     wanted: &PoolRequest<'_>,
+    reject: &mut impl FnMut(&str, &'static str),
 ) -> Result<QualifiedPools, PoolError> {
-    let family = wanted.family;
-    let intended_use = wanted.intended_use;
-    if let Some(wrong) = wanted.named.iter().find(|n| Family::of(**n) != family) {
-        return Err(PoolError::WrongFamily(*wrong, family.number()));
-    }
-    let longest = longest_prefix(family, wanted.reserve)?;
-    let mut qualified = QualifiedPools {
+    let selected = choose(enabled, wanted, reject)?;
+    let usable = selected.iter().filter(|p| allows(p, wanted.intended_use));
+    Ok(QualifiedPools {
+        pools: usable.copied().cloned().collect(),
+        selected: selected.into_iter().cloned().collect(),
         enabled: enabled.clone(),
-        ..QualifiedPools::default()
-    };
-    let unreadable = all
-        .iter()
-        .filter(|r| r.value.cidr.is_err())
-        .map(|r| (r.key.clone(), "its CIDR is invalid"));
-    qualified.not_taken.extend(unreadable);
-    let (fitting, small): (Vec<_>, Vec<_>) =
-        enabled.iter().partition(|p| p.pool.block_size <= longest);
-    qualified.not_taken.extend(small.into_iter().map(|p| {
-        (
-            p.name.clone(),
-            "its blocks cannot hold the host's reservation",
-        )
-    }));
-    if fitting.is_empty() {
-        return Err(PoolError::NoQualifiedPool(format!(
-            "no enabled IPv{} pool with large enough blocks",
-            family.number()
-        )));
-    }
-    qualified.selected = select(fitting, wanted, &mut qualified.not_taken)?;
-    if qualified.selected.is_empty() {
-        return Err(PoolError::NoneForNode(wanted.host.into()));
-    }
-    for p in &qualified.selected {
-        if p.pool.allowed_uses.iter().any(|u| u == intended_use) {
-            qualified.pools.push(p.clone());
-        } else {
-            qualified.not_taken.push((
-                p.name.clone(),
-                "its allowedUses do not include the intended use",
-            ));
-        }
-    }
-    if qualified.pools.is_empty() {
-        return Err(PoolError::NoQualifiedPool(format!(
-            "no pools match the required use {intended_use}"
-        )));
-    }
-    Ok(qualified)
+        not_taken: Vec::new(),
+    })
+}
+
+/// Returns the pools of [`qualify`] without copying any, for a caller with many requests, which has
+/// the [`enabled`] pools of the family. Calls `reject` with each entry of
+/// [`QualifiedPools::not_taken`].
+///
+/// # Errors
+/// Those of [`qualify`].
+pub fn qualify_borrowed<'a>(
+    all: &[Row<PoolKind>],
+    enabled: &'a [Enabled],
+    wanted: &PoolRequest<'_>,
+    mut reject: impl FnMut(&str, &'static str),
+) -> Result<Vec<&'a Enabled>, PoolError> {
+    unreadable(all).for_each(|(name, why)| reject(&name, why));
+    let mut pools = choose(enabled, wanted, &mut reject)?;
+    pools.retain(|pool| allows(pool, wanted.intended_use));
+    Ok(pools)
 }
 
 /// Returns the pool and the block of an explicitly requested address. Only the allowed uses of the

@@ -13,7 +13,7 @@ use crate::block::HostReserve;
 use crate::ids::{BlockCidr, Owner, check_handle, check_host};
 use crate::model::Config;
 use crate::per_family::PerFamily;
-use crate::pools::{Family, PoolError, Use};
+use crate::pools::{Family, PoolError, PoolRequest, Use};
 use crate::selector::Labels;
 use crate::store::Freshness;
 
@@ -70,6 +70,19 @@ impl AutoAssign {
             single_block: false,
             fresh: Freshness::Cached,
             snapshot: None,
+        }
+    }
+
+    /// Returns what one family requires of its pools, on a node with these labels.
+    pub(super) fn pool_request<'a>(&'a self, family: Family, node: &'a Labels) -> PoolRequest<'a> {
+        PoolRequest {
+            family,
+            intended_use: self.intended_use.as_str(),
+            named: &self.pools[family],
+            host: &self.host,
+            node,
+            namespace: self.namespace.as_ref(),
+            reserve: self.reserve[family].as_ref(),
         }
     }
 

@@ -2,6 +2,7 @@
 //! each node, so it is inferred from the pods.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, UnixSeconds};
@@ -129,6 +130,8 @@ pub struct Demand<'a> {
     families: Vec<Family>,
     /// By the id of the node.
     nodes: Vec<NodePods<'a>>,
+    /// The different sets of labels that nodes have.
+    node_labels: OnceCell<BTreeSet<Labels>>,
 }
 
 impl<'a> Demand<'a> {
@@ -175,6 +178,7 @@ impl<'a> Demand<'a> {
             pools,
             families,
             nodes,
+            node_labels: OnceCell::new(),
         }
     }
 
@@ -284,21 +288,22 @@ impl<'a> Demand<'a> {
     }
 
     /// Returns the pools that pods must have asked for, to have addresses in `blocks`.
-    fn requested_pools(
-        &self,
+    fn requested_pools<'p>(
+        &'p self,
         blocks: &[IpNet],
         namespace: Option<&str>,
         labels: &Labels,
     ) -> Vec<IpNet> {
         let is_used = |pool: &Enabled| blocks.iter().any(|block| pool.cidr.contains(block));
         // A pool that was added for the same namespaces serves them before it has a block.
-        let has_used_twin = |pool: &Enabled| {
-            self.pools.iter().any(|other| {
-                other.pool.pool.namespace_selector == pool.pool.namespace_selector
-                    && Family::of(other.pool.cidr) == Family::of(pool.cidr)
-                    && is_used(&other.pool)
-            })
-        };
+        let kind =
+            |pool: &'p Enabled| (Family::of(pool.cidr), pool.pool.namespace_selector.as_str());
+        let used = self
+            .pools
+            .iter()
+            .map(|known| &known.pool)
+            .filter(|pool| is_used(pool));
+        let used_kinds = BTreeSet::from_iter(used.map(kind));
         let mut requested = Vec::new();
         for EnabledPool {
             pool,
@@ -312,7 +317,7 @@ impl<'a> Demand<'a> {
             let is_requested = if is_used(pool) {
                 serves_some_namespace || *is_on_request.get_or_init(|| self.is_on_request(pool))
             } else {
-                serves_some_namespace && !pool.pool.manual && has_used_twin(pool)
+                serves_some_namespace && !pool.pool.manual && used_kinds.contains(&kind(pool))
             };
             if is_requested {
                 requested.push(pool.cidr);
@@ -338,9 +343,12 @@ impl<'a> Demand<'a> {
     }
 
     fn is_on_request(&self, pool: &Enabled) -> bool {
-        let nodes = self.cluster.live_nodes();
-        let mut nodes = nodes.filter_map(|node| self.cluster.node_facts(node));
-        pool.pool.manual || nodes.all(|facts| deselects(pool, &facts.host.labels()))
+        let all_labels = self.node_labels.get_or_init(|| {
+            let nodes = self.cluster.live_nodes();
+            let nodes = nodes.filter_map(|node| self.cluster.node_facts(node));
+            nodes.map(|facts| facts.host.labels()).collect()
+        });
+        pool.pool.manual || all_labels.iter().all(|labels| deselects(pool, labels))
     }
 
     fn has_stuck_pod(&self, node: NodeId, namespace: Option<&str>, now: Time) -> bool {

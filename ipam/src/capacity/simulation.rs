@@ -1,5 +1,7 @@
 //! What-if: changes of a [`Capacity`], and assignments for all nodes of a large cluster.
 
+mod bookmarks;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use ipam_accounting::tracker::Tracker;
 use ipnet::IpNet;
 
+use self::bookmarks::Bookmarks;
 use super::{Capacity, Shortage, TrialClock};
 use crate::Ipam;
 use crate::assign::{AutoAssign, MAX_ADDRESSES};
@@ -18,11 +21,12 @@ use crate::clock::{Clock as _, Time};
 use crate::ids::BlockCidr;
 use crate::mem::{MemStore, StoredKind};
 use crate::model::{AffinityKind, BlockKind, Node, NodeKind, Pool, PoolKind, Reservation};
+use crate::per_family::PerFamily;
 use crate::pools::Family;
 use crate::selector::Labels;
 use crate::store::{Extra, Kind, Revision, Row, RowEvent, Uid, Watch};
 
-fn row<K: Kind>(key: K::Key, value: K::Value) -> Row<K> {
+pub(super) fn row<K: Kind>(key: K::Key, value: K::Value) -> Row<K> {
     Row {
         key,
         value,
@@ -35,7 +39,7 @@ fn row<K: Kind>(key: K::Key, value: K::Value) -> Row<K> {
 impl Capacity {
     /// Returns all pools, enabled or not.
     pub fn pool_rows(&self) -> &[Row<PoolKind>] {
-        &self.snapshot.pools.rows
+        self.pools.rows()
     }
 
     /// Returns the blocks that can be decoded. Their allocations name no owner, except those of a
@@ -63,11 +67,12 @@ impl Capacity {
 
     /// Adds a pool, or replaces the one of this name.
     pub fn put_pool(&mut self, name: &str, pool: Pool) {
-        let rows = &mut Arc::make_mut(&mut self.snapshot).pools.rows;
+        let mut rows = self.pool_rows().to_vec();
         match rows.iter_mut().find(|row| row.key == name) {
             Some(row) => row.value = pool,
             None => rows.push(row(name.to_owned(), pool)),
         }
+        self.set_pools(rows);
     }
 
     /// Reserves further addresses.
@@ -81,6 +86,7 @@ impl Capacity {
             snapshot.reserved.insert(*net);
         }
         self.blocks.forget_room();
+        self.forget_rooms();
     }
 
     /// Frees addresses, as a release and the end of their cooldown would.
@@ -114,6 +120,7 @@ impl Capacity {
             {
                 self.blocks.put(row);
                 changed.push(cidr);
+                self.rooms[Family::of(cidr.net())].clear();
             }
         }
         changed
@@ -129,6 +136,7 @@ impl Capacity {
         for rows in self.affinities.values_mut() {
             rows.retain(|row| gone.binary_search(&row.cidr()).is_err());
         }
+        self.forget_rooms();
     }
 
     /// Begins a simulation, in which the time stands still.
@@ -137,9 +145,29 @@ impl Capacity {
         Simulation {
             block_changes: watch_changes(ipam.store()),
             affinity_changes: watch_changes(ipam.store()),
+            largest_request: PerFamily {
+                v4: self.largest_request(Family::V4),
+                v6: self.largest_request(Family::V6),
+            },
+            bookmarks: Bookmarks::default(),
             capacity: self,
             ipam,
         }
+    }
+
+    /// Returns a number of addresses that needs so few new blocks that the assignment does not list
+    /// the blocks again.
+    fn largest_request(&self, family: Family) -> usize {
+        let smallest_host_bits = self
+            .pool_rows()
+            .iter()
+            .map(|row| &row.value)
+            .filter(|pool| pool.cidr.as_ref().is_ok_and(|c| Family::of(*c) == family))
+            .map(|pool| family.bits().saturating_sub(pool.block_size).min(16))
+            .min()
+            .unwrap_or(0);
+        let blocks = CREATED_PER_READING / 2;
+        (blocks << smallest_host_bits).min(MAX_ADDRESSES)
     }
 }
 
@@ -162,6 +190,8 @@ pub struct Simulation {
     ipam: Ipam<MemStore, TrialClock>,
     block_changes: BoxStream<'static, RowEvent<BlockKind>>,
     affinity_changes: BoxStream<'static, RowEvent<AffinityKind>>,
+    largest_request: PerFamily<usize>,
+    bookmarks: Bookmarks,
 }
 
 /// The addresses that a node has got in a [`Simulation`].
@@ -194,7 +224,7 @@ impl Simulation {
         let store = self.ipam.store();
         store.put::<NodeKind>(row(request.host.clone(), node), false);
         while placed.ips.len() < count && placed.shortage.is_none() {
-            let wanted = (count - placed.ips.len()).min(self.largest_request(family));
+            let wanted = (count - placed.ips.len()).min(self.largest_request[family]);
             request.num = Default::default();
             request.num[family] = wanted;
             match self.assign_some(&request, family, labels).await {
@@ -212,6 +242,7 @@ impl Simulation {
         let blocks = &self.capacity.blocks;
         for row in changed.into_iter().filter_map(|cidr| blocks.get(cidr)) {
             self.ipam.store().put(row.clone(), false);
+            self.bookmarks.note_freed(&self.capacity, &row.value);
         }
         self.apply_writes();
     }
@@ -221,22 +252,6 @@ impl Simulation {
         self.capacity
     }
 
-    /// Returns a number of addresses that needs so few new blocks that the assignment does not list
-    /// the blocks again.
-    fn largest_request(&self, family: Family) -> usize {
-        let smallest_host_bits = self
-            .capacity
-            .pool_rows()
-            .iter()
-            .map(|row| &row.value)
-            .filter(|pool| pool.cidr.as_ref().is_ok_and(|c| Family::of(*c) == family))
-            .map(|pool| family.bits().saturating_sub(pool.block_size).min(16))
-            .min()
-            .unwrap_or(0);
-        let blocks = CREATED_PER_READING / 2;
-        (blocks << smallest_host_bits).min(MAX_ADDRESSES)
-    }
-
     /// Assigns at least one address of a request.
     async fn assign_some(
         &mut self,
@@ -244,20 +259,22 @@ impl Simulation {
         family: Family,
         labels: &Labels,
     ) -> Result<Vec<IpNet>, Shortage> {
-        let capacity = &mut self.capacity;
-        let now = self.ipam.clock.now();
-        // This also puts the labels and affinities of the node into the snapshot.
-        let room = capacity.room(request, family, labels.clone(), 1, now);
-        if let Some(shortage) = room.shortage {
-            return Err(shortage);
-        }
-        let snapshot = &capacity.snapshot;
-        let blocks = &mut capacity.blocks;
+        self.prepare(request, family, labels)?;
+        let Capacity {
+            snapshot,
+            pools,
+            blocks,
+            rooms,
+            ..
+        } = &mut self.capacity;
+        rooms[family].clear();
         let assign = self
             .ipam
-            .assign_with_known_blocks(request, family, snapshot, blocks);
+            .assign_with_known_blocks(request, family, snapshot, pools, blocks);
         let assigned = assign.await.map_err(Shortage::Refused)?;
         self.apply_writes();
+        self.bookmarks
+            .begin(&self.capacity, request, family, labels);
         if assigned.ips.is_empty() {
             Err(assigned
                 .stopped
@@ -265,6 +282,40 @@ impl Simulation {
         } else {
             Ok(assigned.ips)
         }
+    }
+
+    /// Puts the labels of a node into the snapshot, and the affinities that its request needs.
+    ///
+    /// # Errors
+    /// The request would get no address.
+    fn prepare(
+        &mut self,
+        request: &AutoAssign,
+        family: Family,
+        labels: &Labels,
+    ) -> Result<(), Shortage> {
+        let capacity = &mut self.capacity;
+        let now = self.ipam.clock.now();
+        let cooldown = self.ipam.frees_after(&capacity.snapshot.config);
+        let reserved = capacity.reserved();
+        let has_room = |block: &Block| block.availability(now, cooldown, reserved).has_room;
+        if request.num[family] == 1
+            && let Some(row) = self
+                .bookmarks
+                .next(capacity, request, family, labels, has_room)
+        {
+            let snapshot = Arc::make_mut(&mut capacity.snapshot);
+            snapshot.node.clone_from(labels);
+            snapshot.rows = vec![row];
+            return Ok(());
+        }
+        let room = capacity.room(request, family, labels.clone(), 1, now);
+        if let Some(shortage) = room.shortage {
+            return Err(shortage);
+        }
+        capacity
+            .select_node(request, labels.clone())
+            .map_err(Shortage::Refused)
     }
 
     /// Applies what an assignment has written. It records only what it needs itself.
@@ -285,6 +336,7 @@ impl Simulation {
                 RowEvent::Gone(key) => (key, None),
                 RowEvent::Synced => continue,
             };
+            self.bookmarks.forget(&owner);
             // The order is that of a list.
             let rows = affinities.entry(owner).or_default();
             rows.retain(|known| known.cidr() != cidr);

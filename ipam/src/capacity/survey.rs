@@ -1,16 +1,21 @@
 //! How many addresses each node would get, and how many nodes each pool can still serve.
 
+use std::collections::BTreeMap;
+
 use ipnet::IpNet;
 
 use super::limit::{SINGLE_BLOCK_REASON, SINGLE_BLOCK_REMEDY};
 use super::{Capacity, Limit, TrialClock, pod_request};
-use crate::assign::{AutoAssign, SharedCounts};
+use crate::assign::{AutoAssign, RoomQuestion, SharedCounts};
 use crate::clock::{Clock as _, Time};
 use crate::error::chain;
 use crate::mem::MemStore;
 use crate::pools::{Family, PoolError};
 use crate::selector::Labels;
 use crate::{Error, Ipam};
+
+/// Number of blocks up to which the room of a node is counted again for each question, not kept.
+const FEW_BLOCKS: usize = 8;
 
 /// The addresses of one family that a node would get if it alone grew. Nodes share what they can
 /// claim and borrow, so their rooms do not add up.
@@ -129,13 +134,16 @@ pub struct Survey {
     capacity: Capacity,
     ipam: Ipam<MemStore, TrialClock>,
     pub(super) shared: SharedCounts,
+    /// Rooms of nodes with many blocks, which the pods of such a node share.
+    rooms: BTreeMap<RoomQuestion, NodeRoom>,
 }
 
 impl Survey {
     pub(super) fn new(capacity: Capacity, now: Time) -> Self {
         Self {
             ipam: capacity.client(MemStore::new(), now),
-            shared: SharedCounts::new(&capacity.snapshot),
+            shared: SharedCounts::new(capacity.pools.clone()),
+            rooms: BTreeMap::new(),
             capacity,
         }
     }
@@ -146,6 +154,20 @@ impl Survey {
 
     /// Returns the room for one family of a request, on a node with these labels.
     pub fn node(&mut self, request: &AutoAssign, family: Family, labels: Labels) -> NodeRoom {
+        let affinities = self.capacity.affinities.get(&request.owner());
+        if affinities.is_none_or(|rows| rows.len() <= FEW_BLOCKS) {
+            return self.count(request, family, labels);
+        }
+        let question = self.capacity.pools.question(request, family, &labels);
+        if let Some(room) = self.rooms.get(&question) {
+            return room.clone();
+        }
+        let room = self.count(request, family, labels);
+        self.rooms.insert(question, room.clone());
+        room
+    }
+
+    fn count(&mut self, request: &AutoAssign, family: Family, labels: Labels) -> NodeRoom {
         if let Err(e) = self.capacity.select_node(request, labels) {
             return NodeRoom::refused(e);
         }

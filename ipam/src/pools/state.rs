@@ -1,6 +1,6 @@
 //! Whether pools can be used.
 
-use super::{Family, enabled_rows};
+use super::{cidr_if_enabled, masks};
 use crate::model::PoolKind;
 use crate::store::Row;
 
@@ -29,8 +29,8 @@ impl PoolState {
         if row.value.disabled {
             return Self::Disabled;
         }
-        let is_enabled_in = |family| enabled_rows(pools, family).any(|(row, _)| row.key == name);
-        if is_enabled_in(Family::V4) || is_enabled_in(Family::V6) {
+        let masking = pools.iter().filter(|row| masks(&row.value));
+        if cidr_if_enabled(row, masking).is_some() {
             Self::Enabled
         } else {
             Self::Masked

@@ -7,64 +7,24 @@ use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
 use super::claim::{can_finish, check_limits, claim_order, free_when_new, interrupted_claims};
-use super::lists::AssignmentLists;
+use super::lists::{AssignmentLists, qualify_known};
 use super::state::Assignment;
 use super::supply::{Amount, Stock, Supply, free_addresses};
+use crate::assign::known_pools::{KnownPools, PoolCriteria, ReserveSize};
 use crate::assign::{AssignmentSnapshot, AutoAssign};
 use crate::block_index::BlockIndex;
 use crate::capacity::{Limit, NodeRoom, PoolRoom};
 use crate::clock::{Clock, Time};
 use crate::ids::BlockCidr;
-use crate::per_family::PerFamily;
-use crate::pools::{Enabled, Family, QualifiedPools, Use, deselects, enabled, without_uncertain};
-use crate::selector::Labels;
+use crate::pools::{Enabled, Family, QualifiedPools, is_only_unselected};
+use crate::selector::Selector;
 use crate::store::Datastore;
 use crate::{Error, Ipam};
-
-/// The numbers of addresses that a host reserves at the start and at the end of a block.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ReserveSize {
-    first: u32,
-    last: u32,
-}
-
-/// All that the qualification of pools reads of a request and of its node.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct PoolCriteria {
-    family: Family,
-    intended_use: Use,
-    named: Vec<IpNet>,
-    namespace: Option<Labels>,
-    reserve: Option<ReserveSize>,
-    windows: bool,
-    /// For each enabled pool, whether its node selector rejects the node.
-    deselected: Vec<bool>,
-}
-
-impl PoolCriteria {
-    fn of(args: &AutoAssign, family: Family, node: &Labels, enabled: &[Enabled]) -> Self {
-        let mut criteria = Self {
-            family,
-            intended_use: args.intended_use,
-            named: args.pools[family].clone(),
-            namespace: None,
-            reserve: reserve_size(args, family),
-            windows: args.windows,
-            deselected: Vec::new(),
-        };
-        // The selectors of named pools are ignored.
-        if criteria.named.is_empty() {
-            criteria.namespace.clone_from(&args.namespace);
-            criteria.deselected = enabled.iter().map(|pool| deselects(pool, node)).collect();
-        }
-        criteria
-    }
-}
 
 /// The pools of all requests with the same [`PoolCriteria`].
 #[derive(Debug)]
 struct Group {
-    pools: QualifiedPools,
+    pools: Arc<QualifiedPools>,
     supplies: Vec<Arc<Supply>>,
     /// Whether two of the pools overlap, so that they must be counted together.
     overlaps: bool,
@@ -93,19 +53,18 @@ struct FreeAddresses {
 /// The results that are the same for many nodes. Valid for one state of the rows, at one moment.
 #[derive(Debug)]
 pub(crate) struct SharedCounts {
-    enabled: PerFamily<Arc<[Enabled]>>,
+    pools: Arc<KnownPools>,
     groups: BTreeMap<PoolCriteria, Group>,
     supplies: BTreeMap<SupplyKey, Arc<Supply>>,
+    /// The pools with a selector that have free addresses, by the reserve of the host.
+    with_free: BTreeMap<(Family, Option<ReserveSize>), Vec<Enabled>>,
 }
 
 impl SharedCounts {
-    pub(crate) fn new(snapshot: &AssignmentSnapshot) -> Self {
-        let pools = without_uncertain(&snapshot.pools);
+    pub(crate) fn new(pools: Arc<KnownPools>) -> Self {
         Self {
-            enabled: PerFamily {
-                v4: enabled(&pools, Family::V4).into(),
-                v6: enabled(&pools, Family::V6).into(),
-            },
+            pools,
+            with_free: BTreeMap::new(),
             groups: BTreeMap::new(),
             supplies: BTreeMap::new(),
         }
@@ -118,14 +77,6 @@ impl SharedCounts {
     }
 }
 
-fn reserve_size(args: &AutoAssign, family: Family) -> Option<ReserveSize> {
-    let reserve = args.reserve[family].as_ref()?;
-    Some(ReserveSize {
-        first: reserve.first,
-        last: reserve.last,
-    })
-}
-
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Begins an assignment that has `blocks` until the caller takes them back.
     pub(super) fn begin_dry_run<'a>(
@@ -134,7 +85,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         family: Family,
         snapshot: &Arc<AssignmentSnapshot>,
         blocks: &mut BlockIndex,
-        pools: QualifiedPools,
+        pools: Arc<QualifiedPools>,
     ) -> Assignment<'a> {
         let lists = AssignmentLists {
             blocks: Some(std::mem::take(blocks)),
@@ -152,12 +103,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
     ) -> Result<NodeRoom, Error> {
-        let criteria = PoolCriteria::of(args, family, &snapshot.node, &shared.enabled[family]);
-        let mut group = match shared.groups.remove(&criteria) {
+        let criteria = shared.pools.criteria(args, family, &snapshot.node);
+        let group = match shared.groups.remove(&criteria) {
             Some(group) => group,
             None => self.count_group(args, family, snapshot, blocks, shared)?,
         };
-        let mut assignment = self.begin_dry_run(args, family, snapshot, blocks, group.pools);
+        let mut assignment =
+            self.begin_dry_run(args, family, snapshot, blocks, group.pools.clone());
         let begun = finish_claims(&mut assignment);
         let mut room = if group.overlaps && !begun.is_empty() {
             let supply = self.cached_supply(&assignment, &assignment.pools.pools, &begun, shared);
@@ -169,7 +121,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             room.limit = Limit::Selector;
         }
         *blocks = assignment.blocks.unwrap_or_default();
-        group.pools = assignment.pools;
         shared.groups.insert(criteria, group);
         Ok(room)
     }
@@ -183,7 +134,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         blocks: &mut BlockIndex,
         shared: &mut SharedCounts,
     ) -> Result<Group, Error> {
-        let pools = self.qualify_pools_among(args, family, snapshot, &shared.enabled[family])?;
+        let pools = qualify_known(args, family, snapshot, &shared.pools)?;
         let assignment = self.begin_dry_run(args, family, snapshot, blocks, pools);
         let pools = &assignment.pools.pools;
         let overlaps = any_overlap(pools);
@@ -209,11 +160,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         shared: &mut SharedCounts,
     ) -> Vec<PoolRoom> {
         let mut rooms = Vec::new();
-        let PerFamily { v4, v6 } = shared.enabled.clone();
-        for pool in v4.iter().chain(v6.iter()) {
+        let pools = shared.pools.clone();
+        for pool in pools.enabled() {
             let family = Family::of(pool.cidr);
-            let assignment =
-                self.begin_dry_run(args, family, snapshot, blocks, QualifiedPools::default());
+            let assignment = self.begin_dry_run(args, family, snapshot, blocks, Arc::default());
             let supply = self.cached_supply(&assignment, std::slice::from_ref(pool), &[], shared);
             let may_claim =
                 assignment.index().unplaced().is_none() && check_limits(&assignment, None).is_ok();
@@ -241,7 +191,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let known = shared.supplies.entry(SupplyKey {
             pools: pools.iter().map(|p| (p.cidr, p.pool.block_size)).collect(),
             claimed: claimed.to_vec(),
-            reserve: reserve_size(assignment.args, assignment.family),
+            reserve: ReserveSize::of(assignment.args, assignment.family),
         });
         let now = self.clock.now();
         let count = || Supply::count(assignment, pools, claimed, self.takes_over, now).into();
@@ -250,16 +200,47 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Returns whether a pool that only its selectors keep from a request has free addresses.
     fn has_alternative(&self, assignment: &Assignment<'_>, shared: &mut SharedCounts) -> bool {
-        let intended_use = assignment.args.intended_use;
-        let unselected: Vec<Enabled> = shared.enabled[assignment.family]
+        let (args, family) = (assignment.args, assignment.family);
+        if !args.pools[family].is_empty() {
+            return false;
+        }
+        let key = (family, ReserveSize::of(args, family));
+        let with_free = match shared.with_free.remove(&key) {
+            Some(pools) => pools,
+            None => self.pools_with_free(assignment, shared),
+        };
+        let wanted = args.pool_request(family, &assignment.snapshot.node);
+        let found = with_free
             .iter()
-            .filter(|pool| assignment.pools.is_only_unselected(pool, intended_use))
-            .cloned()
-            .collect();
-        unselected.iter().any(|pool| {
-            let supply = self.cached_supply(assignment, std::slice::from_ref(pool), &[], shared);
+            .any(|pool| is_only_unselected(pool, &wanted));
+        shared.with_free.insert(key, with_free);
+        found
+    }
+
+    /// Returns the enabled pools of a family that have a selector, and free addresses.
+    fn pools_with_free(
+        &self,
+        assignment: &Assignment<'_>,
+        shared: &mut SharedCounts,
+    ) -> Vec<Enabled> {
+        let pools = shared.pools.clone();
+        let may_be_unselected = |pool: &&Enabled| {
+            let selectors = [&pool.node_selector, &pool.namespace_selector];
+            Family::of(pool.cidr) == assignment.family
+                && selectors
+                    .iter()
+                    .any(|selector| **selector != Ok(Selector::All))
+        };
+        let has_free = |pool: &&Enabled| {
+            let supply = self.cached_supply(assignment, std::slice::from_ref(*pool), &[], shared);
             supply.free() > 0
-        })
+        };
+        pools
+            .enabled()
+            .filter(may_be_unselected)
+            .filter(has_free)
+            .cloned()
+            .collect()
     }
 
     /// Follows [`Self::fill`]: the owner's blocks, the claims that it has `begun`, new blocks, empty

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use super::FamilyHandover;
 use super::state::Assignment;
+use crate::assign::KnownPools;
 use crate::assign::reads::AssignmentSnapshot;
 use crate::assign::request::AutoAssign;
 use crate::assign::turns::{HostTurn, Lists, ReadPeriod};
 use crate::block_index::BlockIndex;
 use crate::clock::Clock;
 use crate::ids::Owner;
-use crate::pools::{
-    Enabled, Family, PoolError, PoolRequest, QualifiedPools, enabled, qualify_among,
-    without_uncertain,
-};
-use crate::store::{Datastore, Freshness, StoreError};
+use crate::model::PoolKind;
+use crate::pools::{Family, PoolError, QualifiedPools, qualify, without_uncertain};
+use crate::store::{Datastore, Freshness, Listing, StoreError};
 use crate::{Error, Ipam};
 
 /// What an assignment for one family begins with. The fields are those of [`Assignment`].
@@ -87,46 +86,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         args: &AutoAssign,
         family: Family,
         snapshot: &AssignmentSnapshot,
-    ) -> Result<QualifiedPools, Error> {
-        let enabled = enabled(&without_uncertain(&snapshot.pools), family).into();
-        self.qualify_pools_among(args, family, snapshot, &enabled)
-    }
-
-    /// Does the same for a caller that has the enabled pools of the snapshot.
-    pub(super) fn qualify_pools_among(
-        &self,
-        args: &AutoAssign,
-        family: Family,
-        snapshot: &AssignmentSnapshot,
-        enabled: &Arc<[Enabled]>,
-    ) -> Result<QualifiedPools, Error> {
-        if args.windows && !snapshot.config.strict_affinity {
-            return Err(Error::StrictAffinityRequired);
-        }
-        let wanted = PoolRequest {
-            family,
-            intended_use: args.intended_use.as_str(),
-            named: &args.pools[family],
-            host: &args.host,
-            node: &snapshot.node,
-            namespace: args.namespace.as_ref(),
-            reserve: args.reserve[family].as_ref(),
-        };
-        qualify_among(&without_uncertain(&snapshot.pools), enabled, &wanted).map_err(|e| {
-            let why = match &e {
-                PoolError::NoQualifiedPool(why) => why.clone(),
-                PoolError::NoneForNode(_) | PoolError::Unknown(_) => e.to_string(),
-                _ => return e.into(),
-            };
-            // The pool that is missing may be one that cannot be decoded.
-            match snapshot.pools.undecodable.first() {
-                Some(object) => {
-                    let object = StoreError::Undecodable(object.clone().into());
-                    PoolError::NoQualifiedPool(format!("{why}; {object}")).into()
-                }
-                None => e.into(),
-            }
-        })
+    ) -> Result<Arc<QualifiedPools>, Error> {
+        check_windows(args, snapshot)?;
+        let wanted = args.pool_request(family, &snapshot.node);
+        let pools = qualify(&without_uncertain(&snapshot.pools), &wanted);
+        pools.map(Arc::new).map_err(|e| refusal(e, &snapshot.pools))
     }
 
     /// Reads everything consistently. Whether to claim a new block, to borrow addresses or to
@@ -150,5 +114,41 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         // The lists show which of these blocks have room by now, or do not exist any more.
         assignment.tried.clear();
         Ok(())
+    }
+}
+
+/// Qualifies the pools of a request among known ones, in place of those of the snapshot.
+pub(super) fn qualify_known(
+    args: &AutoAssign,
+    family: Family,
+    snapshot: &AssignmentSnapshot,
+    known: &KnownPools,
+) -> Result<Arc<QualifiedPools>, Error> {
+    check_windows(args, snapshot)?;
+    let pools = known.qualify(args, family, &snapshot.node);
+    pools.map_err(|e| refusal(e, known.listing()))
+}
+
+fn check_windows(args: &AutoAssign, snapshot: &AssignmentSnapshot) -> Result<(), Error> {
+    if args.windows && !snapshot.config.strict_affinity {
+        return Err(Error::StrictAffinityRequired);
+    }
+    Ok(())
+}
+
+/// Returns the error of a request for which no pool qualifies.
+fn refusal(e: PoolError, pools: &Listing<PoolKind>) -> Error {
+    let why = match &e {
+        PoolError::NoQualifiedPool(why) => why.clone(),
+        PoolError::NoneForNode(_) | PoolError::Unknown(_) => e.to_string(),
+        _ => return e.into(),
+    };
+    // The pool that is missing may be one that cannot be decoded.
+    match pools.undecodable.first() {
+        Some(object) => {
+            let object = StoreError::Undecodable(object.clone().into());
+            PoolError::NoQualifiedPool(format!("{why}; {object}")).into()
+        }
+        None => e.into(),
     }
 }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::claim::claim_order;
+use super::lists::qualify_known;
 use super::state::Assignment;
 use crate::Ipam;
-use crate::assign::{AssignmentSnapshot, AutoAssign};
+use crate::assign::{AssignmentSnapshot, AutoAssign, KnownPools};
 use crate::block_index::BlockIndex;
 use crate::capacity::{Room, Shortage};
 use crate::clock::Clock;
@@ -20,10 +21,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         args: &AutoAssign,
         family: Family,
         snapshot: &Arc<AssignmentSnapshot>,
+        known: &KnownPools,
         blocks: &mut BlockIndex,
         most: usize,
     ) -> Room {
-        let pools = match self.qualify_pools(args, family, snapshot) {
+        let pools = match qualify_known(args, family, snapshot, known) {
             Ok(pools) => pools,
             Err(e) => return Room::refused(e),
         };

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::lists::AssignmentLists;
+use super::lists::{AssignmentLists, qualify_known};
 use super::state::Assignment;
-use crate::assign::{AssignmentSnapshot, AutoAssign, FamilyAssignment};
+use crate::assign::{AssignmentSnapshot, AutoAssign, FamilyAssignment, KnownPools};
 use crate::block_index::BlockIndex;
 use crate::clock::Clock;
 use crate::pools::Family;
@@ -12,8 +12,8 @@ use crate::store::Datastore;
 use crate::{Error, Ipam};
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
-    /// Assigns the addresses of one family, with `snapshot` and `blocks` in place of a consistent
-    /// read. The request must have no handle.
+    /// Assigns the addresses of one family, with `snapshot`, `known` and `blocks` in place of a
+    /// consistent read. The request must have no handle.
     ///
     /// # Errors
     /// The request is invalid, or no pool qualifies.
@@ -22,10 +22,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         args: &AutoAssign,
         family: Family,
         snapshot: &Arc<AssignmentSnapshot>,
+        known: &KnownPools,
         blocks: &mut BlockIndex,
     ) -> Result<FamilyAssignment, Error> {
         args.check()?;
-        let pools = self.qualify_pools(args, family, snapshot)?;
+        let pools = qualify_known(args, family, snapshot, known)?;
         let turn = self.turns.wait(&args.owner(), family).await;
         let lists = AssignmentLists {
             blocks: Some(std::mem::take(blocks)),

@@ -39,7 +39,7 @@ pub(super) struct Assignment<'a> {
     pub(super) prefetched: Prefetched,
     /// The owner's block that was written or read last.
     pub(super) last_block: Option<Row<BlockKind>>,
-    pub(super) pools: QualifiedPools,
+    pub(super) pools: Arc<QualifiedPools>,
     pub(super) result: FamilyAssignment,
     /// How to free the assigned addresses again, if the request may require that.
     pub(super) undo: Vec<Release>,
@@ -57,7 +57,7 @@ impl<'a> Assignment<'a> {
         args: &'a AutoAssign,
         family: Family,
         lists: AssignmentLists,
-        pools: QualifiedPools,
+        pools: Arc<QualifiedPools>,
         collects: bool,
     ) -> Self {
         Self {

@@ -1,5 +1,7 @@
 //! Compares the counts of a survey with what real assignments get.
 
+mod shortcuts;
+
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
