@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use clap::Args;
 use ipam::model::NodeKind;
-use ipam::pools::{Family, PoolRequest, Use, qualify};
+use ipam::pools::{Family, PoolRequest, Use, enabled, qualify_borrowed};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::{BlockOwner, Trust};
 use ipam_accounting::plural::quantity;
@@ -155,6 +155,7 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
     let pools = loaded.pools();
     let strict = loaded.config().strict_affinity;
     let family = Family::of_ip(ip);
+    let enabled = enabled(&pools, family);
     let could_receive = |pod: &str, node: &str, request: Option<&PodRequest>| {
         let at = usize::from(ip.is_ipv6());
         let requested = match request {
@@ -184,8 +185,8 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
             BlockOwner::Virtual => false,
             BlockOwner::Nobody => true,
         };
-        let is_in_its_pools = qualify(&pools, &request)
-            .is_ok_and(|found| found.pools.iter().any(|pool| pool.cidr.contains(&ip)));
+        let is_in_its_pools = qualify_borrowed(&pools, &enabled, &request, |_, _| {})
+            .is_ok_and(|found| found.iter().any(|pool| pool.cidr.contains(&ip)));
         let mut blocks = loaded.cache.blocks_with(ip);
         is_in_its_pools && blocks.all(|(_, block)| may_use(block.owner))
     };

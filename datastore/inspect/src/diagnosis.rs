@@ -43,7 +43,7 @@ pub use self::operator::{
 };
 pub use self::problem::{Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict};
 use self::room::Shortages;
-pub use self::room::room_steps;
+pub use self::room::{WaitingByNode, room_steps};
 pub use self::step::{Command, Step, Target};
 pub use self::unprotected::steps_for as steps_for_unprotected;
 pub use self::waiting::{Group, STUCK_AFTER_SECONDS, Waiting, WaitingPod};

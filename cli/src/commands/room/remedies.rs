@@ -7,7 +7,7 @@ use ipam::capacity::{NamespaceRequest, NodeRoom, Survey};
 use ipam::pools::Family;
 use ipam_accounting::facts::NodeId;
 use ipam_inspect::diagnosis::{
-    Affected, Facts, Forecast, Remedies, Step, Target, end_borrowing, room_steps,
+    Affected, Facts, Forecast, Remedies, Step, Target, WaitingByNode, end_borrowing, room_steps,
 };
 
 use super::RoomOfNode;
@@ -87,6 +87,7 @@ pub(super) fn for_nodes(
         groups.entry(node.key()).or_default().push(node);
     }
     let forecast = facts.forecast();
+    let waiting = WaitingByNode::of(facts);
     // A trial is not worth its time for nodes that never meet their limit.
     let untried = Facts {
         requests: None,
@@ -96,11 +97,20 @@ pub(super) fn for_nodes(
     for (key, members) in groups {
         let nodes = Vec::from_iter(members.iter().map(|member| (member.node, &member.room)));
         let steps = match key.standing {
-            Standing::RunsOut => room_steps(facts, &forecast, &nodes, key.family, namespace),
+            Standing::RunsOut => {
+                room_steps(facts, &forecast, &waiting, &nodes, key.family, namespace)
+            }
             Standing::Borrows if namespace.pools.iter().all(Vec::is_empty) => {
                 vec![end_borrowing(facts, key.family, &key.pools, nodes.len())]
             }
-            _ => room_steps(&untried, &forecast, &nodes[..1], key.family, namespace),
+            _ => room_steps(
+                &untried,
+                &forecast,
+                &waiting,
+                &nodes[..1],
+                key.family,
+                namespace,
+            ),
         };
         let names = Affected::of(members.iter().map(|member| &member.row.node)).phrase(2);
         let cause = match key.standing {

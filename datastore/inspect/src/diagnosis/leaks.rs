@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::judge::Unknown;
@@ -105,6 +106,8 @@ pub struct Forecast<'a> {
     operator: &'a Operator,
     /// Sorted by allocation.
     leaks: Vec<Leak>,
+    /// Indices of the leaks that can be released, by the name of their pool.
+    releasable: OnceLock<BTreeMap<String, Vec<usize>>>,
     breaker: Option<Counted>,
     uncertain: usize,
 }
@@ -145,6 +148,7 @@ impl<'a> Forecast<'a> {
         Self {
             operator,
             leaks,
+            releasable: OnceLock::new(),
             breaker,
             uncertain,
         }
@@ -153,6 +157,28 @@ impl<'a> Forecast<'a> {
     /// Returns all leaks.
     pub fn leaks(&self) -> &[Leak] {
         &self.leaks
+    }
+
+    /// Returns the leaks in these pools that a user can release. `cache` is that of [`Self::new`].
+    pub(super) fn releasable_in(&self, cache: &Inventory, pools: &[String]) -> Vec<&Leak> {
+        let by_pool = self.releasable.get_or_init(|| {
+            let mut by_pool = BTreeMap::<String, Vec<usize>>::new();
+            for (index, leak) in self.leaks.iter().enumerate() {
+                if let Some(block) = cache
+                    .block(leak.at.block)
+                    .filter(|_| leak.can_be_released())
+                {
+                    by_pool
+                        .entry(cache.pool_text(block.cidr).into())
+                        .or_default()
+                        .push(index);
+                }
+            }
+            by_pool
+        });
+        let pools = BTreeSet::from_iter(pools).into_iter();
+        let indices = pools.filter_map(|pool| by_pool.get(pool)).flatten();
+        indices.map(|index| &self.leaks[*index]).collect()
     }
 
     /// Returns the number of addresses whose owner could not be read, and that may be leaked.

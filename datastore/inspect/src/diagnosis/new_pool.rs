@@ -41,14 +41,22 @@ pub(super) fn add_pool(
         .step(facts, achieves)
 }
 
+/// Returns the first block of a family that lies in no pool.
+fn first_orphan(facts: &Facts<'_>, family: Family) -> Option<IpNet> {
+    let mut blocks = facts.cache.tracker.blocks();
+    let (cidr, _) = blocks.find(|(cidr, pool)| pool.is_none() && Family::of(*cidr) == family)?;
+    Some(cidr)
+}
+
 impl<'a> NewPool<'a> {
     /// Describes a pool of one block, with the settings of the first of `like`.
     pub fn new(facts: &Facts<'a>, family: Family, like: &[String]) -> Self {
         let find = |name: &String| facts.pools.iter().find(|row| row.key == *name);
         let like = like.iter().find_map(find);
-        let mut blocks = facts.cache.tracker.blocks();
-        let orphan = blocks.find(|(cidr, pool)| pool.is_none() && Family::of(*cidr) == family);
-        let orphan = orphan.map(|(cidr, _)| cidr).filter(|_| like.is_none());
+        let orphan = match like {
+            Some(_) => None,
+            None => first_orphan(facts, family),
+        };
         let block_size = match (like, orphan) {
             (Some(row), _) => row.value.block_size,
             (None, Some(block)) => block.prefix_len(),

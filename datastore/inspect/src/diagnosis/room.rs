@@ -4,6 +4,7 @@
 mod bench;
 mod remedy;
 mod shortage;
+mod steps;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,15 +14,14 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey, pod_request};
 use ipam::pools::Family;
 use ipam::selector::Labels;
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::OwnerClass;
-use ipam_accounting::facts::{Lookup, NodeId};
+use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
 use self::shortage::Usage;
 pub(super) use self::shortage::{Key, Lack, Shortage};
+pub(super) use self::steps::steps_for;
+pub use self::steps::{WaitingByNode, room_steps};
 use super::naming::{NamedBy, Naming, Unusable};
 use super::symptoms::add_tunnels;
 use super::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
@@ -29,7 +29,7 @@ use crate::named_pools::{NamedPools, PoolUsers};
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
-/// Maximum number of shortages whose remedies are tried. Each trial copies all blocks.
+/// Maximum number of shortages whose remedies are tried. Each trial copies the blocks of its pools.
 const TRIED: usize = 10;
 
 /// What a pod asks of the pools of one family.
@@ -374,11 +374,15 @@ impl<'a> Shortages<'a> {
             ..self.facts
         };
         let users = PoolUsers::new(self.facts.cache);
+        let findings = self.facts.findings.unwrap_or_default().iter();
+        let is_of_tunnel = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::TunnelWithoutRoom);
+        let of_tunnels = Vec::from_iter(findings.filter(is_of_tunnel));
         let problems = all.into_iter().enumerate().map(|(rank, (key, shortage))| {
             let facts = if rank < TRIED { &self.facts } else { &untried };
             let mut problem = shortage.problem(facts, forecast, key, &users);
-            let findings = facts.findings.unwrap_or_default().iter();
-            let tunnels = findings.filter(|finding| self.is_tunnel_of(key, shortage, finding));
+            let tunnels = of_tunnels
+                .iter()
+                .filter(|finding| self.is_tunnel_of(key, shortage, finding));
             let nodes = BTreeSet::from_iter(tunnels.map(|finding| finding.object.name.as_str()));
             add_tunnels(&mut problem, &Vec::from_iter(nodes));
             (key, problem)
@@ -463,104 +467,6 @@ fn sample_wishes(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<Wish> {
         }
     }
     wishes
-}
-
-/// Returns what gives nodes more than their room for the pods of a namespace. They must meet the
-/// same limit in the same pools, the tightest first. The remedies are tried if `facts` has requests.
-pub fn room_steps(
-    facts: &Facts<'_>,
-    forecast: &Forecast<'_>,
-    nodes: &[(NodeId, &NodeRoom)],
-    family: Family,
-    namespace: &NamespaceRequest,
-) -> Vec<Step> {
-    let named = &namespace.pools[usize::from(family == Family::V6)];
-    let naming = match &namespace.name {
-        Some(name) if !named.is_empty() => Some(Naming {
-            by: NamedBy::Namespace(name.clone()),
-            entries: named.iter().map(|cidr| pool_name(facts, *cidr)).collect(),
-        }),
-        _ => None,
-    };
-    let wishes = nodes.iter().map(|(node, room)| {
-        let labels = match namespace.name {
-            Some(_) => None,
-            None => labels_of_selected(facts, *node, room),
-        };
-        let labels = labels.unwrap_or(&namespace.labels).clone();
-        let wish = Wish::new(facts, *node, family, labels, naming.clone());
-        (wish, (*room).clone())
-    });
-    steps_for(facts, forecast, &Vec::from_iter(wishes))
-}
-
-/// Returns the labels of a namespace that uses the pools of a room on a node, if all these pools
-/// select namespaces. No remedy would help a pod without such labels.
-fn labels_of_selected<'a>(facts: &Facts<'a>, node: NodeId, room: &NodeRoom) -> Option<&'a Labels> {
-    let mut pools = facts
-        .pools
-        .iter()
-        .filter(|row| room.pools.contains(&row.key));
-    if pools.any(|row| row.value.namespace_selector.is_empty()) {
-        return None;
-    }
-    let cache = facts.cache;
-    let namespaces = &facts.requests?.dump.namespaces;
-    cache.allocations_of(node).find_map(|(_, block, slot)| {
-        let OwnerClass::Pod(pod) = slot.class() else {
-            return None;
-        };
-        let (namespace, _) = cache.pod_name(pod);
-        let is_of_room = room.pools.iter().any(|p| p == cache.pool_text(block.cidr));
-        is_of_room.then(|| namespaces.get(namespace)).flatten()
-    })
-}
-
-/// Returns what leaves room for all of these wishes, once the first has used up its own.
-pub(super) fn steps_for(
-    facts: &Facts<'_>,
-    forecast: &Forecast<'_>,
-    wishes: &[(Wish, NodeRoom)],
-) -> Vec<Step> {
-    let Some((first, room)) = wishes.first() else {
-        return Vec::new();
-    };
-    let key = Key::of(facts, first, room);
-    let mut shortage = Shortage::new(room.clone(), key.usage(facts));
-    for (wish, _) in wishes {
-        shortage.add(wish, 0, None);
-        shortage.full_nodes.insert(wish.need.node);
-    }
-    add_waiting_pods(facts, key.family, &mut shortage);
-    // A kubelet accepts far fewer pods than a large pool has addresses.
-    let to_fill = room.total().min(1000) as usize;
-    shortage.add(first, to_fill.saturating_sub(shortage.pods.len()), None);
-    remedy::plan(facts, forecast, &key, &shortage).steps
-}
-
-/// Adds the waiting pods that are on the node of a need, and name the same pools.
-fn add_waiting_pods(facts: &Facts<'_>, family: Family, shortage: &mut Shortage) {
-    let Some(requests) = facts.requests.map(|requests| &requests.dump.requests) else {
-        return;
-    };
-    let cache = facts.cache;
-    let mut by_node =
-        BTreeMap::from_iter(shortage.needs.iter_mut().map(|need| (need.0.node, need)));
-    for (namespace, name) in requests.waiting() {
-        if let Some(id) = cache.pod_id(namespace, name)
-            && let Lookup::Seen(pod) = cache.pod(id)
-            && let Some((need, count)) = pod.node.and_then(|node| by_node.get_mut(&node))
-            && let Ok(PodRequest::Any { pools, .. }) = requests.of(namespace, name)
-            && let Ok(named) = crate::named_pools::cidrs_of_pools(
-                facts.pools,
-                &pools[usize::from(family == Family::V6)],
-            )
-            && named == need.named
-        {
-            **count += 1;
-            shortage.pods.push(cache.pod_text(id).into());
-        }
-    }
 }
 
 /// Returns the name of the pool with a CIDR, or else the CIDR.

@@ -342,8 +342,7 @@ fn try_all(
             }
             Tried::Short(wish, shortage) => {
                 let key = shortages.add_pod(&wish, facts.cache.pod_text(pod.id), pod.is_stuck());
-                let before = &mut trial.before;
-                let reason = reason::of_shortage(facts, before, &wish, &key, shortage.as_ref());
+                let reason = reason::of_shortage(facts, &mut trial, &wish, &key, shortage.as_ref());
                 refused.insert(Rivals::of(key.clone(), &wish));
                 Explanation::of_group(GroupKey::Room(key), reason)
             }

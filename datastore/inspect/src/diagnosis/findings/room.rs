@@ -13,7 +13,7 @@ use super::cause::is_lack_of_room;
 use super::restarts::restart_calico;
 use crate::diagnosis::naming::{NamedBy, Naming, namespaces_of};
 use crate::diagnosis::new_pool::add_pool;
-use crate::diagnosis::room::{Key, Wish, steps_for};
+use crate::diagnosis::room::{Key, WaitingByNode, Wish, steps_for};
 use crate::diagnosis::{Command, Facts, Step};
 
 /// The remedies for the shortages of a cluster. Each serves all who meet its shortage.
@@ -53,10 +53,11 @@ impl<'a> RoomRemedies<'a> {
             }
         }
         let forecast = facts.forecast();
+        let waiting = WaitingByNode::of(facts);
         let mut remedies = Self::default();
         for Shortage { findings, wishes } in shortages.into_values() {
             let index = remedies.steps.len();
-            let steps = steps_for(facts, &forecast, &wishes);
+            let steps = steps_for(facts, &forecast, &waiting, &wishes);
             remedies
                 .of_namespaces
                 .extend(by_namespace(&findings, &steps));

@@ -45,6 +45,19 @@ impl Outcome {
     }
 }
 
+/// Returns the objects that the trials for a shortage need, if they enable no pool. `planned` is the
+/// range of a pool that they may add.
+pub(super) fn excerpt(
+    facts: &Facts<'_>,
+    capacity: &Capacity,
+    shortage: &Shortage,
+    planned: Option<IpNet>,
+) -> Capacity {
+    let needs = shortage.needs.keys();
+    let requests = needs.map(|need| (need.request(facts), need.family, need.labels(facts)));
+    capacity.excerpt(&Vec::from_iter(requests), planned.as_slice())
+}
+
 /// Makes the changes in a copy, and assigns the addresses of the waiting pods in it.
 pub(super) fn try_out(
     facts: &Facts<'_>,

@@ -4,6 +4,7 @@ mod fixed;
 
 use std::collections::BTreeSet;
 
+use ipam::capacity::Capacity;
 use ipam::model::{Allocatable, Config, ConfigKind, Pool};
 use ipam::pools::{Family, PoolState};
 use ipam_accounting::inventory::BlockOwner;
@@ -11,7 +12,7 @@ use ipam_accounting::plural::quantity;
 use ipam_objects::wire::Wire as _;
 use ipnet::IpNet;
 
-use super::bench::{Changes, Outcome, try_out};
+use super::bench::{Changes, Outcome, excerpt, try_out};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::diagnosis::new_pool::NewPool;
@@ -45,6 +46,8 @@ struct Planner<'a> {
     shortage: &'a Shortage,
     config: Config,
     new_pool: NewPool<'a>,
+    /// The objects on which remedies are tried; `None` if they are only estimated.
+    capacity: Option<Capacity>,
     /// The leaks in the pools that a user can release.
     leaks: Vec<&'a Leak>,
 }
@@ -62,22 +65,22 @@ pub(super) fn plan<'a>(
             ..Plan::default()
         };
     }
-    let in_pools = |leak: &&Leak| {
-        let block = facts.cache.block(leak.at.block);
-        block.is_some_and(|b| key.pools.iter().any(|p| p == facts.cache.pool_text(b.cidr)))
-    };
-    let leaks = forecast
-        .leaks()
-        .iter()
-        .filter(|leak| leak.can_be_released());
+    let new_pool = new_pool(facts, key, shortage);
+    let planned = new_pool.for_trial().map(|(cidr, _)| cidr);
+    let capacity = facts.requests.map(|requests| match key.lack {
+        // Whether a pool can be enabled depends on the others.
+        Lack::NoPool => requests.capacity.clone(),
+        _ => excerpt(facts, requests.capacity, shortage, planned),
+    });
     let planner = Planner {
         facts,
         forecast,
         key,
         shortage,
         config: facts.config.cloned().unwrap_or_default(),
-        new_pool: new_pool(facts, key, shortage),
-        leaks: leaks.filter(in_pools).collect(),
+        new_pool,
+        capacity,
+        leaks: forecast.releasable_in(facts.cache, &key.pools),
     };
     planner.plan()
 }
@@ -172,8 +175,8 @@ impl Planner<'_> {
     }
 
     fn outcome(&self, changes: &Changes) -> Outcome {
-        match self.facts.requests {
-            Some(requests) => try_out(self.facts, requests.capacity, self.shortage, changes),
+        match &self.capacity {
+            Some(capacity) => try_out(self.facts, capacity, self.shortage, changes),
             None => self.estimate(changes),
         }
     }

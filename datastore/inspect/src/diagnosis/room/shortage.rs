@@ -93,12 +93,13 @@ impl Key {
         }
     }
 
-    /// Counts the addresses of the pools, which takes a pass over all blocks.
+    /// Counts the addresses of the pools, which takes a pass over their blocks.
     pub fn usage(&self, facts: &Facts<'_>) -> Usage {
         let tracker = &facts.cache.tracker;
         let mut usage = Usage::default();
+        let used = BTreeSet::from_iter(self.pools.iter().map(String::as_str));
         for (name, pool, _) in tracker.pools() {
-            if self.pools.iter().any(|used| used == name) {
+            if used.contains(name) {
                 let counts = tracker.pool_counts(pool);
                 usage.free = usage.free.saturating_add(counts.available);
                 usage.usable = usage.usable.saturating_add(counts.usable());

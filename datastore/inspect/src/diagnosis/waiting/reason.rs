@@ -1,10 +1,11 @@
 //! Why one pod gets no address from its pools, in words.
 
 use ipam::capacity::{Capacity, Shortage};
-use ipam::pools::{PoolRequest, Use, qualify};
+use ipam::pools::{Family, PoolRequest, Use, qualify_borrowed};
 use ipam_objects::capabilities::Feature;
 
 use super::fixed::block_with_owner;
+use super::trial::Trial;
 use crate::diagnosis::Facts;
 use crate::diagnosis::naming::NamedBy;
 use crate::diagnosis::room::{Key, Lack, Need, Wish};
@@ -12,10 +13,10 @@ use crate::diagnosis::room::{Key, Lack, Need, Wish};
 /// Maximum number of empty blocks, and of unused pools, that are named.
 const NAMED: usize = 3;
 
-/// Returns what the assignment for a wish reports. `before` are the objects before the trial.
+/// Returns what the assignment for a wish reports.
 pub(super) fn of_shortage(
     facts: &Facts<'_>,
-    before: &mut Capacity,
+    trial: &mut Trial<'_>,
     wish: &Wish,
     key: &Key,
     shortage: Option<&Shortage>,
@@ -33,13 +34,16 @@ pub(super) fn of_shortage(
                                    windows_use_single_network"
             .into(),
         (_, Some(why @ Shortage::StrictAffinity)) => {
-            format!("{why}{}", empty_blocks(facts, before, &wish.need))
+            format!(
+                "{why}{}",
+                empty_blocks(facts, &mut trial.before, &wish.need)
+            )
         }
         (_, Some(Shortage::Exhausted) | None) => format!(
             "no IPv{} address is free in {}{}",
             key.family.number(),
             key.pools_phrase(),
-            unused_pools(facts, &wish.need)
+            unused_pools(facts, trial, &wish.need)
         ),
         (_, Some(why)) => why.to_string(),
     }
@@ -67,7 +71,7 @@ fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, need: &Need) -> String
 }
 
 /// Says why other pools were not used.
-fn unused_pools(facts: &Facts<'_>, need: &Need) -> String {
+fn unused_pools(facts: &Facts<'_>, trial: &Trial<'_>, need: &Need) -> String {
     let request = PoolRequest {
         family: need.family,
         intended_use: Use::Workload.as_str(),
@@ -77,9 +81,12 @@ fn unused_pools(facts: &Facts<'_>, need: &Need) -> String {
         namespace: Some(&need.namespace),
         reserve: None,
     };
-    let unused = qualify(facts.pools, &request).unwrap_or_default().not_taken;
-    let unused = unused.iter().take(NAMED);
-    unused
-        .map(|(pool, why)| format!("; pool {pool} was not used: {why}"))
-        .collect()
+    let enabled = &trial.enabled[usize::from(need.family == Family::V6)];
+    let mut unused = Vec::new();
+    let qualified = qualify_borrowed(facts.pools, enabled, &request, |pool, why| {
+        if unused.len() < NAMED {
+            unused.push(format!("; pool {pool} was not used: {why}"));
+        }
+    });
+    qualified.map(|_| unused.concat()).unwrap_or_default()
 }

@@ -7,7 +7,7 @@ use futures::executor::block_on;
 use ipam::audit::OtherIpam;
 use ipam::capacity::{Capacity, Shortage, Simulation};
 use ipam::model::{Config, NodeKind};
-use ipam::pools::{Family, enabled};
+use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::facts::OwnerClass;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{NO_IPAM, POOLS, PodGroup, PodRequest};
@@ -40,6 +40,8 @@ pub(super) struct Trial<'a> {
     requests: Requests<'a>,
     /// The objects before the first assignment.
     pub before: Capacity,
+    /// The enabled pools of IPv4, and of IPv6.
+    pub enabled: [Vec<Enabled>; 2],
     simulation: Simulation,
     assigned: usize,
     fixed: FixedAddresses<'a>,
@@ -80,9 +82,10 @@ impl Doubt {
 impl<'a> Trial<'a> {
     pub fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>, requests: Requests<'a>) -> Self {
         let asked = &requests.dump.requests;
+        let enabled = FAMILIES.map(|family| enabled(facts.pools, family));
         // A cluster may have pools of a family that its pods do not use.
         let families = asked.default_families().unwrap_or_else(|| {
-            let [v4, v6] = FAMILIES.map(|family| !enabled(facts.pools, family).is_empty());
+            let [v4, v6] = enabled.each_ref().map(|pools| !pools.is_empty());
             [v4 || !v6, v6]
         });
         let mut naming_pods = BTreeMap::new();
@@ -99,6 +102,7 @@ impl<'a> Trial<'a> {
             requests,
             before: requests.capacity.clone(),
             simulation: requests.capacity.clone().simulation(facts.now),
+            enabled,
             assigned: 0,
             fixed: FixedAddresses::new(facts, forecast, requests),
             families,
@@ -189,9 +193,8 @@ impl<'a> Trial<'a> {
 
     /// Returns what a pod would meet on a node that has just changed from another plugin to Calico.
     fn refusal_beside(&mut self, pod: &Pod<'_>, other: OtherIpam) -> Option<String> {
-        let has_pool = |family| !enabled(self.facts.pools, family).is_empty();
         let may_be_calico = other == OtherIpam::Plugin
-            && FAMILIES.into_iter().any(has_pool)
+            && self.enabled.iter().any(|pools| !pools.is_empty())
             && !self.facts.calico.is_canal();
         may_be_calico.then(|| self.refusal_now(pod))?
     }
