@@ -2,6 +2,7 @@
 
 mod adopt;
 mod all_leaked;
+mod batches;
 mod calico;
 mod check_text;
 mod clients;

@@ -583,3 +583,24 @@ async fn nothing_is_released_until_all_pods_are_known() {
         assert_eq!(it.addresses_in_use().await, left);
     }
 }
+
+#[tokio::test]
+async fn one_list_of_handles_serves_all_batches_of_a_pass() {
+    let mut script = String::from("node a\npool p 10.0.0.0/20\n");
+    for block in 0..11 {
+        let leaks = (0..256).map(|n| format!(".{n}=h{block}-{n}:ns/p{block}-{n}@left"));
+        let leaks = Vec::from_iter(leaks).join(" ");
+        script += &format!("block 10.0.{block}.0/24 a {leaks}\n");
+    }
+    let mut it = Loop::new(&(script + "handles"), |c| c.rate.per_second = 0);
+    let lists = |it: &Loop| {
+        let requests = it.memory.requests();
+        let of_handles = requests.get(&(ipam::mem::Verb::List, "IPAMHandle"));
+        of_handles.copied().unwrap_or(0)
+    };
+    let before = lists(&it);
+    it.pass().await;
+    assert_eq!(it.addresses_in_use().await, 0);
+    assert_eq!(it.memory.rows::<HandleKind>().len(), 0);
+    assert_eq!(lists(&it) - before, 1);
+}

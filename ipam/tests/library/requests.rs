@@ -10,6 +10,7 @@ use futures::executor::block_on;
 use futures::future::join_all;
 use ipam::ids::HandleId;
 use ipam::mem::Verb;
+use ipam::model::HandleKind;
 use ipam::owners::OwnerUpdate;
 use ipam::{AssignIp, AutoAssign, Family, KnownHandles, Outcome, Release, Use};
 use ipam_lab::say;
@@ -327,6 +328,60 @@ fn later_releases_use_the_listed_handles() {
     assert_eq!(release(&releases[11..12]), (0, 1, 1));
     assert_eq!(release(&releases[12..]), (0, 0, 588));
     lab.assert_clean();
+}
+
+/// Returns how often a release lists handles, and how many it reads by name.
+fn handle_reads(lab: &Lab, releases: &[Release], known: &mut KnownHandles) -> [u64; 2] {
+    let so_far = |verb| {
+        let requests = lab.store.requests();
+        requests.get(&(verb, "IPAMHandle")).copied().unwrap_or(0)
+    };
+    let lists = so_far(Verb::List);
+    let gets = so_far(Verb::Get);
+    let report = block_on(lab.ipam.release_ips_with_handles(releases, known)).expect("released");
+    let is_released = |outcome: &Outcome| *outcome == Outcome::Released;
+    assert!(report.outcomes.values().all(is_released), "{report:?}");
+    [so_far(Verb::List) - lists, so_far(Verb::Get) - gets]
+}
+
+#[test]
+fn handles_are_listed_again_only_for_a_hundredth_of_them() {
+    let lab = Lab::new(&["10.0.0.0/16"], &["a"]);
+    let handles: Vec<String> = (0..1_501).map(|n| format!("h{n}")).collect();
+    let releases = assigned(&lab, &handles);
+    let mut other = lab.store.rows::<HandleKind>().remove(0);
+    for n in handles.len()..50_100 {
+        other.value.id = format!("other{n}");
+        other.key = HandleId::new(&other.value.id);
+        lab.store.put(other.clone(), false);
+    }
+    let known = &mut KnownHandles::default();
+    assert_eq!(handle_reads(&lab, &releases[..500], known), [1, 0]);
+    assert_eq!(handle_reads(&lab, &releases[500..1000], known), [0, 500]);
+    assert_eq!(handle_reads(&lab, &releases[1000..], known), [1, 0]);
+}
+
+#[test]
+fn a_listed_handle_with_two_addresses_is_deleted() {
+    let lab = Lab::new(&["10.0.0.0/16"], &["a"]);
+    let handles: Vec<String> = (0..500).map(|n| format!("h{n}")).collect();
+    let mut releases = assigned(&lab, &handles);
+    releases.extend(assigned(&lab, &handles[..1]));
+    let known = &mut KnownHandles::default();
+    assert_eq!(handle_reads(&lab, &releases, known), [1, 0]);
+    assert_eq!(lab.store.rows::<HandleKind>().len(), 0);
+}
+
+#[test]
+fn announced_releases_that_are_done_cause_no_further_list() {
+    let lab = Lab::new(&["10.0.0.0/16"], &["a"]);
+    let handles: Vec<String> = (0..500).map(|n| format!("h{n}")).collect();
+    let releases = assigned(&lab, &handles);
+    let known = &mut KnownHandles::default();
+    known.expect(releases.clone());
+    assert_eq!(handle_reads(&lab, &releases, known), [1, 0]);
+    let further = assigned(&lab, &["further".into()]);
+    assert_eq!(handle_reads(&lab, &further, known), [0, 1]);
 }
 
 /// `datastore.maxInFlight` limits the number of concurrent writes.

@@ -33,9 +33,11 @@ pub enum Shape {
     OneHandle,
     /// The leaks have one handle, and the other addresses another.
     HandleOfLeaks,
-    /// All are on one node, except that half of the leaks are on one that has departed: those of
-    /// pods, and tunnel addresses. More pods wait than the blocks have room for, and no further
-    /// block may be claimed.
+    /// The same, and an empty block overlaps each block.
+    Overlapping,
+    /// All are on one node, except that most leaks are on one that has departed: those of pods, and
+    /// tunnel addresses with and without a handle. More pods wait than the blocks have room for,
+    /// and no further block may be claimed.
     OneNode,
     /// All are in one namespace.
     OneNamespace,
@@ -52,6 +54,7 @@ impl Shape {
         Self::Even,
         Self::OneHandle,
         Self::HandleOfLeaks,
+        Self::Overlapping,
         Self::OneNode,
         Self::OneNamespace,
         Self::OnePod,
@@ -64,6 +67,7 @@ pub struct Owner {
     pub namespace: String,
     pub pod: String,
     pub node: String,
+    /// Empty if the allocation has no handle.
     pub handle: String,
     /// Whether the pod reports the address.
     reports: bool,
@@ -115,6 +119,14 @@ fn pod(owner: &Owner, ips: &[Ipv4Addr]) -> Value {
             json!({"k8s.v1.cni.cncf.io/network-status": networks.to_string()});
     }
     pod
+}
+
+/// Returns a block without an owner or allocations, with the leaked addresses of another block.
+fn empty_block_inside(block: u32) -> Value {
+    let cidr = format!("{}/30", address(block, 0));
+    let spec = json!({"cidr": cidr, "deleted": false, "strictAffinity": false, "attributes": [],
+        "allocations": [null, null, null, null], "unallocated": [0, 1, 2, 3]});
+    calico("IPAMBlock", &cidr.replace(['.', '/'], "-"), spec)
 }
 
 /// Returns the objects that do not depend on the size.
@@ -219,12 +231,18 @@ impl Cluster {
         };
         let network = format!("network-{number}");
         match (self.shape, ordinal) {
-            (Shape::OneHandle, _) | (Shape::HandleOfLeaks, 4..) => owner.handle = "shared".into(),
-            (Shape::HandleOfLeaks, _) => owner.handle = "leaked".into(),
+            (Shape::OneHandle, _) | (Shape::HandleOfLeaks | Shape::Overlapping, 4..) => {
+                owner.handle = "shared".into()
+            }
+            (Shape::HandleOfLeaks | Shape::Overlapping, _) => owner.handle = "leaked".into(),
             (Shape::OneNode, 0) => owner.node = DEPARTED.into(),
             (Shape::OneNode, 1) => {
                 owner.node = DEPARTED.into();
                 owner.handle = TUNNELS.into();
+            }
+            (Shape::OneNode, 2) => {
+                owner.node = DEPARTED.into();
+                owner.handle.clear();
             }
             (Shape::OneNamespace, _) => owner.namespace = "team-0".into(),
             (Shape::OnePod, 0..2) => owner = of_one_pod("running", owner),
@@ -251,11 +269,12 @@ impl Cluster {
         let attributes = self.allocated().map(|ordinal| {
             let owner = self.owner(block, ordinal);
             let secondary = match owner.handle.as_str() {
-                TUNNELS => json!({"node": owner.node, "type": "vxlanTunnelAddress"}),
+                TUNNELS | "" => json!({"node": owner.node, "type": "vxlanTunnelAddress"}),
                 _ => json!({"namespace": owner.namespace, "pod": owner.pod, "node": owner.node,
                     "timestamp": CREATED}),
             };
-            json!({"handle_id": owner.handle, "secondary": secondary})
+            let handle = (!owner.handle.is_empty()).then_some(owner.handle);
+            json!({"handle_id": handle, "secondary": secondary})
         });
         let allocations = (0..BLOCK_SIZE).map(|n| allocated.contains(&n).then_some(n));
         let sequence = self.allocated().map(|n| (n.to_string(), n));
@@ -286,6 +305,7 @@ impl Cluster {
                 *blocks.entry(cidr(block)).or_default() += 1;
             }
         }
+        counts.remove("");
         let handle = |(id, blocks): (String, _)| {
             calico("IPAMHandle", &id, json!({"handleID": id, "block": blocks}))
         };
@@ -321,6 +341,9 @@ impl Cluster {
     pub fn objects(self) -> Vec<Value> {
         let mut objects = settings(self.shape);
         objects.extend((0..self.blocks).flat_map(|block| self.block(block)));
+        if self.shape == Shape::Overlapping {
+            objects.extend((0..self.blocks).map(empty_block_inside));
+        }
         objects.extend(self.handles());
         objects.extend(self.workloads());
         objects
