@@ -133,7 +133,9 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         // A successor must know of these releases, whenever this process ends.
         self.ledger.journal.flush().await;
         let handles = Arc::make_mut(&mut self.ledger.handles);
-        handles.expect(plan.soon.iter().map(Leaked::release).collect());
+        // One list of handles serves all batches of this pass, and the next passes.
+        let planned = plan.actions.iter().flat_map(Action::leaks);
+        handles.expect(planned.chain(&plan.soon).map(Leaked::release).collect());
         let ipam = &self.ipam.with_cooldown_collection(policy.in_step);
         self.guard.step("executing");
         let executor = Executor {

@@ -69,6 +69,15 @@ pub enum Action {
 }
 
 impl Action {
+    /// Returns the addresses that the action releases as leaks.
+    pub(crate) fn leaks(&self) -> &[Leaked] {
+        if let Self::Release(members) = self {
+            members
+        } else {
+            &[]
+        }
+    }
+
     /// Returns the sort key of this action. Departed nodes are cleaned up one after the other, each
     /// with its blocks first.
     pub fn order(&self) -> Order {

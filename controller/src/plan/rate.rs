@@ -21,15 +21,6 @@ struct PlannedRelease {
     index: usize,
 }
 
-/// Returns the addresses that an action releases as leaks.
-fn members(action: &Action) -> &[Leaked] {
-    if let Action::Release(members) = action {
-        members
-    } else {
-        &[]
-    }
-}
-
 impl Planner<'_> {
     /// Returns the blocks of the backlog with addresses whose turn has come, beside the releases
     /// that are planned so far. Without writes there is no limit, and that is all of them.
@@ -46,7 +37,7 @@ impl Planner<'_> {
         let mut blocks = BTreeSet::new();
         for Queued { turn, block, .. } in self.ledger.backlog.iter() {
             while let Some(earlier) = planned.next_if(|release| release.turn < turn) {
-                room = room.saturating_sub(members(&self.plan.actions[earlier.index]).len());
+                room = room.saturating_sub(self.plan.actions[earlier.index].leaks().len());
             }
             if room == 0 {
                 break;
@@ -63,7 +54,7 @@ impl Planner<'_> {
         if rate.per_second == 0 {
             return rate.per_pass;
         }
-        let planned = self.plan.actions.iter().map(|action| members(action).len());
+        let planned = self.plan.actions.iter().map(|action| action.leaks().len());
         let all = planned.sum::<usize>() + self.ledger.backlog.len();
         let tokens = self.ledger.bucket.refill(&rate, self.now);
         if tokens >= rate.batch(all) {
@@ -77,7 +68,7 @@ impl Planner<'_> {
     fn planned_releases(&self) -> Vec<PlannedRelease> {
         let mut releases = Vec::new();
         for (index, action) in self.plan.actions.iter().enumerate() {
-            let members = members(action);
+            let members = action.leaks();
             let Some(first) = members.first() else {
                 continue;
             };
@@ -100,7 +91,7 @@ impl Planner<'_> {
         let mut taken = 0;
         let mut removed = Vec::new();
         for PlannedRelease { turn, index } in self.planned_releases() {
-            let members = members(&self.plan.actions[index]);
+            let members = self.plan.actions[index].leaks();
             if taken < room {
                 taken += members.len();
                 continue;
@@ -133,7 +124,7 @@ impl Planner<'_> {
     /// Names the addresses that are released next, if handles are about to be read: one list of all
     /// handles then serves the following passes, too.
     fn announce_next_releases(&mut self) {
-        let planned = self.plan.actions.iter().flat_map(members);
+        let planned = self.plan.actions.iter().flat_map(Action::leaks);
         let releases: Vec<_> = planned.map(Leaked::release).collect();
         let waiting = self.ledger.backlog.handles();
         if !self.ledger.handles.may_list(&releases, waiting) {
@@ -161,7 +152,7 @@ impl Planner<'_> {
 
     /// Removes actions from the plan, and schedules another check of their blocks at `again`.
     pub(super) fn drop_actions(&mut self, removed: &[usize], again: Time) {
-        for leak in self.remove_actions(removed).iter().flat_map(members) {
+        for leak in self.remove_actions(removed).iter().flat_map(Action::leaks) {
             self.plan.waiting += 1;
             self.wake_block(leak.block.net(), again);
         }

@@ -10,8 +10,11 @@ use crate::store::{Listing, Row, StoreError};
 /// Rows of handles as read before a release, or the errors of reading them.
 pub(super) type Handles = BTreeMap<HandleId, Result<Option<Row<HandleKind>>, StoreError>>;
 
-/// Number of handles from which listing all handles is cheaper than reading them one by one.
+/// Number of handles from which listing all handles may be cheaper than reading them one by one.
 const BULK: usize = 500;
+/// Number of handles that a list may have for each that is wanted. Beyond that, reads by name are
+/// faster even on a slow link, and a series of releases would cost their number times all handles.
+const LISTED_PER_WANTED: usize = 100;
 
 /// Rows of handles whose addresses will be released soon, so that one list of all handles serves
 /// several calls.
@@ -26,6 +29,8 @@ pub struct KnownHandles {
     listed: BTreeMap<HandleId, Option<Row<HandleKind>>>,
     /// Allocations that were known before the list was read.
     older_than_list: HashSet<Allocation>,
+    /// Number of handles in the last list; 0 before the first.
+    existing: usize,
 }
 
 impl KnownHandles {
@@ -59,7 +64,7 @@ impl KnownHandles {
             .filter(unknown)
             .filter_map(Release::handle)
             .collect();
-        all.len() >= BULK
+        all.len() >= BULK && all.len() * LISTED_PER_WANTED >= self.existing
     }
 
     /// Keeps the listed rows of handles that are released now or soon, and discards all earlier
@@ -67,19 +72,25 @@ impl KnownHandles {
     /// them may be this handle.
     pub(super) fn learn(&mut self, list: Listing<HandleKind>, releases: &[Release]) {
         let complete = list.undecodable.is_empty();
+        self.existing = list.rows.len();
         let rows = list.rows.into_iter();
         let mut rows: BTreeMap<_, _> = rows.map(|r| (r.key.clone(), r)).collect();
         let all = || releases.iter().chain(&self.announced);
         self.older_than_list = all().map(Release::allocation).collect();
-        self.listed = all()
-            .filter_map(Release::handle)
+        // A handle may have several addresses, but its row can be removed only once.
+        let wanted: BTreeSet<_> = all().filter_map(Release::handle).collect();
+        self.listed = wanted
+            .into_iter()
             .map(|h| (h.clone(), rows.remove(h)))
             .filter(|(_, row)| complete || row.is_some())
             .collect();
     }
 
-    /// Removes and returns the rows that can be used for these releases.
+    /// Removes and returns the rows that can be used for these releases, which are then no longer
+    /// expected.
     pub(super) fn take(&mut self, releases: &[Release]) -> Handles {
+        let due: HashSet<_> = releases.iter().map(Release::allocation).collect();
+        self.announced.retain(|r| !due.contains(&r.allocation()));
         let mut taken = Handles::new();
         let newer: BTreeSet<_> = releases
             .iter()
