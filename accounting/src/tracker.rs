@@ -213,7 +213,8 @@ impl Tracker {
     }
 
     /// Returns whether a block overlaps another one.
-    pub(crate) fn overlaps(&self, cidr: IpNet) -> bool {
+    #[doc(hidden)]
+    pub fn overlaps(&self, cidr: IpNet) -> bool {
         self.overlapping.contains(&cidr)
     }
 

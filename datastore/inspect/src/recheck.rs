@@ -12,6 +12,8 @@
 //! A pod that starts after the recheck gets a new allocation. The release names the old one
 //! exactly, so it cannot affect the new one.
 
+mod rivals;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -24,10 +26,12 @@ use ipam_accounting::facts::{
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::judge::{Leak, SandboxRelation, Unknown, node_has_departed};
 use ipam_accounting::schedule::Wait;
-use ipam_accounting::{Evidence, Inventory, Time, Verdict, judge};
+use ipam_accounting::{Evidence, Inventory, Verdict, judge};
 use ipam_client::{Connection, lookup};
 use ipam_objects::facts::CoreObject;
 use ipam_objects::update::ResourceKind;
+
+use self::rivals::JudgedRivals;
 
 /// What an existing node says about its addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -183,6 +187,7 @@ pub struct LiveEvidence<'a> {
     opted_out: BTreeSet<NodeId>,
     vms: BTreeMap<VmId, Lookup<()>>,
     vmis: BTreeMap<VmId, Lookup<VmiFacts>>,
+    rivals: JudgedRivals,
 }
 
 /// The objects that a recheck reads.
@@ -229,6 +234,7 @@ impl<'a> LiveEvidence<'a> {
             opted_out: BTreeSet::new(),
             vms: BTreeMap::new(),
             vmis: BTreeMap::new(),
+            rivals: JudgedRivals::default(),
         }
     }
 
@@ -302,15 +308,8 @@ impl<'a> LiveEvidence<'a> {
         let Some((block, slot)) = self.cache.slot(at) else {
             return Some(Objection::NotLeaked(Verdict::Unknown(Unknown::NoOwner)));
         };
-        // The address may be in use through its allocation in another block.
-        let rivals = self.cache.rivals(&[at]);
-        let mut rivals = rivals.into_iter().filter_map(|at| self.cache.slot(at));
-        let of_rival = |(block, slot)| {
-            let wait = self.cache.member(block, slot, Time::UNIX_EPOCH).wait;
-            self.keeps(block, slot, wait, terms)
-        };
         self.keeps(block, slot, wait, terms)
-            .or_else(|| rivals.find_map(of_rival))
+            .or_else(|| self.objection_of_rivals(at, terms))
             .or_else(|| {
                 self.frees_used(block, terms)
                     .then_some(Objection::FreesUsed)
