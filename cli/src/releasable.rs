@@ -10,12 +10,16 @@ use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_inspect::by_unit::ByUnit;
-use ipam_inspect::release_rules::{Decision, Obstacle, ReleaseRules};
+use ipam_inspect::release_rules::{Decision, JudgedNodes, Obstacle, ReleaseRules};
 
 use crate::snapshot::Loaded;
 
 /// What keeps the leaks of each release unit that was judged.
-pub(crate) type UnitStates = ByUnit<Option<Obstacle>>;
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UnitStates {
+    obstacles: ByUnit<Option<Obstacle>>,
+    nodes: JudgedNodes,
+}
 
 /// The clock of the API server, which has stamped the objects. That of a workstation may be minutes
 /// off.
@@ -61,13 +65,14 @@ impl Loaded {
                 unit,
                 |block, slot| self.cache.member(block, slot, Time::UNIX_EPOCH),
                 &GracePeriods::default(),
+                &mut units.nodes,
             );
             match decision {
                 Decision::Kept(obstacle) => Some(obstacle),
                 Decision::NotLeaked | Decision::Open { .. } => None,
             }
         };
-        units.get_or_find(&self.cache, at, decide)
+        units.obstacles.get_or_find(&self.cache, at, decide)
     }
 
     /// Returns whether something keeps a leaked allocation of an address.

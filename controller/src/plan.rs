@@ -20,7 +20,7 @@ use ipam_accounting::Evidence;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, BlockOwner, Dirty};
-use ipam_inspect::release_rules::ReleaseRules;
+use ipam_inspect::release_rules::{JudgedNodes, ReleaseRules};
 use ipnet::IpNet;
 use rustc_hash::FxHashSet;
 
@@ -63,6 +63,7 @@ pub(crate) fn advance(
         config,
         plan: Plan::default(),
         considered: FxHashSet::default(),
+        judged_nodes: JudgedNodes::default(),
     };
     planner.run(dirty);
     let Planner {
@@ -93,6 +94,7 @@ struct Planner<'a> {
     plan: Plan,
     /// Units whose release this pass has already decided on.
     considered: FxHashSet<ReleaseUnit>,
+    judged_nodes: JudgedNodes,
 }
 
 impl<'a> Planner<'a> {

@@ -176,7 +176,8 @@ impl Planner<'_> {
 
     /// Returns whether the handle of a tunnel address may be released: all of its addresses must be
     /// leaked, their wait must be over, and their nodes must be ready for clean-up. The same holds
-    /// for the nodes of other tunnels that have the same address in another block.
+    /// for the nodes of other tunnels that have the same address in another block. `node` must be
+    /// ready.
     fn may_release_tunnel(&mut self, node: NodeId, unit: ReleaseUnit) -> bool {
         let Decision::Open {
             due: Some(due),
@@ -191,6 +192,6 @@ impl Planner<'_> {
         }
         nodes
             .into_iter()
-            .all(|n| self.node_state(n) == NodeState::Ready)
+            .all(|n| n == node || self.node_state(n) == NodeState::Ready)
     }
 }

@@ -4,7 +4,7 @@
 //! user or another program to release it, use this decision. They differ only in what they do with
 //! an open one: the operator waits, and a user need not.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -84,6 +84,14 @@ pub enum Decision {
     },
 }
 
+/// What decisions have found out about the nodes of a cluster that does not change meanwhile. That
+/// takes a look at all addresses of a node, of which each may be a release unit.
+#[derive(Clone, Debug, Default)]
+pub struct JudgedNodes {
+    protections: BTreeMap<NodeId, Option<Obstacle>>,
+    occupants: BTreeMap<NodeId, Option<IpAddr>>,
+}
+
 /// The state of a cluster, as far as it decides about releases.
 #[derive(Clone, Copy)]
 pub struct ReleaseRules<'a> {
@@ -109,18 +117,21 @@ impl<'a> ReleaseRules<'a> {
         unit: &[AllocRef],
         member: impl FnMut(&CachedBlock, &Slot) -> Member,
         limits: &GracePeriods,
+        judged: &mut JudgedNodes,
     ) -> Decision {
         let is_opted_out =
             |block: &CachedBlock, slot: &Slot| self.opt_outs.allocation(block, slot).is_some();
         match self.cache.unit_state(unit, member, is_opted_out, limits) {
             ReleaseState::Quiet => Decision::NotLeaked,
             ReleaseState::Held(by) => Decision::Kept(Obstacle::Unit(by)),
-            ReleaseState::Open { due, with_node } => match self.awaited_nodes(unit, with_node) {
-                Ok(nodes) => self
-                    .frees_used(unit)
-                    .map_or(Decision::Open { due, nodes }, Decision::Kept),
-                Err(obstacle) => Decision::Kept(obstacle),
-            },
+            ReleaseState::Open { due, with_node } => {
+                match self.awaited_nodes(unit, with_node, judged) {
+                    Ok(nodes) => self
+                        .frees_used(unit)
+                        .map_or(Decision::Open { due, nodes }, Decision::Kept),
+                    Err(obstacle) => Decision::Kept(obstacle),
+                }
+            }
         }
     }
 
@@ -139,6 +150,7 @@ impl<'a> ReleaseRules<'a> {
         &self,
         unit: &[AllocRef],
         with_node: bool,
+        judged: &mut JudgedNodes,
     ) -> Result<BTreeSet<NodeId>, Obstacle> {
         if !with_node {
             return Ok(BTreeSet::new());
@@ -148,12 +160,20 @@ impl<'a> ReleaseRules<'a> {
             return Err(Obstacle::TunnelInOtherBlock);
         }
         departed.extend(self.nodes_of_tunnels(&self.cache.rivals(unit)));
-        if let Some(obstacle) = departed.iter().find_map(|node| self.protection(*node)) {
+        let protection = |node: &NodeId| {
+            let known = judged.protections.entry(*node);
+            *known.or_insert_with(|| self.protection(*node))
+        };
+        if let Some(obstacle) = departed.iter().find_map(protection) {
             return Err(obstacle);
         }
         let mut nodes = departed;
         nodes.extend(self.slots(unit).filter_map(|(_, slot)| slot.node()));
-        match nodes.iter().filter_map(|node| self.occupant(*node)).min() {
+        let occupant = |node: &NodeId| {
+            let known = judged.occupants.entry(*node);
+            *known.or_insert_with(|| self.occupant(*node))
+        };
+        match nodes.iter().filter_map(occupant).min() {
             Some(ip) => Err(Obstacle::NodeOccupied(ip)),
             None => Ok(nodes),
         }

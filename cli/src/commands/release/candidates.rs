@@ -12,7 +12,7 @@ use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
 use ipam_accounting::{Time, Verdict};
 use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
-use ipam_inspect::release_rules::{self, Obstacle};
+use ipam_inspect::release_rules::{self, JudgedNodes, Obstacle};
 
 use super::evidence::Circumstances;
 use super::{ReleaseResult, ReleaseStatus};
@@ -213,6 +213,7 @@ pub(super) fn decide(
         cooldown: loaded.config().cooldown(),
     };
     let mut units = ByUnit::default();
+    let mut nodes = JudgedNodes::default();
     let mut decisions = Vec::new();
     for expected in wanted {
         let ip = expected.ip;
@@ -230,7 +231,8 @@ pub(super) fn decide(
         }
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
             let allocation = Allocation { at, block, slot };
-            let unit = units.get_or_find(&loaded.cache, at, |members| judge.unit(members));
+            let judge_unit = |members: &[AllocRef]| judge.unit(members, &mut nodes);
+            let unit = units.get_or_find(&loaded.cache, at, judge_unit);
             let judged = Candidate::new(loaded, allocation)
                 .and_then(|candidate| judge.candidate(candidate, expected, allocation, unit));
             match judged {
@@ -330,9 +332,10 @@ impl Judge<'_> {
         Ok(candidate)
     }
 
-    fn unit(&self, members: &[AllocRef]) -> UnitVerdict {
+    fn unit(&self, members: &[AllocRef], nodes: &mut JudgedNodes) -> UnitVerdict {
+        let unowned = self.accepts_unowned();
         UnitVerdict {
-            decision: decide_by_release_rules(self.loaded, members, self.accepts_unowned()),
+            decision: decide_by_release_rules(self.loaded, members, unowned, nodes),
             objection: members.iter().find_map(|member| self.objection(*member)),
         }
     }
@@ -377,6 +380,7 @@ fn decide_by_release_rules(
     loaded: &Loaded,
     unit: &[AllocRef],
     unowned: bool,
+    nodes: &mut JudgedNodes,
 ) -> release_rules::Decision {
     let cache = &loaded.cache;
     let member = |block: &CachedBlock, slot: &Slot| {
@@ -391,5 +395,5 @@ fn decide_by_release_rules(
     };
     loaded
         .release_rules()
-        .decide(unit, member, &GracePeriods::default())
+        .decide(unit, member, &GracePeriods::default(), nodes)
 }

@@ -16,7 +16,7 @@ use super::{
 use crate::brake::{self, Counted};
 use crate::by_unit::ByUnit;
 use crate::departures::mass_departure;
-use crate::release_rules::{Decision, Obstacle, ReleaseRules};
+use crate::release_rules::{Decision, JudgedNodes, Obstacle, ReleaseRules};
 
 /// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
 pub const LACKS_OWNER: [Unknown; 4] = [
@@ -325,9 +325,10 @@ impl Found {
 
 /// Returns the leaks, and the number of addresses whose owner could not be read.
 fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Found>, usize) {
-    let obstacle_of = |unit: &[AllocRef]| {
+    let mut nodes = JudgedNodes::default();
+    let mut obstacle_of = |unit: &[AllocRef]| {
         let member = |block: &_, slot: &_| cache.member(block, slot, now);
-        match rules.decide(unit, member, &GracePeriods::default()) {
+        match rules.decide(unit, member, &GracePeriods::default(), &mut nodes) {
             Decision::Kept(obstacle) => Some(obstacle),
             Decision::NotLeaked | Decision::Open { .. } => None,
         }
@@ -353,7 +354,7 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Fou
             found.push(Found {
                 at,
                 ip: block.ip(slot),
-                obstacle: obstacles.get_or_find(cache, at, obstacle_of),
+                obstacle: obstacles.get_or_find(cache, at, &mut obstacle_of),
                 wait: member.wait,
                 is_counted_by_breaker: brake::is_counted(cache, slot, is_alias),
                 has_left_en_masse: slot.node().is_some_and(|node| departed.contains(&node)),
