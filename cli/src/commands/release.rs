@@ -13,6 +13,7 @@ mod all_leaked;
 mod candidates;
 mod events;
 mod evidence;
+mod refresh;
 mod reports;
 mod results;
 #[cfg(test)]
@@ -25,7 +26,7 @@ use std::time::Duration;
 use chrono::TimeDelta;
 use clap::{ArgGroup, Args};
 use ipam::error::chain;
-use ipam::{Ipam, MonotonicClock, Outcome as Released, Release};
+use ipam::{Ipam, KnownHandles, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::recheck::LiveEvidence;
 use ipam_objects::text::duration;
@@ -33,6 +34,7 @@ use ipam_objects::text::duration;
 use self::candidates::{Candidate, Decision, Expected, decide};
 use self::events::Events;
 use self::evidence::Circumstances;
+use self::refresh::{Refresher, read};
 pub use self::results::{ReleaseResult, ReleaseStatus};
 use self::results::{table, text};
 use crate::Error;
@@ -40,7 +42,7 @@ use crate::args::{ClusterArgs, WriteArgs, addresses_of};
 use crate::commands::check::{FilterArgs, LeakedHandle};
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
-use crate::snapshot::{ClusterClient, Loaded, Read, Source};
+use crate::snapshot::{ClusterClient, Loaded};
 
 /// Arguments of `release`.
 #[derive(Debug, Args)]
@@ -77,6 +79,10 @@ pub struct ReleaseArgs {
     #[arg(long, hide = true, env = "IPAMCTL_SECOND_READ_AFTER", value_name = "DURATION",
         value_parser = duration, default_value = "2m")]
     pub second_read_after: TimeDelta,
+
+    /// Time that the lists of a read count as having taken, by which tests pose as a large cluster.
+    #[arg(long, hide = true, value_name = "DURATION", value_parser = duration)]
+    pub assume_read_takes: Option<TimeDelta>,
 
     /// Release the leaked addresses and handles of a report that `ipamctl check --report FILE` or
     /// `calicoctl ipam check -o` has written. With several reports, only what all of them list as
@@ -117,8 +123,8 @@ pub struct ReleaseArgs {
     pub output: OutputArgs,
 }
 
-/// Number of addresses that are released together. All objects are read again before each batch but
-/// the first: a pod that has started since may report an address of the batch.
+/// Number of addresses that are released together. All objects are brought up to date before each
+/// batch but the first: a pod that has started since may report an address of the batch.
 const BATCH: usize = 500;
 
 /// Age from which the first read is not used for a release, for example because the confirmation
@@ -288,15 +294,24 @@ fn release_all(
     results: &mut Vec<ReleaseResult>,
 ) -> Result<(), Error> {
     let mut events = Events::default();
-    for batch in candidates.chunks(BATCH) {
+    let mut refresher = Refresher::new(args);
+    let mut known = KnownHandles::default();
+    let mut batches = candidates.chunks(BATCH).peekable();
+    while let Some(batch) = batches.next() {
         if !is_recent {
-            loaded = read_again(loaded, !args.from_report.is_empty())?;
+            let is_last = batches.peek().is_none();
+            // The handles come after the last batch, and are judged by the stored rows.
+            loaded = if is_last && !handles.is_empty() {
+                refresher.read(loaded)?
+            } else {
+                refresher.refresh(loaded, is_last)?
+            };
             let problems = args.opt_outs.apply(&mut loaded)?;
             problems.require_complete(args.force)?;
             circumstances = Circumstances::read(args, &loaded)?;
         }
         is_recent = false;
-        let of_batch = release_batch(&loaded, batch, &circumstances)?;
+        let of_batch = release_batch(&loaded, batch, &circumstances, &mut known)?;
         events.record(cluster_of(&loaded)?, &of_batch);
         results.extend(of_batch);
     }
@@ -308,33 +323,6 @@ fn release_all(
 
 fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
     loaded.cluster.as_ref().ok_or(Error::NoKubeconfig)
-}
-
-/// Reads all objects, and judges them as of the API server's time. While that time is unknown, no
-/// allocation counts as old and no deletion as complete.
-fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
-    let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
-    let now = loaded.clock().known_time();
-    if now.is_none() {
-        note(
-            "note: the responses of the API server have no date, so addresses are kept if their \
-             release depends on the time",
-        );
-    }
-    loaded.cache.set_time(now);
-    Ok(loaded)
-}
-
-/// Reads all objects again. Reports are valid only while the datastore stays locked.
-fn read_again(mut loaded: Loaded, from_reports: bool) -> Result<Loaded, Error> {
-    let before = loaded.information().map(|row| row.revision);
-    let loaded = read(loaded.cluster.take().ok_or(Error::NoKubeconfig)?)?;
-    if from_reports && loaded.information().map(|row| row.revision) != before {
-        return Err(Error::Refused(
-            "the datastore was locked or unlocked, or Calico was changed, in the meantime".into(),
-        ));
-    }
-    Ok(loaded)
 }
 
 fn render_results(
@@ -359,6 +347,7 @@ fn release_batch(
     loaded: &Loaded,
     batch: &[Candidate],
     circumstances: &Circumstances,
+    known: &mut KnownHandles,
 ) -> Result<Vec<ReleaseResult>, Error> {
     let cluster = cluster_of(loaded)?;
     let fresh = evidence::recheck(loaded, cluster, batch.iter().map(|candidate| candidate.ip));
@@ -367,7 +356,8 @@ fn release_batch(
         partition_decisions(decide(loaded, &fresh, &wanted, circumstances));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
     let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
-    let report = cluster.wait(ipam.without_cleanup().release_ips(&exact))?;
+    let ipam = ipam.without_cleanup();
+    let report = cluster.wait(ipam.release_ips_with_handles(&exact, known))?;
     for (handle, error) in &report.handles_behind {
         note(format_args!(
             "note: the count of handle {handle} was not lowered: {error}"

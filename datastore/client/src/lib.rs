@@ -23,6 +23,7 @@
 //! | [`continuity`] | whether a watch delivers each change as it happens |
 //! | [`kinds`] | decoding of the events of one kind |
 //! | [`follow`] | watches of all kinds, combined |
+//! | [`changes`] | all changes between two moments, in place of a second read |
 //! | `quarantine` | objects that cannot be decoded, and what must not be released because of them |
 //! | [`liveness`] | how long each remote dependency has been silent, and its deadline |
 //! | [`traffic`] | request counters and clock skew |
@@ -35,6 +36,7 @@
 //! | `fake` | an in-memory API server for tests |
 
 pub mod admin;
+pub mod changes;
 mod compat;
 pub mod connection;
 pub mod continuity;

@@ -82,6 +82,20 @@ impl<'a> ListRequest<'a> {
     }
 }
 
+/// Returns the revision that a consistent list of a kind has now.
+pub(crate) async fn current_revision(
+    connection: &Connection,
+    kind: &'static str,
+    path: &str,
+) -> Result<String, StoreError> {
+    let path = format!("{path}?limit=1");
+    let answer = connection.read(Purpose::List, kind, &path).await;
+    let mut parser = PageParser::new(None);
+    parser.receive(&answer.into_result(Purpose::List, kind)?);
+    let page = parser.finish().map_err(|e| unreadable(kind, &e))?;
+    Ok(page.end.resource_version)
+}
+
 /// Some items of a list.
 pub(crate) struct Part {
     pub items: Vec<Item>,

@@ -15,12 +15,11 @@ use tower::service_fn;
 
 use super::layers::{Call, Cause, Failure, Link, Reply, Stack};
 use crate::connection::Target;
-use crate::list::{ListReader, ListRequest, Part};
+use crate::list::{ListReader, ListRequest, Part, current_revision};
 use crate::object::{Name, escaped, path_of};
-use crate::page::PageParser;
 use crate::protobuf::Schema;
 use crate::reader::small_page;
-use crate::response::{ApiResponse, Purpose, unreadable};
+use crate::response::{ApiResponse, Purpose};
 use crate::watch::{Broken, Event, Events};
 
 const EXPIRED: &str = "the resource version has expired";
@@ -74,12 +73,8 @@ async fn handle(
 }
 
 async fn revision(link: &Link) -> Result<Part, StoreError> {
-    let path = format!("{}?limit=1", link.path);
-    let answer = link.connection.read(Purpose::List, link.kind, &path).await;
-    let mut parser = PageParser::new(None);
-    parser.receive(&answer.into_result(Purpose::List, link.kind)?);
-    let page = parser.finish().map_err(|e| unreadable(link.kind, &e))?;
-    Ok(Part::end(page.end.resource_version))
+    let revision = current_revision(&link.connection, link.kind, &link.path).await?;
+    Ok(Part::end(revision))
 }
 
 /// Reads one object.
