@@ -27,11 +27,10 @@ use crate::jobs::{Job, assert_linear};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Number of blocks of the smaller cluster. The larger one has 480 leaks, which `ipamctl release`
-/// takes in one batch: it reads the whole cluster again for every 500, on purpose.
+/// takes in one batch; `cli/tests/process/batches.rs` counts the reads of several.
 const BLOCKS: u32 = 12;
 
-/// The same if the CPU time is limited, in which a square shows later. The operator releases the
-/// 2000 leaks of the larger one in one batch, for each of which it lists the handles.
+/// The same if the CPU time is limited, in which a square shows later.
 const BLOCKS_IN_TIME: u32 = 50;
 
 fn blocks_in_time() -> u32 {
