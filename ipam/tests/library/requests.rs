@@ -347,18 +347,21 @@ fn handle_reads(lab: &Lab, releases: &[Release], known: &mut KnownHandles) -> [u
 #[test]
 fn handles_are_listed_again_only_for_a_hundredth_of_them() {
     let lab = Lab::new(&["10.0.0.0/16"], &["a"]);
-    let handles: Vec<String> = (0..1_501).map(|n| format!("h{n}")).collect();
-    let releases = assigned(&lab, &handles);
+    let leaks = |number| {
+        let handles: Vec<String> = (0..number).map(|n| format!("h{n}")).collect();
+        assigned(&lab, &handles)
+    };
+    let first = leaks(500);
     let mut other = lab.store.rows::<HandleKind>().remove(0);
-    for n in handles.len()..50_100 {
+    for n in first.len()..50_100 {
         other.value.id = format!("other{n}");
         other.key = HandleId::new(&other.value.id);
         lab.store.put(other.clone(), false);
     }
     let known = &mut KnownHandles::default();
-    assert_eq!(handle_reads(&lab, &releases[..500], known), [1, 0]);
-    assert_eq!(handle_reads(&lab, &releases[500..1000], known), [0, 500]);
-    assert_eq!(handle_reads(&lab, &releases[1000..], known), [1, 0]);
+    assert_eq!(handle_reads(&lab, &first, known), [1, 0]);
+    assert_eq!(handle_reads(&lab, &leaks(500), known), [0, 500]);
+    assert_eq!(handle_reads(&lab, &leaks(501), known), [1, 0]);
 }
 
 #[test]
