@@ -9,8 +9,11 @@ use chrono::TimeDelta;
 use clap::Parser as _;
 use http::Request;
 use http::header::ACCEPT;
+use ipam::model::Config;
 use ipam::{Clock as _, Datastore, Ipam, SystemClock, Time};
+use ipam_accounting::inventory::Dirty;
 use ipam_client::{Access, Connection, KubeStore};
+use ipam_inspect::recheck::{LiveEvidence, Terms};
 use ipam_objects::ApiGroup;
 use ipam_objects::update::Update;
 use ipam_operator::args::{Cli, Command};
@@ -24,6 +27,7 @@ use ipam_operator::http::admin::{admin, probes};
 use ipam_operator::leadership::Leadership;
 use ipam_operator::operator::context::RunContext;
 use ipam_operator::operator::session::Session;
+use ipam_operator::plan::{Action, Plan, plan};
 use ipam_operator::state::sources::{MemFeed, is_row};
 use ipam_tests::say;
 use tokio::net::TcpListener;
@@ -144,6 +148,33 @@ impl Stepped {
         self.pass(store, &recheck).await
     }
 
+    /// Plans a pass without keeping anything of it. In a pass, requests would hide a square in this.
+    fn plan(&self) -> Plan {
+        let operator = &self.session.operator;
+        let view = &operator.view;
+        let policy = operator.policy();
+        let dirty = Dirty::default();
+        let config = Config::default();
+        plan(view, &operator.ledger, dirty, self.now, &policy, &config).0
+    }
+
+    /// Judges the releases of a plan as the recheck does, without its requests.
+    fn recheck(&self, plan: &Plan) {
+        let evidence = LiveEvidence::cached(&self.session.operator.view.cache);
+        let terms = Terms {
+            scheduled: true,
+            unowned: false,
+            cooldown: TimeDelta::zero(),
+        };
+        for action in &plan.actions {
+            if let Action::Release(leaks) = action {
+                for leak in leaks {
+                    assert_eq!(evidence.objection(leak.at, leak.wait, terms), None);
+                }
+            }
+        }
+    }
+
     async fn audit(&mut self) {
         let read = IndexRepair::read(self.session.dump.store.clone(), &self.feed);
         let snapshot = read.await.expect("readable");
@@ -242,6 +273,8 @@ pub fn run(cluster: Cluster, costs: &mut Costs) {
         runtime.block_on(operator.pass_in_memory())
     });
     operator.now = Now::both(start + TimeDelta::minutes(15));
+    let planned = costs.measure("plan", || operator.plan());
+    costs.measure("recheck", || operator.recheck(&planned));
     released += costs.measure("pass that releases", || {
         runtime.block_on(operator.pass_on_the_server())
     });
