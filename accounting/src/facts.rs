@@ -1,16 +1,15 @@
 //! Compact facts about pods, nodes, virtual machines and allocations.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::net::IpAddr;
 use std::num::NonZeroU32;
-use std::sync::LazyLock;
 
 use chrono::{DateTime, FixedOffset, Utc};
 use smallvec::SmallVec;
 
 use crate::Time;
 pub use crate::compat::facts::*;
+pub use crate::fingerprint::EntryFingerprint;
 pub use crate::host::HostFacts;
 
 macro_rules! id {
@@ -71,22 +70,6 @@ impl UnixSeconds {
     /// Returns the seconds from `earlier` to `self`, or zero if `earlier` is the later time.
     pub fn since(self, earlier: Self) -> u32 {
         self.0.get().saturating_sub(earlier.0.get())
-    }
-}
-
-/// A hash of a complete attribute entry of a block: its handle, both owners, and all other fields.
-///
-/// The hash key is random per process. A tenant who controls the content of an entry can therefore
-/// not construct a collision with another entry, and a fingerprint has no meaning outside the
-/// process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct EntryFingerprint(u64);
-
-impl EntryFingerprint {
-    /// Computes the fingerprint of an entry.
-    pub fn of(entry: &impl Hash) -> Self {
-        static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-        Self(KEY.hash_one(entry))
     }
 }
 
@@ -343,8 +326,14 @@ pub enum OwnerClass<P = PodId, V = VmId> {
 /// Namespace and name.
 pub type NamespacedName<'a> = (&'a str, &'a str);
 
+/// Returns an attribute. There are so few that a search by their order would be slower.
+fn attribute<'a>(attrs: &'a Attrs, key: &str) -> Option<&'a str> {
+    let (_, value) = attrs.iter().find(|(own, _)| *own == key)?;
+    Some(value)
+}
+
 fn non_empty<'a>(attrs: &'a Attrs, key: &str) -> Option<&'a str> {
-    attrs.get(key).map(String::as_str).filter(|v| !v.is_empty())
+    attribute(attrs, key).filter(|v| !v.is_empty())
 }
 
 /// Classifies an allocation by its active owner, otherwise by its alternate owner, otherwise by the
@@ -363,17 +352,14 @@ pub fn classify<'a>(
     let owner = if active.is_empty() { alternate } else { active };
     let node = non_empty(owner, "node");
     let namespace = non_empty(owner, "namespace");
-    if let Some(name) = owner.get("vmi-name") {
+    if let Some(name) = attribute(owner, "vmi-name") {
         let vm = match namespace {
-            Some(namespace) if !name.is_empty() => Some((namespace, name.as_str())),
+            Some(namespace) if !name.is_empty() => Some((namespace, name)),
             _ => None,
         };
         return (OwnerClass::Vm(vm), node);
     }
-    if owner
-        .get("type")
-        .is_some_and(|t| TUNNEL_TYPES.contains(&t.as_str()))
-    {
+    if attribute(owner, "type").is_some_and(|t| TUNNEL_TYPES.contains(&t)) {
         return (OwnerClass::Tunnel, node);
     }
     if let (Some(namespace), Some(pod)) = (namespace, non_empty(owner, "pod")) {

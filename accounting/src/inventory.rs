@@ -32,7 +32,7 @@ pub use sums::{NO_AFFINITY, NO_POOL, Sum, UNKNOWN_NODE};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::DefaultHashBuilder;
 use ipnet::IpNet;
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
@@ -48,6 +48,7 @@ use crate::names::Names;
 use crate::prefix_lengths::PrefixLengths;
 use crate::schedule::{Member, Wait, wait};
 use crate::set::{addr_at, ordinal_of};
+use crate::text_index::TextIndex;
 use crate::tracker::Tracker;
 use answers::Answers;
 use completeness::Population;
@@ -313,8 +314,7 @@ pub struct Inventory {
     more_reporters: Keyed<IpAddr, Vec<PodId>>,
     node_reporters: Keyed<IpAddr, SmallVec<[NodeId; 1]>>,
     /// Handles that contain a container id and have an address, hashed by container id.
-    containers: HashTable<u32>,
-    hasher: DefaultHashBuilder,
+    containers: TextIndex,
     /// Current time by the API server's clock; `None` if unknown.
     time: Option<Time>,
     /// Pods that count as finished from a known time, ordered by that time.
@@ -338,11 +338,11 @@ pub struct Inventory {
     sandbox_counts: Answers<PodId, usize>,
 }
 
-/// Grows a large table by a quarter instead of doubling it, to save memory.
+/// Grows a large table by half instead of doubling it, to save memory.
 fn grow<T: Default>(table: &mut Vec<T>, index: u32) {
     let wanted = index as usize + 1;
     if wanted > table.capacity() {
-        table.reserve_exact((table.len() / 4).max(64).max(wanted - table.len()));
+        table.reserve_exact((table.len() / 2).max(64).max(wanted - table.len()));
     }
     while table.len() < wanted {
         table.push(T::default());

@@ -43,6 +43,7 @@
 mod compat;
 pub mod explain;
 pub mod facts;
+mod fingerprint;
 mod host;
 pub mod inventory;
 pub mod judge;
@@ -52,6 +53,7 @@ mod prefix_lengths;
 pub mod reserved;
 pub mod schedule;
 pub mod set;
+mod text_index;
 pub mod tracker;
 
 pub use inventory::Inventory;

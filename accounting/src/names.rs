@@ -1,8 +1,6 @@
 //! Interned names: each text is stored once and referred to by a four-byte id.
 
-use std::hash::BuildHasher;
-
-use hashbrown::{DefaultHashBuilder, HashTable};
+use crate::text_index::{TextHash, TextIndex};
 
 /// Position of a text in the arena, and its reference count.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,25 +19,18 @@ pub struct Names {
     spans: Vec<Span>,
     free: Vec<u32>,
     dead: usize,
-    index: HashTable<u32>,
-    /// Randomly keyed, because tenants choose names and could otherwise provoke hash collisions.
-    hasher: DefaultHashBuilder,
-}
-
-/// Hashes a text; all accesses to the index must use this function.
-fn hash(hasher: &DefaultHashBuilder, text: &[u8]) -> u64 {
-    hasher.hash_one(text)
+    index: TextIndex,
 }
 
 impl Names {
     /// Returns the id of `text`, if it is interned.
     pub fn find(&self, text: &str) -> Option<u32> {
-        self.find_hashed(hash(&self.hasher, text.as_bytes()), text)
+        self.find_hashed(self.index.hash(text.as_bytes()), text)
     }
 
-    fn find_hashed(&self, hash: u64, text: &str) -> Option<u32> {
-        let is_it = |id: &u32| self.bytes(*id) == text.as_bytes();
-        self.index.find(hash, is_it).copied()
+    fn find_hashed(&self, hash: TextHash, text: &str) -> Option<u32> {
+        let mut ids = self.index.candidates(hash);
+        ids.find(|id| self.bytes(*id) == text.as_bytes())
     }
 
     /// Returns the id of `text`, interning it if necessary, and adds a reference.
@@ -47,13 +38,10 @@ impl Names {
     /// # Panics
     /// Panics if all texts together exceed 4 GiB.
     pub fn acquire(&mut self, text: &str) -> u32 {
-        let hashed = hash(&self.hasher, text.as_bytes());
+        let hashed = self.index.hash(text.as_bytes());
         if let Some(id) = self.find_hashed(hashed, text) {
             self.spans[id as usize].users += 1;
             return id;
-        }
-        if self.index.len() == self.index.capacity() {
-            self.grow_index();
         }
         let start = u32::try_from(self.arena.len()).expect("names take less than 4 GiB");
         self.arena.extend_from_slice(text.as_bytes());
@@ -72,25 +60,8 @@ impl Names {
                 (self.spans.len() - 1) as u32
             }
         };
-        self.insert(hashed, id);
+        self.index.insert(hashed, id);
         id
-    }
-
-    fn insert(&mut self, hashed: u64, id: u32) {
-        let rehash = |id: &u32| hash(&self.hasher, slice(&self.arena, self.spans[*id as usize]));
-        self.index.insert_unique(hashed, id, rehash);
-    }
-
-    /// Replaces the index by one with room for half as many names again. The table would grow by
-    /// itself, but read the texts in random order, which takes much longer.
-    fn grow_index(&mut self) {
-        let names = self.index.len();
-        self.index = HashTable::with_capacity(names + names / 2 + 1);
-        for id in 0..self.spans.len() as u32 {
-            if self.spans[id as usize].users > 0 {
-                self.insert(hash(&self.hasher, self.bytes(id)), id);
-            }
-        }
     }
 
     /// Adds a reference to an id that is in use.
@@ -105,11 +76,7 @@ impl Names {
         if span.users > 0 {
             return false;
         }
-        let place = hash(&self.hasher, slice(&self.arena, self.spans[id as usize]));
-        let found = self.index.find_entry(place, |&other| other == id);
-        if let Ok(entry) = found {
-            entry.remove();
-        }
+        self.index.remove(self.index.hash(self.bytes(id)), id);
         self.dead += self.spans[id as usize].len as usize;
         self.spans[id as usize] = Span::default();
         self.free.push(id);
@@ -168,10 +135,19 @@ mod tests {
         assert_eq!((names.text(a), names.text(b)), ("c", "b"));
     }
 
+    /// Among so many texts, some have the same hash of 32 bits.
+    #[test]
+    fn texts_with_the_same_hash_have_different_numbers() {
+        let mut names = Names::default();
+        for n in 0..400_000 {
+            assert_eq!(names.acquire(&n.to_string()), n);
+        }
+    }
+
     #[test]
     fn tables_hash_one_text_differently() {
-        let hashes: Vec<u64> = (0..8)
-            .map(|_| hash(&Names::default().hasher, b"default/web-0"))
+        let hashes: Vec<TextHash> = (0..8)
+            .map(|_| Names::default().index.hash(b"default/web-0"))
             .collect();
         assert!(hashes.iter().any(|h| *h != hashes[0]), "{hashes:?}");
     }

@@ -2,7 +2,6 @@
 //! leave its addresses behind.
 
 use std::collections::BTreeSet;
-use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
 use super::lists::SHORT;
@@ -144,9 +143,9 @@ impl Inventory {
     ) -> impl Iterator<Item = (AllocRef, &'a Slot)> {
         let handles = self
             .containers
-            .iter_hash(self.hasher.hash_one(id.as_bytes()));
+            .candidates(self.containers.hash(id.as_bytes()));
         handles
-            .map(|handle| HandleKey(*handle))
+            .map(HandleKey)
             .filter(move |handle| container_of_handle(self.handle_text(*handle)) == Some(id))
             .flat_map(|handle| self.members(handle))
             .filter_map(|at| Some((*at, self.slot(*at)?.1)))

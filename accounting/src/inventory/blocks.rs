@@ -455,6 +455,9 @@ impl Inventory {
 
     /// Marks the blocks whose range contains `ip` as changed.
     pub(super) fn mark_ip(&mut self, ip: IpAddr) {
+        if !self.has_clean_blocks {
+            return;
+        }
         let blocks: SmallVec<[BlockId; 1]> = self.blocks_with(ip).map(|(id, _)| id).collect();
         self.dirty.blocks.extend(blocks);
         let allocs: SmallVec<[AllocRef; 1]> = self.allocations_at(ip).map(|(at, ..)| at).collect();

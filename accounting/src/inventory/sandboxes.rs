@@ -1,13 +1,13 @@
 //! Pod sandboxes: the handles of one container, one per network, which are released together.
 
 use std::collections::BTreeSet;
-use std::hash::BuildHasher as _;
 
 use smallvec::{SmallVec, smallvec};
 
 use super::{AllocRef, Inventory, Slot, Tag};
 use crate::facts::{CONTAINER_ID, HandleKey, container_of_handle};
 use crate::names::Names;
+use crate::text_index::TextHash;
 
 /// Handles of one sandbox, in ascending order of their ids.
 pub type Handles = SmallVec<[HandleKey; 1]>;
@@ -111,17 +111,16 @@ impl Inventory {
     }
 
     /// Returns the hash of a handle's container id, or `None` if the handle contains none.
-    fn container_hash(&self, handle: u32) -> Option<u64> {
+    fn container_hash(&self, handle: u32) -> Option<TextHash> {
         container_of_handle(self.handle_text(HandleKey(handle)))
-            .map(|id| self.hasher.hash_one(id.as_bytes()))
+            .map(|id| self.containers.hash(id.as_bytes()))
     }
 
     /// Returns every other handle with the same container id as `handle`.
     pub(super) fn same_container(&self, handle: HandleKey) -> impl Iterator<Item = HandleKey> + '_ {
         self.container_hash(handle.0)
             .into_iter()
-            .flat_map(|hash| self.containers.iter_hash(hash))
-            .copied()
+            .flat_map(|hash| self.containers.candidates(hash))
             .filter(move |other| *other != handle.0)
             .filter(move |other| {
                 container(&self.handles, *other) == container(&self.handles, handle.0)
@@ -135,11 +134,7 @@ impl Inventory {
         self.in_handles.push(members, at);
         let is_first = members.len() == 1;
         if is_first && let Some(hash) = self.container_hash(handle) {
-            let handles = &self.handles;
-            let hasher = &self.hasher;
-            self.containers.insert_unique(hash, handle, |other| {
-                hasher.hash_one(container(handles, *other))
-            });
+            self.containers.insert(hash, handle);
         }
         self.mark_handle(HandleKey(handle));
     }
@@ -156,10 +151,8 @@ impl Inventory {
         if let Some(other) = other {
             self.mark_handle(other);
         }
-        if let Some(hash) = self.container_hash(handle)
-            && let Ok(entry) = self.containers.find_entry(hash, |other| *other == handle)
-        {
-            entry.remove();
+        if let Some(hash) = self.container_hash(handle) {
+            self.containers.remove(hash, handle);
         }
     }
 }

@@ -145,7 +145,7 @@ fn check(inv: &Inventory) {
     assert_eq!(inv.block_lengths.counts(), lengths);
     let sums: FxHashMap<_, _> = inv.sums().map(|(p, n, s)| ((p, n), s)).collect();
     assert_eq!(sums, inv.recount());
-    let known: BTreeSet<HandleKey> = inv.containers.iter().map(|h| HandleKey(*h)).collect();
+    let known: BTreeSet<HandleKey> = inv.containers.ids().map(HandleKey).collect();
     let with_container: BTreeSet<HandleKey> = held.iter().filter_map(|(_, s)| s.handle()).collect();
     assert_eq!(
         known,
@@ -154,7 +154,7 @@ fn check(inv: &Inventory) {
             .filter(|h| crate::facts::container_of_handle(inv.handle_text(*h)).is_some())
             .collect()
     );
-    assert_eq!(inv.containers.len(), known.len());
+    assert_eq!(inv.containers.ids().count(), known.len());
 }
 
 impl PartialOrd for Slot {
