@@ -1,8 +1,9 @@
 //! Compares handles with the blocks. To save memory no row is kept: each handle id is stored once,
 //! and the counts are stored in large vectors.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
+use hashbrown::HashMap;
 use ipam_accounting::facts::{is_windows_handle, sanitise};
 use ipam_accounting::plural::quantity;
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, TUNNEL_TYPES};
 use ipam_accounting::inventory::{Reporter, ServiceState, Slot};
 use ipam_accounting::judge::InUse;
-use ipam_accounting::set::Ranges;
+use ipam_accounting::set::{Ranges, number};
 use ipam_accounting::{Evidence as _, Inventory, Verdict, judge};
 
 use super::finding::{Finding, FindingKind};
@@ -35,16 +35,17 @@ pub(super) fn check_used_addresses(
     check.check_allocations(findings);
     check.check_node_addresses(findings);
     // In this order, the addresses of a block follow each other, which saves time in a large cache.
-    let mut reported: Vec<IpAddr> = cluster.reported().map(|(ip, _)| ip).collect();
-    reported.sort_unstable();
-    for ip in reported {
-        check.check_reported(ip, findings);
+    let with_pods = |(ip, _)| (ip, cluster.reporters(ip).count());
+    let mut reported: Vec<(IpAddr, usize)> = cluster.reported().map(with_pods).collect();
+    reported.sort_unstable_by_key(|(ip, _)| (ip.is_ipv6(), number(*ip)));
+    for (ip, pods) in reported {
+        check.check_reported(ip, pods, findings);
     }
     for (ip, _) in cluster
         .reported_by_nodes()
         .filter(|(ip, _)| cluster.reporters(*ip).next().is_none())
     {
-        check.check_reported(ip, findings);
+        check.check_reported(ip, 0, findings);
     }
 }
 
@@ -271,8 +272,7 @@ impl UsageCheck<'_> {
     }
 
     /// Checks an address that a pod or node reports.
-    fn check_reported(&self, ip: IpAddr, findings: &mut BTreeSet<Finding>) {
-        let pods = self.cluster.reporters(ip).count();
+    fn check_reported(&self, ip: IpAddr, pods: usize, findings: &mut BTreeSet<Finding>) {
         let nodes = self.cluster.node_reporters(ip).len();
         let allocated = self
             .cluster
