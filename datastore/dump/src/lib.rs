@@ -39,6 +39,6 @@ pub use self::load::{Loader, load, load_facts, read_core_objects};
 pub use self::loaded::{Dump, replace_row};
 pub use self::mark::Mark;
 pub use self::packed::Packed;
-pub use self::rows::DumpRows;
+pub use self::rows::{DumpRows, with_owners_only_of};
 pub use self::save::save;
 pub use self::source::Input;

@@ -1,7 +1,9 @@
 //! Parsing of the objects in a piece of a dump.
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::hash::{BuildHasher as _, Hash};
+use std::sync::LazyLock;
 
+use hashbrown::DefaultHashBuilder;
 use serde_json::{Map, Value};
 
 use crate::input::error::{InputError, InputErrorKind};
@@ -102,9 +104,8 @@ pub(crate) fn error_kind_of_non_object(value: &Value) -> InputErrorKind {
     }
 }
 
-/// Returns the hash of a value.
+/// Returns the hash of a value. Its key is random for each process, because tenants choose names.
 pub(crate) fn hash(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+    static KEY: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
+    KEY.hash_one(value)
 }

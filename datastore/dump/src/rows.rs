@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::collections::{BTreeSet, HashSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::thread;
 
@@ -10,7 +11,9 @@ use ipam::mem::StoredKind;
 use ipam::model::{BlockKind, HandleKind};
 use ipam::store::{Freshness, Kind, Listing, Row, Scanned, StoreError, Table};
 use ipam_objects::group::ApiGroup;
-use ipam_objects::wire::{Decoded, Wire, WireObject, decode_from, decode_lean};
+use ipam_objects::wire::{
+    Decoded, Wire, WireObject, decode_from, decode_lean, decode_lean_with_owners,
+};
 use serde_json::{Map, Value};
 
 use crate::batch::Batch;
@@ -35,8 +38,17 @@ pub(crate) fn row_hash<K: Wire>(key: &K::Key) -> u64 {
 }
 
 /// Decodes a usual block or handle, which is much faster than to parse its text into values.
-pub(crate) fn lean_row<K: Wire>(text: &str, form: TextFormat) -> Option<(ApiGroup, Row<K>)> {
-    let lean = decode_lean::<K>(plain_json(text, form)?)?;
+/// `owners` has the addresses whose owner attributes are needed, unless all are.
+pub(crate) fn lean_row<K: Wire>(
+    text: &str,
+    form: TextFormat,
+    owners: Option<&BTreeSet<IpAddr>>,
+) -> Option<(ApiGroup, Row<K>)> {
+    let text = plain_json(text, form)?;
+    let lean = match owners {
+        Some(addresses) => decode_lean_with_owners::<K>(text, addresses)?,
+        None => decode_lean::<K>(text)?,
+    };
     Some((lean.group?, lean.row))
 }
 
@@ -49,6 +61,17 @@ pub struct DumpRows {
     /// Rows of a cluster that the memory does not contain.
     packed: Option<Arc<Packed>>,
     group: ApiGroup,
+    /// The addresses whose owner attributes are needed, unless all are.
+    owners: Option<Arc<BTreeSet<IpAddr>>>,
+}
+
+/// Returns rows that are read faster, because their blocks may lack the owner attributes of all
+/// addresses but these.
+pub fn with_owners_only_of(rows: DumpRows, addresses: BTreeSet<IpAddr>) -> DumpRows {
+    DumpRows {
+        owners: Some(Arc::new(addresses)),
+        ..rows
+    }
 }
 
 impl DumpRows {
@@ -62,6 +85,7 @@ impl DumpRows {
             memory,
             files,
             packed: None,
+            owners: None,
             group,
         }
     }
@@ -132,19 +156,28 @@ impl DumpRows {
             return Ok(());
         };
         let group = self.group;
+        let owners = self.owners.as_deref();
         let mut copies = HashSet::new();
-        let mut take = |rows: Result<Vec<(u64, Scanned<K>)>, DumpError>| {
-            for (key, row) in rows? {
-                let repeated = left.repeated.get(&key);
-                if repeated.is_none_or(|identical| *identical && copies.insert(key)) {
-                    each(row);
+        let mut take = |rows: Result<Vec<Decoded<K>>, DumpError>| {
+            for Decoded { row, half_deleted } in rows? {
+                let mut is_wanted = || {
+                    let key = row_hash::<K>(&row.key);
+                    let repeated = left.repeated.get(&key);
+                    repeated.is_none_or(|identical| *identical && copies.insert(key))
+                };
+                if left.repeated.is_empty() || is_wanted() {
+                    each(if half_deleted {
+                        Scanned::HalfDeleted(row)
+                    } else {
+                        Scanned::Row(row)
+                    });
                 }
             }
             Ok(())
         };
         thread::scope(|scope| {
             let mut workers = Workers::new(scope, move |batch: &Batch| {
-                decode_batch::<K>(batch, inputs, group)
+                decode_batch::<K>(batch, inputs, group, owners)
             });
             places.read(inputs, select, &mut |batch| {
                 workers.start(batch).map_or(Ok(()), |(_, rows)| take(rows))
@@ -157,18 +190,20 @@ impl DumpRows {
     }
 }
 
-/// Reads the rows of a kind in a batch, each with the hash of its key.
+/// Reads the rows of a kind in a batch.
 fn decode_batch<K: Wire>(
     batch: &Batch,
     inputs: &[Input],
     group: ApiGroup,
-) -> Result<Vec<(u64, Scanned<K>)>, DumpError> {
+    owners: Option<&BTreeSet<IpAddr>>,
+) -> Result<Vec<Decoded<K>>, DumpError> {
     let mut rows = Vec::new();
     for (text, at) in batch.texts() {
         let source = at.place.source;
-        if let Some((stated, row)) = lean_row::<K>(text, source.form) {
+        if let Some((stated, row)) = lean_row::<K>(text, source.form, owners) {
             if stated == group {
-                rows.push((row_hash::<K>(&row.key), Scanned::Row(row)));
+                let half_deleted = false;
+                rows.push(Decoded { row, half_deleted });
             }
             continue;
         }
@@ -180,20 +215,14 @@ fn decode_batch<K: Wire>(
     Ok(rows)
 }
 
-/// Decodes an object if it is of this kind, and returns it with the hash of its key.
-fn decode<K: Wire>(object: Map<String, Value>, group: ApiGroup) -> Option<(u64, Scanned<K>)> {
+/// Decodes an object if it is of this kind.
+fn decode<K: Wire>(object: Map<String, Value>, group: ApiGroup) -> Option<Decoded<K>> {
     let is = |field: &str, value: &str| object.get(field).is_some_and(|v| v == value);
     if !is("kind", K::kind(group)) || !is("apiVersion", group.api_version()) {
         return None;
     }
     // Objects that cannot be decoded are part of the dump's own list.
-    let Decoded { row, half_deleted } = decode_from::<K>(&mut WireObject(object), group).ok()?;
-    let key = row_hash::<K>(&row.key);
-    Some(if half_deleted {
-        (key, Scanned::HalfDeleted(row))
-    } else {
-        (key, Scanned::Row(row))
-    })
+    decode_from::<K>(&mut WireObject(object), group).ok()
 }
 
 /// Returns a row of a known kind to generic code that has asked for this kind.
@@ -322,7 +351,7 @@ mod tests {
             assert!(left.store.rows::<BlockKind>().is_empty());
             assert_eq!(left.bad, stored.bad);
             let read = |dump: &Dump| {
-                let rows = dump.rows();
+                let rows = with_owners_only_of(dump.rows(), BTreeSet::new());
                 let bad = dump.bad.clone();
                 let snapshot = block_on(AuditSnapshot::read(&rows, bad, dump.missing));
                 snapshot.expect("readable").findings

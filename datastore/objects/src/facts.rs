@@ -533,7 +533,9 @@ pub fn stray_keys_of_object(object: &CoreObject, can_opt_out: bool) -> Vec<Stray
 /// IPv4-mapped IPv6 address yields its IPv4 form, as in Calico.
 pub fn address(entry: &str) -> Option<IpAddr> {
     let of_cidr = || entry.parse::<IpNet>().ok().map(|n| n.addr());
-    let ip: IpAddr = entry.parse().ok().or_else(of_cidr)?;
+    // The parser of CIDRs is slow, and Calico annotates every pod with one of a single address.
+    let bare = entry.strip_suffix("/32").unwrap_or(entry);
+    let ip: IpAddr = bare.parse().ok().or_else(of_cidr)?;
     Some(ip.to_canonical())
 }
 

@@ -95,7 +95,7 @@ pub(crate) fn typed<T: DeserializeOwned>(text: &str, form: TextFormat) -> Option
 
 /// Returns a text if a JSON parser alone reads it as [`value`] does, or not at all.
 pub(crate) fn plain_json(text: &str, form: TextFormat) -> Option<&str> {
-    let has_merge_key = || memchr::memmem::find(text.as_bytes(), b"<<").is_some();
+    let has_merge_key = || memchr::memchr(b'<', text.as_bytes()).is_some() && text.contains("<<");
     (form == TextFormat::Flow && text.len() <= VALUES && !has_merge_key()).then_some(text)
 }
 

@@ -1,7 +1,9 @@
 //! Decoding of the objects of a dump. An object is decoded without knowledge of the others, so that
 //! several threads can share the work.
 
+use std::borrow::Cow;
 use std::hash::Hash;
+use std::sync::LazyLock;
 
 use ipam::mem::StoredKind;
 use ipam::model::{
@@ -22,7 +24,9 @@ use ipam_objects::services;
 use ipam_objects::update::{ControllerSettings, ResourceKind, Update, stray_keys_update};
 use ipam_objects::wire::{Decoded, FieldError, Wire, WireObject, decode, decode_from, field_error};
 use ipam_objects::workloads::{POD_TEMPLATE, has_template, read_template};
+use memchr::memmem::Finder;
 use serde_json::{Map, Value};
+use smallvec::{SmallVec, smallvec};
 
 use super::{Before, CORE, Loader, TWICE};
 use crate::batch::{Batch, BatchedText};
@@ -40,10 +44,13 @@ const NO_KIND: &str = "this is not a Kubernetes object: kind or apiVersion is mi
 /// Applies a decoded object to a loader. Returns why the object cannot be used, if that is so.
 type Apply = Box<dyn FnOnce(&mut Loader<'_>) -> Option<FieldError> + Send>;
 
+/// The name of a kind. Those of the numerous objects need no memory of their own.
+pub(super) type KindName = Cow<'static, str>;
+
 /// A decoded object.
 pub(super) struct DecodedObject {
     /// Kind and API group, if the object is a row that is used.
-    pub row: Option<(String, ApiGroup)>,
+    pub row: Option<(KindName, ApiGroup)>,
     pub apply: Apply,
 }
 
@@ -61,7 +68,7 @@ impl DecodedObject {
 }
 
 /// The objects and lists in a text, each with its kind, which is `List` for every list.
-pub(super) type DecodedText = Vec<Result<(String, DecodedObject), InputError>>;
+pub(super) type DecodedText = SmallVec<[Result<(KindName, DecodedObject), InputError>; 1]>;
 
 /// Decodes the texts of a batch. `leave_in_files` says whether blocks and handles stay in the files.
 pub(super) fn decode_batch(
@@ -87,19 +94,24 @@ fn decode_text(
     head: &dyn Fn() -> Result<Head, InputError>,
     leave_in_files: Option<&Place>,
 ) -> DecodedText {
-    if let Some(place) = leave_in_files
+    let may_be_row = names_group(text);
+    if may_be_row
+        && let Some(place) = leave_in_files
         && let Some(row) = usual_row::<HandleKind>(text, place, |_| None)
             .or_else(|| usual_row::<BlockKind>(text, place, block_update))
     {
-        return vec![Ok(row)];
+        return smallvec![Ok(row)];
     }
-    if let Some(core) = core_object(text, form, head) {
-        let decoded = decode_core(&core);
-        return vec![Ok((core.kind.unwrap_or_default(), decoded))];
+    if !may_be_row && let Some(core) = core_object(text, form, head) {
+        let kind = match used_kind(&core) {
+            Some(kind) => kind.into(),
+            None => core.kind.clone().unwrap_or_default().into(),
+        };
+        return smallvec![Ok((kind, decode_core(&core)))];
     }
     let Contents { objects, lists } = match contents(text, form, head) {
         Ok(contents) => contents,
-        Err(error) => return vec![Err(error)],
+        Err(error) => return smallvec![Err(error)],
     };
     let objects = objects.into_iter().map(|object| {
         let Head { kind, api_version } = Head::from_fields(&object);
@@ -108,7 +120,7 @@ fn decode_text(
             let why = NO_KIND.to_owned() + wrapping_of(&object);
             return Err(InputError::new(error_kind_of_non_object(&object), 1, why));
         };
-        Ok((kind, decode_object(object, leave_in_files)?))
+        Ok((kind.into(), decode_object(object, leave_in_files)?))
     });
     let lists = lists.into_iter().map(|list| {
         let kind = if list.head.kind.is_some() { "List" } else { "" };
@@ -120,16 +132,25 @@ fn decode_text(
     objects.chain(lists).collect()
 }
 
+/// Returns whether a text has the name of an API group of Calico, as that of a row does.
+fn names_group(text: &str) -> bool {
+    const START: &str = "projectcalico.org/v";
+    static FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(START));
+    let text = text.as_bytes();
+    let mut places = FINDER.find_iter(text);
+    places.any(|at| matches!(text.get(at + START.len()), Some(b'1' | b'3')))
+}
+
 /// Decodes a text directly if it is a usual row of a kind that stays in the files.
 fn usual_row<K: Wire<Value: Hash> + StoredKind>(
     text: &str,
     place: &Place,
     update: ToUpdate<K>,
-) -> Option<(String, DecodedObject)> {
+) -> Option<(KindName, DecodedObject)> {
     if !text.contains(K::NAME) {
         return None;
     }
-    let (group, row) = lean_row::<K>(text, place.source.form)?;
+    let (group, row) = lean_row::<K>(text, place.source.form, None)?;
     let decoded = Decoded {
         row,
         half_deleted: false,
@@ -162,10 +183,6 @@ fn core_object(
     form: TextFormat,
     head: &dyn Fn() -> Result<Head, InputError>,
 ) -> Option<CoreObject> {
-    // The text of a row contains the name of its API group.
-    if text.contains("projectcalico.org/v1") || text.contains("projectcalico.org/v3") {
-        return None;
-    }
     let mut core = typed::<CoreObject>(text, form)?;
     if core.kind.is_none()
         && let Ok(head) = head()
@@ -245,45 +262,52 @@ fn decode_by_kind(
     })
 }
 
+/// Returns the kind of an object that is not a row, if that kind is used.
+fn used_kind(core: &CoreObject) -> Option<&'static str> {
+    let stated = (core.api_version.as_deref()?, core.kind.as_deref()?);
+    let (_, kind) = CORE.into_iter().find(|used| *used == stated)?;
+    Some(kind)
+}
+
 /// Extracts what is used of an object that is not a row.
 pub(super) fn decode_core(core: &CoreObject) -> DecodedObject {
-    let kind = core.kind.clone().unwrap_or_default();
-    let version = core.api_version.clone().unwrap_or_default();
-    if !CORE.contains(&(version.as_str(), kind.as_str())) {
+    let Some(kind) = used_kind(core) else {
+        let kind = core.kind.clone().unwrap_or_default();
+        let version = core.api_version.clone().unwrap_or_default();
         return DecodedObject::other(move |loader| loader.count_unused(&kind, &version));
-    }
+    };
     let metadata = core.metadata.as_ref();
     let Some(name) = metadata.and_then(|m| m.name.clone()) else {
         let error = field_error("metadata.name", "is missing");
-        return DecodedObject::other(move |loader| loader.bad_core(&kind, &Value::Null, &error));
+        return DecodedObject::other(move |loader| loader.bad_core(kind, &Value::Null, &error));
     };
     let about_node =
-        matches!(kind.as_str(), "Node" | "Namespace").then(|| (core.node_labels(), core.opt_out()));
+        matches!(kind, "Node" | "Namespace").then(|| (core.node_labels(), core.opt_out()));
     let namespace = match metadata {
         Some(metadata) if kind != "Node" => metadata.namespace.clone().unwrap_or_default(),
         _ => String::new(),
     };
-    let facts = facts(core, &kind, &namespace, &name);
+    let facts = facts(core, kind, &namespace, &name);
     let requester = match &facts {
         Some((_, Update::Pod(_, _, Lookup::Seen(pod)))) => Requester::of_pod(core, pod),
         _ => (kind == "Namespace").then(|| Requester::of_namespace(core)),
     };
-    let key = hash(&(&kind, &namespace, &name));
+    let key = hash(&(kind, &namespace, &name));
     let stray = stray_keys_of_object(core, about_node.is_some());
     let stray = Some(stray).filter(|keys| !keys.is_empty());
     let stray =
-        stray.and_then(|keys| Some(stray_keys_update(of_kind(&kind)?, &namespace, &name, keys)));
+        stray.and_then(|keys| Some(stray_keys_update(of_kind(kind)?, &namespace, &name, keys)));
     DecodedObject::other(move |loader| {
-        loader.count(&kind);
+        loader.count(kind);
         loader.pass(stray);
         if let Some(requester) = requester {
             add_requester(&mut loader.requests, &namespace, &name, requester);
         }
         if let Some((labels, opt_out)) = about_node {
-            loader.record_labels(&kind, &name, labels, opt_out);
+            loader.record_labels(kind, &name, labels, opt_out);
         }
         if let Some((content, update)) = facts {
-            loader.pass_once((&kind, &namespace, &name), (key, content), update);
+            loader.pass_once((kind, &namespace, &name), (key, content), update);
         }
     })
 }
@@ -360,7 +384,7 @@ pub(super) fn decode_row(
         _ => Box::new(|_| None),
     };
     DecodedObject {
-        row: Some((kind, group)),
+        row: Some((kind.into(), group)),
         apply,
     }
 }

@@ -48,9 +48,9 @@ impl TextState {
     }
 
     /// Records an object or a list.
-    pub fn object(&mut self, kind: String) {
-        if !kind.is_empty() {
-            self.kinds.insert(kind);
+    pub fn object(&mut self, kind: &str) {
+        if !kind.is_empty() && !self.kinds.contains(kind) {
+            self.kinds.insert(kind.into());
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use hashbrown::HashSet;
 use ipam::model::BlockKind;
 use ipam::store::{Row, RowEvent};
 use ipam::{BlockCidr, StoreError};
@@ -42,8 +43,8 @@ pub(super) struct Owners {
     hosts: Names,
     /// Names of the `Node` objects.
     nodes: Names,
-    /// Nodes of unfinished pods.
-    busy: Names,
+    /// Nodes of unfinished pods. Every pod looks its node up here.
+    busy: HashSet<String>,
     /// Namespaces with an opt-out.
     opted_out: Names,
     /// Whether a pod uses the host network. Every node has such a pod: Calico's own.
@@ -209,7 +210,8 @@ impl Loader<'_> {
 
     /// Reports the nodes as uncertain that the dump lacks although pods run on them.
     fn doubt_nodes(&mut self) {
-        let nodes = difference(&self.owners.busy, &self.owners.nodes);
+        let busy = Names::from_iter(self.owners.busy.iter().cloned());
+        let nodes = difference(&busy, &self.owners.nodes);
         if nodes.is_empty() {
             return;
         }

@@ -171,7 +171,7 @@ impl Reading<'_, '_> {
                     continue;
                 }
             };
-            state.object(kind);
+            state.object(&kind);
             let whole = || {
                 let again = objects(text, at.place.source.form, &|| at.head(self.inputs));
                 again

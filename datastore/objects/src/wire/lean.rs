@@ -6,16 +6,19 @@
 //! what is wrong with them.
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::marker::PhantomData;
+use std::net::IpAddr;
+use std::str::FromStr;
 
 use ipam::block::{Attribute, Block};
 use ipam::ids::{BlockCidr, HandleId};
 use ipam::model::{BlockKind, Handle, HandleKind};
 use ipam::store::{Extra, Kind, Revision, Row, Uid};
+use ipam_accounting::facts::Attrs;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 
 use super::block::require_usable;
 use super::{Wire, parse_time};
@@ -35,12 +38,32 @@ pub struct LeanRow<K: Kind> {
 /// in any way.
 pub fn decode_lean<K: Wire>(text: &str) -> Option<LeanRow<K>> {
     if K::NAME == BlockKind::NAME {
-        same_kind(decode::<BlockKind, _>(text, BlockSpec::into_block)?)
+        let convert = |spec: BlockSpec<'_, Owner>| spec.into_block(|_, owner| Some(owner.0));
+        same_kind(decode::<BlockKind, _>(text, convert)?)
     } else if K::NAME == HandleKind::NAME {
         same_kind(decode::<HandleKind, _>(text, HandleSpec::into_handle)?)
     } else {
         None
     }
+}
+
+/// Does the same as [`decode_lean`] for an object that has been decoded before, and leaves out the
+/// owner attributes of all addresses but these. They take half of the time of a block.
+pub fn decode_lean_with_owners<K: Wire>(text: &str, of: &BTreeSet<IpAddr>) -> Option<LeanRow<K>> {
+    if K::NAME != BlockKind::NAME {
+        return decode_lean(text);
+    }
+    let convert = |spec: BlockSpec<'_, &RawValue>| {
+        let wanted = spec.entries_of(of)?;
+        spec.into_block(|index, owner| {
+            if wanted.contains(&index) {
+                serde_json::from_str(owner.get()).ok()
+            } else {
+                Some(Attrs::new())
+            }
+        })
+    };
+    same_kind(decode::<BlockKind, _>(text, convert)?)
 }
 
 /// Returns a row of a known kind to generic code that has asked for this kind.
@@ -91,58 +114,71 @@ struct Metadata<'a> {
 }
 
 #[derive(Deserialize)]
-struct HandleSpec<'a> {
+struct HandleSpec {
     #[serde(rename = "handleID")]
     id: String,
-    #[serde(borrow)]
-    block: Entries<&'a str, i64>,
+    block: Numbers<BlockCidr>,
     deleted: Option<bool>,
 }
 
-impl HandleSpec<'_> {
+impl HandleSpec {
     fn into_handle(self) -> Option<(HandleId, Handle)> {
         if self.deleted == Some(true) {
             return None;
         }
         let id = self.id;
-        let blocks = parse_keys(self.block)?;
+        let blocks = self.block.0;
         Some((HandleId::new(&id), Handle { id, blocks }))
     }
 }
 
+/// `O` is the form in which owners are read.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct BlockSpec<'a> {
+struct BlockSpec<'a, O> {
     cidr: &'a str,
     affinity: Option<String>,
     affinity_claim_time: Option<&'a str>,
     allocations: Vec<Option<u32>>,
     unallocated: Vec<u32>,
     #[serde(borrow)]
-    attributes: Vec<Mapping<AttributeSpec<'a>>>,
+    attributes: Vec<Mapping<AttributeSpec<'a, O>>>,
     sequence_number: Option<i64>,
-    #[serde(borrow)]
-    sequence_number_for_allocation: Option<Entries<&'a str, i64>>,
+    sequence_number_for_allocation: Option<Numbers<u32>>,
     deleted: Option<bool>,
 }
 
-impl BlockSpec<'_> {
-    fn into_block(self) -> Option<(BlockCidr, Block)> {
+impl<O> BlockSpec<'_, O> {
+    /// Returns the indexes of the entries to which these addresses are allocated.
+    fn entries_of(&self, addresses: &BTreeSet<IpAddr>) -> Option<BTreeSet<u32>> {
+        let cidr: BlockCidr = self.cidr.parse().ok()?;
+        let inside = addresses.range(cidr.net().network()..=cidr.net().broadcast());
+        let entry = |ip: &IpAddr| *self.allocations.get(cidr.ordinal(*ip)? as usize)?;
+        Some(inside.filter_map(entry).collect())
+    }
+
+    /// `attributes_of` converts an owner of the entry with an index.
+    fn into_block(
+        self,
+        attributes_of: impl Fn(u32, O) -> Option<Attrs>,
+    ) -> Option<(BlockCidr, Block)> {
         let seq = self.sequence_number.unwrap_or(0);
         if self.deleted == Some(true) || seq < 0 {
             return None;
         }
-        let attributes = self.attributes.into_iter();
-        let attributes = attributes.map(|Mapping(entry)| entry.into_attribute());
+        let mut attributes = Vec::with_capacity(self.attributes.len());
+        for (index, Mapping(entry)) in (0..).zip(self.attributes) {
+            attributes.push(entry.into_attribute(|owner| attributes_of(index, owner))?);
+        }
         let block = Block {
             cidr: self.cidr.parse().ok()?,
             affinity: self.affinity.filter(|affinity| !affinity.is_empty()),
             claim_time: optional_time(self.affinity_claim_time)?,
             allocations: self.allocations,
             unallocated: self.unallocated,
-            attributes: attributes.collect::<Option<_>>()?,
+            attributes,
             seq,
-            seqs: parse_keys(self.sequence_number_for_allocation.unwrap_or_default())?,
+            seqs: self.sequence_number_for_allocation.unwrap_or_default().0,
         };
         require_usable(&block).ok()?;
         Some((block.cidr, block))
@@ -152,20 +188,21 @@ impl BlockSpec<'_> {
 /// Unknown fields of an entry are part of its identity, so they cannot be skipped.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct AttributeSpec<'a> {
+struct AttributeSpec<'a, O> {
     #[serde(rename = "handle_id")]
     handle: Option<String>,
-    secondary: Option<Entries<String, String>>,
-    alternate_owner_attrs: Option<Entries<String, String>>,
+    secondary: Option<O>,
+    alternate_owner_attrs: Option<O>,
     released_at: Option<&'a str>,
 }
 
-impl AttributeSpec<'_> {
-    fn into_attribute(self) -> Option<Attribute> {
+impl<O> AttributeSpec<'_, O> {
+    fn into_attribute(self, attributes_of: impl Fn(O) -> Option<Attrs>) -> Option<Attribute> {
+        let owner = |owner: Option<O>| owner.map_or(Some(Attrs::new()), &attributes_of);
         Some(Attribute {
             handle: self.handle,
-            active: self.secondary.unwrap_or_default().0,
-            alternate: self.alternate_owner_attrs.unwrap_or_default().0,
+            active: owner(self.secondary)?,
+            alternate: owner(self.alternate_owner_attrs)?,
             released_at: optional_time(self.released_at)?,
             extra: Extra::NONE,
         })
@@ -180,15 +217,6 @@ fn optional_time(text: Option<&str>) -> Option<Option<ipam::Time>> {
     }
 }
 
-/// Parses the keys of a map. Returns `None` if one is invalid, or a number is negative.
-fn parse_keys<K: Ord + std::str::FromStr>(map: Entries<&str, i64>) -> Option<BTreeMap<K, i64>> {
-    let mut parsed = BTreeMap::new();
-    for (key, number) in map.0 {
-        parsed.insert(key.parse().ok()?, (number >= 0).then_some(number)?);
-    }
-    Some(parsed)
-}
-
 /// A struct that must be written as a mapping; serde would accept a list, too.
 struct Mapping<T>(T);
 
@@ -199,33 +227,55 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Mapping<T> {
     }
 }
 
-/// A map that has no key twice; serde would keep the last.
-#[derive(Default)]
-struct Entries<K, V>(BTreeMap<K, V>);
+/// The attributes of an owner, with no key twice; serde would keep the last.
+struct Owner(Attrs);
 
-impl<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>> Deserialize<'de> for Entries<K, V> {
+impl<'de> Deserialize<'de> for Owner {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(EntriesVisitor(PhantomData))
+        let entry: Convert<(String, String), _> = Some;
+        from.deserialize_map(Entries(entry)).map(Self)
     }
 }
 
-struct EntriesVisitor<K, V>(PhantomData<(K, V)>);
+/// Numbers that are not negative, by valid and different keys.
+#[derive(Default)]
+struct Numbers<K>(BTreeMap<K, i64>);
 
-impl<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>> Visitor<'de> for EntriesVisitor<K, V> {
-    type Value = Entries<K, V>;
+impl<'de, K: FromStr + Ord> Deserialize<'de> for Numbers<K> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let entry: Convert<(&str, i64), _> =
+            |(key, number)| Some((key.parse().ok()?, (number >= 0).then_some(number)?));
+        from.deserialize_map(Entries(entry)).map(Self)
+    }
+}
+
+/// Converts an entry of a map, unless it is invalid.
+type Convert<From, To> = fn(From) -> Option<To>;
+
+/// Reads a map whose entries are valid, and have different keys.
+struct Entries<From, To>(Convert<From, To>);
+
+impl<'de, A, B, K, V> Visitor<'de> for Entries<(A, B), (K, V)>
+where
+    A: Deserialize<'de>,
+    B: Deserialize<'de>,
+    K: Ord,
+{
+    type Value = BTreeMap<K, V>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut from: A) -> Result<Self::Value, A::Error> {
+    fn visit_map<M: MapAccess<'de>>(self, mut from: M) -> Result<Self::Value, M::Error> {
         let mut map = BTreeMap::new();
-        while let Some((key, value)) = from.next_entry()? {
+        while let Some(entry) = from.next_entry()? {
+            let (key, value) = self.0(entry).ok_or_else(|| M::Error::custom("invalid entry"))?;
             if map.insert(key, value).is_some() {
-                return Err(A::Error::custom("duplicate key"));
+                return Err(M::Error::custom("duplicate key"));
             }
         }
-        Ok(Entries(map))
+        Ok(map)
     }
 }
 

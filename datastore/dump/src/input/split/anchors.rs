@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use memchr::memchr;
 use serde_json::Value;
 
 use crate::input::error::InputError;
@@ -37,7 +38,8 @@ impl Anchors {
         form: TextFormat,
         read: u64,
     ) -> Result<Option<String>, InputError> {
-        if !(text.contains('&') || !self.values.is_empty() && text.contains('*')) {
+        let has = |byte| memchr(byte, text.as_bytes()).is_some();
+        if !(has(b'&') || !self.values.is_empty() && has(b'*')) {
             return Ok(None);
         }
         let mut own = BTreeSet::new();

@@ -74,7 +74,8 @@ impl Brackets {
                     self.until = Some(b'\n')
                 }
                 _ if self.in_plain => {}
-                b'"' | b'\'' => self.until = Some(byte),
+                b'"' => at += self.read_strings(&text[at..]),
+                b'\'' => self.until = Some(byte),
                 b':' | b'?' => {}
                 _ => {
                     self.in_plain = true;
@@ -83,6 +84,21 @@ impl Brackets {
             }
         }
         (at, Event::More)
+    }
+
+    /// Reads a string in double quotes that has begun, and those that follow it after a colon or a
+    /// comma, as most of compact JSON does. Returns the number of bytes read.
+    fn read_strings(&mut self, text: &[u8]) -> usize {
+        let mut at = 0;
+        while let Some(length) = length_of_plain_string(&text[at..]) {
+            at += length + 1;
+            match text[at..] {
+                [b':' | b',', b'"', ..] if self.depth > 0 => at += 2,
+                _ => return at,
+            }
+        }
+        self.until = Some(b'"');
+        at
     }
 
     /// Reads a string or comment, and returns the number of bytes read.
@@ -100,6 +116,26 @@ impl Brackets {
         }
         found + 1
     }
+}
+
+/// Returns the position of the first double quote, unless an escape comes first or the text ends
+/// soon. Most strings are too short for `memchr` to pay, so this looks at eight bytes at a time.
+fn length_of_plain_string(text: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, _) = text.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        // The lowest bit of the result is in the first byte that equals `byte`.
+        let equal = |byte: u8| {
+            let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(byte));
+            differences.wrapping_sub(ONES) & !differences & (ONES << 7)
+        };
+        let found = equal(b'"') | equal(b'\\');
+        if found != 0 {
+            let at = found.trailing_zeros() as usize / 8;
+            return (word[at] == b'"').then_some(8 * index + at);
+        }
+    }
+    None
 }
 
 /// Returns whether a text ends with the key `items` and the bracket of its value.
@@ -295,4 +331,33 @@ fn with_lines(held: &Held, items: Option<&Items>) -> String {
     let (at, lines) = items.map_or((0, 0), |items| (items.at, items.lines));
     let [before, after] = [&held.bytes[..at], &held.bytes[at..]].map(String::from_utf8_lossy);
     format!("{before}{}{after}", "\n".repeat(lines))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A part of one byte is too short for the fast way through strings.
+    #[test]
+    fn a_value_ends_at_the_same_place_whatever_its_parts_are() {
+        for padding in 0..9 {
+            for string in ["}", r#"\"}"#, r"\\", "#]", "é\u{a2}!}", r#"a":"]","'"#] {
+                let pad = "x".repeat(padding);
+                let value = format!(r#"{{"{pad}":"{pad}{string}","b":{{"":""}},"c":"d"}}"#);
+                let text = format!(r#"{value},"next":"}}        ""#);
+                for part in 1..=text.len() {
+                    let mut brackets = Brackets::default();
+                    let mut read = 0;
+                    for part in text.as_bytes().chunks(part) {
+                        let (length, event) = brackets.read(part);
+                        read += length;
+                        if event == Event::End {
+                            break;
+                        }
+                    }
+                    assert_eq!(read, value.len(), "{text} in parts of {part}");
+                }
+            }
+        }
+    }
 }

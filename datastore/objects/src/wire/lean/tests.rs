@@ -124,3 +124,34 @@ fn the_group_is_known_only_with_the_right_kind() {
     object["kind"] = "IPAMHandleCopy".into();
     assert_eq!(group(&object), Some(None));
 }
+
+#[test]
+fn only_the_owners_of_other_addresses_are_left_out() {
+    let mut object = block();
+    let owned = |pod: &str| json!({"handle_id": pod, "secondary": {"pod": pod}, "alternateOwnerAttrs": {"vm": pod}});
+    object["spec"]["allocations"] = json!([1, null, 0, null]);
+    object["spec"]["attributes"] = json!([owned("of-66"), owned("of-64")]);
+    let text = object.to_string();
+    for (addresses, with_owners) in [
+        ("", [false, false]),
+        ("10.0.1.64", [false, true]),
+        (
+            "10.0.1.63 10.0.1.65 10.0.1.66 10.0.1.68 ::a00:140",
+            [true, false],
+        ),
+        ("10.0.1.64 10.0.1.66", [true, true]),
+    ] {
+        let mut want = decode_lean::<BlockKind>(&text).expect("usual");
+        for (entry, has_owners) in want.row.value.attributes.iter_mut().zip(with_owners) {
+            if !has_owners {
+                entry.active.clear();
+                entry.alternate.clear();
+            }
+        }
+        let of = addresses
+            .split_whitespace()
+            .map(|ip| ip.parse().expect("an address"));
+        let got = decode_lean_with_owners::<BlockKind>(&text, &of.collect());
+        assert_eq!(got, Some(want), "{addresses}");
+    }
+}
