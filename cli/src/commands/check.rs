@@ -14,10 +14,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
-use ipam::Clock as _;
 use ipam::audit::{AnyFinding, ObjectName, Severity};
+use ipam::model::BlockKind;
+use ipam::{Clock as _, Row};
 use ipam_accounting::facts::Attrs;
-use ipam_accounting::inventory::CachedBlock;
 use ipam_accounting::schedule::{GracePeriods, LeakState};
 use ipam_accounting::{Time, VerdictKind};
 use ipam_inspect::diagnosis::{Facts, Lock, Operator, Remedies};
@@ -27,8 +27,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use self::allocations::each_allocation;
-pub(crate) use self::allocations::each_allocation_of;
-use self::allocations::{all_blocks, each_chosen_allocation, is_suspect, with_problems};
+use self::allocations::{Suspects, each_suspect};
+pub(crate) use self::allocations::{each_allocation_of, each_verdict_of};
 pub use self::filter::FilterArgs;
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};
@@ -365,20 +365,11 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let mut problems = Vec::new();
     let mut summary = CheckSummary::default();
     let needs_all = args.show_all_ips || !args.filter.is_empty();
-    let blocks = if needs_all {
-        all_blocks(&loaded)
-    } else {
-        with_problems(&loaded, now, &mut summary)
-    };
-    let is_needed = |block: &CachedBlock, ordinal: u32| {
-        let slot = u16::try_from(ordinal).ok().and_then(|o| block.slot(o));
-        needs_all || slot.is_some_and(|slot| is_suspect(&loaded, block, slot, now))
-    };
+    let suspects = (!needs_all).then(|| Suspects::find(&loaded, now, &mut summary));
     let mut uncertain = doubts::UncertainOwners::new(&args.filter);
     let place = args.filter.by_place();
     let mut totals = summary.verdicts.clone();
-    let judging = (&limits, now);
-    each_chosen_allocation(&loaded, &blocks, is_needed, judging, |_, _, checked| {
+    let take = |_: &Row<BlockKind>, _: u32, checked: CheckedAllocation| {
         if place.selects(&loaded, &checked) {
             *totals.entry(checked.verdict.as_str()).or_default() += 1;
         }
@@ -389,7 +380,11 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
                 problems.push(Problem::from_allocation(checked));
             }
         }
-    })?;
+    };
+    match &suspects {
+        Some(suspects) => each_suspect(&loaded, suspects, &limits, now, take)?,
+        None => each_allocation(&loaded, &limits, now, take)?,
+    }
     problems.sort_by_key(|p| p.allocation.as_ref().map(|a| a.ip));
     let is_selected = |finding: &&AnyFinding| args.filter.selects_finding(&loaded, finding);
     let selected: Vec<AnyFinding> = findings.iter().filter(is_selected).cloned().collect();

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::net::IpAddr;
 
-use ipam::BlockCidr;
 use ipam::audit::AnyFinding;
+use ipam::{Attribute, BlockCidr};
 use ipam_accounting::facts::Attrs;
 use serde::ser::{Error as _, SerializeSeq as _};
 use serde::{Serialize, Serializer};
@@ -15,7 +15,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::{WithOldKeys, when};
 use crate::Error;
 use crate::commands::check::{
-    CheckArgs, Checked, CheckedAllocation, checked, each_allocation_of, run,
+    CheckArgs, Checked, CheckedAllocation, checked, each_verdict_of, run,
 };
 use crate::output::{CommandResult, List, OutputFormat, print};
 use crate::snapshot::Loaded;
@@ -26,7 +26,7 @@ const BATCH: usize = 20_000;
 
 /// An entry of `allocations`.
 #[derive(Serialize)]
-struct Allocation {
+struct Allocation<'a> {
     ip: IpAddr,
     block: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,15 +38,20 @@ struct Allocation {
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     #[serde(skip_serializing_if = "Attrs::is_empty")]
-    attributes: Attrs,
+    attributes: &'a Attrs,
     verdict: &'static str,
     why: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     when: Option<&'static str>,
 }
 
-impl Allocation {
-    fn new(checked: &Checked, block: BlockCidr, ordinal: u32, a: CheckedAllocation) -> Self {
+impl<'a> Allocation<'a> {
+    fn new(
+        checked: &Checked,
+        (block, ordinal): (BlockCidr, u32),
+        entry: &'a Attribute,
+        a: CheckedAllocation,
+    ) -> Self {
         let cache = &checked.loaded.cache;
         let when = a.state.and_then(|state| {
             let (_, block) = cache.block_of(block.net())?;
@@ -61,7 +66,7 @@ impl Allocation {
             node: a.node,
             handle: a.handle,
             owner: a.owner,
-            attributes: a.attributes,
+            attributes: &entry.active,
             verdict: a.verdict.as_str(),
             why: a.why,
             when,
@@ -125,14 +130,14 @@ impl Allocations<'_> {
         let loaded = &self.checked.loaded;
         let limits = self.args.judging.limits();
         let mut lines = Vec::new();
-        each_allocation_of(
+        each_verdict_of(
             loaded,
             blocks,
             &limits,
             self.checked.now,
-            |row, ordinal, a| {
+            |row, ordinal, entry, a| {
                 if self.args.filter.selects(loaded, &a) {
-                    let allocation = Allocation::new(self.checked, row.key, ordinal, a);
+                    let allocation = Allocation::new(self.checked, (row.key, ordinal), entry, a);
                     lines.push(((row.key, ordinal), to_raw_value(&allocation)));
                 }
             },

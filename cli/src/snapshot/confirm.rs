@@ -1,5 +1,6 @@
 //! Audits of the loaded objects, and the second read that confirms what a cluster seems to show.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use futures::executor::block_on;
@@ -7,6 +8,7 @@ use ipam::audit::{AnyFinding, AuditSnapshot, Finding, FindingKind};
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
+use ipam_dump::with_owners_only_of;
 use ipam_inspect::adoption::FindingReview;
 use ipam_inspect::all_findings;
 use ipam_inspect::confirm::Suspects;
@@ -72,7 +74,9 @@ impl Loaded {
         let _progress = Progress::new("checking the IPAM objects");
         let bad = self.dump.bad.clone();
         let missing = self.dump.missing;
-        let snapshot = block_on(AuditSnapshot::read_once(&self.rows(), bad, missing))?;
+        // An audit learns the owners of addresses from the cache.
+        let rows = with_owners_only_of(self.rows(), BTreeSet::new());
+        let snapshot = block_on(AuditSnapshot::read_once(&rows, bad, missing))?;
         let calico = self.capabilities();
         let config = self.known_config();
         let named = NamedPools::of(&self.dump.requests);

@@ -287,7 +287,8 @@ impl BlockScan<'_> {
     }
 }
 
-/// Returns all blocks, adds them to `rows`, and counts their addresses in `handles`.
+/// Returns all blocks, adds them to `rows`, and counts their addresses in `handles`. It must not
+/// need the owner attributes, which `ipamctl` leaves out when it reads a dump for an audit.
 async fn read_blocks<S: Datastore>(
     store: &S,
     reading: &mut Reading,

@@ -1,12 +1,15 @@
 //! Reads the blocks again, and gives their addresses the verdicts of the cache.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipam::model::BlockKind;
 use ipam::{Attribute, BlockCidr, Row};
+use ipam_accounting::facts::Attrs;
 use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, Verdict, VerdictKind};
+use ipam_dump::{DumpRows, with_owners_only_of};
 
 use super::{CheckSummary, CheckedAllocation};
 use crate::Error;
@@ -27,7 +30,7 @@ pub fn each_allocation(
     each_allocation_of(loaded, &all_blocks(loaded), limits, now, each)
 }
 
-pub(super) fn all_blocks(loaded: &Loaded) -> BTreeSet<BlockCidr> {
+fn all_blocks(loaded: &Loaded) -> BTreeSet<BlockCidr> {
     let blocks = loaded.cache.blocks().map(|(_, block)| block.cidr);
     blocks
         .filter_map(|cidr| BlockCidr::new(cidr).ok())
@@ -42,16 +45,60 @@ pub(crate) fn each_allocation_of(
     now: Time,
     each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
 ) -> Result<(), Error> {
-    each_chosen_allocation(loaded, blocks, |_, _| true, (limits, now), each)
+    each_verdict_of(loaded, blocks, limits, now, with_attributes(each))
 }
 
-/// Does the same for the ordinals of these blocks that `is_chosen` accepts.
-pub(super) fn each_chosen_allocation(
+/// Does the same as [`each_allocation_of`], but passes the entry of each address instead of copying
+/// its attributes, which takes as long as all else.
+pub(crate) fn each_verdict_of(
     loaded: &Loaded,
     blocks: &BTreeSet<BlockCidr>,
-    is_chosen: impl Fn(&CachedBlock, u32) -> bool,
-    (limits, now): (&GracePeriods, Time),
+    limits: &GracePeriods,
+    now: Time,
+    each: impl FnMut(&Row<BlockKind>, u32, &Attribute, CheckedAllocation),
+) -> Result<(), Error> {
+    let rows = loaded.rows();
+    each_chosen(loaded, (&rows, blocks), |_, _| true, (limits, now), each)
+}
+
+/// Returns a function that completes an allocation, and passes it to `each`.
+fn with_attributes(
     mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
+) -> impl FnMut(&Row<BlockKind>, u32, &Attribute, CheckedAllocation) {
+    move |row, ordinal, entry, mut checked| {
+        checked.attributes.clone_from(&entry.active);
+        checked.alternate.clone_from(&entry.alternate);
+        each(row, ordinal, checked);
+    }
+}
+
+/// Passes the addresses that are leaked or unknown to `each`, with their block and ordinal.
+pub(super) fn each_suspect(
+    loaded: &Loaded,
+    suspects: &Suspects,
+    limits: &GracePeriods,
+    now: Time,
+    each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
+) -> Result<(), Error> {
+    let blocks = suspects.ordinals.keys().copied().collect();
+    let rows = with_owners_only_of(loaded.rows(), suspects.addresses());
+    let is_chosen = |cidr, ordinal| suspects.contains(cidr, ordinal);
+    each_chosen(
+        loaded,
+        (&rows, &blocks),
+        is_chosen,
+        (limits, now),
+        with_attributes(each),
+    )
+}
+
+/// Passes the ordinals of these blocks that `is_chosen` accepts to `each`, without attributes.
+fn each_chosen(
+    loaded: &Loaded,
+    (rows, blocks): (&DumpRows, &BTreeSet<BlockCidr>),
+    is_chosen: impl Fn(BlockCidr, u32) -> bool,
+    (limits, now): (&GracePeriods, Time),
+    mut each: impl FnMut(&Row<BlockKind>, u32, &Attribute, CheckedAllocation),
 ) -> Result<(), Error> {
     let progress = Progress::new("allocations judged");
     let mut units = UnitStates::default();
@@ -61,51 +108,68 @@ pub(super) fn each_chosen_allocation(
         };
         for (ordinal, entry) in row.value.allocated() {
             progress.add();
-            if !is_chosen(block, ordinal) {
+            if !is_chosen(row.key, ordinal) {
                 continue;
             }
             let mut checked = allocation(loaded, &row, block, ordinal, entry);
-            let at = (id, block, ordinal);
+            let at = (id, block, ordinal, entry);
             judge(loaded, &mut units, &mut checked, at, limits, now);
-            each(&row, ordinal, checked);
+            each(&row, ordinal, entry, checked);
         }
     };
-    Ok(loaded.rows().some(blocks, scan)?)
+    Ok(rows.some(blocks, scan)?)
 }
 
-/// Returns whether an allocation that is not cooling is leaked or unknown.
-pub(super) fn is_suspect(loaded: &Loaded, block: &CachedBlock, slot: &Slot, now: Time) -> bool {
-    loaded.cache.member(block, slot, now).verdict.kind() != VerdictKind::InUse
+/// The allocations that are leaked or unknown. Nothing is shown of the others, so they need not be
+/// read again.
+pub(super) struct Suspects {
+    ordinals: BTreeMap<BlockCidr, BTreeSet<u32>>,
 }
 
-/// Counts the addresses that are in use or cooling, and returns the blocks that have others. Nothing
-/// is shown of the former, so they need not be read again.
-pub(super) fn with_problems(
-    loaded: &Loaded,
-    now: Time,
-    summary: &mut CheckSummary,
-) -> BTreeSet<BlockCidr> {
-    let mut others = BTreeSet::new();
-    for (_, block) in loaded.cache.blocks() {
-        let slots = block.slots.iter();
-        let suspects = slots.filter(|slot| is_suspect(loaded, block, slot, now));
-        let suspects = suspects.count();
-        for (kind, n) in [
-            (VerdictKind::InUse, (block.slots.len() - suspects) as u64),
-            (VerdictKind::Cooling, block.cooling.into()),
-        ] {
-            if n > 0 {
-                *summary.verdicts.entry(kind.as_str()).or_default() += n;
+impl Suspects {
+    /// Judges all allocations, and counts those in `summary` that are in use or cooling.
+    pub(super) fn find(loaded: &Loaded, now: Time, summary: &mut CheckSummary) -> Self {
+        let cache = &loaded.cache;
+        let mut ordinals = BTreeMap::new();
+        for (_, block) in cache.blocks() {
+            let is_suspect =
+                |slot: &&Slot| cache.member(block, slot, now).verdict.kind() != VerdictKind::InUse;
+            let suspects = block.slots.iter().filter(is_suspect);
+            let suspects: BTreeSet<u32> = suspects.map(|slot| slot.ordinal.into()).collect();
+            for (kind, n) in [
+                (
+                    VerdictKind::InUse,
+                    (block.slots.len() - suspects.len()) as u64,
+                ),
+                (VerdictKind::Cooling, block.cooling.into()),
+            ] {
+                if n > 0 {
+                    *summary.verdicts.entry(kind.as_str()).or_default() += n;
+                }
+            }
+            if !suspects.is_empty()
+                && let Ok(cidr) = BlockCidr::new(block.cidr)
+            {
+                ordinals.insert(cidr, suspects);
             }
         }
-        if suspects > 0 {
-            others.extend(BlockCidr::new(block.cidr));
-        }
+        Self { ordinals }
     }
-    others
+
+    fn contains(&self, cidr: BlockCidr, ordinal: u32) -> bool {
+        let ordinals = self.ordinals.get(&cidr);
+        ordinals.is_some_and(|ordinals| ordinals.contains(&ordinal))
+    }
+
+    fn addresses(&self) -> BTreeSet<IpAddr> {
+        let blocks = self.ordinals.iter();
+        blocks
+            .flat_map(|(cidr, ordinals)| ordinals.iter().filter_map(|ordinal| cidr.ip(*ordinal)))
+            .collect()
+    }
 }
 
-/// Returns an allocation as if it were cooling.
+/// Returns an allocation without its attributes, as if it were cooling.
 fn allocation(
     loaded: &Loaded,
     row: &Row<BlockKind>,
@@ -123,8 +187,8 @@ fn allocation(
         node: None,
         handle: entry.handle.clone(),
         owner: None,
-        attributes: entry.active.clone(),
-        alternate: entry.alternate.clone(),
+        attributes: Attrs::new(),
+        alternate: Attrs::new(),
         verdict: VerdictKind::Cooling,
         rule: Verdict::Cooling.rule(),
         why: Verdict::Cooling.reason().into(),
@@ -138,7 +202,7 @@ fn judge(
     loaded: &Loaded,
     units: &mut UnitStates,
     out: &mut CheckedAllocation,
-    (id, block, ordinal): (BlockId, &CachedBlock, u32),
+    (id, block, ordinal, entry): (BlockId, &CachedBlock, u32, &Attribute),
     limits: &GracePeriods,
     now: Time,
 ) {
@@ -149,7 +213,7 @@ fn judge(
     out.node = slot.node().map(|n| cache.node_text(n).into());
     out.owner = cache
         .owner_text(slot)
-        .or_else(|| out.attributes.get("type").cloned());
+        .or_else(|| entry.active.get("type").cloned());
     out.verdict = member.verdict.kind();
     out.rule = member.verdict.rule();
     out.why = member.verdict.reason().into();
