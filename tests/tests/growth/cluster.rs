@@ -50,7 +50,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Even,
         Self::OneHandle,
         Self::HandleOfLeaks,
