@@ -425,7 +425,7 @@
   noticed_by: {scenario: ExcludedNamespace, rule: excluded}
   changes:
     - file: datastore/inspect/src/release_rules.rs
-      old: '«self.opt_outs.allocation(block, slot).is_some()»; match self.cache.unit_state('
+      old: '«self.opt_outs.allocation(block, slot).is_some()»; let cache = self.cache;'
       new: 'false'
 
 # A pass ignores that a pod has reported an address that is about to be released.

@@ -10,7 +10,7 @@ use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_inspect::by_unit::ByUnit;
-use ipam_inspect::release_rules::{Decision, JudgedNodes, Obstacle, ReleaseRules};
+use ipam_inspect::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
 
 use crate::snapshot::Loaded;
 
@@ -18,7 +18,7 @@ use crate::snapshot::Loaded;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UnitStates {
     obstacles: ByUnit<Option<Obstacle>>,
-    nodes: JudgedNodes,
+    judged: Judged,
 }
 
 /// The clock of the API server, which has stamped the objects. That of a workstation may be minutes
@@ -65,7 +65,7 @@ impl Loaded {
                 unit,
                 |block, slot| self.cache.member(block, slot, Time::UNIX_EPOCH),
                 &GracePeriods::default(),
-                &mut units.nodes,
+                &mut units.judged,
             );
             match decision {
                 Decision::Kept(obstacle) => Some(obstacle),

@@ -20,7 +20,7 @@ use ipam_accounting::Evidence;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, BlockOwner, Dirty};
-use ipam_inspect::release_rules::{JudgedNodes, ReleaseRules};
+use ipam_inspect::release_rules::{Judged, ReleaseRules};
 use ipnet::IpNet;
 use rustc_hash::FxHashSet;
 
@@ -63,7 +63,7 @@ pub(crate) fn advance(
         config,
         plan: Plan::default(),
         considered: FxHashSet::default(),
-        judged_nodes: JudgedNodes::default(),
+        judged: Judged::default(),
     };
     planner.run(dirty);
     let Planner {
@@ -94,7 +94,7 @@ struct Planner<'a> {
     plan: Plan,
     /// Units whose release this pass has already decided on.
     considered: FxHashSet<ReleaseUnit>,
-    judged_nodes: JudgedNodes,
+    judged: Judged,
 }
 
 impl<'a> Planner<'a> {
@@ -149,6 +149,8 @@ impl<'a> Planner<'a> {
 
     /// Adds the actions for these blocks and nodes to the plan.
     fn check(&mut self, blocks: &[BlockId], mut nodes: FxHashSet<NodeId>) {
+        // The departures that were recorded since the last check change the waits of rivals.
+        self.judged = Judged::default();
         let leaked = self.scan(blocks, &mut nodes);
         self.release_due_units(leaked);
         self.collect_cooled(blocks);

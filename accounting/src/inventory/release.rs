@@ -21,19 +21,31 @@ impl Inventory {
     pub fn unit_state(
         &self,
         members: &[AllocRef],
-        mut member: impl FnMut(&CachedBlock, &Slot) -> Member,
+        member: impl FnMut(&CachedBlock, &Slot) -> Member,
         opted_out: impl Fn(&CachedBlock, &Slot) -> bool,
         limits: &GracePeriods,
     ) -> ReleaseState {
         // An address that is allocated in two blocks is kept while anything keeps the other
         // allocation.
-        let rivals = self.rivals(members);
+        self.unit_state_among(members, &self.rivals(members), member, opted_out, limits)
+    }
+
+    /// Does the same as [`Self::unit_state`], given the allocations that stand for all rivals.
+    #[doc(hidden)]
+    pub fn unit_state_among(
+        &self,
+        members: &[AllocRef],
+        rivals: &[AllocRef],
+        mut member: impl FnMut(&CachedBlock, &Slot) -> Member,
+        opted_out: impl Fn(&CachedBlock, &Slot) -> bool,
+        limits: &GracePeriods,
+    ) -> ReleaseState {
         let mut judged = |allocations: &[AllocRef]| -> Vec<Member> {
             let slots = allocations.iter().filter_map(|at| self.slot(*at));
             slots.map(|(block, slot)| member(block, slot)).collect()
         };
         let judged_members = judged(members);
-        let judged_rivals = judged(&rivals);
+        let judged_rivals = judged(rivals);
         let state = release_state_with_rivals(&judged_members, &judged_rivals, limits);
         if !matches!(state, ReleaseState::Open { .. }) {
             return state;
@@ -43,12 +55,12 @@ impl Inventory {
             self.undecodable_block_with(block.ip(slot)).is_some()
         };
         if self.any_quarantined(members)
-            || self.any_quarantined(&rivals)
+            || self.any_quarantined(rivals)
             || self.any_slot(members, is_in_undecodable_block)
         {
             return ReleaseState::Held(HeldBy::BadObject);
         }
-        if self.any_slot(members, &opted_out) || self.any_slot(&rivals, &opted_out) {
+        if self.any_slot(members, &opted_out) || self.any_slot(rivals, &opted_out) {
             return ReleaseState::Held(HeldBy::OptedOut);
         }
         state

@@ -130,10 +130,10 @@ impl Planner<'_> {
         let view = self.view;
         let limits = self.policy.limits;
         let rules = self.rules();
-        let mut nodes = std::mem::take(&mut self.judged_nodes);
+        let mut judged = std::mem::take(&mut self.judged);
         let member = |block: &CachedBlock, slot: &Slot| self.member(block, slot);
-        let decision = rules.decide(&members, member, &limits, &mut nodes);
-        self.judged_nodes = nodes;
+        let decision = rules.decide(&members, member, &limits, &mut judged);
+        self.judged = judged;
         let held = match decision {
             Decision::Kept(Obstacle::Unit(by)) => Some(by),
             _ => None,

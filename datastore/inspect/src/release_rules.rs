@@ -4,6 +4,8 @@
 //! user or another program to release it, use this decision. They differ only in what they do with
 //! an open one: the operator waits, and a user need not.
 
+mod rivals;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -15,6 +17,7 @@ use ipam_accounting::schedule::{GracePeriods, HeldBy, Member, ReleaseState, Wait
 use ipam_accounting::{Inventory, Time};
 use ipnet::IpNet;
 
+use self::rivals::DecisiveRivals;
 use crate::opt_outs::ActiveOptOuts;
 
 /// What keeps a leaked address, however long one waits.
@@ -84,12 +87,14 @@ pub enum Decision {
     },
 }
 
-/// What decisions have found out about the nodes of a cluster that does not change meanwhile. That
-/// takes a look at all addresses of a node, of which each may be a release unit.
+/// What decisions have found out about nodes and rivals, each of which may concern thousands of
+/// release units. It is valid while the cluster, the grace periods and the judgement of each
+/// allocation stay the same.
 #[derive(Clone, Debug, Default)]
-pub struct JudgedNodes {
+pub struct Judged {
     protections: BTreeMap<NodeId, Option<Obstacle>>,
     occupants: BTreeMap<NodeId, Option<IpAddr>>,
+    rivals: DecisiveRivals,
 }
 
 /// The state of a cluster, as far as it decides about releases.
@@ -115,17 +120,21 @@ impl<'a> ReleaseRules<'a> {
     pub fn decide(
         &self,
         unit: &[AllocRef],
-        member: impl FnMut(&CachedBlock, &Slot) -> Member,
+        mut member: impl FnMut(&CachedBlock, &Slot) -> Member,
         limits: &GracePeriods,
-        judged: &mut JudgedNodes,
+        judged: &mut Judged,
     ) -> Decision {
         let is_opted_out =
             |block: &CachedBlock, slot: &Slot| self.opt_outs.allocation(block, slot).is_some();
-        match self.cache.unit_state(unit, member, is_opted_out, limits) {
+        let cache = self.cache;
+        let rivals = judged
+            .rivals
+            .of(cache, unit, &mut member, is_opted_out, limits);
+        match cache.unit_state_among(unit, &rivals, member, is_opted_out, limits) {
             ReleaseState::Quiet => Decision::NotLeaked,
             ReleaseState::Held(by) => Decision::Kept(Obstacle::Unit(by)),
             ReleaseState::Open { due, with_node } => {
-                match self.awaited_nodes(unit, with_node, judged) {
+                match self.awaited_nodes(unit, &rivals, with_node, judged) {
                     Ok(nodes) => self
                         .frees_used(unit)
                         .map_or(Decision::Open { due, nodes }, Decision::Kept),
@@ -149,8 +158,9 @@ impl<'a> ReleaseRules<'a> {
     fn awaited_nodes(
         &self,
         unit: &[AllocRef],
+        rivals: &[AllocRef],
         with_node: bool,
-        judged: &mut JudgedNodes,
+        judged: &mut Judged,
     ) -> Result<BTreeSet<NodeId>, Obstacle> {
         if !with_node {
             return Ok(BTreeSet::new());
@@ -159,7 +169,7 @@ impl<'a> ReleaseRules<'a> {
         if departed.is_empty() {
             return Err(Obstacle::TunnelInOtherBlock);
         }
-        departed.extend(self.nodes_of_tunnels(&self.cache.rivals(unit)));
+        departed.extend(self.nodes_of_tunnels(rivals));
         let protection = |node: &NodeId| {
             let known = judged.protections.entry(*node);
             *known.or_insert_with(|| self.protection(*node))

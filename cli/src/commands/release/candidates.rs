@@ -12,7 +12,7 @@ use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
 use ipam_accounting::{Time, Verdict};
 use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
-use ipam_inspect::release_rules::{self, JudgedNodes, Obstacle};
+use ipam_inspect::release_rules::{self, Judged, Obstacle};
 
 use super::evidence::Circumstances;
 use super::{ReleaseResult, ReleaseStatus};
@@ -213,7 +213,7 @@ pub(super) fn decide(
         cooldown: loaded.config().cooldown(),
     };
     let mut units = ByUnit::default();
-    let mut nodes = JudgedNodes::default();
+    let mut known = Judged::default();
     let mut decisions = Vec::new();
     for expected in wanted {
         let ip = expected.ip;
@@ -231,7 +231,7 @@ pub(super) fn decide(
         }
         decisions.extend(allocations.into_iter().map(|(at, block, slot)| {
             let allocation = Allocation { at, block, slot };
-            let judge_unit = |members: &[AllocRef]| judge.unit(members, &mut nodes);
+            let judge_unit = |members: &[AllocRef]| judge.unit(members, &mut known);
             let unit = units.get_or_find(&loaded.cache, at, judge_unit);
             let judged = Candidate::new(loaded, allocation)
                 .and_then(|candidate| judge.candidate(candidate, expected, allocation, unit));
@@ -332,10 +332,10 @@ impl Judge<'_> {
         Ok(candidate)
     }
 
-    fn unit(&self, members: &[AllocRef], nodes: &mut JudgedNodes) -> UnitVerdict {
+    fn unit(&self, members: &[AllocRef], known: &mut Judged) -> UnitVerdict {
         let unowned = self.accepts_unowned();
         UnitVerdict {
-            decision: decide_by_release_rules(self.loaded, members, unowned, nodes),
+            decision: decide_by_release_rules(self.loaded, members, unowned, known),
             objection: members.iter().find_map(|member| self.objection(*member)),
         }
     }
@@ -380,7 +380,7 @@ fn decide_by_release_rules(
     loaded: &Loaded,
     unit: &[AllocRef],
     unowned: bool,
-    nodes: &mut JudgedNodes,
+    known: &mut Judged,
 ) -> release_rules::Decision {
     let cache = &loaded.cache;
     let member = |block: &CachedBlock, slot: &Slot| {
@@ -395,5 +395,5 @@ fn decide_by_release_rules(
     };
     loaded
         .release_rules()
-        .decide(unit, member, &GracePeriods::default(), nodes)
+        .decide(unit, member, &GracePeriods::default(), known)
 }

@@ -16,7 +16,7 @@ use super::{
 use crate::brake::{self, Counted};
 use crate::by_unit::ByUnit;
 use crate::departures::mass_departure;
-use crate::release_rules::{Decision, JudgedNodes, Obstacle, ReleaseRules};
+use crate::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
 
 /// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
 pub const LACKS_OWNER: [Unknown; 4] = [
@@ -325,10 +325,10 @@ impl Found {
 
 /// Returns the leaks, and the number of addresses whose owner could not be read.
 fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Found>, usize) {
-    let mut nodes = JudgedNodes::default();
+    let mut judged = Judged::default();
     let mut obstacle_of = |unit: &[AllocRef]| {
         let member = |block: &_, slot: &_| cache.member(block, slot, now);
-        match rules.decide(unit, member, &GracePeriods::default(), &mut nodes) {
+        match rules.decide(unit, member, &GracePeriods::default(), &mut judged) {
             Decision::Kept(obstacle) => Some(obstacle),
             Decision::NotLeaked | Decision::Open { .. } => None,
         }
