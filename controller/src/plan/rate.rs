@@ -126,7 +126,7 @@ impl Planner<'_> {
     fn announce_next_releases(&mut self) {
         let planned = self.plan.actions.iter().flat_map(Action::leaks);
         let releases: Vec<_> = planned.map(Leaked::release).collect();
-        let waiting = self.ledger.backlog.handles();
+        let waiting = self.ledger.backlog.handles().min(self.policy.rate.per_pass);
         if !self.ledger.handles.may_list(&releases, waiting) {
             return;
         }

@@ -42,7 +42,12 @@ impl KnownHandles {
     /// Returns whether these releases may list all handles if `more` handles are announced.
     /// Otherwise, an announcement makes no difference.
     pub fn may_list(&self, releases: &[Release], more: usize) -> bool {
-        releases.len() + more >= BULK && releases.iter().any(|release| self.lacks(release))
+        self.is_worth_a_list(releases.len() + more)
+            && releases.iter().any(|release| self.lacks(release))
+    }
+
+    fn is_worth_a_list(&self, wanted: usize) -> bool {
+        wanted >= BULK && wanted >= self.existing.div_ceil(LISTED_PER_WANTED)
     }
 
     fn lacks(&self, release: &Release) -> bool {
@@ -64,7 +69,7 @@ impl KnownHandles {
             .filter(unknown)
             .filter_map(Release::handle)
             .collect();
-        all.len() >= BULK && all.len() * LISTED_PER_WANTED >= self.existing
+        self.is_worth_a_list(all.len())
     }
 
     /// Keeps the listed rows of handles that are released now or soon, and discards all earlier

@@ -360,7 +360,9 @@ fn handles_are_listed_again_only_for_a_hundredth_of_them() {
     }
     let known = &mut KnownHandles::default();
     assert_eq!(handle_reads(&lab, &first, known), [1, 0]);
-    assert_eq!(handle_reads(&lab, &leaks(500), known), [0, 500]);
+    let second = leaks(500);
+    assert!(!known.may_list(&second, 0) && known.may_list(&second, 1));
+    assert_eq!(handle_reads(&lab, &second, known), [0, 500]);
     assert_eq!(handle_reads(&lab, &leaks(501), known), [1, 0]);
 }
 
