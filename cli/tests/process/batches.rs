@@ -58,10 +58,10 @@ struct Done {
 }
 
 /// Releases all leaks as if a read took a minute, and runs `meanwhile` while the batch that writes
-/// `block` is held.
+/// `block` is held. Requests are forbidden if `refuses` accepts their URI.
 async fn release(
     lab: &Lab,
-    may_watch: bool,
+    refuses: fn(&str) -> bool,
     block: &'static str,
     meanwhile: impl Future<Output = ()>,
 ) -> Done {
@@ -71,7 +71,7 @@ async fn release(
     let (announce, mut writes) = mpsc::unbounded_channel();
     let held = async move |request: Request| {
         let uri = request.uri().to_string();
-        if uri.contains("watch=1") && !may_watch {
+        if refuses(&uri) {
             return StatusCode::FORBIDDEN.into_response();
         }
         if uri.ends_with("ipamblocks?limit=100") {
@@ -132,7 +132,7 @@ const WITH_THREE_KEPT: [&str; 4] = ["10.2.0.0", "10.2.0.1", "10.2.0.3", "10.2.0.
 #[ignore = "needs tests/tools"]
 async fn changes_between_batches_keep_addresses_without_a_further_read() {
     let lab = lab(leaky()).await;
-    let done = release(&lab, true, OF_SECOND_BATCH, keep_three(&lab)).await;
+    let done = release(&lab, |_| false, OF_SECOND_BATCH, keep_three(&lab)).await;
     assert_eq!(done.allocated, WITH_THREE_KEPT, "{}", done.notes);
     assert_eq!(done.reads, 2, "{}", done.notes);
 }
@@ -141,7 +141,20 @@ async fn changes_between_batches_keep_addresses_without_a_further_read() {
 #[ignore = "needs tests/tools"]
 async fn a_user_who_may_not_watch_reads_the_cluster_for_each_batch() {
     let lab = lab(leaky()).await;
-    let done = release(&lab, false, OF_SECOND_BATCH, keep_three(&lab)).await;
+    let is_watch = |uri: &str| uri.contains("watch=1");
+    let done = release(&lab, is_watch, OF_SECOND_BATCH, keep_three(&lab)).await;
+    assert_eq!(done.allocated, WITH_THREE_KEPT, "{}", done.notes);
+    assert_eq!(done.reads, 4, "{}", done.notes);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_note_says_that_an_unknown_revision_causes_further_reads() {
+    let lab = lab(leaky()).await;
+    let is_for_revision = |uri: &str| uri.ends_with("/blockaffinities?limit=1");
+    let done = release(&lab, is_for_revision, OF_SECOND_BATCH, keep_three(&lab)).await;
+    let notes = done.notes.matches("reading the whole cluster again");
+    assert_eq!(notes.count(), 1, "{}", done.notes);
     assert_eq!(done.allocated, WITH_THREE_KEPT, "{}", done.notes);
     assert_eq!(done.reads, 4, "{}", done.notes);
 }
@@ -151,7 +164,7 @@ async fn a_user_who_may_not_watch_reads_the_cluster_for_each_batch() {
 async fn a_changed_pool_causes_one_further_read() {
     let lab = lab(leaky()).await;
     let pool = format!("{CALICO}/ippools/third");
-    let done = release(&lab, true, OF_FIRST_BATCH, opt_out(&lab, &pool)).await;
+    let done = release(&lab, |_| false, OF_FIRST_BATCH, opt_out(&lab, &pool)).await;
     assert_eq!(done.allocated, ["10.2.0.8", "10.3.0.0"], "{}", done.notes);
     assert_eq!(done.reads, 3, "{}", done.notes);
 }

@@ -44,6 +44,14 @@ fn read_again(mut loaded: Loaded, from_reports: bool) -> Result<Loaded, Error> {
     Ok(loaded)
 }
 
+/// Says why the changes do not replace a read.
+fn note_gap(cluster: &ClusterClient, gap: &Gap) {
+    let why = chain(gap);
+    cluster.note_once(format!(
+        "note: reading the whole cluster again, because {why}"
+    ));
+}
+
 /// What is needed to follow the changes since a read.
 struct Following {
     position: Position,
@@ -95,17 +103,14 @@ impl<'a> Refresher<'a> {
         if let Some(following) = &mut self.following {
             match following.changes(cluster) {
                 Ok(updates) => return Ok(following.apply(updates, loaded)),
-                Err(gap) => cluster.note_once(format!(
-                    "note: reading the whole cluster again, because {}",
-                    chain(&gap)
-                )),
+                Err(gap) => note_gap(cluster, &gap),
             }
         }
         // `--unowned` depends on Services, whose changes are not followed.
         let position = if is_last || self.args.unowned {
             None
         } else {
-            cluster.wait(Position::now(&cluster.store)).ok()
+            Some(cluster.wait(Position::now(&cluster.store)))
         };
         let loaded = self.read(loaded)?;
         self.following = position.and_then(|position| self.follow(&loaded, position));
@@ -120,14 +125,15 @@ impl<'a> Refresher<'a> {
 
     /// Starts to follow a read that has just ended, unless another read would be better: it is
     /// faster than a watch, or must find the handles that refer to an undecodable object.
-    fn follow(&self, loaded: &Loaded, position: Position) -> Option<Following> {
+    fn follow(&self, loaded: &Loaded, position: Result<Position, Gap>) -> Option<Following> {
         let assumed = self.args.assume_read_takes.and_then(|t| t.to_std().ok());
         let limit = assumed.unwrap_or_else(|| loaded.dump.age());
         if limit < WATCH_TIME || !loaded.dump.bad.is_empty() {
             return None;
         }
+        let cluster = loaded.cluster.as_ref()?;
         Some(Following {
-            position,
+            position: position.inspect_err(|gap| note_gap(cluster, gap)).ok()?,
             limit,
             annotations: loaded.opt_outs.clone(),
         })
