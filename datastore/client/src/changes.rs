@@ -77,7 +77,7 @@ impl Position {
     }
 
     /// Moves on to the present within `limit`, and returns the changes of blocks, affinities, pods,
-    /// nodes, namespaces and virtual machines on the way. They lack the removal of opt-outs.
+    /// nodes, namespaces and virtual machines on the way. They may lack the removal of opt-outs.
     ///
     /// # Errors
     /// A change may be missing, or is of another kind. The position is then unchanged.
