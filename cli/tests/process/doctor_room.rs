@@ -147,6 +147,54 @@ fn a_node_at_its_limit_in_a_full_pool_needs_both_measures() {
     ));
 }
 
+/// Node `b` has claimed its three blocks before the limit was set.
+#[test]
+fn the_limit_is_raised_above_the_blocks_that_any_node_has() {
+    let limit = |blocks: u32| json!({"spec": {"maxBlocksPerHost": blocks}});
+    for (pool, is_full) in [("10.0.0.0/27", true), ("10.0.0.0/24", false)] {
+        let cluster = Cluster::new("v3.31.0").strict().pool("p", pool);
+        let cluster = cluster.node("a").used("10.0.0.0/29", "a", 8).node("b");
+        let blocks = ["10.0.0.8/29", "10.0.0.16/29", "10.0.0.24/29"].into_iter();
+        let cluster = blocks.fold(cluster, |all, cidr| all.used(cidr, "b", 8));
+        let mut cluster = cluster.change("IPAMConfig", limit(1)).waiting("w", "b");
+        let found = doctor(&cluster);
+        found.says("raise the limit, which starts the pod");
+        assert_eq!(
+            found.commands()[usize::from(is_full)..],
+            ["ipamctl configure --max-blocks-per-host 4"]
+        );
+        if is_full {
+            cluster = with_object(cluster, pool_of(&found));
+        }
+        assert_cured(&cluster.change("IPAMConfig", limit(4)));
+    }
+}
+
+/// The remedies of only ten shortages are tried.
+#[test]
+fn a_remedy_that_is_not_tried_also_raises_the_limit() {
+    let limit = json!({"spec": {"maxBlocksPerHost": 1}});
+    let mut cluster = Cluster::new("v3.31.0").strict().change("IPAMConfig", limit);
+    for n in 0..11 {
+        let (name, cidr) = (format!("n{n}"), format!("10.0.{n}.0/29"));
+        cluster = cluster
+            .pool(&name, &cidr)
+            .with(json!({"spec": {"nodeSelector": format!("rack == '{name}'")}}))
+            .node(&name)
+            .with(json!({"metadata": {"labels": {"rack": name}}}))
+            .used(&cidr, &name, 8)
+            .waiting(&name, &name);
+    }
+    let found = doctor(&cluster);
+    found.needs(&["pool-full"; 11]);
+    let problems = found.item["problems"].as_array().expect("a list");
+    let raises = problems.iter().map(|p| text(&p["steps"][1]["command"]));
+    assert_eq!(
+        Vec::from_iter(raises),
+        ["ipamctl configure --max-blocks-per-host 2"; 11]
+    );
+}
+
 fn gone(node: &str) -> Value {
     json!({"namespace": "ns", "pod": "gone", "node": node})
 }
