@@ -165,7 +165,7 @@ impl<'a> Shortages<'a> {
                     self.low.push((node, room.clone()));
                 }
                 let is_full = wish.unusable.is_some() || room.total() == 0 && runs_out;
-                self.add_next_pod(&wish, room, is_full);
+                self.add_next_pod(&wish, &room, is_full);
             }
         }
     }
@@ -190,7 +190,7 @@ impl<'a> Shortages<'a> {
             if is_selected && room.refusal.is_none() {
                 pools.extend(room.pools.iter().cloned());
                 let is_full = room.total() == 0 && demand.runs_out(wish.need.node, &room);
-                self.add_next_pod(&wish, room, is_full);
+                self.add_next_pod(&wish, &room, is_full);
             }
         }
         pools
@@ -222,7 +222,7 @@ impl<'a> Shortages<'a> {
                 wish.need.node = node;
                 let room = self.room(&wish.need);
                 let is_full = was_full && (wish.unusable.is_some() || room.total() == 0);
-                self.add_next_pod(&wish, room, is_full);
+                self.add_next_pod(&wish, &room, is_full);
             }
         }
     }
@@ -239,7 +239,7 @@ impl<'a> Shortages<'a> {
                 let wish = Wish::new(&facts, node, family, Labels::new(), None);
                 let room = self.room(&wish.need);
                 let is_full = room.refusal.is_some();
-                self.add_next_pod(&wish, room, is_full);
+                self.add_next_pod(&wish, &room, is_full);
             }
         }
     }
@@ -282,15 +282,15 @@ impl<'a> Shortages<'a> {
         *known.or_insert_with(|| key.usage(&self.facts))
     }
 
-    fn entry(&mut self, key: Key, room: NodeRoom) -> &mut Shortage {
+    fn entry(&mut self, key: Key, room: &NodeRoom) -> &mut Shortage {
         let usage = self.usage(&key);
         let entry = self.all.entry(key);
-        entry.or_insert_with(|| Shortage::new(room, usage))
+        entry.or_insert_with(|| Shortage::new(room.clone(), usage))
     }
 
     /// Records that the next pod gets no address, or that its pools are nearly full.
-    fn add_next_pod(&mut self, wish: &Wish, room: NodeRoom, is_full: bool) {
-        let mut key = Key::of(&self.facts, wish, &room);
+    fn add_next_pod(&mut self, wish: &Wish, room: &NodeRoom, is_full: bool) {
+        let mut key = Key::of(&self.facts, wish, room);
         if !is_full {
             key.lack = Lack::Full;
             if wish.unusable.is_some() || !self.usage(&key).is_nearly_full() {
@@ -301,6 +301,7 @@ impl<'a> Shortages<'a> {
         shortage.add(wish, 0, None);
         if is_full {
             shortage.full_nodes.insert(wish.need.node);
+            shortage.note_room(room);
         }
     }
 
@@ -314,7 +315,8 @@ impl<'a> Shortages<'a> {
     pub fn add_pod(&mut self, wish: &Wish, pod: &str, is_stuck: bool) -> Key {
         let room = self.room(&wish.need);
         let key = Key::of(&self.facts, wish, &room);
-        let shortage = self.entry(key.clone(), room);
+        let shortage = self.entry(key.clone(), &room);
+        shortage.note_room(&room);
         shortage.add(wish, 1, pod.split_once('/').map(|(_, name)| name));
         shortage.pods.push(pod.into());
         shortage.has_stuck_pod |= is_stuck;

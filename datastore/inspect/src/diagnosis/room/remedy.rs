@@ -184,7 +184,10 @@ impl Planner<'_> {
     /// Counts what changes achieve, for a caller that has no copy for a trial.
     fn estimate(&self, changes: &Changes) -> Outcome {
         let best = Outcome::best(self.shortage);
-        if changes.config.is_some() || changes.pool.is_some() {
+        let limit = changes.config.as_ref().map_or(0, |c| c.max_blocks_per_host);
+        let held = self.shortage.blocks_at_limit;
+        let may_claim = held == 0 || limit as usize > held;
+        if may_claim && (changes.config.is_some() || changes.pool.is_some()) {
             return best;
         }
         let nodes = BTreeSet::from_iter(self.shortage.needs.keys().map(|need| need.node));
@@ -243,12 +246,15 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns a limit of blocks that is at least twice as high, and has room for the waiting pods.
+    /// Returns a limit of blocks that is at least twice as high, and has room for the waiting pods
+    /// beside the blocks that their nodes have.
     fn higher_limit(&self) -> u32 {
         let limit = self.shortage.room.block_limit;
         let blocks =
             (self.shortage.pods.len() as u128 + 1).div_ceil(self.new_pool.block_addresses());
-        limit.saturating_add(limit.max(u32::try_from(blocks).unwrap_or(u32::MAX)))
+        let held = (self.shortage.blocks_at_limit as u128).max(limit.into());
+        let needed = u32::try_from(held + blocks).unwrap_or(u32::MAX);
+        needed.max(limit.saturating_mul(2))
     }
 
     fn disabled_pools(&self) -> impl Iterator<Item = &str> {

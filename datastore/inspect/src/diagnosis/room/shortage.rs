@@ -150,6 +150,9 @@ pub(in crate::diagnosis) struct Shortage {
     pub has_stuck_pod: bool,
     /// The nodes whose next pod gets no address.
     pub full_nodes: BTreeSet<NodeId>,
+    /// The most blocks of a node that has reached its limit, or 0. That may be more than the limit,
+    /// which can be lowered at any time.
+    pub blocks_at_limit: usize,
 }
 
 impl Shortage {
@@ -162,6 +165,14 @@ impl Shortage {
             pods: Vec::new(),
             has_stuck_pod: false,
             full_nodes: BTreeSet::new(),
+            blocks_at_limit: 0,
+        }
+    }
+
+    /// Records the room of a node that the remedy must give more.
+    pub fn note_room(&mut self, room: &NodeRoom) {
+        if room.blocks >= room.block_limit as usize {
+            self.blocks_at_limit = self.blocks_at_limit.max(room.blocks);
         }
     }
 

@@ -101,7 +101,8 @@ pub(in crate::diagnosis) fn steps_for(
     };
     let key = Key::of(facts, first, room);
     let mut shortage = Shortage::new(room.clone(), key.usage(facts));
-    for (wish, _) in wishes {
+    for (wish, room) in wishes {
+        shortage.note_room(room);
         shortage.add(wish, 0, None);
         shortage.full_nodes.insert(wish.need.node);
     }
