@@ -195,6 +195,21 @@ fn a_remedy_that_is_not_tried_also_raises_the_limit() {
     );
 }
 
+#[test]
+fn the_first_three_unused_pools_are_named() {
+    let mut cluster = full(0).waiting("w", "a");
+    for (n, name) in ["z", "r", "q", "a"].into_iter().enumerate() {
+        cluster = cluster
+            .pool(name, &format!("10.1.{n}.0/24"))
+            .with(json!({"spec": {"nodeSelector": "has(edge)"}}));
+    }
+    let why = "was not used: its node selector does not select the node";
+    let unused = ["a", "q", "r"].map(|name| format!("; pool {name} {why}"));
+    let want = format!("no IPv4 address is free in pool p{}", unused.concat());
+    let (pods, ..) = cluster.run(&["stuck"]);
+    assert_eq!(text(&pods[0]["reason"]), want);
+}
+
 fn gone(node: &str) -> Value {
     json!({"namespace": "ns", "pod": "gone", "node": node})
 }

@@ -1,7 +1,7 @@
 //! Why one pod gets no address from its pools, in words.
 
 use ipam::capacity::{Capacity, Shortage};
-use ipam::pools::{Family, PoolRequest, Use, qualify_borrowed};
+use ipam::pools::{Enabled, Family, PoolRequest, Use, qualify_borrowed};
 use ipam_objects::capabilities::Feature;
 
 use super::fixed::block_with_owner;
@@ -43,7 +43,7 @@ pub(super) fn of_shortage(
             "no IPv{} address is free in {}{}",
             key.family.number(),
             key.pools_phrase(),
-            unused_pools(facts, trial, &wish.need)
+            unused_pools(facts, trial, &wish.need, &key.pools)
         ),
         (_, Some(why)) => why.to_string(),
     }
@@ -70,8 +70,17 @@ fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, need: &Need) -> String
     )
 }
 
-/// Says why other pools were not used.
-fn unused_pools(facts: &Facts<'_>, trial: &Trial<'_>, need: &Need) -> String {
+/// Returns one of the `used` pools, and as many others as are named. Both lists are sorted by name.
+fn sample(enabled: &[Enabled], used: &[String]) -> Vec<Enabled> {
+    let is_used = |pool: &&Enabled| used.binary_search(&pool.name).is_ok();
+    let others = enabled.iter().filter(|pool| !is_used(pool)).take(NAMED);
+    let first = used.first();
+    let at = first.and_then(|name| enabled.binary_search_by(|pool| pool.name.cmp(name)).ok());
+    others.chain(at.map(|at| &enabled[at])).cloned().collect()
+}
+
+/// Says why pools other than the `used` ones were not used.
+fn unused_pools(facts: &Facts<'_>, trial: &Trial<'_>, need: &Need, used: &[String]) -> String {
     let request = PoolRequest {
         family: need.family,
         intended_use: Use::Workload.as_str(),
@@ -82,6 +91,9 @@ fn unused_pools(facts: &Facts<'_>, trial: &Trial<'_>, need: &Need) -> String {
         reserve: None,
     };
     let enabled = &trial.enabled[usize::from(need.family == Family::V6)];
+    // Otherwise, all selectors would be matched again for each pod.
+    let few = need.named.is_empty().then(|| sample(enabled, used));
+    let enabled = few.as_ref().unwrap_or(enabled);
     let mut unused = Vec::new();
     let qualified = qualify_borrowed(facts.pools, enabled, &request, |pool, why| {
         if unused.len() < NAMED {
