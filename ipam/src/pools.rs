@@ -461,6 +461,8 @@ pub(crate) fn qualify_among(
 ///
 /// # Errors
 /// Those of [`qualify`].
+// Public only for the other crates of this repository.
+#[doc(hidden)]
 pub fn qualify_borrowed<'a>(
     all: &[Row<PoolKind>],
     enabled: &'a [Enabled],

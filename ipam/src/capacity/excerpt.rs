@@ -17,8 +17,10 @@ impl Capacity {
     /// with these labels. Trials in it cost as much as their pools are large, not the cluster.
     ///
     /// The requests get as many addresses in it as in a complete copy. That stays so if addresses
-    /// are freed, the configuration is changed, or a pool of a new name is added within `planned`.
-    /// The reason for which a request has no pool may differ.
+    /// are freed, the configuration is changed, or an allocatable pool of a new name is added within
+    /// `planned`. The reason for which a request has no pool may differ.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
     #[must_use]
     pub fn excerpt(&self, requests: &[(AutoAssign, Family, Labels)], planned: &[IpNet]) -> Self {
         let Some(mut nets) = self.pools_of(requests) else {
