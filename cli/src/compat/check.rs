@@ -136,7 +136,7 @@ impl Allocations<'_> {
             &limits,
             self.checked.now,
             |row, ordinal, entry, a| {
-                if self.args.filter.selects(loaded, &a) {
+                if self.args.filter.selects_with(loaded, &a, &entry.active) {
                     let allocation = Allocation::new(self.checked, (row.key, ordinal), entry, a);
                     lines.push(((row.key, ordinal), to_raw_value(&allocation)));
                 }

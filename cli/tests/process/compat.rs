@@ -65,6 +65,9 @@ fn check_lists_all_allocations_and_findings_beside_the_items() {
     let ips = list(&filtered["allocations"]).iter().map(|a| &a["ip"]);
     assert_eq!(Vec::from_iter(ips), ["10.51.0.48", "10.51.0.49"]);
     assert_eq!(filtered["findings"], json!([]));
+    let filtered = of_example("check -n vms");
+    let ips = list(&filtered["allocations"]).iter().map(|a| &a["ip"]);
+    assert_eq!(Vec::from_iter(ips), ["10.48.7.13", "10.48.7.14"]);
     assert_eq!(
         of_example("check --only findings")["allocations"],
         json!([])

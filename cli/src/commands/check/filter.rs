@@ -2,7 +2,7 @@
 
 use clap::Args;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, SubjectRow};
-use ipam_accounting::facts::Lookup;
+use ipam_accounting::facts::{Attrs, Lookup};
 use ipam_accounting::inventory::{BlockOwner, NO_POOL};
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
 use ipam_inspect::adoption::Case;
@@ -132,6 +132,16 @@ impl FilterArgs {
 
     /// Returns whether an address is selected.
     pub(crate) fn selects(&self, loaded: &Loaded, a: &CheckedAllocation) -> bool {
+        self.selects_with(loaded, a, &a.attributes)
+    }
+
+    /// Does the same as [`Self::selects`] for an allocation whose attributes are given separately.
+    pub(crate) fn selects_with(
+        &self,
+        loaded: &Loaded,
+        a: &CheckedAllocation,
+        attributes: &Attrs,
+    ) -> bool {
         let block_owner = || {
             a.block
                 .parse()
@@ -152,7 +162,7 @@ impl FilterArgs {
             && is_wanted(&self.pool, a.pool.as_deref())
             && self
                 .scope
-                .selects(a.attributes.get("namespace").map(String::as_str))
+                .selects(attributes.get("namespace").map(String::as_str))
             && self.selects_any_kind(&[a.verdict.as_str(), a.rule])
     }
 
