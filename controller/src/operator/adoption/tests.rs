@@ -54,6 +54,8 @@ impl Stalling {
         if self.writes.fetch_add(1, Ordering::SeqCst) + 1 == self.at {
             self.stalled.send(()).expect("the test waits");
             self.answer.notified().await;
+            // The answer of a server arrives in a later poll, however quick the test has been.
+            tokio::task::yield_now().await;
         }
         result
     }
