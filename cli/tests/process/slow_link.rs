@@ -83,6 +83,19 @@ struct Cost {
     megabytes: f64,
 }
 
+/// Returns what a command writes to a terminal, which `script` of util-linux provides.
+fn on_terminal(name: &str, kubeconfig: &Path) -> String {
+    let command = ipamctl(&[name, "--kubeconfig"]);
+    let words = [command.get_program()]
+        .into_iter()
+        .chain(command.get_args());
+    let words = words.chain([kubeconfig.as_os_str()]);
+    let line = shlex::try_join(words.map(|word| word.to_str().expect("text")));
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--command", &line.expect("words"), "/dev/null"]);
+    result(&script.env("TERM", "xterm").output().expect("runs")).0
+}
+
 /// With limits on speed, the cluster has 4 750 pods and the link 2 Mbit/s.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
@@ -128,6 +141,8 @@ async fn commands_end_in_time_on_a_slow_link() {
         assert!(ours.megabytes <= most_bytes * theirs.megabytes, "{name}");
         if speed::is_checked() {
             assert!(ours.seconds <= theirs.seconds, "{name}");
+            let screen = on_terminal(name, &kubeconfig);
+            assert!(screen.contains(" objects read (3 s)"), "{name}: {screen}");
         }
     }
 }
