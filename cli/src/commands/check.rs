@@ -28,7 +28,7 @@ use serde::Serialize;
 
 pub use self::allocations::each_allocation;
 use self::allocations::{Suspects, each_suspect};
-pub(crate) use self::allocations::{each_allocation_of, each_verdict_of};
+pub(crate) use self::allocations::{Verdicts, each_allocation_of};
 pub use self::filter::FilterArgs;
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};

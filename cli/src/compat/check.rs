@@ -3,26 +3,32 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, ErrorKind, Write};
+use std::iter::from_fn;
 use std::net::IpAddr;
+use std::thread;
 
 use ipam::audit::AnyFinding;
-use ipam::{Attribute, BlockCidr};
+use ipam::model::BlockKind;
+use ipam::{Attribute, BlockCidr, Row};
 use ipam_accounting::facts::Attrs;
+use ipam_dump::Workers;
 use serde::ser::{Error as _, SerializeSeq as _};
 use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::{WithOldKeys, when};
 use crate::Error;
-use crate::commands::check::{
-    CheckArgs, Checked, CheckedAllocation, checked, each_verdict_of, run,
-};
+use crate::commands::check::{CheckArgs, Checked, CheckedAllocation, Verdicts, checked, run};
 use crate::output::{CommandResult, List, OutputFormat, print};
+use crate::progress::Progress;
 use crate::snapshot::Loaded;
 
 /// Number of allocations that are sorted and printed together. Files contain blocks in any order,
 /// and the text of a million allocations should never be in memory as a whole.
 const BATCH: usize = 20_000;
+
+/// The JSON of some entries of `allocations`.
+type Lines = Vec<Box<RawValue>>;
 
 /// An entry of `allocations`.
 #[derive(Serialize)]
@@ -125,33 +131,25 @@ struct Allocations<'a> {
 }
 
 impl Allocations<'_> {
-    /// Returns the JSON of the selected allocations of these blocks, in the order of addresses.
-    fn read_batch(&self, blocks: &BTreeSet<BlockCidr>) -> Result<Vec<Box<RawValue>>, Error> {
-        let loaded = &self.checked.loaded;
-        let limits = self.args.judging.limits();
-        let mut lines = Vec::new();
-        each_verdict_of(
-            loaded,
-            blocks,
-            &limits,
-            self.checked.now,
-            |row, ordinal, entry, a| {
-                if self.args.filter.selects_with(loaded, &a, &entry.active) {
-                    let allocation = Allocation::new(self.checked, (row.key, ordinal), entry, a);
-                    lines.push(((row.key, ordinal), to_raw_value(&allocation)));
-                }
-            },
-        )?;
-        lines.sort_unstable_by_key(|(place, _)| *place);
-        lines.into_iter().map(|(_, line)| Ok(line?)).collect()
+    /// Returns these blocks in the order of their addresses.
+    fn read_batch(&self, blocks: &BTreeSet<BlockCidr>) -> Result<Vec<Row<BlockKind>>, Error> {
+        let progress = Progress::new("blocks read");
+        let mut rows = Vec::new();
+        self.checked.loaded.rows().some(blocks, &mut |row| {
+            progress.add();
+            rows.push(row);
+        })?;
+        rows.sort_unstable_by_key(|row: &Row<BlockKind>| row.key);
+        Ok(rows)
     }
-}
 
-impl Serialize for Allocations<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut batches = batches(&self.checked.loaded)
-            .into_iter()
-            .map(|blocks| self.read_batch(&blocks))
+    /// Serialises the lines of all batches as one list.
+    fn write<S: Serializer>(
+        &self,
+        batches: impl Iterator<Item = Result<Lines, Error>>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut batches = batches
             .filter(|batch| !batch.as_ref().is_ok_and(Vec::is_empty))
             .peekable();
         if batches.peek().is_none() {
@@ -171,6 +169,48 @@ impl Serialize for Allocations<'_> {
             }
         }
         list.end()
+    }
+}
+
+/// Returns the JSON of the selected allocations of these blocks.
+fn lines(
+    args: &CheckArgs,
+    checked: &Checked,
+    rows: &[Row<BlockKind>],
+) -> serde_json::Result<Lines> {
+    let loaded = &checked.loaded;
+    let limits = args.judging.limits();
+    let mut verdicts = Verdicts::new(loaded, &limits, checked.now);
+    let mut lines = Vec::new();
+    for row in rows {
+        for (ordinal, entry, a) in verdicts.of_block(row, |_| true) {
+            if args.filter.selects_with(loaded, &a, &entry.active) {
+                let allocation = Allocation::new(checked, (row.key, ordinal), entry, a);
+                lines.push(to_raw_value(&allocation)?);
+            }
+        }
+    }
+    Ok(lines)
+}
+
+impl Serialize for Allocations<'_> {
+    /// Other threads produce the lines, while this one reads the next blocks and prints.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (args, checked) = (self.args, self.checked);
+        let work = move |rows: &Vec<Row<BlockKind>>| lines(args, checked, rows);
+        let mut unread = batches(&checked.loaded).into_iter();
+        thread::scope(|scope| {
+            let mut workers = Workers::new(scope, work);
+            let mut next = || -> Result<Option<Lines>, Error> {
+                for blocks in unread.by_ref() {
+                    if let Some((_, lines)) = workers.start(self.read_batch(&blocks)?) {
+                        return Ok(Some(lines?));
+                    }
+                }
+                Ok(workers.oldest().map(|(_, lines)| lines).transpose()?)
+            };
+            self.write(from_fn(|| next().transpose()), serializer)
+        })
     }
 }
 

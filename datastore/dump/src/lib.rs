@@ -13,6 +13,7 @@
 //! | [`save()`] | a dump with its changes |
 //! | [`config_file`] | the text of the operator's configuration file |
 //! | [`files`] | writing of files, never onto an input |
+//! | [`Workers`] | threads that work on the parts of a dump |
 
 mod batch;
 mod bundle;
@@ -42,3 +43,4 @@ pub use self::packed::Packed;
 pub use self::rows::{DumpRows, with_owners_only_of};
 pub use self::save::save;
 pub use self::source::Input;
+pub use self::workers::Workers;

@@ -1,6 +1,7 @@
 //! Work on other threads. Its results are used in the order of the input.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -46,7 +47,7 @@ impl<'scope, I: Send + Sync + 'scope, T: Send + 'scope> Worker<'scope, I, T> {
 }
 
 /// Threads that do the same work for different inputs.
-pub(crate) struct Workers<'scope, I, T, W> {
+pub struct Workers<'scope, I, T, W> {
     work: W,
     workers: Vec<Worker<'scope, I, T>>,
     /// Inputs whose results are not returned yet, in their order. The workers get them in turn.
@@ -55,12 +56,19 @@ pub(crate) struct Workers<'scope, I, T, W> {
     returned: usize,
 }
 
+impl<I, T, W> fmt::Debug for Workers<'_, I, T, W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Workers").finish_non_exhaustive()
+    }
+}
+
 impl<'scope, I, T, W> Workers<'scope, I, T, W>
 where
     I: Send + Sync + 'scope,
     T: Send + 'scope,
     W: Fn(&I) -> T + Copy + Send + 'scope,
 {
+    /// Starts a thread for each core, up to a limit.
     pub fn new(scope: &'scope Scope<'scope, '_>, work: W) -> Self {
         let threads = available_parallelism().map_or(1, |n| n.get().min(MAX_THREADS));
         let workers = (0..threads).filter_map(|_| Worker::start(scope, work));

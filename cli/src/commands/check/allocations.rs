@@ -45,31 +45,8 @@ pub(crate) fn each_allocation_of(
     now: Time,
     each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
 ) -> Result<(), Error> {
-    each_verdict_of(loaded, blocks, limits, now, with_attributes(each))
-}
-
-/// Does the same as [`each_allocation_of`], but passes the entry of each address instead of copying
-/// its attributes, which takes as long as all else.
-pub(crate) fn each_verdict_of(
-    loaded: &Loaded,
-    blocks: &BTreeSet<BlockCidr>,
-    limits: &GracePeriods,
-    now: Time,
-    each: impl FnMut(&Row<BlockKind>, u32, &Attribute, CheckedAllocation),
-) -> Result<(), Error> {
     let rows = loaded.rows();
     each_chosen(loaded, (&rows, blocks), |_, _| true, (limits, now), each)
-}
-
-/// Returns a function that completes an allocation, and passes it to `each`.
-fn with_attributes(
-    mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
-) -> impl FnMut(&Row<BlockKind>, u32, &Attribute, CheckedAllocation) {
-    move |row, ordinal, entry, mut checked| {
-        checked.attributes.clone_from(&entry.active);
-        checked.alternate.clone_from(&entry.alternate);
-        each(row, ordinal, checked);
-    }
 }
 
 /// Passes the addresses that are leaked or unknown to `each`, with their block and ordinal.
@@ -83,41 +60,68 @@ pub(super) fn each_suspect(
     let blocks = suspects.ordinals.keys().copied().collect();
     let rows = with_owners_only_of(loaded.rows(), suspects.addresses());
     let is_chosen = |cidr, ordinal| suspects.contains(cidr, ordinal);
-    each_chosen(
-        loaded,
-        (&rows, &blocks),
-        is_chosen,
-        (limits, now),
-        with_attributes(each),
-    )
+    each_chosen(loaded, (&rows, &blocks), is_chosen, (limits, now), each)
 }
 
-/// Passes the ordinals of these blocks that `is_chosen` accepts to `each`, without attributes.
+/// Passes the ordinals of these blocks that `is_chosen` accepts to `each`.
 fn each_chosen(
     loaded: &Loaded,
     (rows, blocks): (&DumpRows, &BTreeSet<BlockCidr>),
     is_chosen: impl Fn(BlockCidr, u32) -> bool,
     (limits, now): (&GracePeriods, Time),
-    mut each: impl FnMut(&Row<BlockKind>, u32, &Attribute, CheckedAllocation),
+    mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
 ) -> Result<(), Error> {
     let progress = Progress::new("allocations judged");
-    let mut units = UnitStates::default();
+    let mut verdicts = Verdicts::new(loaded, limits, now);
     let scan = &mut |row: Row<BlockKind>| {
-        let Some((id, block)) = loaded.cache.block_of(row.key.net()) else {
-            return;
-        };
-        for (ordinal, entry) in row.value.allocated() {
+        let is_chosen = |ordinal| {
             progress.add();
-            if !is_chosen(row.key, ordinal) {
-                continue;
-            }
-            let mut checked = allocation(loaded, &row, block, ordinal, entry);
-            let at = (id, block, ordinal, entry);
-            judge(loaded, &mut units, &mut checked, at, limits, now);
-            each(&row, ordinal, entry, checked);
+            is_chosen(row.key, ordinal)
+        };
+        for (ordinal, entry, mut checked) in verdicts.of_block(&row, is_chosen) {
+            checked.attributes.clone_from(&entry.active);
+            checked.alternate.clone_from(&entry.alternate);
+            each(&row, ordinal, checked);
         }
     };
     Ok(rows.some(blocks, scan)?)
+}
+
+/// Judges the allocations of blocks, and each release unit only once.
+pub(crate) struct Verdicts<'a> {
+    loaded: &'a Loaded,
+    limits: &'a GracePeriods,
+    now: Time,
+    units: UnitStates,
+}
+
+impl<'a> Verdicts<'a> {
+    pub(crate) fn new(loaded: &'a Loaded, limits: &'a GracePeriods, now: Time) -> Self {
+        Self {
+            loaded,
+            limits,
+            now,
+            units: UnitStates::default(),
+        }
+    }
+
+    /// Returns the allocations whose ordinal `is_chosen` accepts. Each comes with its entry instead
+    /// of its attributes, because to copy those takes as long as all else.
+    pub(crate) fn of_block<'r>(
+        &mut self,
+        row: &'r Row<BlockKind>,
+        is_chosen: impl Fn(u32) -> bool,
+    ) -> impl Iterator<Item = (u32, &'r Attribute, CheckedAllocation)> {
+        let (loaded, limits, now) = (self.loaded, self.limits, self.now);
+        let cached = loaded.cache.block_of(row.key.net());
+        row.value.allocated().filter_map(move |(ordinal, entry)| {
+            let (id, block) = cached.filter(|_| is_chosen(ordinal))?;
+            let mut checked = allocation(loaded, row, block, ordinal, entry);
+            let at = (id, block, ordinal, entry);
+            judge(loaded, &mut self.units, &mut checked, at, limits, now);
+            Some((ordinal, entry, checked))
+        })
+    }
 }
 
 /// The allocations that are leaked or unknown. Nothing is shown of the others, so they need not be
