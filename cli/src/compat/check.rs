@@ -245,19 +245,24 @@ impl Write for Printer {
 /// Returns all blocks in their order, in sets with about [`BATCH`] allocations.
 fn batches(loaded: &Loaded) -> Vec<BTreeSet<BlockCidr>> {
     let sized = loaded.cache.blocks().filter_map(|(_, block)| {
-        let allocations = block.slots.len() + block.cooling as usize;
-        Some((BlockCidr::new(block.cidr).ok()?, allocations))
+        let cidr = BlockCidr::new(block.cidr).ok()?;
+        // In a decoded block, 64 addresses need about as much memory as one owner.
+        let for_addresses = cidr.size().div_ceil(64) as usize;
+        Some((
+            cidr,
+            block.slots.len() + block.cooling as usize + for_addresses,
+        ))
     });
     let mut batches = Vec::new();
     let mut batch = BTreeSet::new();
     let mut size = 0;
-    for (cidr, allocations) in sized.collect::<BTreeSet<_>>() {
+    for (cidr, weight) in sized.collect::<BTreeSet<_>>() {
         if size >= BATCH {
             batches.push(std::mem::take(&mut batch));
             size = 0;
         }
         batch.insert(cidr);
-        size += allocations;
+        size += weight;
     }
     batches.push(batch);
     batches

@@ -1,7 +1,9 @@
 //! Tests what `ipamctl` offers to scripts for version 251a9ad. The expected values are those that
 //! this release printed.
 
+use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, Ipv4Addr};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
@@ -74,23 +76,47 @@ fn check_lists_all_allocations_and_findings_beside_the_items() {
     );
 }
 
-/// The allocations are more than one batch, and the blocks of the file are in reverse order.
-#[test]
-fn check_lists_many_allocations_in_address_order() {
-    let (blocks, size) = (22, 1024);
-    let ip = |n: u32| IpAddr::from(Ipv4Addr::from((10 << 24) + n));
+/// Number of allocations that makes more batches than all threads take at once.
+const MANY: u32 = 200 * 1024;
+
+fn ip(n: u32) -> IpAddr {
+    Ipv4Addr::from((10 << 24) + n).into()
+}
+
+/// Returns a dump with [`MANY`] addresses in use, whose blocks are in reverse order.
+fn many_allocations() -> tempfile::NamedTempFile {
+    let size = 1024;
     let block = |n: u32| {
         let cidr = format!("{}/22", ip(n * size));
         json!({ "apiVersion": "crd.projectcalico.org/v1", "kind": "IPAMBlock",
             "metadata": { "name": cidr.replace(['.', '/'], "-") },
             "spec": { "cidr": cidr, "deleted": false, "strictAffinity": false,
                 "allocations": vec![0; size as usize], "unallocated": [],
-                "attributes": [{}] } })
+                "attributes": [{ "handle_id": "windows-reserved-ipam-handle" }] } })
     };
-    let file = dump(&Vec::from_iter((0..blocks).rev().map(block)));
+    dump(&Vec::from_iter((0..MANY / size).rev().map(block)))
+}
+
+#[test]
+fn check_lists_many_allocations_in_address_order() {
+    let file = many_allocations();
     let report = json_of("check", name(&file), "");
     let ips = list(&report["allocations"]).iter().map(|a| a["ip"].clone());
-    assert!(ips.eq((0..blocks * size).map(|n| json!(ip(n)))));
+    assert!(ips.eq((0..MANY).map(|n| json!(ip(n)))));
+}
+
+#[test]
+fn a_pipe_that_closes_amid_the_allocations_ends_check_quietly() {
+    let file = many_allocations();
+    let mut command = ipamctl(&["check", "-o", "json", "--from", name(&file)]);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("runs");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    assert!(lines.any(|line| line.expect("text").contains(r#"{"ip":"10.0.0.9","#)));
+    drop(lines);
+    let (_, notes, status) = result(&child.wait_with_output().expect("ends"));
+    assert!(matches!(status, Some(0 | 2)), "{status:?}: {notes}");
+    assert!(!notes.contains("panicked"), "{notes}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ struct Worker<'scope, I, T> {
 
 impl<'scope, I: Send + Sync + 'scope, T: Send + 'scope> Worker<'scope, I, T> {
     /// Starts a thread, unless the system refuses that. It ends when the worker is dropped.
-    #[expect(clippy::disallowed_methods, reason = "the threads that decode a dump")]
+    #[expect(clippy::disallowed_methods, reason = "the threads that work on a dump")]
     fn start(
         scope: &'scope Scope<'scope, '_>,
         work: impl Fn(&I) -> T + Send + 'scope,
