@@ -1,5 +1,6 @@
 //! Commands beside kubectl, through a throttled link on loopback.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -83,8 +84,9 @@ struct Cost {
     megabytes: f64,
 }
 
-/// Returns what a command writes to a terminal, which `script` of util-linux provides.
-fn on_terminal(name: &str, kubeconfig: &Path) -> String {
+/// Returns the numbers of objects that a command shows as read on a terminal, which `script` of
+/// util-linux provides.
+fn progress_of(name: &str, kubeconfig: &Path) -> BTreeSet<u32> {
     let command = ipamctl(&[name, "--kubeconfig"]);
     let words = [command.get_program()]
         .into_iter()
@@ -92,8 +94,13 @@ fn on_terminal(name: &str, kubeconfig: &Path) -> String {
     let words = words.chain([kubeconfig.as_os_str()]);
     let line = shlex::try_join(words.map(|word| word.to_str().expect("text")));
     let mut script = Command::new("script");
-    script.args(["--quiet", "--command", &line.expect("words"), "/dev/null"]);
-    result(&script.env("TERM", "xterm").output().expect("runs")).0
+    script.args(["--quiet", "--return", "--command", &line.expect("words")]);
+    let output = script.arg("/dev/null").env("TERM", "xterm").output();
+    let (screen, _, status) = result(&output.expect("runs"));
+    assert!(matches!(status, Some(0 | 2)), "{name}: {screen}");
+    let before_text = screen.split(" objects read (");
+    let counts = before_text.filter_map(|text| text.rsplit(|c: char| !c.is_numeric()).next());
+    counts.filter_map(|count| count.parse().ok()).collect()
 }
 
 /// With limits on speed, the cluster has 4 750 pods and the link 2 Mbit/s.
@@ -141,8 +148,8 @@ async fn commands_end_in_time_on_a_slow_link() {
         assert!(ours.megabytes <= most_bytes * theirs.megabytes, "{name}");
         if speed::is_checked() {
             assert!(ours.seconds <= theirs.seconds, "{name}");
-            let screen = on_terminal(name, &kubeconfig);
-            assert!(screen.contains(" objects read (3 s)"), "{name}: {screen}");
+            let counts = progress_of(name, &kubeconfig);
+            assert!(counts.len() >= 3, "{name}: {counts:?}");
         }
     }
 }
