@@ -196,9 +196,8 @@ fn lines(
 impl Serialize for Allocations<'_> {
     /// Other threads produce the lines, while this one reads the next blocks and prints.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (args, checked) = (self.args, self.checked);
-        let work = move |rows: &Vec<Row<BlockKind>>| lines(args, checked, rows);
-        let mut unread = batches(&checked.loaded).into_iter();
+        let work = |rows: &Vec<Row<BlockKind>>| lines(self.args, self.checked, rows);
+        let mut unread = batches(&self.checked.loaded).into_iter();
         thread::scope(|scope| {
             let mut workers = Workers::new(scope, work);
             let mut next = || -> Result<Option<Lines>, Error> {
@@ -248,10 +247,8 @@ fn batches(loaded: &Loaded) -> Vec<BTreeSet<BlockCidr>> {
         let cidr = BlockCidr::new(block.cidr).ok()?;
         // In a decoded block, 64 addresses need about as much memory as one owner.
         let for_addresses = cidr.size().div_ceil(64) as usize;
-        Some((
-            cidr,
-            block.slots.len() + block.cooling as usize + for_addresses,
-        ))
+        let allocations = block.slots.len() + block.cooling as usize;
+        Some((cidr, allocations + for_addresses))
     });
     let mut batches = Vec::new();
     let mut batch = BTreeSet::new();

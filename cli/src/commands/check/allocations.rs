@@ -112,15 +112,49 @@ impl<'a> Verdicts<'a> {
         row: &'r Row<BlockKind>,
         is_chosen: impl Fn(u32) -> bool,
     ) -> impl Iterator<Item = (u32, &'r Attribute, CheckedAllocation)> {
-        let (loaded, limits, now) = (self.loaded, self.limits, self.now);
-        let cached = loaded.cache.block_of(row.key.net());
+        let cached = self.loaded.cache.block_of(row.key.net());
         row.value.allocated().filter_map(move |(ordinal, entry)| {
             let (id, block) = cached.filter(|_| is_chosen(ordinal))?;
-            let mut checked = allocation(loaded, row, block, ordinal, entry);
-            let at = (id, block, ordinal, entry);
-            judge(loaded, &mut self.units, &mut checked, at, limits, now);
+            let mut checked = allocation(self.loaded, row, block, ordinal, entry);
+            self.judge(&mut checked, id, block, ordinal, entry);
             Some((ordinal, entry, checked))
         })
+    }
+
+    /// Adds the verdict to an allocation that is not cooling.
+    fn judge(
+        &mut self,
+        out: &mut CheckedAllocation,
+        id: BlockId,
+        block: &CachedBlock,
+        ordinal: u32,
+        entry: &Attribute,
+    ) {
+        let slot = u16::try_from(ordinal).ok().and_then(|o| block.slot(o));
+        let Some(slot) = slot else { return };
+        let loaded = self.loaded;
+        let cache = &loaded.cache;
+        let member = cache.member(block, slot, self.now);
+        out.node = slot.node().map(|n| cache.node_text(n).into());
+        out.owner = cache
+            .owner_text(slot)
+            .or_else(|| entry.active.get("type").cloned());
+        out.verdict = member.verdict.kind();
+        out.rule = member.verdict.rule();
+        out.why = member.verdict.reason().into();
+        if member.verdict.leak().is_some() {
+            let at = AllocRef {
+                block: id,
+                ordinal: slot.ordinal,
+            };
+            let (state, held) =
+                loaded.leak_state_with(&mut self.units, at, member.wait, self.limits, self.now);
+            out.state = Some(state);
+            out.is_kept = held.is_some();
+            if let Some(by) = held {
+                out.why = format!("{}; {}", out.why, by.reason());
+            }
+        }
     }
 }
 
@@ -198,39 +232,5 @@ fn allocation(
         why: Verdict::Cooling.reason().into(),
         state: None,
         is_kept: false,
-    }
-}
-
-/// Adds the verdict to an allocation that is not cooling.
-fn judge(
-    loaded: &Loaded,
-    units: &mut UnitStates,
-    out: &mut CheckedAllocation,
-    (id, block, ordinal, entry): (BlockId, &CachedBlock, u32, &Attribute),
-    limits: &GracePeriods,
-    now: Time,
-) {
-    let slot = u16::try_from(ordinal).ok().and_then(|o| block.slot(o));
-    let Some(slot) = slot else { return };
-    let cache = &loaded.cache;
-    let member = cache.member(block, slot, now);
-    out.node = slot.node().map(|n| cache.node_text(n).into());
-    out.owner = cache
-        .owner_text(slot)
-        .or_else(|| entry.active.get("type").cloned());
-    out.verdict = member.verdict.kind();
-    out.rule = member.verdict.rule();
-    out.why = member.verdict.reason().into();
-    if member.verdict.leak().is_some() {
-        let at = AllocRef {
-            block: id,
-            ordinal: slot.ordinal,
-        };
-        let (state, held) = loaded.leak_state_with(units, at, member.wait, limits, now);
-        out.state = Some(state);
-        out.is_kept = held.is_some();
-        if let Some(by) = held {
-            out.why = format!("{}; {}", out.why, by.reason());
-        }
     }
 }
