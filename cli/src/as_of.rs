@@ -4,7 +4,7 @@
 use chrono::TimeDelta;
 use ipam::Clock as _;
 use ipam_accounting::Time;
-use ipam_inspect::diagnosis::{Command, Target};
+use ipam_diagnosis::{Command, Target};
 use ipam_objects::text::to_rfc3339;
 
 use crate::args::GracePeriodArgs;

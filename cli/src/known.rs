@@ -6,7 +6,7 @@ use ipam::model::{Config, PoolKind};
 use ipam::{Row, StoreError};
 use ipam_accounting::Time;
 use ipam_client::networks::readable_networks;
-use ipam_inspect::diagnosis::{Facts, Lock, Operator, Requests, Target};
+use ipam_diagnosis::{Facts, Lock, Operator, Requests, Target};
 use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
 use ipam_objects::ApiGroup;
 use ipam_objects::requests::add_networks;

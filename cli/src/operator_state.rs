@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use ipam::{Clock as _, StoreError, Time};
 use ipam_client::admin::{OperatorPod, read_admin_port};
+use ipam_diagnosis::{Condition, Health, Operator, OperatorState};
 use ipam_dump::config_file;
 use ipam_inspect::brake::Counted;
-use ipam_inspect::diagnosis::{Condition, Health, Operator, OperatorState};
 use ipam_inspect::installed::{ConfiguredValues, Installation, InstalledOperators, InstalledPod};
 use ipam_inspect::remembered::Lease;
 use ipam_objects::update::ControllerSettings;

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use ipam_inspect::diagnosis::{Command, Step, Target};
+use ipam_diagnosis::{Command, Step, Target};
 
 use crate::commands::doctor::steps_text;
 use crate::output::Screen;

@@ -28,7 +28,7 @@ import tree_sitter_rust
 
 # The tests that decide: without servers, and quick enough to run thousands of times. The schedule explorer reaches most mutants, but it
 # needs seconds for each.
-TESTS = "-p ipam-tests --test library --test memory --test churn --test laws -p ipam-accounting -p ipam -p ipam-client -p ipam-inspect -p ipam-operator --lib"
+TESTS = "-p ipam-tests --test library --test memory --test churn --test laws --test adoption -p ipam-accounting -p ipam -p ipam-client -p ipam-inspect -p ipam-operator --lib"
 FOLDERS = {
     "accounting": "ipam-accounting",
     "ipam": "ipam",

@@ -20,7 +20,7 @@ use ipam::{Clock as _, Row};
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::schedule::{GracePeriods, LeakState};
 use ipam_accounting::{Time, VerdictKind};
-use ipam_inspect::diagnosis::{Facts, Lock, Operator, Remedies};
+use ipam_diagnosis::{Facts, Lock, Operator, Remedies};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
 use schemars::JsonSchema;

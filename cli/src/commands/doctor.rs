@@ -8,8 +8,8 @@ mod text;
 use chrono::{DateTime, Utc};
 use clap::{ArgAction, Args};
 use ipam::Clock as _;
+use ipam_diagnosis::{Diagnosis, Facts, Verdict, diagnose_with};
 use ipam_dump::CompleteKind;
-use ipam_inspect::diagnosis::{Diagnosis, Facts, Verdict, diagnose_with};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::time;
 

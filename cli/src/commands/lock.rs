@@ -4,7 +4,7 @@
 use clap::Args;
 use ipam::model::ClusterKind;
 use ipam::{Row, StoreError, Table};
-use ipam_inspect::diagnosis::Unlock;
+use ipam_diagnosis::Unlock;
 use ipam_objects::ApiGroup;
 use ipam_objects::migration::Migration;
 use ipam_objects::wire::{ClusterDetails, locked};

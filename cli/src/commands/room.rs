@@ -13,8 +13,8 @@ use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, PoolRoom, Survey, conte
 use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
+use ipam_diagnosis::{Facts, Lock, Operator};
 use ipam_inspect::Kinds;
-use ipam_inspect::diagnosis::{Facts, Lock, Operator};
 use ipam_inspect::named_pools::{NamedPools, NamespaceRoom, cidrs_of_pools};
 use ipam_inspect::narrow::Subject;
 use ipam_objects::capabilities::Feature;

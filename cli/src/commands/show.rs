@@ -12,8 +12,8 @@ use std::net::IpAddr;
 
 use clap::Args;
 use ipam::model::Config;
+use ipam_diagnosis::Step;
 use ipam_inspect::adoption::Case;
-use ipam_inspect::diagnosis::Step;
 use ipam_objects::text::node_name;
 use schemars::JsonSchema;
 use serde::Serialize;

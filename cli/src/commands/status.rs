@@ -6,8 +6,8 @@ use ipam_accounting::plural::quantity;
 use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
+use ipam_diagnosis::{Area, Command, Diagnosis, Target, Verdict};
 use ipam_inspect::brake_allowance;
-use ipam_inspect::diagnosis::{Area, Command, Diagnosis, Target, Verdict};
 use ipam_objects::text::{integer, namespace_name, url};
 use schemars::JsonSchema;
 use serde::{Deserialize as _, Serialize};

@@ -9,8 +9,8 @@ use ipam::pools::{Family, PoolRequest, Use, enabled, qualify_borrowed};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::{BlockOwner, Trust};
 use ipam_accounting::plural::quantity;
+use ipam_diagnosis::{Operator, STUCK_AFTER_SECONDS, Step, Target, Waiting, WaitingPod};
 use ipam_inspect::Kinds;
-use ipam_inspect::diagnosis::{Operator, STUCK_AFTER_SECONDS, Step, Target, Waiting, WaitingPod};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::PodRequest;
@@ -248,7 +248,7 @@ impl Listing<'_> {
             0 => format!(" Not listed: {pods} no address, and may just be starting."),
             short => format!(
                 " Not listed: {pods} no address, and IPAM refuses {short}: see `{}`.",
-                ipam_inspect::diagnosis::Command::ipamctl("doctor").line(&self.target)
+                ipam_diagnosis::Command::ipamctl("doctor").line(&self.target)
             ),
         }
     }

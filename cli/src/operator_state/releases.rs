@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use chrono::{DateTime, TimeDelta};
 use futures::future::try_join_all;
 use ipam::Time;
-use ipam_inspect::diagnosis::{Fate, Forecast, Health, IdleLeader, Operator, Overdue};
+use ipam_diagnosis::{Fate, Forecast, Health, IdleLeader, Operator, Overdue};
 use serde_json::Value;
 
 use super::ask;

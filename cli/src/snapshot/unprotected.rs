@@ -9,10 +9,8 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
+use ipam_diagnosis::{Affected, Command, Operator, Remedies, Step, Target, steps_for_unprotected};
 use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User};
-use ipam_inspect::diagnosis::{
-    Affected, Command, Operator, Remedies, Step, Target, steps_for_unprotected,
-};
 
 use super::Loaded;
 use crate::known::Known;

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use ipam::model::{BlockKind, ConfigKind, HandleKind, PoolKind};
 use ipam::{Freshness, HandleId, Row, Table};
 use ipam_client::KubeStore;
-use ipam_inspect::diagnosis::Fate;
+use ipam_diagnosis::Fate;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, remove, replace};
 use serde_json::{Value, json};

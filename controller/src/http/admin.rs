@@ -13,7 +13,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use futures::stream;
-use ipam_inspect::diagnosis::Diagnosis;
+use ipam_diagnosis::Diagnosis;
 use ipam_metrics::MetricsPage;
 use ipam_objects::text::{self, escape_json, is_unprintable};
 use prometheus::TextEncoder;

@@ -18,7 +18,7 @@ use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::inventory::Reporter;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_inspect::diagnosis::{Remedies, Step};
+use ipam_diagnosis::{Remedies, Step};
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::network;
 use ipnet::IpNet;

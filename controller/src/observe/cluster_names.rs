@@ -2,7 +2,7 @@
 
 use axum::http::Uri;
 use ipam_client::Endpoint;
-use ipam_inspect::diagnosis::Target;
+use ipam_diagnosis::Target;
 
 /// Names of the cluster that do not depend on its objects; empty if unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use ipam::Row;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
 use ipam::model::{Config, PoolKind};
 use ipam_accounting::inventory::Trust;
-use ipam_inspect::diagnosis::{
+use ipam_diagnosis::{
     Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock, Operator,
     OperatorState, Unlock, diagnose_with,
 };

@@ -10,8 +10,8 @@ use ipam::audit::{AnyFinding, AuditSnapshot};
 use ipam::{Clock, Ipam};
 use ipam_accounting::Time;
 use ipam_accounting::{VerdictKind, judge};
+use ipam_diagnosis::Target;
 use ipam_dump::{CompleteKind, Dump, DumpError, load};
-use ipam_inspect::diagnosis::Target;
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::text::to_rfc3339;
 

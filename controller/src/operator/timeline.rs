@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ipam_inspect::diagnosis::{Problem, Target};
+use ipam_diagnosis::{Problem, Target};
 use serde::Serialize;
 
 pub use self::remaining::{BreakerHold, Remaining};

@@ -23,23 +23,18 @@
 mod case;
 mod handles;
 mod procedure;
-mod restarts;
 mod review;
 mod second_read;
 mod survey;
-#[cfg(test)]
-mod tests;
 mod users;
 
 use std::time::Duration;
 
-pub use self::case::{Case, Obstacle, PodUser, User, UserKind};
+pub use self::case::{Case, LAUNCHER, Obstacle, PodUser, User, UserKind};
 pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
-pub use self::restarts::restart_steps;
 pub use self::review::{FindingReview, review};
 pub use self::second_read::{confirm, plan};
-pub(crate) use self::survey::case_of_finding;
-pub use self::survey::{Survey, case_of, needs_rows, survey, survey_of};
+pub use self::survey::{Survey, case_of, case_of_finding, needs_rows, survey, survey_of};
 pub use self::users::{Found, Users, Wanted};
 
 /// Time within which the kubelet usually reports the end of a sandbox.

@@ -1,6 +1,7 @@
 //! Finds the installed operators, and reads their configuration files.
 
 mod installation;
+mod state;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use serde_json::Value;
 
 use self::installation::Workload;
 pub use self::installation::{Installation, InstalledPod};
+pub use self::state::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
 pub use self::values::{ConfiguredValues, UnknownValue};
 use crate::remembered::LeaseName;
 

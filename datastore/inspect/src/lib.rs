@@ -21,10 +21,8 @@
 //! | [`remembered`] | the excluded pools that an operator has recorded in its Lease |
 //! | [`named_pools`] | the room of namespaces that name their pools |
 //! | [`sandboxes`] | the events of pods without a network |
-//! | [`diagnosis`] | the verdict on a cluster, its problems, and what to do about them |
 //! | [`tenancy`] | who had an address when: the lines of the operator's log, and what they prove |
 //! | `audit` | the findings about a cluster |
-//! | `restarts` | the steps that give pods and tunnels new addresses, for adoptions and diagnoses |
 //! | `explained` | the explanation of an address as JSON |
 
 pub mod adoption;
@@ -34,7 +32,6 @@ pub mod by_unit;
 pub mod collect;
 pub mod confirm;
 pub mod departures;
-pub mod diagnosis;
 mod explained;
 pub mod installed;
 pub mod named_pools;
@@ -43,7 +40,6 @@ pub mod opt_outs;
 pub mod recheck;
 pub mod release_rules;
 pub mod remembered;
-mod restarts;
 pub mod sandboxes;
 mod selection;
 pub mod snapshot;

@@ -206,7 +206,7 @@ fn add_other_users(rooms: &mut [NamespaceRoom], cache: &Inventory) {
 type ByNamespace<'a> = BTreeMap<&'a str, usize>;
 
 /// The namespaces whose pods have addresses in each pool. They are counted when first asked for.
-pub(crate) struct PoolUsers<'a> {
+pub struct PoolUsers<'a> {
     cache: &'a Inventory,
     by_pool: OnceCell<BTreeMap<&'a str, ByNamespace<'a>>>,
 }

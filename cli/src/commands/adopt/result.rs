@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use ipam::error::chain;
 use ipam::{BlockCidr, ErrorClass};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::{Adopted, Case, Outcome, Report, Survey, restart_steps};
-use ipam_inspect::diagnosis::{Step, Target};
+use ipam_diagnosis::{Step, Target, restart_steps};
+use ipam_inspect::adoption::{Adopted, Case, Outcome, Report, Survey};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use ipam_accounting::inventory::Trust;
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
-use ipam_inspect::diagnosis::LACKS_OWNER;
+use ipam_diagnosis::LACKS_OWNER;
 
 use super::{CheckedAllocation, FilterArgs};
 use crate::output::note;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ipam::audit::AnyFinding;
 use ipam_accounting::VerdictKind;
-use ipam_inspect::diagnosis::{Command, Facts, Fate, Forecast, Remedies, Step, Target};
+use ipam_diagnosis::{Command, Facts, Fate, Forecast, Remedies, Step, Target};
 
 use super::{FilterArgs, Problem};
 

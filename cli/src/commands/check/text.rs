@@ -7,7 +7,7 @@ use ipam_accounting::VerdictKind;
 use ipam_accounting::facts::Attrs;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
-use ipam_inspect::diagnosis::{Affected, Command, Step, Target};
+use ipam_diagnosis::{Affected, Command, Step, Target};
 
 use super::remedies::{AddressRemedy, FindingRemedy};
 use super::{Checked, CheckedAllocation, Problem, is_shown};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use clap::{ArgMatches, Args, FromArgMatches};
 use ipam_client::Access;
 use ipam_client::connection::context_names;
-use ipam_inspect::diagnosis::{Area, Command, Step, Target};
+use ipam_diagnosis::{Area, Command, Step, Target};
 
 use super::text::{narrowed, sentence, steps};
 use super::{DiagnosedCluster, DoctorArgs, examine};

@@ -2,7 +2,7 @@
 
 use ipam_accounting::inventory::{ServiceState, Trust};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::diagnosis::{Area, Forecast, Gap};
+use ipam_diagnosis::{Area, Forecast, Gap};
 use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
 
 use crate::snapshot::{Loaded, NotJudged};

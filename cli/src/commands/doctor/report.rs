@@ -1,6 +1,6 @@
 //! A diagnosis as JSON, with commands that are ready for a shell.
 
-use ipam_inspect::diagnosis::{Diagnosis, Line, Problem, Step, Target};
+use ipam_diagnosis::{Diagnosis, Line, Problem, Step, Target};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -109,7 +109,7 @@ impl DiagnosedCluster {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.verdict == ipam_inspect::diagnosis::Verdict::Healthy.as_str()
+        self.verdict == ipam_diagnosis::Verdict::Healthy.as_str()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use console::Color;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::diagnosis::{Diagnosis, Line, Problem, Status, Step, Target, Verdict};
+use ipam_diagnosis::{Diagnosis, Line, Problem, Status, Step, Target, Verdict};
 
 use crate::output::Screen;
 

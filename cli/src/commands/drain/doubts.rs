@@ -5,7 +5,7 @@ use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_inspect::diagnosis::Target;
+use ipam_diagnosis::Target;
 use ipam_objects::networks::Networks;
 
 use super::pool::Drained;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipam_accounting::VerdictKind;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
-use ipam_inspect::diagnosis::{Fate, Step, Target};
+use ipam_diagnosis::{Fate, Step, Target};
 use schemars::JsonSchema;
 use serde::Serialize;
 

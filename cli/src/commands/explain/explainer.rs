@@ -12,8 +12,8 @@ use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_client::times::{ObjectTimes, object_times};
+use ipam_diagnosis::{Step, Target};
 use ipam_inspect::by_unit::ByUnit;
-use ipam_inspect::diagnosis::{Step, Target};
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::to_rfc3339;
 

@@ -10,7 +10,7 @@ use ipam_accounting::facts::{Lookup, NodeId, PodId};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
-use ipam_inspect::diagnosis::{Fate, Target};
+use ipam_diagnosis::{Fate, Target};
 
 use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};

@@ -4,7 +4,7 @@ use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::{GracePeriods, Wait};
-use ipam_inspect::diagnosis::{Fate, Forecast, Operator, Step};
+use ipam_diagnosis::{Fate, Forecast, Operator, Step};
 
 use crate::snapshot::Loaded;
 

@@ -6,7 +6,7 @@ use ipam::audit::AnyFinding;
 use ipam::capacity::{NamespaceRequest, NodeRoom, Survey};
 use ipam::pools::Family;
 use ipam_accounting::facts::NodeId;
-use ipam_inspect::diagnosis::{
+use ipam_diagnosis::{
     Affected, Facts, Forecast, Remedies, Step, Target, WaitingByNode, end_borrowing, room_steps,
 };
 

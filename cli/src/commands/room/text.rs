@@ -1,7 +1,7 @@
 //! The result of `room` as text.
 
 use ipam_accounting::plural::readable;
-use ipam_inspect::diagnosis::Target;
+use ipam_diagnosis::Target;
 
 use super::verdict::verdict;
 use super::{RoomOfNamespace, RoomOfNode, RoomOfPool, Rooms};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ipam_accounting::plural::quantity;
-use ipam_inspect::diagnosis::{Affected, Command, Target};
+use ipam_diagnosis::{Affected, Command, Target};
 
 use super::{RoomOfNode, RoomSummary};
 use crate::snapshot::NotJudged;

@@ -1,7 +1,7 @@
 //! The top of the overview: whether IPAM is healthy, and what to do next.
 
 use ipam_accounting::plural::quantity;
-use ipam_inspect::diagnosis::{Command, Diagnosis, Line, Problem, Status, Step, Target};
+use ipam_diagnosis::{Command, Diagnosis, Line, Problem, Status, Step, Target};
 use maud::{Markup, html};
 
 use super::rows::span;

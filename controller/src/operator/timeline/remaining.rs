@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam_accounting::schedule::LeakState;
-use ipam_inspect::diagnosis::{Facts, Fate, Step};
+use ipam_diagnosis::{Facts, Fate, Step};
 use serde::Serialize;
 
 use super::HeldLeak;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::diagnosis::{Area, Step, Target};
+use ipam_diagnosis::{Area, Step, Target};
 use ipam_objects::text::to_rfc3339;
 
 use super::{Document, summary};

@@ -10,7 +10,8 @@ use ipam_accounting::facts::{NamespacedName, NodeFacts, OwnerClass, PodFacts};
 use ipam_objects::facts::PodNetwork;
 use ipam_objects::workloads::Workload;
 
-use crate::restarts::LAUNCHER;
+/// Prefix of the names of the pods in which KubeVirt runs VMs.
+pub const LAUNCHER: &str = "virt-launcher-";
 
 /// The tunnels in the order of [`TUNNEL_TYPES`](ipam_accounting::facts::TUNNEL_TYPES).
 const TUNNELS: [Tunnel; 5] = [

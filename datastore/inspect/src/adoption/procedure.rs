@@ -13,7 +13,6 @@ use super::case::{Case, Obstacle, User, UserKind};
 use super::second_read::plan_with_users;
 use super::survey::Survey;
 use super::users::{Found, Users, Wanted};
-use crate::diagnosis::Affected;
 
 /// What has happened to an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,8 +140,11 @@ pub async fn adopt<S: Datastore, C: Clock>(
 }
 
 fn note_on_handles(behind: &[(HandleId, String)]) -> Option<String> {
-    let (_, why) = behind.first()?;
-    let handles = Affected::of(behind.iter().map(|(handle, _)| handle)).phrase(1);
+    let ((first, why), others) = behind.split_first()?;
+    let handles = match others.len() {
+        0 => first.to_string(),
+        more => format!("{first} and {more} more"),
+    };
     Some(format!(
         "`ipamctl repair` corrects the counts of handles that may be wrong now ({handles}): {why}"
     ))

@@ -103,7 +103,7 @@ pub fn case_of(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case>
 
 /// Does the same as [`case_of`] for an address that a finding calls unallocated. Its node may look
 /// foreign, but a second read has then shown otherwise.
-pub(crate) fn case_of_finding(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
+pub fn case_of_finding(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
     case_with(cache, scope, ip, |pod| pod_user(cache, scope, ip, pod))
 }
 

@@ -6,9 +6,8 @@ use ipam_objects::text::{boolean, duration, integer, listen_address, share, time
 use ipam_objects::update::ControllerSettings;
 use serde_json::{Map, Value};
 
-use super::{items, option_value, words};
+use super::{Breaker, OperatorState, items, option_value, words};
 use crate::brake::{Allowance, Limit};
-use crate::diagnosis::{Breaker, OperatorState};
 use crate::opt_outs::OptOutSettings;
 use crate::remembered::LeaseName;
 

@@ -1,0 +1,117 @@
+//! What a diagnosis is made from.
+
+use ipam::audit::{AnyFinding, IpamScope};
+use ipam::capacity::Capacity;
+use ipam::model::{Config, PoolKind};
+use ipam::{Inventory, Row, Time};
+use ipam_accounting::plural::quantity;
+use ipam_dump::Dump;
+use ipam_inspect::opt_outs::ActiveOptOuts;
+use ipam_inspect::release_rules::ReleaseRules;
+use ipam_inspect::sandboxes::SandboxFailure;
+use ipam_objects::ApiGroup;
+use ipam_objects::capabilities::Capabilities;
+
+use crate::{Area, Forecast, Lock, Operator};
+
+/// What is known of a cluster. What depends on a part that is `None` is reported as not checked.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    /// The allocations and their owners, with the time set to [`Self::now`].
+    pub cache: &'a Inventory,
+    /// Time as of which the cluster is judged.
+    pub now: Time,
+    /// All pools, sorted by name.
+    pub pools: &'a [Row<PoolKind>],
+    /// The IPAM configuration.
+    pub config: Option<&'a Config>,
+    /// What the cluster's Calico can do.
+    pub calico: &'a Capabilities,
+    /// API group of the IPAM objects.
+    pub group: ApiGroup,
+    /// Which pods get their addresses from Calico's IPAM.
+    pub scope: &'a IpamScope,
+    /// What must not be released.
+    pub opt_outs: ActiveOptOuts<'a>,
+    /// Whether the datastore is locked.
+    pub lock: &'a Lock,
+    /// What is known of the operator.
+    pub operator: &'a Operator,
+    /// The findings of an audit.
+    pub findings: Option<&'a [AnyFinding]>,
+    /// What pods request, and what a trial of their requests needs.
+    pub requests: Option<Requests<'a>>,
+    /// What else the caller could not read.
+    pub gaps: &'a [Gap],
+}
+
+impl<'a> Facts<'a> {
+    /// Returns what will happen to the leaks.
+    pub fn forecast(&self) -> Forecast<'a> {
+        let cooldown = self.config.map(Config::cooldown).unwrap_or_default();
+        let rules = ReleaseRules::new(self.cache, self.opt_outs, cooldown);
+        Forecast::new(self.cache, rules, self.operator, self.now)
+    }
+
+    /// Returns all that cannot be checked with these facts.
+    pub(crate) fn all_gaps(&self, forecast: &Forecast<'_>) -> Vec<Gap> {
+        let mut gaps = self.gaps.to_vec();
+        if self.findings.is_none() {
+            gaps.push(Gap::new(Area::Conflicts, "there has been no audit yet"));
+        }
+        if let count @ 1.. = forecast.uncertain() {
+            let addresses = quantity(count, "address", "addresses");
+            gaps.push(Gap::new(
+                Area::Leaks,
+                format!("{addresses} with an uncertain owner"),
+            ));
+        }
+        if self.config.is_none() {
+            let gap = |area| Gap::new(area, "the IPAM configuration is unknown");
+            gaps.extend([Area::Pools, Area::Nodes].map(gap));
+        }
+        if *self.lock == Lock::Unknown {
+            gaps.push(Gap::new(
+                Area::Lock,
+                "there is no usable ClusterInformation",
+            ));
+        }
+        gaps.extend(self.operator.gap());
+        gaps
+    }
+
+    /// Returns the name of a resource of Calico for kubectl, such as `ippools.projectcalico.org`.
+    pub fn resource(&self, plural: &str) -> String {
+        let group = self.group.api_version().split('/').next();
+        format!("{plural}.{}", group.unwrap_or_default())
+    }
+}
+
+/// What the waiting pods are tried on.
+#[derive(Clone, Copy)]
+pub struct Requests<'a> {
+    /// The requests of pods, the labels of namespaces and nodes, and what was not read.
+    pub dump: &'a Dump,
+    /// A copy of the objects that assignments read.
+    pub capacity: &'a Capacity,
+    /// The last failure of each pod's sandbox, sorted by namespace and name; `None` if the Events
+    /// were not read.
+    pub events: Option<&'a [SandboxFailure]>,
+}
+
+/// Something that could not be checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The area whose result is incomplete.
+    pub area: Area,
+    /// The reason, as a clause such as "the dump may lack pods".
+    pub why: String,
+}
+
+impl Gap {
+    /// Returns a gap of an area.
+    pub fn new(area: Area, why: impl Into<String>) -> Self {
+        let why = why.into();
+        Self { area, why }
+    }
+}

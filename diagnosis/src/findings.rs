@@ -1,0 +1,171 @@
+//! Turns the findings of an audit into problems: one for each cause, with steps that name the
+//! objects.
+
+mod cause;
+mod restarts;
+mod room;
+mod steps;
+mod wording;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::pools::Family;
+
+use self::cause::Cause;
+pub(crate) use self::restarts::restart_calico;
+use self::room::RoomRemedies;
+pub use self::room::end_borrowing;
+use crate::{Affected, Facts, Problem, Step};
+
+/// Maximum number of findings that a problem quotes.
+const QUOTED: usize = 3;
+
+/// Findings that have one cause.
+#[derive(Clone, Debug)]
+pub struct FindingGroup<'f> {
+    /// The findings, in their given order.
+    pub findings: Vec<&'f AnyFinding>,
+    /// What to do about them.
+    pub steps: Vec<Step>,
+}
+
+/// The remedies for findings. That of one finding can depend on the others in [`Facts::findings`]:
+/// the restart of a pod does not help while another plugin serves its node.
+pub struct Remedies<'a> {
+    facts: Facts<'a>,
+    /// Names of the nodes that another plugin serves.
+    foreign_nodes: BTreeSet<&'a str>,
+    families_without_pool: BTreeSet<Family>,
+    /// Names of the nodes that are not ready, and keep calico-node from starting on another one.
+    twins: BTreeSet<&'a str>,
+    /// Addresses that are in use without an allocation.
+    unallocated: BTreeSet<&'a str>,
+    /// Whether some of them can be adopted, which must precede the restart of any pod.
+    must_adopt: bool,
+    /// Whether a pod or tunnel uses the address of a node.
+    is_node_hit: bool,
+    /// Whether a pod or tunnel uses a cluster IP.
+    is_service_hit: bool,
+    /// Whether a new pod may get no address.
+    lacks_room: bool,
+    room: RoomRemedies<'a>,
+}
+
+impl<'a> Remedies<'a> {
+    /// Relates the findings of a cluster to each other.
+    pub fn new(facts: &Facts<'a>) -> Self {
+        let mut remedies = Self {
+            facts: *facts,
+            foreign_nodes: BTreeSet::new(),
+            families_without_pool: BTreeSet::new(),
+            twins: BTreeSet::new(),
+            unallocated: BTreeSet::new(),
+            must_adopt: super::unprotected::can_adopt(facts),
+            is_node_hit: false,
+            is_service_hit: false,
+            lacks_room: false,
+            room: RoomRemedies::default(),
+        };
+        for finding in facts.findings.unwrap_or_default() {
+            let name = finding.object.name.as_str();
+            match finding.kind {
+                AnyFindingKind::OtherPlugin => remedies.foreign_nodes.extend([name]),
+                AnyFindingKind::NoPool => remedies.families_without_pool.extend(finding.family),
+                AnyFindingKind::TunnelMissing => {
+                    let twins = finding.nodes.iter().map(String::as_str);
+                    remedies.twins.extend(twins);
+                }
+                AnyFindingKind::Basic(FindingKind::NodeAddressUsed) => remedies.is_node_hit = true,
+                AnyFindingKind::Basic(FindingKind::UsedUnallocated) => {
+                    remedies.unallocated.extend([name])
+                }
+                AnyFindingKind::ServiceAddressUsed => remedies.is_service_hit = true,
+                _ => {}
+            }
+            remedies.lacks_room |= cause::is_lack_of_room(finding.kind);
+        }
+        remedies
+    }
+
+    /// Sets whether addresses must be adopted before a pod is restarted, for a caller whose facts
+    /// have no findings.
+    #[must_use]
+    pub fn with_adoption(self, must_adopt: bool) -> Self {
+        Self { must_adopt, ..self }
+    }
+
+    /// Groups findings by their cause, the worst first.
+    pub fn groups<'f>(&self, findings: &'f [AnyFinding]) -> Vec<FindingGroup<'f>> {
+        let group = |(cause, findings): (Cause, Vec<&'f AnyFinding>)| FindingGroup {
+            steps: self.steps(&cause, &findings),
+            findings,
+        };
+        self.by_cause(findings).into_iter().map(group).collect()
+    }
+
+    /// Returns what to do about one finding.
+    pub fn steps_for(&self, finding: &AnyFinding) -> Vec<Step> {
+        let of_namespace = self.room.of_namespace(finding);
+        of_namespace.unwrap_or_else(|| self.steps(&self.cause(finding), &[finding]))
+    }
+
+    fn by_cause<'f>(&self, findings: &'f [AnyFinding]) -> BTreeMap<Cause, Vec<&'f AnyFinding>> {
+        let mut groups = BTreeMap::<Cause, Vec<&AnyFinding>>::new();
+        for finding in findings {
+            groups.entry(self.cause(finding)).or_default().push(finding);
+        }
+        groups
+    }
+
+    fn problem(&self, cause: &Cause, findings: &[&AnyFinding]) -> Option<Problem> {
+        let objects = self.affected(cause, findings);
+        let quote = |finding: &&AnyFinding| format!("{}: {}", finding.object, finding.message);
+        // Findings about nodes name the cause, and those about addresses only its symptoms.
+        let mut quoted = findings.to_vec();
+        quoted.sort_by_key(|finding| (finding.object.kind != "Node", !is_problem(finding)));
+        Some(Problem {
+            affected: Affected::of(&objects),
+            evidence: quoted.iter().take(QUOTED).map(quote).collect(),
+            steps: self.steps(cause, findings),
+            ..self.summary(cause, objects.len())?
+        })
+    }
+
+    /// Returns the names of the objects that the summary of a cause counts, each once.
+    fn affected<'f>(&self, cause: &Cause, findings: &[&'f AnyFinding]) -> Vec<&'f str> {
+        let counted_kind = match cause {
+            Cause::OtherPlugin => Some(AnyFindingKind::OtherPlugin),
+            Cause::NodeAddressTaken => Some(AnyFindingKind::TunnelMissing),
+            Cause::NodeNetwork { is_hit: true } => {
+                Some(AnyFindingKind::Basic(FindingKind::NodeAddressUsed))
+            }
+            Cause::ServiceNetwork { is_hit: true } => Some(AnyFindingKind::ServiceAddressUsed),
+            _ => None,
+        };
+        let mut seen = BTreeSet::new();
+        let counted = findings
+            .iter()
+            .filter(|f| counted_kind.is_none_or(|kind| f.kind == kind));
+        let names = counted.map(|finding| finding.object.name.as_str());
+        names.filter(|name| seen.insert(*name)).collect()
+    }
+}
+
+fn is_problem(finding: &AnyFinding) -> bool {
+    finding.kind.severity() > ipam::audit::Severity::Info
+}
+
+/// Returns the problems that the findings show, except those that other parts of the diagnosis
+/// report with more knowledge.
+pub(crate) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
+    let remedies = Remedies::new(facts);
+    let groups = remedies.by_cause(facts.findings.unwrap_or_default());
+    let groups = groups.iter();
+    groups
+        .filter_map(|(cause, findings)| remedies.problem(cause, findings))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

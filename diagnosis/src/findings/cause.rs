@@ -1,0 +1,208 @@
+//! The causes of findings. Findings have the same cause if the same steps end them.
+
+use std::net::IpAddr;
+
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::pools::Family;
+use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::Lookup;
+
+use super::{Remedies, is_problem};
+
+/// A cause, the worst first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    /// Comes before every restart, which may hand out one of these addresses.
+    Unallocated,
+    /// Somebody uses an address that belongs to another.
+    SharedAddress,
+    Unreserved,
+    /// A pool overlaps the network of the nodes; whether an address of it is in use.
+    NodeNetwork {
+        is_hit: bool,
+    },
+    ServiceNetwork {
+        is_hit: bool,
+    },
+    BlocksOverlap,
+    /// Pods get no address; the index of their shortage, if that is known.
+    Room(Option<usize>),
+    StrictAffinityRequired,
+    /// calico-node does not start, because a dead Node has the address of its own.
+    NodeAddressTaken,
+    /// The index is that of the shortage that the pods of the node meet as well.
+    TunnelWithoutRoom(Family, Option<usize>),
+    TunnelMissing,
+    OtherPlugin,
+    /// Pods use a pool that is disabled.
+    DisabledPool(String),
+    OutsidePools,
+    PoolUnusable,
+    BadObject,
+    SandboxesLeft,
+    NodeNameUnknown,
+    BlockInvalid,
+    /// Handles and affinities do not match the blocks.
+    Index,
+    /// The same, in objects that no repair may change.
+    IndexKept,
+    /// A node holds a tunnel address that it does not use.
+    TunnelLeft,
+    ServiceGone,
+    NodeNotReady,
+    Borrowing(Family),
+    EmptyBlock,
+    ReservedAllocated,
+    OtherIpam,
+    /// A kind that was added to the audit, but not here. A test finds it.
+    Unknown,
+}
+
+impl Cause {
+    /// Returns whether its steps give pods other addresses, and do not begin with an adoption.
+    pub fn restarts_pods(&self) -> bool {
+        matches!(
+            self,
+            Self::SharedAddress
+                | Self::NodeNetwork { is_hit: true }
+                | Self::ServiceNetwork { is_hit: true }
+                | Self::BlocksOverlap
+                | Self::OtherPlugin
+                | Self::OutsidePools
+        )
+    }
+}
+
+/// Returns whether findings of a kind mean that a new pod may get no address.
+pub(super) fn is_lack_of_room(kind: AnyFindingKind) -> bool {
+    use AnyFindingKind::{Basic, NamespaceWithoutRoom, NoPool};
+    matches!(
+        kind,
+        NoPool | NamespaceWithoutRoom | Basic(FindingKind::NodeWithoutRoom)
+    )
+}
+
+/// Returns the address that a finding is about.
+pub(super) fn address(finding: &AnyFinding) -> Option<IpAddr> {
+    finding.object.name.parse().ok()
+}
+
+fn family(finding: &AnyFinding) -> Family {
+    finding.family.unwrap_or(Family::V4)
+}
+
+impl Remedies<'_> {
+    pub(super) fn cause(&self, finding: &AnyFinding) -> Cause {
+        use AnyFindingKind::*;
+        match finding.kind {
+            Basic(kind) => self.basic_cause(kind, finding),
+            ServiceAddressUsed => Cause::ServiceNetwork { is_hit: true },
+            PoolContainsServices => Cause::ServiceNetwork {
+                is_hit: self.is_service_hit,
+            },
+            NoPool | NamespaceWithoutRoom => Cause::Room(self.room.of_finding(finding)),
+            TunnelMissing if finding.nodes.is_empty() => Cause::TunnelMissing,
+            TunnelMissing => Cause::NodeAddressTaken,
+            OtherPlugin => Cause::OtherPlugin,
+            NodeNotReady if self.twins.contains(finding.object.name.as_str()) => {
+                Cause::NodeAddressTaken
+            }
+            NodeNotReady => Cause::NodeNotReady,
+            NodeBorrows => Cause::Borrowing(family(finding)),
+            _ => Cause::Unknown,
+        }
+    }
+
+    fn basic_cause(&self, kind: FindingKind, finding: &AnyFinding) -> Cause {
+        use FindingKind::*;
+        match kind {
+            HandleCount
+            | HandleOrphan
+            | HandleMissing
+            | HalfDeleted
+            | AffinityPendingWithoutBlock
+            | AffinityWithoutBlock
+            | AffinityStale
+            | AffinityState
+            | BlockWithoutAffinity
+            | DuplicateAffinity
+            | BlockUnownedEmpty => self.cause_in_index(finding),
+            BlocksOverlap => Cause::BlocksOverlap,
+            BlockInvalid => Cause::BlockInvalid,
+            BadObject => Cause::BadObject,
+            ReservedAllocated => Cause::ReservedAllocated,
+            UsedUnallocated => Cause::Unallocated,
+            UsedTwice | TunnelDuplicate
+                if self.unallocated.contains(finding.object.name.as_str()) =>
+            {
+                Cause::Unallocated
+            }
+            UsedByOther | UsedTwice | TunnelDuplicate => Cause::SharedAddress,
+            TunnelUnreported | TunnelUnused => Cause::TunnelLeft,
+            OutsidePools => self.cause_outside_pools(finding),
+            SandboxesLeft => Cause::SandboxesLeft,
+            NodeNameUnknown => Cause::NodeNameUnknown,
+            OtherIpam if self.is_all_foreign() => Cause::OtherPlugin,
+            OtherIpam => Cause::OtherIpam,
+            UsedUnreserved => Cause::Unreserved,
+            NodeAddressUsed => Cause::NodeNetwork { is_hit: true },
+            PoolContainsNodes => Cause::NodeNetwork {
+                is_hit: self.is_node_hit,
+            },
+            PoolUnusable => Cause::PoolUnusable,
+            NodeWithoutRoom => Cause::Room(self.room.of_finding(finding)),
+            StrictAffinityRequired => Cause::StrictAffinityRequired,
+            TunnelWithoutRoom => {
+                Cause::TunnelWithoutRoom(family(finding), self.room.of_finding(finding))
+            }
+            ServiceGone => Cause::ServiceGone,
+        }
+    }
+
+    /// Returns whether another plugin serves all pods, although Calico is meant to.
+    pub(super) fn is_all_foreign(&self) -> bool {
+        self.facts.scope.of_cluster().is_some() && !self.foreign_nodes.is_empty()
+    }
+
+    fn cause_in_index(&self, finding: &AnyFinding) -> Cause {
+        let basic = finding.to_basic();
+        let is_needed = |subject| ipam_inspect::adoption::needs_rows(self.facts.cache, subject);
+        if self.facts.scope.of_cluster().is_none()
+            && finding.subject.as_ref().is_some_and(is_needed)
+        {
+            Cause::Unallocated
+        } else if basic.is_some_and(|finding| self.facts.opt_outs.keeps(&finding)) {
+            Cause::IndexKept
+        } else if is_problem(finding) {
+            Cause::Index
+        } else {
+            Cause::EmptyBlock
+        }
+    }
+
+    fn cause_outside_pools(&self, finding: &AnyFinding) -> Cause {
+        let Some(ip) = address(finding) else {
+            return Cause::OutsidePools;
+        };
+        let family = Family::of(ip.into());
+        if self.families_without_pool.contains(&family) {
+            return Cause::Room(self.room.of_family(family));
+        }
+        let mut pools = self.facts.pools.iter();
+        if let Some(pool) = pools.find(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip))) {
+            return Cause::DisabledPool(pool.key.clone());
+        }
+        let cache = self.facts.cache;
+        let is_on_foreign_node = |pod| match cache.pod(pod) {
+            Lookup::Seen(facts) => facts
+                .node
+                .is_some_and(|node| self.foreign_nodes.contains(cache.node_text(node))),
+            _ => false,
+        };
+        if cache.reporters(ip).any(is_on_foreign_node) {
+            Cause::OtherPlugin
+        } else {
+            Cause::OutsidePools
+        }
+    }
+}

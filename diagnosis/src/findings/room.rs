@@ -1,0 +1,224 @@
+//! The steps for findings about a lack of room. They are those that the diagnosis gives for the
+//! pods that lack it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::capacity::{NodeRoom, Survey};
+use ipam::pools::{Family, Use, enabled};
+use ipam::selector::Labels;
+
+use super::Remedies;
+use super::cause::is_lack_of_room;
+use super::restarts::restart_calico;
+use crate::naming::{NamedBy, Naming, namespaces_of};
+use crate::new_pool::add_pool;
+use crate::room::{Key, WaitingByNode, Wish, steps_for};
+use crate::{Command, Facts, Step};
+
+/// The remedies for the shortages of a cluster. Each serves all who meet its shortage.
+#[derive(Debug, Default)]
+pub(super) struct RoomRemedies<'a> {
+    steps: Vec<Vec<Step>>,
+    /// Index into `steps`.
+    by_finding: BTreeMap<&'a AnyFinding, usize>,
+    /// Index into `steps` for each family without a pool.
+    by_family: BTreeMap<Family, usize>,
+    /// For the finding of a namespace, the steps of its shortage without the commands that concern
+    /// only other namespaces.
+    of_namespaces: BTreeMap<&'a AnyFinding, Vec<Step>>,
+}
+
+#[derive(Default)]
+struct Shortage<'a> {
+    findings: Vec<&'a AnyFinding>,
+    wishes: Vec<(Wish, NodeRoom)>,
+}
+
+impl<'a> RoomRemedies<'a> {
+    pub fn new(facts: &Facts<'a>, survey: &mut Survey) -> Self {
+        let mut shortages = BTreeMap::<Key, Shortage<'a>>::new();
+        for finding in facts.findings.unwrap_or_default() {
+            let wishes = wishes(facts, finding).into_iter().map(|wish| {
+                let request = wish.need.request(facts);
+                let room = survey.node(&request, wish.need.family, wish.need.labels(facts));
+                (wish, room)
+            });
+            let mut wishes = Vec::from_iter(wishes);
+            wishes.retain(|(wish, room)| wish.unusable.is_some() || room.total() == 0);
+            if let Some((wish, room)) = wishes.first() {
+                let shortage = shortages.entry(Key::of(facts, wish, room)).or_default();
+                shortage.findings.push(finding);
+                shortage.wishes.extend(wishes);
+            }
+        }
+        let forecast = facts.forecast();
+        let waiting = WaitingByNode::of(facts);
+        let mut remedies = Self::default();
+        for Shortage { findings, wishes } in shortages.into_values() {
+            let index = remedies.steps.len();
+            let steps = steps_for(facts, &forecast, &waiting, &wishes);
+            remedies
+                .of_namespaces
+                .extend(by_namespace(&findings, &steps));
+            remedies.steps.push(steps);
+            for finding in findings {
+                remedies.by_finding.insert(finding, index);
+                if finding.kind == AnyFindingKind::NoPool {
+                    remedies
+                        .by_family
+                        .extend(finding.family.map(|family| (family, index)));
+                }
+            }
+        }
+        remedies
+    }
+
+    pub fn of_finding(&self, finding: &AnyFinding) -> Option<usize> {
+        self.by_finding.get(finding).copied()
+    }
+
+    pub fn of_namespace(&self, finding: &AnyFinding) -> Option<Vec<Step>> {
+        self.of_namespaces.get(finding).cloned()
+    }
+
+    pub fn of_family(&self, family: Family) -> Option<usize> {
+        self.by_family.get(&family).copied()
+    }
+
+    /// Returns the steps of a shortage, or without an index the way to find them.
+    pub fn steps(&self, index: Option<usize>) -> Vec<Step> {
+        let known = index.and_then(|index| self.steps.get(index)).cloned();
+        let ask = || {
+            vec![Step::run(
+                "find out what makes room",
+                Command::ipamctl("doctor"),
+            )]
+        };
+        known.unwrap_or_else(ask)
+    }
+}
+
+/// Returns each finding of a namespace with those of the steps that it needs. With all of them, the
+/// advice for the findings would grow with the square of their number.
+fn by_namespace<'a>(
+    findings: &[&'a AnyFinding],
+    steps: &[Step],
+) -> Vec<(&'a AnyFinding, Vec<Step>)> {
+    let mut common = Vec::new();
+    let mut own = BTreeMap::<&str, usize>::new();
+    for (at, step) in steps.iter().enumerate() {
+        match namespaces_of(step) {
+            [] => common.push(at),
+            names => own.extend(names.iter().map(|name| (name.as_str(), at))),
+        }
+    }
+    let with_steps = |finding: &'a AnyFinding| {
+        let mut needed = BTreeSet::from_iter(&common);
+        needed.insert(own.get(finding.object.name.as_str())?);
+        Some((
+            finding,
+            needed.iter().map(|at| steps[**at].clone()).collect(),
+        ))
+    };
+    let findings = findings.iter().copied();
+    findings
+        .filter(|finding| finding.kind == AnyFindingKind::NamespaceWithoutRoom)
+        .filter_map(with_steps)
+        .collect()
+}
+
+/// Returns the requests of which a finding says that they fail.
+fn wishes(facts: &Facts<'_>, finding: &AnyFinding) -> Vec<Wish> {
+    let Some(family) = finding.family else {
+        return Vec::new();
+    };
+    let cache = facts.cache;
+    let name = &finding.object.name;
+    let (nodes, naming) = match finding.kind {
+        AnyFindingKind::NoPool => (Vec::from_iter(cache.live_nodes()), None),
+        AnyFindingKind::NamespaceWithoutRoom => {
+            let naming = Naming {
+                by: NamedBy::Namespace(name.clone()),
+                entries: finding.pools.clone(),
+            };
+            let nodes = finding.nodes.iter().filter_map(|node| cache.node_id(node));
+            (nodes.collect(), Some(naming))
+        }
+        AnyFindingKind::Basic(FindingKind::NodeWithoutRoom | FindingKind::TunnelWithoutRoom) => {
+            (Vec::from_iter(cache.node_id(name)), None)
+        }
+        _ => return Vec::new(),
+    };
+    let wish = |node| Wish::new(facts, node, family, Labels::new(), naming.clone());
+    nodes.into_iter().map(wish).collect()
+}
+
+/// Returns the step that ends the borrowing of so many nodes that use these pools.
+pub fn end_borrowing(facts: &Facts<'_>, family: Family, pools: &[String], nodes: usize) -> Step {
+    let achieves = "gives such a node a block for its further pods: each borrowed address needs a \
+                    route of its own";
+    add_pool(facts, family, pools, nodes as u128, achieves)
+}
+
+impl Remedies<'_> {
+    /// Returns whether a finding is about a lack of room, for which [`Self::with_survey`] gives a
+    /// better remedy.
+    pub fn needs_survey(finding: &AnyFinding) -> bool {
+        let tunnel = AnyFindingKind::Basic(FindingKind::TunnelWithoutRoom);
+        is_lack_of_room(finding.kind) || finding.kind == tunnel
+    }
+
+    /// Finds the remedies for a lack of room. They are tried if the facts have requests.
+    #[must_use]
+    pub fn with_survey(mut self, mut survey: Survey) -> Self {
+        self.room = RoomRemedies::new(&self.facts, &mut survey);
+        self
+    }
+
+    pub(super) fn end_borrowing(&self, family: Family, findings: &[&AnyFinding]) -> Step {
+        let cache = self.facts.cache;
+        let nodes = findings
+            .iter()
+            .filter_map(|f| cache.node_id(&f.object.name));
+        let blocks = nodes.flat_map(|node| cache.allocations_of(node));
+        let blocks = blocks
+            .filter(|(_, block, slot)| slot.tunnel().is_none() && Family::of(block.cidr) == family);
+        let pools = BTreeSet::from_iter(blocks.map(|(_, block, _)| cache.pool_text(block.cidr)));
+        let pools = Vec::from_iter(pools.into_iter().map(String::from));
+        end_borrowing(&self.facts, family, &pools, findings.len())
+    }
+
+    /// Returns the steps for tunnels without room. `shortage` is that of the pods of their nodes.
+    pub(super) fn make_room_for_tunnels(
+        &self,
+        family: Family,
+        shortage: Option<usize>,
+        findings: &[&AnyFinding],
+    ) -> Vec<Step> {
+        let mut steps = match shortage {
+            Some(_) => self.room.steps(shortage),
+            None => {
+                let mut pools = enabled(self.facts.pools, family);
+                pools.retain(|p| {
+                    p.pool
+                        .allowed_uses
+                        .iter()
+                        .any(|u| u == Use::Tunnel.as_str())
+                });
+                let like = Vec::from_iter(pools.into_iter().map(|pool| pool.name));
+                let blocks = findings.len() as u128;
+                vec![add_pool(
+                    &self.facts,
+                    family,
+                    &like,
+                    blocks,
+                    "has room for the tunnels",
+                )]
+            }
+        };
+        let nodes = findings.iter().map(|finding| finding.object.name.as_str());
+        steps.extend(restart_calico(nodes, "which then takes its tunnel address"));
+        steps
+    }
+}

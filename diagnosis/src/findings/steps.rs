@@ -1,0 +1,251 @@
+//! The steps for each cause.
+
+use std::collections::BTreeSet;
+
+use ipam::audit::{AnyFinding, AnyFindingKind};
+use ipam_objects::wire::stored_kinds;
+
+use super::Remedies;
+use super::cause::{Cause, address};
+use super::restarts::{MOST_NAMES, first_steps, restart_calico};
+use crate::{Affected, Command, Lock, Operator, Step};
+
+/// Returns the names of the objects that findings are about, each once.
+fn names<'f>(findings: &[&'f AnyFinding]) -> BTreeSet<&'f str> {
+    findings.iter().map(|f| f.object.name.as_str()).collect()
+}
+
+fn of_kind<'f>(findings: &[&'f AnyFinding], kind: AnyFindingKind) -> Vec<&'f AnyFinding> {
+    findings
+        .iter()
+        .copied()
+        .filter(|f| f.kind == kind)
+        .collect()
+}
+
+impl Remedies<'_> {
+    /// Returns what to do about findings that have this cause.
+    pub(super) fn steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
+        let mut steps = self.own_steps(cause, findings);
+        // A filter may hide the findings about those addresses, and a new pod may get one of them.
+        if self.must_adopt && cause.restarts_pods() {
+            let text = "protect any addresses that are in use without an allocation, before a pod \
+                        is restarted";
+            steps.insert(0, Step::run(text, Command::ipamctl("adopt")));
+        }
+        steps
+    }
+
+    /// Returns the steps that end a cause if it is the only one.
+    fn own_steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
+        match cause {
+            Cause::SharedAddress => self.restart_strangers(findings),
+            Cause::Unallocated => crate::unprotected::steps(&self.facts, findings),
+            Cause::Unreserved => vec![self.reserve_addresses(findings)],
+            Cause::NodeNetwork { .. } => {
+                self.reserve_network("nodes", "the network of the nodes", findings)
+            }
+            Cause::ServiceNetwork { .. } => {
+                self.reserve_network("services", "the Service CIDR of the cluster", findings)
+            }
+            Cause::BlocksOverlap => self.empty_inner_blocks(findings),
+            Cause::Room(shortage) => self.room.steps(*shortage),
+            Cause::TunnelWithoutRoom(family, shortage) => {
+                self.make_room_for_tunnels(*family, *shortage, findings)
+            }
+            Cause::Borrowing(family) => vec![self.end_borrowing(*family, findings)],
+            Cause::StrictAffinityRequired => vec![Step::run(
+                "switch on strict affinity",
+                Command::ipamctl("configure --strictaffinity=true"),
+            )],
+            Cause::NodeAddressTaken => free_node_addresses(findings),
+            Cause::TunnelMissing => restart_calico(
+                names(findings),
+                "which assigns the address when it starts; if it does not start, its log says why",
+            ),
+            Cause::OtherPlugin => self.replace_plugin(findings),
+            Cause::DisabledPool(pool) => vec![Step::run(
+                "see how to move the pods out of the pool, unless it is to be enabled again",
+                Command::ipamctl("drain").value(pool),
+            )],
+            Cause::OutsidePools => {
+                self.restart_pods(self.pods_of(findings), "for an address of an enabled pool")
+            }
+            Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
+                let edit = Command::kubectl("edit").value(self.facts.resource("ippools"));
+                let text = "correct the selector; a CIDR or block size cannot change, so then \
+                            disable the pool, and create another";
+                Step::run(text, edit.value(pool))
+            })),
+            Cause::BadObject => first_steps(findings.iter().map(|finding| self.edit(finding))),
+            Cause::SandboxesLeft => {
+                first_steps(findings.iter().flat_map(|f| &f.pods).map(describe))
+            }
+            Cause::NodeNameUnknown => vec![Step::say(
+                "do nothing if the pod was moved from a deleted node; otherwise drain its node, and \
+                 set `nodename` in the CNI configuration there to the name of the Node",
+            )],
+            Cause::BlockInvalid => vec![Step::say(
+                "find the program that writes the block, and check the clocks of the nodes",
+            )],
+            Cause::Index => vec![self.repair("correct the handles and affinities")],
+            Cause::EmptyBlock => vec![self.repair("delete the empty blocks, which is not urgent")],
+            Cause::IndexKept => vec![Step::say(
+                "do nothing for now: no repair changes these objects while an opt-out covers them, \
+                 or an address of their block is in use",
+            )],
+            Cause::TunnelLeft => restart_calico(
+                self.holders(findings),
+                "which releases the tunnel addresses that it does not use",
+            ),
+            Cause::ServiceGone => release_unowned(findings),
+            Cause::NodeNotReady => delete_nodes(
+                names(findings),
+                "which makes its addresses leaks that can be released",
+            ),
+            Cause::ReservedAllocated => vec![Step::say(
+                "do nothing if the reservation is newer than the allocation; otherwise restart the \
+                 pod",
+            )],
+            Cause::OtherIpam => vec![Step::say("do nothing: those pods need no allocation")],
+            Cause::Unknown => Vec::new(),
+        }
+    }
+
+    /// Returns whether the operator corrects handles and affinities by itself.
+    pub(super) fn is_repaired_by_operator(&self) -> bool {
+        let is_locked = matches!(self.facts.lock, Lock::Locked { .. });
+        self.facts.operator.state().is_some_and(|state| {
+            state.writes() && state.repairs_index && !state.grace.grace.is_zero() && !is_locked
+        })
+    }
+
+    fn repair(&self, text: &str) -> Step {
+        if self.is_repaired_by_operator() {
+            return Step::say("wait: the operator corrects this after its next audits");
+        }
+        let text = match self.facts.operator {
+            Operator::Present(state) if !state.enforces || !state.repairs_index => format!(
+                "{text}, as the operator does only with `mode: enforce` and `gc.indexRepair: repair`"
+            ),
+            _ => text.into(),
+        };
+        Step::run(text, Command::ipamctl("repair"))
+    }
+
+    /// Returns the command that creates an IPReservation. Its name is generated, so that it never
+    /// replaces another one.
+    fn reservation(&self, prefix: &str, cidrs: &[String]) -> Command {
+        let version = self.facts.group.api_version();
+        let cidrs = cidrs.join("\", \"");
+        Command::kubectl("create -f -").with_input(format!(
+            "{{\"apiVersion\": \"{version}\", \"kind\": \"IPReservation\", \"metadata\": \
+             {{\"generateName\": \"{prefix}-\"}}, \"spec\": {{\"reservedCIDRs\": [\"{cidrs}\"]}}}}"
+        ))
+    }
+
+    fn reserve_addresses(&self, findings: &[&AnyFinding]) -> Step {
+        let ips = findings.iter().copied().filter_map(address);
+        let cidrs: Vec<String> = ips.map(|ip| ipam::IpNet::from(ip).to_string()).collect();
+        Step::run(
+            "create an IPReservation, or other pods may get these addresses; a restart does not help",
+            self.reservation("fixed", &cidrs),
+        )
+    }
+
+    fn reserve_network(&self, prefix: &str, network: &str, findings: &[&AnyFinding]) -> Vec<Step> {
+        let command = self.reservation(prefix, &["CIDR".into()]);
+        let text = format!("add {network} to an IPReservation");
+        let reserve = Step::run(text, command.with_placeholder("CIDR"));
+        let mut steps = vec![reserve.after_checking(format!("CIDR is {network}"))];
+        steps.extend(self.vacate(findings));
+        steps
+    }
+
+    fn empty_inner_blocks(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let mut steps = vec![Step::say(
+            "do not delete a block: cordon the node of the smaller one until that is empty",
+        )];
+        let which = "for an address outside of the smaller block";
+        steps.extend(self.restart_pods(self.pods_in_blocks(findings), which));
+        steps
+    }
+
+    fn replace_plugin(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let nodes = names(&of_kind(findings, AnyFindingKind::OtherPlugin));
+        let place = match nodes.len() {
+            0 => "on the node".into(),
+            _ => format!("on {}", Affected::of(nodes).phrase(3)),
+        };
+        let mut text = format!(
+            "{place}, remove the files of other CNI plugins that sort before Calico's in \
+             /etc/cni/net.d: until then, a restarted pod gets such an address again"
+        );
+        if self.is_all_foreign() {
+            text += "; if that plugin is intended, only disable Calico's pools";
+        }
+        let that = "the pods are meant to use Calico, and do not choose another network, as with \
+                    the annotation v1.multus-cni.io/default-network";
+        let mut steps = vec![Step::say(text).after_checking(that)];
+        steps.extend(self.restart_pods(self.pods_of(findings), "this time with Calico's network"));
+        steps
+    }
+
+    fn edit(&self, finding: &AnyFinding) -> Step {
+        let kind = finding.object.kind.as_str();
+        let mut stored = stored_kinds(self.facts.group).into_iter();
+        let resource = match stored.find(|(name, _)| *name == kind) {
+            Some((_, plural)) => self.facts.resource(plural),
+            None => kind.to_lowercase(),
+        };
+        let edit = Command::kubectl("edit").value(resource);
+        let text = "correct the object; until then, nothing related to it is released";
+        match finding.object.name.split_once('/') {
+            _ if finding.object.name.ends_with('?') => Step::say(text),
+            Some((namespace, name)) => {
+                Step::run(text, edit.words("-n").value(namespace).value(name))
+            }
+            None => Step::run(text, edit.value(&finding.object.name)),
+        }
+    }
+}
+
+fn describe((namespace, name): &(String, String)) -> Step {
+    Step::run(
+        "find what makes the sandbox fail, and correct it; once the pod is deleted, its addresses \
+         are leaks that can be released",
+        Command::kubectl("describe pod -n")
+            .value(namespace)
+            .value(name),
+    )
+}
+
+/// Returns the steps that delete Nodes. One command names one Node, because each is a decision.
+fn delete_nodes(nodes: BTreeSet<&str>, purpose: &str) -> Vec<Step> {
+    first_steps(nodes.into_iter().map(|node| {
+        let delete = Command::kubectl("delete node").value(node);
+        let that = format!("the machine of {node} is gone for good, and not just down");
+        Step::run(format!("delete its Node, {purpose}"), delete).after_checking(that)
+    }))
+}
+
+fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
+    let stuck = of_kind(findings, AnyFindingKind::TunnelMissing);
+    let mut dead = names(&of_kind(findings, AnyFindingKind::NodeNotReady));
+    dead.extend(stuck.iter().flat_map(|f| &f.nodes).map(String::as_str));
+    let mut steps = delete_nodes(dead, "whose address another node has now");
+    steps.extend(restart_calico(names(&stuck), "which can then start"));
+    steps
+}
+
+fn release_unowned(findings: &[&AnyFinding]) -> Vec<Step> {
+    let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
+    first_steps(ips.chunks(MOST_NAMES).map(|ips| {
+        Step::run(
+            "release the addresses, as the controller `loadbalancer` of calico-kube-controllers \
+             would if it ran",
+            ips.iter()
+                .fold(Command::ipamctl("release --unowned"), Command::value),
+        )
+    }))
+}

@@ -1,0 +1,241 @@
+//! What each cause is called, and how much it matters.
+
+use ipam_accounting::plural::quantity;
+
+use super::Remedies;
+use super::cause::Cause;
+use crate::{Area, Problem, Severity};
+
+/// The parts of a problem that depend only on its cause.
+struct Wording {
+    kind: &'static str,
+    area: Area,
+    severity: Severity,
+    /// What follows the number of affected objects if that is one, and if it is more.
+    one: &'static str,
+    many: &'static str,
+}
+
+macro_rules! wording {
+    ($kind:literal, $area:ident, $severity:ident, $one:literal, $many:literal) => {
+        Wording {
+            kind: $kind,
+            area: Area::$area,
+            severity: Severity::$severity,
+            one: $one,
+            many: $many,
+        }
+    };
+}
+
+/// Returns `None` for a cause that is no problem, or that another part of the diagnosis reports.
+fn wording(cause: &Cause) -> Option<Wording> {
+    Some(match cause {
+        Cause::Unallocated
+        | Cause::Room(_)
+        | Cause::ReservedAllocated
+        | Cause::OtherIpam
+        | Cause::Unknown => return None,
+        Cause::SharedAddress => wording!(
+            "shared-address",
+            Conflicts,
+            Conflict,
+            "address is used by somebody who does not own it",
+            "addresses are used by somebody who does not own them"
+        ),
+        Cause::Unreserved => wording!(
+            "used-unreserved",
+            Conflicts,
+            Conflict,
+            "address of a pod that bypasses IPAM is not reserved",
+            "addresses of pods that bypass IPAM are not reserved"
+        ),
+        Cause::NodeNetwork { is_hit: true } => wording!(
+            "node-address-used",
+            Conflicts,
+            Conflict,
+            "address of a node is also that of a pod or tunnel",
+            "addresses of nodes are also those of pods or tunnels"
+        ),
+        Cause::NodeNetwork { is_hit: false } => wording!(
+            "pool-contains-nodes",
+            Pools,
+            Risk,
+            "pool can assign the addresses of nodes",
+            "pools can assign the addresses of nodes"
+        ),
+        Cause::ServiceNetwork { is_hit: true } => wording!(
+            "service-address-used",
+            Conflicts,
+            Conflict,
+            "cluster IP is also the address of a pod or tunnel",
+            "cluster IPs are also addresses of pods or tunnels"
+        ),
+        Cause::ServiceNetwork { is_hit: false } => wording!(
+            "pool-contains-services",
+            Pools,
+            Risk,
+            "pool can assign the cluster IPs of Services",
+            "pools can assign the cluster IPs of Services"
+        ),
+        Cause::BlocksOverlap => wording!(
+            "blocks-overlap",
+            Conflicts,
+            Conflict,
+            "block lies in another, so both can assign the same address",
+            "blocks lie in others, so both can assign the same address"
+        ),
+        Cause::StrictAffinityRequired => wording!(
+            "strict-affinity-required",
+            Nodes,
+            Outage,
+            "Windows node gets no address without strict affinity",
+            "Windows nodes get no address without strict affinity"
+        ),
+        Cause::NodeAddressTaken => wording!(
+            "node-address-taken",
+            Nodes,
+            Outage,
+            "node cannot start calico-node: a Node that is not ready has its address",
+            "nodes cannot start calico-node: Nodes that are not ready have their addresses"
+        ),
+        Cause::TunnelWithoutRoom(..) => wording!(
+            "tunnel-without-room",
+            Nodes,
+            Outage,
+            "node gets no address for its tunnel",
+            "nodes get no address for their tunnels"
+        ),
+        Cause::TunnelMissing => wording!(
+            "tunnel-missing",
+            Nodes,
+            Risk,
+            "node lacks its tunnel address, so its pods may be cut off",
+            "nodes lack their tunnel addresses, so their pods may be cut off"
+        ),
+        Cause::OtherPlugin => wording!(
+            "other-plugin",
+            Nodes,
+            Risk,
+            "node seems to be served by another CNI plugin than Calico",
+            "nodes seem to be served by another CNI plugin than Calico"
+        ),
+        Cause::DisabledPool(_) => wording!(
+            "disabled-pool",
+            Pools,
+            Bookkeeping,
+            "address in use belongs to a disabled pool",
+            "addresses in use belong to a disabled pool"
+        ),
+        Cause::OutsidePools => wording!(
+            "outside-pools",
+            Pools,
+            Risk,
+            "address in use is from a deleted pool or another CNI plugin",
+            "addresses in use are from a deleted pool or another CNI plugin"
+        ),
+        Cause::PoolUnusable => wording!(
+            "pool-unusable",
+            Pools,
+            Risk,
+            "pool cannot assign addresses",
+            "pools cannot assign addresses"
+        ),
+        Cause::BadObject => wording!(
+            "bad-object",
+            Conflicts,
+            Risk,
+            "object cannot be decoded",
+            "objects cannot be decoded"
+        ),
+        Cause::SandboxesLeft => wording!(
+            "sandboxes-left",
+            Pods,
+            Risk,
+            "pod takes a further address with each failed sandbox",
+            "pods take a further address with each failed sandbox"
+        ),
+        Cause::NodeNameUnknown => wording!(
+            "node-name-unknown",
+            Nodes,
+            Risk,
+            "node is named by allocations of running pods, but does not exist",
+            "nodes are named by allocations of running pods, but do not exist"
+        ),
+        Cause::BlockInvalid => wording!(
+            "block-invalid",
+            Conflicts,
+            Bookkeeping,
+            "block has invalid content",
+            "blocks have invalid content"
+        ),
+        Cause::Index => wording!(
+            "index",
+            Conflicts,
+            Bookkeeping,
+            "IPAM object contradicts the others",
+            "IPAM objects contradict the others"
+        ),
+        Cause::IndexKept => wording!(
+            "index-kept",
+            Conflicts,
+            Bookkeeping,
+            "IPAM object needs a repair, but must not be changed",
+            "IPAM objects need a repair, but must not be changed"
+        ),
+        Cause::TunnelLeft => wording!(
+            "tunnel-left",
+            Nodes,
+            Leak,
+            "tunnel address is no longer used by its node",
+            "tunnel addresses are no longer used by their nodes"
+        ),
+        Cause::ServiceGone => wording!(
+            "service-gone",
+            Leaks,
+            Leak,
+            "address is no longer used by its Service",
+            "addresses are no longer used by their Services"
+        ),
+        Cause::NodeNotReady => wording!(
+            "node-not-ready",
+            Nodes,
+            Bookkeeping,
+            "node is not ready, and keeps its addresses",
+            "nodes are not ready, and keep their addresses"
+        ),
+        Cause::Borrowing(_) => wording!(
+            "node-borrows",
+            Nodes,
+            Risk,
+            "node borrows addresses, because no block is left for it",
+            "nodes borrow addresses, because no block is left for them"
+        ),
+        Cause::EmptyBlock => wording!(
+            "empty-block",
+            Conflicts,
+            Bookkeeping,
+            "empty block has no owner",
+            "empty blocks have no owner"
+        ),
+    })
+}
+
+impl Remedies<'_> {
+    /// Returns the problem of a cause that affects `count` objects, without its details.
+    pub(super) fn summary(&self, cause: &Cause, count: usize) -> Option<Problem> {
+        let wording = wording(cause)?;
+        let needs_person = match cause {
+            Cause::Index => !self.is_repaired_by_operator(),
+            Cause::IndexKept | Cause::NodeNotReady | Cause::Borrowing(_) | Cause::EmptyBlock => {
+                false
+            }
+            _ => true,
+        };
+        let text = quantity(count, wording.one, wording.many);
+        Some(Problem {
+            needs_person,
+            ..Problem::new(wording.kind, wording.area, wording.severity, text)
+        })
+    }
+}

@@ -1,0 +1,382 @@
+//! What will happen to the leaks of a cluster, and what a user must do about them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::OnceLock;
+
+use ipam_accounting::inventory::AllocRef;
+use ipam_accounting::judge::Unknown;
+use ipam_accounting::plural::quantity;
+use ipam_accounting::schedule::{GracePeriods, Wait};
+use ipam_accounting::{Inventory, Time, Verdict};
+use ipam_inspect::brake::{self, Counted};
+use ipam_inspect::by_unit::ByUnit;
+use ipam_inspect::departures::mass_departure;
+use ipam_inspect::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
+
+use crate::{
+    Affected, Area, Command, Health, Operator, OperatorState, Problem, Severity, Step, Target,
+};
+
+/// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
+pub const LACKS_OWNER: [Unknown; 4] = [
+    Unknown::PodUnsure,
+    Unknown::PodUnclear,
+    Unknown::NodeUnsure,
+    Unknown::VmUnsure,
+];
+
+/// What happens to a leak if nobody acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fate {
+    /// The operator releases it.
+    Released,
+    /// The operator's circuit breaker holds it back, or will.
+    Breaker,
+    /// The operator keeps it, because its grace period is 0.
+    NoGracePeriod,
+    /// The operator is in audit mode.
+    Audit,
+    /// The operator is paused.
+    Paused,
+    /// The operator does not work.
+    Stopped,
+    /// No operator is installed.
+    NoOperator,
+    /// It is unknown whether there is an operator.
+    UnknownOperator,
+    /// The same, but the circuit breaker of an operator would by default hold it back.
+    UnknownOperatorBreaker,
+    /// No operator releases it, and so many nodes are gone with its own that `release
+    /// --all-leaked` does not either.
+    MassDeparture,
+    /// An [`Obstacle`] keeps it from the operator and from `ipamctl`.
+    Kept,
+}
+
+impl Fate {
+    /// Returns what happens and why, as a clause that fits one leak as well as many.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Released => "the operator releases leaks after their grace period",
+            Self::Breaker => "the operator's circuit breaker holds back so many releases",
+            Self::NoGracePeriod => "with a leak grace period of 0, the operator keeps leaks",
+            Self::Audit => "the operator is in audit mode, and releases nothing",
+            Self::Paused => "the operator is paused, and releases nothing",
+            Self::Stopped => "the operator does not work, and releases nothing",
+            Self::NoOperator => "no operator is installed that would release leaks",
+            Self::UnknownOperator => "leaks stay unless an operator runs in enforce mode",
+            Self::UnknownOperatorBreaker => {
+                "even in enforce mode, an operator's circuit breaker holds back so many releases"
+            }
+            Self::MassDeparture => "so many nodes are gone that it may be a mistake",
+            Self::Kept => "a rule or an opt-out forbids the release",
+        }
+    }
+}
+
+/// A leaked address.
+#[derive(Clone, Copy, Debug)]
+pub struct Leak {
+    /// Its allocation.
+    pub at: AllocRef,
+    /// The address.
+    pub ip: IpAddr,
+    /// What keeps it, if anything does.
+    pub obstacle: Option<Obstacle>,
+    /// What happens to it if nobody acts.
+    pub fate: Fate,
+    /// What would happen to it if the operator worked, in enforce mode and without a pause.
+    pub fate_if_enforced: Fate,
+    /// Whether its node has left in a mass departure.
+    has_left_en_masse: bool,
+}
+
+impl Leak {
+    /// Returns whether [`Forecast::release_all`] releases it.
+    pub fn can_be_released(&self) -> bool {
+        self.obstacle.is_none() && !self.has_left_en_masse
+    }
+}
+
+/// The leaks of a cluster, each with its fate. That depends on all of them, because of the circuit
+/// breaker, so the cache must have the whole cluster.
+#[derive(Clone, Debug)]
+pub struct Forecast<'a> {
+    operator: &'a Operator,
+    /// Sorted by allocation.
+    leaks: Vec<Leak>,
+    /// Indices of the leaks that can be released, by the name of their pool.
+    releasable: OnceLock<BTreeMap<String, Vec<usize>>>,
+    breaker: Option<Counted>,
+    uncertain: usize,
+}
+
+impl<'a> Forecast<'a> {
+    /// Judges all allocations.
+    pub fn new(
+        cache: &Inventory,
+        rules: ReleaseRules<'_>,
+        operator: &'a Operator,
+        now: Time,
+    ) -> Self {
+        let (found, uncertain) = find_leaks(cache, rules, now);
+        let open = found.iter().filter(|leak| leak.obstacle.is_none());
+        let breaker = breaker_hold(cache, open.map(|leak| leak.at), operator, now);
+        let enforcing = Operator::Present(OperatorState {
+            enforces: true,
+            paused: false,
+            health: Health::Working,
+            ..operator.state().cloned().unwrap_or_default()
+        });
+        let holds = breaker.is_some();
+        let fate_under = |leak: &Found, operator: &Operator| match leak.fate(operator, holds, now) {
+            fate @ (Fate::Released | Fate::Kept) => fate,
+            _ if leak.has_left_en_masse => Fate::MassDeparture,
+            fate => fate,
+        };
+        let leaks = found.into_iter().map(|leak| Leak {
+            at: leak.at,
+            ip: leak.ip,
+            obstacle: leak.obstacle,
+            fate: fate_under(&leak, operator),
+            fate_if_enforced: fate_under(&leak, &enforcing),
+            has_left_en_masse: leak.has_left_en_masse,
+        });
+        let mut leaks = Vec::from_iter(leaks);
+        leaks.sort_by_key(|leak| leak.at);
+        Self {
+            operator,
+            leaks,
+            releasable: OnceLock::new(),
+            breaker,
+            uncertain,
+        }
+    }
+
+    /// Returns all leaks.
+    pub fn leaks(&self) -> &[Leak] {
+        &self.leaks
+    }
+
+    /// Returns the leaks in these pools that a user can release. `cache` is that of [`Self::new`].
+    pub(crate) fn releasable_in(&self, cache: &Inventory, pools: &[String]) -> Vec<&Leak> {
+        let by_pool = self.releasable.get_or_init(|| {
+            let mut by_pool = BTreeMap::<String, Vec<usize>>::new();
+            for (index, leak) in self.leaks.iter().enumerate() {
+                if let Some(block) = cache
+                    .block(leak.at.block)
+                    .filter(|_| leak.can_be_released())
+                {
+                    by_pool
+                        .entry(cache.pool_text(block.cidr).into())
+                        .or_default()
+                        .push(index);
+                }
+            }
+            by_pool
+        });
+        let pools = BTreeSet::from_iter(pools).into_iter();
+        let indices = pools.filter_map(|pool| by_pool.get(pool)).flatten();
+        indices.map(|index| &self.leaks[*index]).collect()
+    }
+
+    /// Returns the number of addresses whose owner could not be read, and that may be leaked.
+    pub(crate) fn uncertain(&self) -> usize {
+        self.uncertain
+    }
+
+    /// Returns the leak of an allocation; `None` if it is not leaked.
+    pub fn leak(&self, at: AllocRef) -> Option<&Leak> {
+        let index = self.leaks.binary_search_by_key(&at, |leak| leak.at);
+        self.leaks.get(index.ok()?)
+    }
+
+    /// Returns the numbers on which the circuit breaker holds back releases, or would in enforce
+    /// mode. Without a known operator, its default limit applies.
+    pub fn breaker(&self) -> Option<Counted> {
+        self.breaker
+    }
+
+    /// Returns the step that releases leaks now. `release` is the command that selects them, such as
+    /// [`Self::release_all`], and `text` says what it achieves.
+    pub fn release(&self, text: impl Into<String>, release: Command) -> Step {
+        let step = Step::run(text, release);
+        let is_paused = self.operator.state().is_some_and(|state| state.paused);
+        match self.breaker {
+            Some(Counted { due, total, .. }) => step.after_checking(format!(
+                "their pods are really gone, and not just missing after a restore: {due} of \
+                 {total} addresses is enough for the circuit breaker"
+            )),
+            None if is_paused => step.after_checking("the reason for the operator's pause is over"),
+            None => step,
+        }
+    }
+
+    /// Returns the command that releases all leaks, to which filters can be added.
+    pub fn release_all() -> Command {
+        Command::ipamctl("release --all-leaked")
+    }
+
+    /// Returns what a user should do about leaks with this fate; nothing if the operator does it.
+    pub fn steps(&self, fate: Fate) -> Vec<Step> {
+        let release = |text| vec![self.release(text, Self::release_all())];
+        match fate {
+            Fate::Released => Vec::new(),
+            Fate::Kept => vec![Step::run(
+                "see what keeps each of them",
+                Command::ipamctl("check --only leaked --limit 0 -o wide"),
+            )],
+            Fate::MassDeparture => vec![
+                Step::run(
+                    "list the addresses, and pass them to the command `release`",
+                    Command::ipamctl("check --only departed -o name"),
+                )
+                .after_checking("the machines are gone, and not only their Node objects"),
+            ],
+            Fate::Breaker | Fate::UnknownOperatorBreaker => {
+                release("release them, or permit the operator to with `brake.allow`")
+            }
+            Fate::Audit if self.breaker.is_none() => {
+                release("release them, or set the operator's `mode` to `enforce`")
+            }
+            _ => release("release them"),
+        }
+    }
+
+    /// Returns the fate and the steps as one clause.
+    pub fn advice(&self, fate: Fate, target: &Target) -> String {
+        match Step::joined(&self.steps(fate), target).as_str() {
+            "" => fate.reason().into(),
+            steps => format!("{}; {steps}", fate.reason()),
+        }
+    }
+
+    /// Returns one problem for each fate. `are_released` says that a step of another problem
+    /// releases all leaks that it can.
+    pub(crate) fn problems(&self, are_released: bool) -> Vec<Problem> {
+        let mut by_fate = BTreeMap::<Fate, Vec<&Leak>>::new();
+        let is_left = |leak: &&Leak| !(are_released && leak.can_be_released());
+        for leak in self.leaks.iter().filter(is_left) {
+            by_fate.entry(leak.fate).or_default().push(leak);
+        }
+        let problems = by_fate.into_iter();
+        problems
+            .map(|(fate, leaks)| self.problem(fate, leaks))
+            .collect()
+    }
+
+    fn problem(&self, fate: Fate, mut leaks: Vec<&Leak>) -> Problem {
+        leaks.sort_by_key(|leak| leak.ip);
+        let are_leaked = quantity(leaks.len(), "address is leaked", "addresses are leaked");
+        let cause = format!("{are_leaked}: {}", fate.reason());
+        let obstacles = BTreeSet::from_iter(
+            leaks
+                .iter()
+                .filter_map(|leak| leak.obstacle)
+                .map(Obstacle::reason),
+        );
+        Problem {
+            // An obstacle is an opt-out, ends with a pod, or has a finding of its own.
+            needs_person: !matches!(fate, Fate::Released | Fate::Kept),
+            evidence: obstacles.into_iter().take(3).collect(),
+            affected: Affected::of(leaks.iter().map(|leak| leak.ip)),
+            steps: self.steps(fate),
+            ..Problem::new("leaks", Area::Leaks, Severity::Leak, cause)
+        }
+    }
+}
+
+/// A leak whose fate is not known yet.
+struct Found {
+    at: AllocRef,
+    ip: IpAddr,
+    obstacle: Option<Obstacle>,
+    wait: Wait,
+    is_counted_by_breaker: bool,
+    has_left_en_masse: bool,
+}
+
+impl Found {
+    fn fate(&self, operator: &Operator, breaker_holds: bool, now: Time) -> Fate {
+        let is_held = breaker_holds && self.is_counted_by_breaker;
+        let state = match operator {
+            _ if self.obstacle.is_some() => return Fate::Kept,
+            Operator::Unknown(_) if is_held => return Fate::UnknownOperatorBreaker,
+            Operator::Unknown(_) => return Fate::UnknownOperator,
+            Operator::Absent => return Fate::NoOperator,
+            Operator::Present(state) => state,
+        };
+        if !state.enforces {
+            Fate::Audit
+        } else if state.paused {
+            Fate::Paused
+        } else if matches!(state.health, Health::Stopped(_)) {
+            Fate::Stopped
+        } else if self.wait != Wait::WithNode && state.grace.due(self.wait, now).is_none() {
+            Fate::NoGracePeriod
+        } else if is_held {
+            Fate::Breaker
+        } else {
+            Fate::Released
+        }
+    }
+}
+
+/// Returns the leaks, and the number of addresses whose owner could not be read.
+fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Found>, usize) {
+    let mut judged = Judged::default();
+    let mut obstacle_of = |unit: &[AllocRef]| {
+        let member = |block: &_, slot: &_| cache.member(block, slot, now);
+        match rules.decide(unit, member, &GracePeriods::default(), &mut judged) {
+            Decision::Kept(obstacle) => Some(obstacle),
+            Decision::NotLeaked | Decision::Open { .. } => None,
+        }
+    };
+    let is_alias = |node| cache.aliased_node(node).is_some();
+    let departed = mass_departure(cache);
+    let mut obstacles = ByUnit::default();
+    let mut found = Vec::new();
+    let mut uncertain = 0;
+    for (id, block) in cache.blocks() {
+        for slot in &block.slots {
+            let member = cache.member(block, slot, now);
+            if matches!(member.verdict, Verdict::Unknown(why) if LACKS_OWNER.contains(&why)) {
+                uncertain += 1;
+            }
+            if member.verdict.leak().is_none() {
+                continue;
+            }
+            let at = AllocRef {
+                block: id,
+                ordinal: slot.ordinal,
+            };
+            found.push(Found {
+                at,
+                ip: block.ip(slot),
+                obstacle: obstacles.get_or_find(cache, at, &mut obstacle_of),
+                wait: member.wait,
+                is_counted_by_breaker: brake::is_counted(cache, slot, is_alias),
+                has_left_en_masse: slot.node().is_some_and(|node| departed.contains(&node)),
+            });
+        }
+    }
+    (found, uncertain)
+}
+
+/// Returns the numbers on which the circuit breaker holds back the release of these leaks.
+fn breaker_hold(
+    cache: &Inventory,
+    leaks: impl Iterator<Item = AllocRef>,
+    operator: &Operator,
+    now: Time,
+) -> Option<Counted> {
+    let breaker = operator.state().map(|state| state.breaker);
+    let breaker = breaker.unwrap_or_default();
+    let counted = Counted {
+        released: breaker.released,
+        ..Counted::forecast(cache, leaks)
+    };
+    let is_engaged = breaker.engaged.is_some() && counted.due > 0;
+    (is_engaged || counted.holds(&breaker.limit, breaker.allow, now)).then_some(counted)
+}

@@ -1,0 +1,94 @@
+//! Says whether the IPAM of a cluster is healthy, what is wrong, and what to do about it.
+//!
+//! [`diagnose`] does no input or output, so `ipamctl` and the status page give the same advice, for
+//! a cluster and for a dump. This crate has no stable interface.
+//!
+//! | module | content |
+//! |---|---|
+//! | `facts`, `operator`, `lock` | the input: [`Facts`], [`Operator`] and [`Lock`] |
+//! | `problem`, `step`, `figures` | the output: [`Diagnosis`], [`Problem`], [`Step`] and [`Command`] |
+//! | `leaks` | [`Forecast`]: what will happen to the leaks |
+//! | `findings` | [`Remedies`]: the causes of findings, and their steps |
+//! | `unprotected` | addresses that are in use without an allocation |
+//! | `restarts` | the steps that give pods and tunnels new addresses |
+//! | `waiting` | [`Waiting`]: why pods have no address |
+//! | `room`, `naming`, `new_pool` | who lacks room, and which remedy helps in a trial |
+//! | `symptoms` | which findings and waiting pods have the same cause |
+
+mod facts;
+mod figures;
+mod findings;
+mod leaks;
+mod lock;
+mod naming;
+mod new_pool;
+mod operator;
+mod problem;
+mod restarts;
+mod room;
+mod step;
+mod symptoms;
+mod unprotected;
+mod waiting;
+
+use std::borrow::Cow;
+
+use ipam::capacity::Survey;
+pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
+
+pub use self::facts::{Facts, Gap, Requests};
+use self::figures::Figures;
+pub use self::findings::{FindingGroup, Remedies, end_borrowing};
+pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
+pub use self::lock::{Lock, Unlock};
+pub use self::operator::Operator;
+pub use self::problem::{Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict};
+pub use self::restarts::restart_steps;
+use self::room::Shortages;
+pub use self::room::{WaitingByNode, room_steps};
+pub use self::step::{Command, Step, Target};
+pub use self::unprotected::steps_for as steps_for_unprotected;
+pub use self::waiting::{Group, STUCK_AFTER_SECONDS, Waiting, WaitingPod};
+
+/// Diagnoses a cluster. `survey` counts the room of its nodes; without one, it is made from the
+/// requests of `facts`, or else the room is not checked.
+pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
+    diagnose_with(facts, &facts.forecast(), survey)
+}
+
+/// Does the same for a caller that has the forecast of `facts`, which takes a full scan.
+pub fn diagnose_with(
+    facts: &Facts<'_>,
+    forecast: &Forecast<'_>,
+    survey: Option<Survey>,
+) -> Diagnosis {
+    let mut gaps = facts.all_gaps(forecast);
+    let mut figures = Figures::new(facts, forecast);
+    let mut findings = Cow::from(facts.findings.unwrap_or_default());
+    let survey = survey.or_else(|| Some(facts.requests?.capacity.survey(facts.now)));
+    let mut problems = Vec::new();
+    if let Some(survey) = survey {
+        let mut shortages = Shortages::survey(facts, survey);
+        let waiting = Waiting::all(facts, forecast, &mut shortages);
+        figures.count(&waiting, &shortages);
+        gaps.extend(waiting.gap(facts));
+        problems.extend(waiting.problems());
+        problems.extend(shortages.low_nodes());
+        findings = symptoms::unexplained(facts, &shortages, &waiting);
+    } else {
+        let areas = [Area::Pools, Area::Pods, Area::Nodes];
+        gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
+        problems.extend(facts.lock.problem());
+    }
+    let are_leaks_released = problems.iter().any(|p| p.concerns(Area::Leaks));
+    problems.extend(forecast.problems(are_leaks_released));
+    problems.extend(unprotected::problems(facts));
+    problems.extend(findings::problems(&Facts {
+        findings: Some(&findings),
+        ..*facts
+    }));
+    problems.extend(facts.operator.problems());
+    symptoms::join_breaker(facts, &mut problems);
+    symptoms::join_pods_of_broken_nodes(&mut problems);
+    Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))
+}

@@ -1,0 +1,257 @@
+//! Pools that a pod, its namespace or the CNI configuration names, and how to name others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipam::pools::{Family, PoolState, Use};
+use ipam_inspect::named_pools::cidrs_of_pools;
+use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
+use ipam_objects::requests::POOLS;
+use ipam_objects::workloads::Workload;
+use ipnet::IpNet;
+use serde_json::json;
+
+use crate::{Affected, Command, Facts, Step};
+
+/// Maximum number of objects that one command names.
+const PER_COMMAND: usize = 50;
+/// The words of the command that changes the pools of namespaces.
+const ANNOTATE_NAMESPACES: &str = "annotate --overwrite namespace";
+
+/// What names the pools of a pod.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum NamedBy {
+    /// The annotation of this namespace.
+    Namespace(String),
+    /// The pod's own annotation.
+    Pod {
+        namespace: String,
+        workload: Option<Workload>,
+    },
+    /// The ConfigMap from which Calico's manifests install the CNI configuration.
+    CniConfig,
+}
+
+/// A list of pools of one family, and where it stands.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Naming {
+    pub by: NamedBy,
+    /// Names or CIDRs.
+    pub entries: Vec<String>,
+}
+
+/// A named pool that makes the CNI plugin refuse a pod.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Unusable {
+    /// The pool as it is named.
+    pub entry: String,
+    /// What is wrong, as a clause that follows "which".
+    pub why: String,
+}
+
+impl Unusable {
+    fn new(entry: &str, why: impl Into<String>) -> Self {
+        Self {
+            entry: entry.into(),
+            why: why.into(),
+        }
+    }
+}
+
+impl Naming {
+    /// Returns the pools of a family that the CNI configuration names, if that is known.
+    pub fn of_cni_config(facts: &Facts<'_>, family: Family) -> Option<Self> {
+        // Calico's operator does not use the ConfigMap, which may be left from manifests.
+        if facts.calico.is_operator_managed() {
+            return None;
+        }
+        let configs = &networks_in_files(&facts.requests?.dump.requests).configs;
+        let config = configs.iter().find(|config| config.kind == CONFIG_MAP)?;
+        let is_of_family = |entry: &&String| {
+            let cidrs = cidrs_of_pools(facts.pools, std::slice::from_ref(entry));
+            let cidr = cidrs.ok().and_then(|cidrs| cidrs.first().copied());
+            cidr.map_or(Family::V4, Family::of) == family
+        };
+        let entries = Vec::from_iter(config.pools.iter().flatten().filter(is_of_family).cloned());
+        let by = NamedBy::CniConfig;
+        (!entries.is_empty()).then_some(Self { by, entries })
+    }
+
+    /// Returns the CIDRs of the pools. The plugin does that for both families, whichever it assigns.
+    pub fn cidrs(&self, facts: &Facts<'_>, family: Family) -> Result<Vec<IpNet>, Unusable> {
+        let cidrs = cidrs_of_pools(facts.pools, &self.entries)
+            .map_err(|entry| Unusable::new(entry, "does not exist"))?;
+        let mut all = self.entries.iter().zip(&cidrs);
+        match all.find(|(_, cidr)| Family::of(**cidr) != family) {
+            Some((entry, _)) => {
+                let why = format!("is not an IPv{} pool", family.number());
+                Err(Unusable::new(entry, why))
+            }
+            None => Ok(cidrs),
+        }
+    }
+
+    /// Returns the CIDRs of the pools, if a pod can get an address from them.
+    pub fn usable(&self, facts: &Facts<'_>, family: Family) -> Result<Vec<IpNet>, Unusable> {
+        let cidrs = self.cidrs(facts, family)?;
+        let mut serves_pods = false;
+        for (entry, cidr) in self.entries.iter().zip(&cidrs) {
+            let has_cidr = |net: &IpNet| net.trunc() == cidr.trunc();
+            let rows = facts.pools.iter();
+            let rows = rows.filter(|row| row.value.cidr.as_ref().is_ok_and(has_cidr));
+            let states = rows.map(|row| (row, PoolState::of(facts.pools, &row.key)));
+            match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
+                None => return Err(Unusable::new(entry, "is not the CIDR of any pool")),
+                Some((row, PoolState::Enabled)) => {
+                    let uses = &row.value.allowed_uses;
+                    serves_pods |= uses.iter().any(|name| name == Use::Workload.as_str());
+                }
+                Some((_, state)) => {
+                    return Err(Unusable::new(entry, format!("is {}", state.as_str())));
+                }
+            }
+        }
+        match self.entries.first() {
+            Some(entry) if !serves_pods => Err(Unusable::new(
+                entry,
+                "does not allow the required use Workload",
+            )),
+            _ => Ok(cidrs),
+        }
+    }
+}
+
+/// The lists of pools that have to change together, each with the waiting pods that it applies to.
+#[derive(Debug, Default)]
+pub(crate) struct Namings(BTreeMap<Naming, Vec<String>>);
+
+impl Namings {
+    pub fn add(&mut self, naming: &Naming, pod: Option<&str>) {
+        let pods = self.0.entry(naming.clone()).or_default();
+        pods.extend(pod.map(str::to_owned));
+    }
+
+    /// Returns the namespaces whose annotations name the pools.
+    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().filter_map(|naming| match &naming.by {
+            NamedBy::Namespace(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns who names the pools, with the verb; `None` if nobody does.
+    pub fn subject(&self) -> Option<String> {
+        let mut namespaces = BTreeSet::new();
+        let mut others = BTreeSet::new();
+        for naming in self.0.keys() {
+            match &naming.by {
+                NamedBy::Namespace(name) => namespaces.insert(name),
+                NamedBy::Pod { namespace, .. } => {
+                    others.insert(format!("an annotation of pods in {namespace}"))
+                }
+                NamedBy::CniConfig => {
+                    others.insert(format!("the CNI configuration in {CALICO_CONFIG}"))
+                }
+            };
+        }
+        let verb = match namespaces.len() + others.len() {
+            0 => return None,
+            1 => "names",
+            _ => "name",
+        };
+        let mut all = Vec::from_iter(others);
+        if !namespaces.is_empty() {
+            let noun = if namespaces.len() == 1 {
+                "namespace"
+            } else {
+                "namespaces"
+            };
+            all.insert(0, format!("{noun} {}", Affected::of(namespaces).phrase(3)));
+        }
+        Some(format!("{} {verb}", Affected::of(all).phrase(2)))
+    }
+
+    /// Returns the steps that replace each list by what `new` makes of it.
+    pub fn steps(&self, family: Family, new: impl Fn(&[String]) -> Vec<String>) -> Vec<Step> {
+        let key = POOLS[usize::from(family == Family::V6)];
+        let mut namespaces = BTreeMap::<String, Vec<&str>>::new();
+        let mut steps = Vec::new();
+        for (naming, pods) in &self.0 {
+            let list = json!(new(&naming.entries)).to_string();
+            match &naming.by {
+                NamedBy::Namespace(name) => namespaces.entry(list).or_default().push(name),
+                NamedBy::CniConfig => steps.extend(in_cni_config(family, &list)),
+                NamedBy::Pod {
+                    namespace,
+                    workload,
+                } => steps.extend(in_pods(namespace, workload.as_ref(), pods, key, &list)),
+            }
+        }
+        let of_namespaces = namespaces.iter().flat_map(|(list, names)| {
+            names.chunks(PER_COMMAND).map(move |names| {
+                let command = Command::kubectl(ANNOTATE_NAMESPACES).values(names);
+                let command = command.value(format!("{key}={list}"));
+                Step::run("name the pool in the annotation of the namespace", command)
+            })
+        });
+        of_namespaces.chain(steps).collect()
+    }
+}
+
+/// Returns the namespaces whose pools a step of [`Namings::steps`] changes; none for another step.
+pub(crate) fn namespaces_of(step: &Step) -> &[String] {
+    let start = Command::kubectl(ANNOTATE_NAMESPACES).argv;
+    let command = step.command.as_ref();
+    match command.and_then(|command| command.argv.strip_prefix(&start[..])) {
+        Some([names @ .., _annotation]) => names,
+        _ => &[],
+    }
+}
+
+fn in_cni_config(family: Family, list: &str) -> [Step; 2] {
+    let version = family.number();
+    [
+        Step::run(
+            format!("set ipv{version}_pools in the CNI configuration to {list}"),
+            Command::kubectl("edit -n kube-system configmap").value(CALICO_CONFIG),
+        ),
+        Step::run(
+            "restart calico-node, which installs that configuration on each node",
+            Command::kubectl("rollout restart -n kube-system daemonset/calico-node"),
+        ),
+    ]
+}
+
+fn in_pods(
+    namespace: &str,
+    workload: Option<&Workload>,
+    pods: &[String],
+    key: &str,
+    list: &str,
+) -> Vec<Step> {
+    // These replace pods that have never started. Other controllers wait for them.
+    let replaces = |owner: &&Workload| {
+        !owner.name.is_empty() && (owner.is("apps", "Deployment") || owner.is("apps", "DaemonSet"))
+    };
+    if let Some(owner) = workload.filter(replaces) {
+        let patch = json!({"spec": {"template": {"metadata": {"annotations": {key: list}}}}});
+        let command = Command::kubectl("patch -n")
+            .value(namespace)
+            .value(format!("{}/{}", owner.kind.to_lowercase(), owner.name))
+            .words("--type merge -p")
+            .value(patch);
+        let text = "name the pool in the template, which replaces all of its pods";
+        return vec![Step::run(text, command)];
+    }
+    let text = match workload {
+        Some(Workload { kind, name, .. }) => {
+            format!("name the pool in the pods, and later in the template of {kind} {name}")
+        }
+        None => "name the pool in the annotation of the pod".into(),
+    };
+    let annotate = |pods: &[String]| {
+        let command = Command::kubectl("annotate --overwrite -n").value(namespace);
+        let command = command.words("pod").values(pods);
+        Step::run(&text, command.value(format!("{key}={list}")))
+    };
+    pods.chunks(PER_COMMAND).map(annotate).collect()
+}

@@ -1,0 +1,306 @@
+//! The result of a diagnosis.
+
+use std::cmp::Reverse;
+
+use ipam_accounting::plural::quantity;
+use serde::{Deserialize, Serialize};
+
+use crate::{Gap, Step};
+
+/// A part of IPAM that has its own line in a diagnosis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Area {
+    /// The pools, and whether they have room.
+    Pools,
+    /// Pods that wait for an address.
+    Pods,
+    /// Addresses that are used twice or unprotected, and IPAM objects that contradict each other.
+    Conflicts,
+    /// Leaked addresses.
+    Leaks,
+    /// Nodes, their room and their tunnels.
+    Nodes,
+    /// The datastore lock.
+    Lock,
+    /// The operator.
+    Operator,
+}
+
+impl Area {
+    /// All areas, in the order of their lines.
+    pub const ALL: [Self; 7] = [
+        Self::Pools,
+        Self::Pods,
+        Self::Conflicts,
+        Self::Leaks,
+        Self::Nodes,
+        Self::Lock,
+        Self::Operator,
+    ];
+
+    /// Returns the name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pools => "pools",
+            Self::Pods => "pods",
+            Self::Conflicts => "conflicts",
+            Self::Leaks => "leaks",
+            Self::Nodes => "nodes",
+            Self::Lock => "lock",
+            Self::Operator => "operator",
+        }
+    }
+
+    /// Returns the label of its line.
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Pools => "Pools",
+            Self::Pods => "Waiting pods",
+            Self::Conflicts => "Conflicts",
+            Self::Leaks => "Leaks",
+            Self::Nodes => "Nodes",
+            Self::Lock => "Lock",
+            Self::Operator => "Operator",
+        }
+    }
+}
+
+/// The harm of a problem, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// An address is used twice, or nothing keeps it from that.
+    Conflict,
+    /// Pods cannot start.
+    Outage,
+    /// Something will fail soon.
+    Risk,
+    /// Addresses are leaked.
+    Leak,
+    /// Objects are untidy, without harm for pods.
+    Bookkeeping,
+}
+
+impl Severity {
+    /// Returns the name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Conflict => "conflict",
+            Self::Outage => "outage",
+            Self::Risk => "risk",
+            Self::Leak => "leak",
+            Self::Bookkeeping => "bookkeeping",
+        }
+    }
+}
+
+/// Who is affected by a problem.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Affected {
+    /// Their number.
+    pub count: usize,
+    /// The first of their names: pods as `namespace/name`, nodes, pools or addresses.
+    pub names: Vec<String>,
+}
+
+impl Affected {
+    /// Maximum number of names that are kept.
+    const NAMED: usize = 10;
+
+    /// Counts all names, and keeps the first.
+    pub fn of<T: ToString>(all: impl IntoIterator<Item = T>) -> Self {
+        let mut all = all.into_iter();
+        let first = all.by_ref().take(Self::NAMED);
+        let names: Vec<String> = first.map(|name| name.to_string()).collect();
+        Self {
+            count: names.len() + all.count(),
+            names,
+        }
+    }
+
+    /// Returns at most `most` names, and the number of the others: "a, b and 3 more".
+    pub fn phrase(&self, most: usize) -> String {
+        let named = &self.names[..most.min(self.names.len())];
+        match self.count.saturating_sub(named.len()) {
+            0 => named.join(", "),
+            others => format!("{} and {others} more", named.join(", ")),
+        }
+    }
+}
+
+/// One cause, with all of its symptoms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// Name of the kind of cause, such as `no-pool`. Scripts may rely on it.
+    pub kind: String,
+    /// The line on which the problem counts.
+    pub area: Area,
+    /// Further lines whose symptoms it explains.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub also: Vec<Area>,
+    /// Its harm.
+    pub severity: Severity,
+    /// Whether it stays until somebody acts. Such a problem makes the cluster unhealthy.
+    pub needs_person: bool,
+    /// What is wrong, as one clause without a full stop, of at most two lines.
+    pub cause: String,
+    /// Who is affected.
+    pub affected: Affected,
+    /// What shows the cause, as clauses without a full stop, the most telling first.
+    pub evidence: Vec<String>,
+    /// What to do, in this order. Whoever runs all commands must be rid of the problem, so an
+    /// alternative is only named in the text of a step.
+    pub steps: Vec<Step>,
+}
+
+impl Problem {
+    /// Returns a problem that needs a person, so far without affected, evidence or steps.
+    pub fn new(kind: &str, area: Area, severity: Severity, cause: impl Into<String>) -> Self {
+        Self {
+            kind: kind.into(),
+            area,
+            also: Vec::new(),
+            severity,
+            needs_person: true,
+            cause: cause.into(),
+            affected: Affected::default(),
+            evidence: Vec::new(),
+            steps: Vec::new(),
+        }
+    }
+
+    /// Returns whether the problem counts on the line of an area.
+    pub fn concerns(&self, area: Area) -> bool {
+        self.area == area || self.also.contains(&area)
+    }
+}
+
+/// The state of an area.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Status {
+    /// It was checked, and has no problem.
+    Ok,
+    /// It has only problems that need nobody.
+    Attention,
+    /// It has a problem that needs a person.
+    Problem,
+    /// No problem that needs a person was found, but not everything could be checked.
+    NotChecked,
+}
+
+impl Status {
+    /// Returns the name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Attention => "attention",
+            Self::Problem => "problem",
+            Self::NotChecked => "not-checked",
+        }
+    }
+}
+
+/// The summary of an area.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Line {
+    /// The area.
+    pub area: Area,
+    /// Its state.
+    pub status: Status,
+    /// Its figures, or why it was not checked.
+    pub text: String,
+}
+
+/// Whether a cluster is healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    /// Nothing needs a person. IPAM needs no operator, so that one may be unchecked.
+    Healthy,
+    /// Nothing that was checked needs a person, but a part of IPAM was not checked.
+    Incomplete,
+    /// A problem needs a person.
+    Unhealthy,
+}
+
+impl Verdict {
+    /// Returns the name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Incomplete => "incomplete",
+            Self::Unhealthy => "unhealthy",
+        }
+    }
+}
+
+/// The state of the IPAM of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Diagnosis {
+    /// Whether it is healthy.
+    pub verdict: Verdict,
+    /// One line for each area.
+    pub lines: Vec<Line>,
+    /// The problems: those that need a person first, and among them the worst.
+    pub problems: Vec<Problem>,
+}
+
+impl Diagnosis {
+    /// Sorts the problems, and derives the verdict. `figures` returns the text of a line.
+    pub(crate) fn new(
+        mut problems: Vec<Problem>,
+        gaps: &[Gap],
+        figures: impl Fn(Area, &[Problem]) -> String,
+    ) -> Self {
+        // Most other remedies have no effect while the datastore is locked.
+        problems.sort_by_key(|p| {
+            let affected = Reverse(p.affected.count);
+            (!p.needs_person, p.severity, p.area != Area::Lock, affected)
+        });
+        problems.sort_by_key(|problem| problem.kind != super::unprotected::KIND);
+        let line = |area: Area| {
+            let worst = problems.iter().find(|problem| problem.concerns(area));
+            let gap = gaps.iter().find(|gap| gap.area == area);
+            let (status, text) = match (worst, gap) {
+                (Some(worst), _) if worst.needs_person => {
+                    (Status::Problem, figures(area, &problems))
+                }
+                (_, Some(gap)) => (Status::NotChecked, gap.why.clone()),
+                (Some(_), None) => (Status::Attention, figures(area, &problems)),
+                (None, None) => (Status::Ok, figures(area, &problems)),
+            };
+            Line { area, status, text }
+        };
+        let verdict = if problems.iter().any(|problem| problem.needs_person) {
+            Verdict::Unhealthy
+        } else if gaps.iter().any(|gap| gap.area != Area::Operator) {
+            Verdict::Incomplete
+        } else {
+            Verdict::Healthy
+        };
+        Self {
+            verdict,
+            lines: Area::ALL.map(line).into(),
+            problems,
+        }
+    }
+
+    /// Returns the verdict as a sentence.
+    pub fn headline(&self) -> String {
+        let unchecked = self.lines.iter().filter(|l| l.status == Status::NotChecked);
+        let unchecked = Vec::from_iter(unchecked.map(|line| line.area.title().to_lowercase()));
+        let unchecked = unchecked.join(", ");
+        match self.verdict {
+            Verdict::Healthy if unchecked.is_empty() => "IPAM is healthy.".into(),
+            Verdict::Healthy => format!("IPAM is healthy. Not checked: {unchecked}."),
+            Verdict::Incomplete => format!("No problem found, but not checked: {unchecked}."),
+            Verdict::Unhealthy => {
+                let count = self.problems.iter().filter(|p| p.needs_person).count();
+                let need = quantity(count, "problem needs", "problems need");
+                format!("IPAM is not healthy: {need} you.")
+            }
+        }
+    }
+}

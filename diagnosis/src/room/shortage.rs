@@ -1,0 +1,301 @@
+//! One lack of room, with all who meet it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipam::Error;
+use ipam::capacity::{Limit, NodeRoom};
+use ipam::pools::{Family, PoolError};
+use ipam_accounting::facts::NodeId;
+use ipam_accounting::plural::quantity;
+use ipam_inspect::named_pools::PoolUsers;
+
+use super::{Need, Wish, pool_name, remedy};
+use crate::naming::{Namings, Unusable};
+use crate::{Affected, Area, Facts, Forecast, Problem, Severity};
+
+/// Why there is no room.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lack {
+    /// The pools have no free address.
+    Full,
+    /// No block is left, and strict affinity forbids borrowing.
+    StrictAffinity,
+    /// The node has as many blocks as it may.
+    BlockLimit,
+    /// The node may claim no block.
+    NoNewBlocks,
+    /// The one block of a Windows node is full.
+    SingleBlock,
+    /// No enabled pool of the family serves pods.
+    NoPool,
+    /// No pool selects the node and the namespace.
+    Unselected,
+    /// A named pool cannot be used.
+    Unusable(Unusable),
+    /// Windows gets no address without strict affinity.
+    NeedsStrictAffinity,
+    /// Each request ends for this reason.
+    Refused(String),
+}
+
+/// What tells shortages apart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub family: Family,
+    /// Names of the pools that may be used.
+    pub pools: Vec<String>,
+    pub lack: Lack,
+}
+
+/// The addresses of some pools.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    pub free: u128,
+    pub usable: u128,
+}
+
+impl Usage {
+    /// Returns whether less than a tenth is free, as the alert does.
+    pub fn is_nearly_full(self) -> bool {
+        self.free.saturating_mul(10) < self.usable
+    }
+}
+
+impl Key {
+    pub fn of(facts: &Facts<'_>, wish: &Wish, room: &NodeRoom) -> Self {
+        let has_single_block = wish.need.is_windows(facts)
+            && room.block_limit == 1
+            && room.blocks as u128 + room.new_blocks > 0;
+        let lack = match (&wish.unusable, &room.refusal, room.limit) {
+            (Some(unusable), ..) => Lack::Unusable(unusable.clone()),
+            (_, Some(Error::Pool(PoolError::Unknown(cidr))), _) => Lack::Unusable(Unusable {
+                entry: pool_name(facts, *cidr),
+                why: "has blocks that are too small for a Windows node".into(),
+            }),
+            (_, Some(Error::Pool(PoolError::NoneForNode(_))), _) => Lack::Unselected,
+            (_, Some(Error::Pool(PoolError::NoQualifiedPool(_))), _) => Lack::NoPool,
+            (_, Some(Error::StrictAffinityRequired), _) => Lack::NeedsStrictAffinity,
+            (_, Some(_), _) | (.., Limit::Undecodable) => Lack::Refused(room.reason()),
+            _ if has_single_block => Lack::SingleBlock,
+            (.., Limit::BlockLimit) => Lack::BlockLimit,
+            (.., Limit::StrictAffinity) => Lack::StrictAffinity,
+            (.., Limit::NoNewBlocks) => Lack::NoNewBlocks,
+            _ => Lack::Full,
+        };
+        let pools = match lack {
+            Lack::Unusable(_) => Vec::new(),
+            _ => room.pools.clone(),
+        };
+        Self {
+            family: wish.need.family,
+            pools,
+            lack,
+        }
+    }
+
+    /// Counts the addresses of the pools, which takes a pass over their blocks.
+    pub fn usage(&self, facts: &Facts<'_>) -> Usage {
+        let tracker = &facts.cache.tracker;
+        let mut usage = Usage::default();
+        let used = BTreeSet::from_iter(self.pools.iter().map(String::as_str));
+        for (name, pool, _) in tracker.pools() {
+            if used.contains(name) {
+                let counts = tracker.pool_counts(pool);
+                usage.free = usage.free.saturating_add(counts.available);
+                usage.usable = usage.usable.saturating_add(counts.usable());
+            }
+        }
+        usage
+    }
+
+    /// Returns "pool a" or "pools a, b".
+    pub fn pools_phrase(&self) -> String {
+        let noun = self.by_number("pool", "pools");
+        format!("{noun} {}", Affected::of(&self.pools).phrase(3))
+    }
+
+    fn by_number(&self, one: &'static str, several: &'static str) -> &'static str {
+        if self.pools.len() == 1 { one } else { several }
+    }
+
+    fn kind(&self) -> &'static str {
+        match self.lack {
+            Lack::Full => "pool-full",
+            Lack::StrictAffinity => "strict-affinity",
+            Lack::BlockLimit => "block-limit",
+            Lack::NoNewBlocks => "no-new-blocks",
+            Lack::SingleBlock => "windows-block-full",
+            Lack::NoPool => "no-pool",
+            Lack::Unselected => "no-pool-selects",
+            Lack::Unusable(_) => "pool-named-wrongly",
+            Lack::NeedsStrictAffinity => "strict-affinity-required",
+            Lack::Refused(_) => "requests-refused",
+        }
+    }
+}
+
+/// All who meet one lack of room.
+#[derive(Debug)]
+pub(crate) struct Shortage {
+    /// The room of the first of them.
+    pub room: NodeRoom,
+    /// The addresses of their pools.
+    pub usage: Usage,
+    /// Their needs, each with the number of pods that wait with it.
+    pub needs: BTreeMap<Need, usize>,
+    pub namings: Namings,
+    /// The waiting pods, as `namespace/name`.
+    pub pods: Vec<String>,
+    /// Whether one of them has waited for longer than a start takes.
+    pub has_stuck_pod: bool,
+    /// The nodes whose next pod gets no address.
+    pub full_nodes: BTreeSet<NodeId>,
+    /// The most blocks of a node that has reached its limit, or 0. That may be more than the limit,
+    /// which can be lowered at any time.
+    pub blocks_at_limit: usize,
+}
+
+impl Shortage {
+    pub fn new(room: NodeRoom, usage: Usage) -> Self {
+        Self {
+            room,
+            usage,
+            needs: BTreeMap::new(),
+            namings: Namings::default(),
+            pods: Vec::new(),
+            has_stuck_pod: false,
+            full_nodes: BTreeSet::new(),
+            blocks_at_limit: 0,
+        }
+    }
+
+    /// Records the room of a node that the remedy must give more.
+    pub fn note_room(&mut self, room: &NodeRoom) {
+        if room.blocks >= room.block_limit as usize {
+            self.blocks_at_limit = self.blocks_at_limit.max(room.blocks);
+        }
+    }
+
+    /// Adds so many pods with a wish. `pod` is the name of one within its namespace.
+    pub fn add(&mut self, wish: &Wish, pods: usize, pod: Option<&str>) {
+        *self.needs.entry(wish.need.clone()).or_default() += pods;
+        if let Some(naming) = &wish.naming {
+            self.namings.add(naming, pod);
+        }
+    }
+
+    fn node_names(&self, facts: &Facts<'_>) -> Affected {
+        let nodes = self
+            .needs
+            .keys()
+            .map(|need| facts.cache.node_text(need.node));
+        Affected::of(BTreeSet::from_iter(nodes))
+    }
+
+    /// Returns the cause as a clause that does not say who is affected.
+    pub fn summary(&self, facts: &Facts<'_>, key: &Key) -> String {
+        let pools = key.pools_phrase();
+        let is = key.by_number("is", "are");
+        let has = key.by_number("has", "have");
+        let version = key.family.number();
+        let nodes = match self.node_names(facts) {
+            Affected { count: 1, names } => format!("node {}", names.concat()),
+            Affected { count, .. } => format!("{count} nodes"),
+        };
+        match &key.lack {
+            Lack::Full => match self.usage {
+                Usage { free: 0, .. } => format!("{pools} {is} full"),
+                Usage { free, usable } => {
+                    format!("{pools} {has} only {free} of {usable} addresses free")
+                }
+            },
+            Lack::StrictAffinity => {
+                format!("{pools} {has} no block left, and strict affinity forbids borrowing")
+            }
+            Lack::BlockLimit => {
+                let blocks = quantity(self.room.block_limit, "block", "blocks");
+                format!("the limit of {blocks} is reached on {nodes}")
+            }
+            Lack::NoNewBlocks => "autoAllocateBlocks is false, so no node claims a block".into(),
+            Lack::SingleBlock => format!("the one block of Windows is full on {nodes}"),
+            Lack::NoPool => format!("there is no enabled IPv{version} pool for pods"),
+            Lack::Unselected => format!("no IPv{version} pool selects {nodes} and the namespace"),
+            Lack::Unusable(Unusable { entry, why }) => {
+                let subject = self.namings.subject().unwrap_or_default();
+                format!("{subject} pool {entry}, which {why}")
+            }
+            Lack::NeedsStrictAffinity => self.room.reason(),
+            Lack::Refused(reason) => reason.clone(),
+        }
+    }
+
+    /// Returns the problem. Its remedies are tried if `facts` has requests.
+    pub fn problem(
+        &self,
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        key: &Key,
+        users: &PoolUsers<'_>,
+    ) -> Problem {
+        let summary = self.summary(facts, key);
+        let plan = remedy::plan(facts, forecast, key, self);
+        let area = match key.lack {
+            Lack::BlockLimit | Lack::SingleBlock | Lack::Unselected | Lack::NeedsStrictAffinity => {
+                Area::Nodes
+            }
+            // Only the annotations of some pods are wrong.
+            Lack::Unusable(_) if self.full_nodes.is_empty() => Area::Pods,
+            _ => Area::Pools,
+        };
+        let mut problem = Problem::new(key.kind(), area, Severity::Risk, &summary);
+        if !self.pods.is_empty() {
+            let pods = quantity(self.pods.len(), "pod", "pods");
+            problem.cause = format!("{pods} cannot start: {summary}");
+            problem.severity = Severity::Outage;
+            problem.affected = Affected::of(&self.pods);
+            problem.also.push(Area::Pods);
+        } else if !self.full_nodes.is_empty() {
+            problem.cause = format!("the next pod gets no address: {summary}");
+            problem.affected = self.node_names(facts);
+        } else {
+            problem.kind = "pool-nearly-full".into();
+            problem.affected = Affected::of(&key.pools);
+        }
+        if self.leaves_nodes_without_room(key) {
+            problem.also.push(Area::Nodes);
+        }
+        if plan.releases {
+            problem.also.push(Area::Leaks);
+        }
+        let is_tight = !self.full_nodes.is_empty() || self.usage.is_nearly_full();
+        problem.needs_person = !plan.ends_by_itself && (self.has_stuck_pod || is_tight);
+        problem.evidence = plan.evidence;
+        problem.evidence.extend(self.circumstances(key));
+        let own = BTreeSet::from_iter(self.namings.namespaces());
+        if !own.is_empty() && !self.full_nodes.is_empty() {
+            problem.evidence.extend(users.others(&key.pools, &own));
+        }
+        problem.steps = plan.steps;
+        problem
+    }
+
+    /// Returns whether nodes have no room, and not only a list of pools is wrong.
+    pub fn leaves_nodes_without_room(&self, key: &Key) -> bool {
+        !self.full_nodes.is_empty() && !matches!(key.lack, Lack::Unusable(_))
+    }
+
+    /// Returns why other addresses are not used.
+    fn circumstances(&self, key: &Key) -> Option<String> {
+        match (&key.lack, self.namings.subject(), self.room.limit) {
+            (Lack::Unusable(_), ..) => None,
+            (_, Some(subject), _) => Some(format!(
+                "{subject} {}, so no other pool is used",
+                key.pools_phrase()
+            )),
+            (Lack::Full, None, limit @ (Limit::Selector | Limit::Reservation)) => {
+                Some(format!("for each node, {}", limit.reason()))
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Joins findings and waiting pods that have one cause.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::pools::Family;
+use ipam_accounting::plural::quantity;
+
+use crate::findings::restart_calico;
+use crate::room::{Lack, Shortages};
+use crate::waiting::{WAITS_FOR_CALICO_NODE, Waiting};
+use crate::{Area, Facts, Problem, Severity};
+
+/// Kinds of the problems that keep calico-node from setting up its node.
+const OF_CALICO_NODE: [&str; 3] = [
+    "node-address-taken",
+    "tunnel-without-room",
+    "tunnel-missing",
+];
+
+/// Returns the findings that are no symptom of a shortage or of a waiting pod.
+pub(crate) fn unexplained<'a>(
+    facts: &Facts<'a>,
+    shortages: &Shortages<'_>,
+    waiting: &Waiting,
+) -> Cow<'a, [AnyFinding]> {
+    let failing = waiting
+        .pods
+        .iter()
+        .filter(|pod| pod.is_stuck && pod.has_left_addresses);
+    let failing = BTreeSet::from_iter(failing.map(|pod| format!("{}/{}", pod.namespace, pod.name)));
+    let is_symptom = |finding: &AnyFinding| match finding.kind.basic() {
+        Some(FindingKind::SandboxesLeft) => failing.contains(&finding.object.name),
+        Some(FindingKind::TunnelWithoutRoom) => shortages.has_tunnel_of(finding),
+        Some(FindingKind::StrictAffinityRequired) => {
+            let mut keys = shortages.all.keys();
+            keys.any(|key| key.lack == Lack::NeedsStrictAffinity)
+        }
+        Some(FindingKind::OutsidePools) => {
+            let family = finding.object.name.parse().map(Family::of_ip);
+            let mut keys = shortages.all.keys();
+            keys.any(|key| key.lack == Lack::NoPool && family == Ok(key.family))
+        }
+        _ => false,
+    };
+    let all = facts.findings.unwrap_or_default();
+    if !all.iter().any(is_symptom) {
+        return all.into();
+    }
+    all.iter().filter(|f| !is_symptom(f)).cloned().collect()
+}
+
+/// Adds to the problem of a shortage that these nodes get no address for a tunnel either.
+pub(crate) fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
+    if nodes.is_empty() {
+        return;
+    }
+    let count = quantity(nodes.len(), "node gets", "nodes get");
+    problem.severity = Severity::Outage;
+    problem.needs_person = true;
+    problem
+        .evidence
+        .insert(0, format!("{count} no address for a tunnel either"));
+    let restarts = restart_calico(nodes.iter().copied(), "which then takes its tunnel address");
+    problem.steps.extend(restarts);
+}
+
+/// Returns the nodes on which calico-node has not set up a tunnel.
+pub(crate) fn nodes_without_tunnel<'a>(facts: &Facts<'a>) -> BTreeSet<&'a str> {
+    let kinds = [
+        AnyFindingKind::TunnelMissing,
+        AnyFindingKind::Basic(FindingKind::TunnelWithoutRoom),
+    ];
+    let findings = facts.findings.unwrap_or_default().iter();
+    let findings = findings.filter(|finding| kinds.contains(&finding.kind));
+    findings
+        .map(|finding| finding.object.name.as_str())
+        .collect()
+}
+
+/// Counts the leaks that an engaged circuit breaker holds back on the line of the operator, too.
+pub(crate) fn join_breaker(facts: &Facts<'_>, problems: &mut [Problem]) {
+    let state = facts.operator.state();
+    if state.is_some_and(|state| state.breaker.engaged.is_some())
+        && let Some(leaks) = problems
+            .iter_mut()
+            .find(|p| p.needs_person && p.concerns(Area::Leaks))
+    {
+        leaks.also.push(Area::Operator);
+    }
+}
+
+/// Makes the pods that wait for calico-node a part of its problem.
+pub(crate) fn join_pods_of_broken_nodes(problems: &mut Vec<Problem>) {
+    let position = |kind: &str| problems.iter().position(|problem| problem.kind == kind);
+    let of_nodes = OF_CALICO_NODE.into_iter().find_map(position);
+    let (Some(of_nodes), Some(of_pods)) = (of_nodes, position(WAITS_FOR_CALICO_NODE)) else {
+        return;
+    };
+    let pods = problems[of_pods].affected.clone();
+    let wait = quantity(pods.count, "pod waits", "pods wait");
+    let problem = &mut problems[of_nodes];
+    problem.severity = Severity::Outage;
+    problem.also.push(Area::Pods);
+    let evidence = format!("{wait} for calico-node: {}", pods.phrase(2));
+    problem.evidence.insert(0, evidence);
+    problems.remove(of_pods);
+}

@@ -1,0 +1,390 @@
+//! Pods that wait for an address, grouped by their cause.
+//!
+//! The cause is found by assigning an address to each pod in a copy of the IPAM objects, by the same
+//! rules as in a cluster, and by comparing the result with the events of the pod.
+
+mod cause;
+mod fixed;
+mod pods;
+mod reason;
+mod trial;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipam::audit::OtherIpam;
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::NodeId;
+use ipam_accounting::plural::quantity;
+use ipam_dump::Dump;
+use ipam_objects::requests::PodRequest;
+
+use self::cause::Cause;
+pub(crate) use self::cause::WAITS_FOR_CALICO_NODE;
+use self::pods::{Pod, pods_of, stuck_by_cache, waiting_pods};
+use self::trial::{Trial, Tried};
+use crate::room::{Key, Lack, Shortages, Wish};
+use crate::symptoms::nodes_without_tunnel;
+use crate::{Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step};
+
+/// Seconds for which a pod may be without an address before it counts as stuck, unless an event
+/// reports a failure earlier.
+pub const STUCK_AFTER_SECONDS: u32 = 60;
+
+/// A pod that waits for an address.
+#[derive(Clone, Debug)]
+pub struct WaitingPod {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its node.
+    pub node: String,
+    /// Whether it has waited for longer than a start takes, or an event reports a failure.
+    pub is_stuck: bool,
+    /// Whether IPAM has no address for it, or refuses its request.
+    pub is_shortage: bool,
+    /// Whether IPAM has addresses for it, and nothing that was read contradicts that.
+    pub has_room: bool,
+    /// Whether failed attempts to start it have left addresses behind.
+    pub has_left_addresses: bool,
+    /// Why it waits.
+    pub reason: String,
+    /// The message of the last failure of its sandbox.
+    pub event: Option<String>,
+    /// Index of its group in [`Waiting::groups`].
+    pub group: usize,
+    /// Steps that name this pod; `None` if those of its group apply.
+    steps: Option<Vec<Step>>,
+}
+
+/// The pods that wait for one cause.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// The cause, in words that fit each of them.
+    pub summary: String,
+    /// What else bears on it.
+    pub notes: Vec<String>,
+    problem: Problem,
+}
+
+/// The pods that wait for an address.
+#[derive(Clone, Debug, Default)]
+pub struct Waiting {
+    /// The pods, sorted by namespace and name.
+    pub pods: Vec<WaitingPod>,
+    /// Their causes. A lock and a lack of room have a group even if no pod waits.
+    pub groups: Vec<Group>,
+    /// Number of further stuck pods, whose requests are unknown.
+    pub(crate) unexplained: usize,
+}
+
+impl Waiting {
+    /// Returns whether `select` accepts a waiting pod. It is called with the name of a pod, as
+    /// `namespace/name`, its node, and its request if that is valid.
+    pub fn has_pods(
+        cache: &Inventory,
+        dump: &Dump,
+        select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
+    ) -> bool {
+        pods_of(cache, dump).any(|pod| pod.is_selected(cache, &select))
+    }
+
+    /// Finds the waiting pods that `select` accepts, each with its cause.
+    pub fn find(
+        facts: &Facts<'_>,
+        select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
+    ) -> Self {
+        let Some(requests) = facts.requests else {
+            return Self::default();
+        };
+        let mut pods = waiting_pods(facts, requests);
+        pods.retain(|pod| pod.is_selected(facts.cache, &select));
+        let mut shortages = Shortages::survey(facts, requests.capacity.survey(facts.now));
+        let forecast = facts.forecast();
+        let explained = try_all(facts, &forecast, requests, &mut shortages, &pods);
+        Self::group(facts, &forecast, &shortages, &pods, explained)
+    }
+
+    /// Finds all waiting pods, and adds those that lack room to the shortages.
+    pub(crate) fn all(
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        shortages: &mut Shortages<'_>,
+    ) -> Self {
+        if let Some(requests) = facts.requests {
+            let pods = waiting_pods(facts, requests);
+            let explained = try_all(facts, forecast, requests, shortages, &pods);
+            return Self::group(facts, forecast, shortages, &pods, explained);
+        }
+        let mut pods = stuck_by_cache(facts);
+        let all = pods.len();
+        let mut explained = Vec::new();
+        pods.retain(|pod| {
+            let key = match facts.lock {
+                Lock::Locked { .. } => Some(GroupKey::Lock),
+                _ => shortages
+                    .add_pod_on(pod.node, facts.cache.pod_text(pod.id))
+                    .map(GroupKey::Room),
+            };
+            let has_cause = key.is_some();
+            explained.extend(key.map(|key| Explanation::of_group(key, String::new())));
+            has_cause
+        });
+        Self {
+            unexplained: all - pods.len(),
+            ..Self::group(facts, forecast, shortages, &pods, explained)
+        }
+    }
+
+    /// Says if there are pods whose cause is unknown.
+    pub(crate) fn gap(&self, facts: &Facts<'_>) -> Option<Gap> {
+        if self.unexplained > 0 {
+            let pods = quantity(self.unexplained, "pod has", "pods have");
+            let why = format!("{pods} no address; `ipamctl doctor` finds out why");
+            return Some(Gap::new(Area::Pods, why));
+        }
+        // Only an Event shows that a plugin has refused a pod for which the trial finds no obstacle.
+        let lacks_events = facts.requests.is_some_and(|r| r.events.is_none());
+        let pods = self.pods.iter();
+        let stuck = pods.filter(|pod| pod.is_stuck && !pod.is_shortage).count();
+        let why = format!("{stuck} stuck, and no Events were read");
+        (lacks_events && stuck > 0).then(|| Gap::new(Area::Pods, why))
+    }
+
+    /// Returns what to do for a pod.
+    pub fn steps<'a>(&'a self, pod: &'a WaitingPod) -> &'a [Step] {
+        let of_group = || self.groups.get(pod.group).map(|g| &g.problem.steps[..]);
+        pod.steps.as_deref().or_else(of_group).unwrap_or_default()
+    }
+
+    /// Groups pods by their explanations.
+    fn group(
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        shortages: &Shortages<'_>,
+        pods: &[Pod<'_>],
+        explained: Vec<Explanation>,
+    ) -> Self {
+        let mut waiting = Self::default();
+        let mut indices = BTreeMap::new();
+        if let Some(problem) = facts.lock.problem() {
+            indices.insert(GroupKey::Lock, waiting.add(problem.cause.clone(), problem));
+        }
+        for (key, problem) in shortages.problems(forecast) {
+            let summary = shortages.all[key].summary(facts, key);
+            indices.insert(GroupKey::Room(key.clone()), waiting.add(summary, problem));
+        }
+        for (pod, explanation) in pods.iter().zip(explained) {
+            let Explanation { key, cause } = explanation;
+            let is_own = matches!(key, GroupKey::Other { .. });
+            let first = || waiting.add(cause.summary.clone(), problem_of(&cause));
+            let group = *indices.entry(key).or_insert_with(first);
+            waiting.pods.push(WaitingPod {
+                namespace: pod.namespace.into(),
+                name: pod.name.into(),
+                node: facts.cache.node_text(pod.node).into(),
+                is_stuck: pod.is_stuck(),
+                is_shortage: cause.is_shortage,
+                has_room: cause.has_room,
+                has_left_addresses: facts.cache.start_attempts(pod.id) > 1,
+                reason: cause.reason,
+                event: pod.event.map(|event| event.message.clone()),
+                group,
+                steps: is_own.then_some(cause.steps),
+            });
+        }
+        let mut members = vec![Vec::new(); waiting.groups.len()];
+        for pod in &waiting.pods {
+            members[pod.group].push(pod);
+        }
+        for (key, index) in indices {
+            waiting.groups[index].count(&key, &members[index]);
+        }
+        waiting
+    }
+
+    fn add(&mut self, summary: String, problem: Problem) -> usize {
+        let notes = problem.evidence.clone();
+        self.groups.push(Group {
+            summary,
+            notes,
+            problem,
+        });
+        self.groups.len() - 1
+    }
+
+    /// Returns the problems. Pods that have only just begun to wait are none, unless they lack room.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let stuck = self.pods.iter().filter(|pod| pod.is_stuck);
+        let with_stuck_pods = BTreeSet::from_iter(stuck.map(|pod| pod.group));
+        let groups = self.groups.iter().enumerate();
+        groups
+            .filter(|(at, group)| group.problem.area != Area::Pods || with_stuck_pods.contains(at))
+            .map(|(_, group)| group.problem.clone())
+            .collect()
+    }
+}
+
+impl Group {
+    /// Names the pods in the problem. A shortage has counted its own.
+    fn count(&mut self, key: &GroupKey, pods: &[&WaitingPod]) {
+        if pods.is_empty() || matches!(key, GroupKey::Room(_)) {
+            return;
+        }
+        let problem = &mut self.problem;
+        let subject = if pods
+            .iter()
+            .any(|pod| pod.is_shortage || pod.event.is_some())
+        {
+            quantity(pods.len(), "pod cannot start", "pods cannot start")
+        } else {
+            quantity(pods.len(), "pod waits", "pods wait")
+        };
+        problem.cause = format!("{subject}: {}", self.summary);
+        let names = pods
+            .iter()
+            .map(|pod| format!("{}/{}", pod.namespace, pod.name));
+        problem.affected = Affected::of(names);
+        // The steps of the problem name its first pod.
+        if pods
+            .iter()
+            .any(|p| p.is_shortage && p.steps != pods[0].steps)
+        {
+            let others = quantity(pods.len() - 1, "more pod", "more pods");
+            let text = format!("do the same for {others}, which the command `stuck` lists");
+            problem.steps.push(Step::say(text));
+        }
+        if *key == GroupKey::Lock {
+            problem.also.push(Area::Pods);
+        } else if let Some(event) = pods.iter().find_map(|pod| pod.event.as_ref()) {
+            problem.evidence.insert(0, format!("Event: {event}"));
+        }
+    }
+}
+
+/// What tells groups apart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum GroupKey {
+    Lock,
+    Room(Key),
+    Other {
+        summary: String,
+        needs_person: bool,
+        is_stuck: bool,
+    },
+}
+
+/// Why a pod waits. The steps of a lock or a shortage are those of its group.
+struct Explanation {
+    key: GroupKey,
+    cause: Cause,
+}
+
+impl Explanation {
+    fn of_group(key: GroupKey, reason: String) -> Self {
+        let cause = Cause::refusal("", reason, Vec::new());
+        Self { key, cause }
+    }
+
+    fn own(pod: &Pod<'_>, cause: Cause) -> Self {
+        let key = GroupKey::Other {
+            summary: cause.summary.clone(),
+            needs_person: cause.needs_person,
+            is_stuck: pod.is_stuck(),
+        };
+        Self { key, cause }
+    }
+}
+
+/// Returns the problem of the first pod with a cause.
+fn problem_of(cause: &Cause) -> Problem {
+    Problem {
+        needs_person: cause.needs_person,
+        evidence: cause.evidence.clone(),
+        steps: cause.steps.clone(),
+        ..Problem::new(cause.kind, Area::Pods, Severity::Outage, &cause.summary)
+    }
+}
+
+/// Explains each pod, and adds those that lack room to the shortages.
+fn try_all(
+    facts: &Facts<'_>,
+    forecast: &Forecast<'_>,
+    requests: Requests<'_>,
+    shortages: &mut Shortages<'_>,
+    pods: &[Pod<'_>],
+) -> Vec<Explanation> {
+    if pods.is_empty() {
+        return Vec::new();
+    }
+    let without_tunnel = nodes_without_tunnel(facts);
+    let mut trial = Trial::new(facts, forecast, requests);
+    let lock = facts.lock.problem();
+    let mut explained = Vec::new();
+    let mut served = Vec::new();
+    let mut refused = BTreeSet::new();
+    for (at, pod) in pods.iter().enumerate() {
+        let other = facts.scope.of_node(pod.node);
+        if let Some(lock) = &lock
+            && matches!(other, None | Some(OtherIpam::HostLocal))
+        {
+            explained.push(Explanation::of_group(GroupKey::Lock, lock.cause.clone()));
+            continue;
+        }
+        explained.push(match trial.run(pod) {
+            Tried::Other(cause) => Explanation::own(pod, cause),
+            Tried::Served(_) if without_tunnel.contains(facts.cache.node_text(pod.node)) => {
+                Explanation::own(pod, Cause::without_calico_node(pod))
+            }
+            Tried::Served(wishes) => {
+                served.push((at, wishes));
+                Explanation::own(pod, despite_room(facts, requests, pod))
+            }
+            Tried::Short(wish, shortage) => {
+                let key = shortages.add_pod(&wish, facts.cache.pod_text(pod.id), pod.is_stuck());
+                let reason = reason::of_shortage(facts, &mut trial, &wish, &key, shortage.as_ref());
+                refused.insert(Rivals::of(key.clone(), &wish));
+                Explanation::of_group(GroupKey::Room(key), reason)
+            }
+        });
+    }
+    if refused.is_empty() {
+        return explained;
+    }
+    // The order of the trial decides which pods get the last addresses, so all have one problem.
+    for (at, wishes) in served {
+        let competes = |wish: &&Wish| refused.contains(&Rivals::of(shortages.key(wish), wish));
+        if let Some(wish) = wishes.iter().find(competes) {
+            let pod = &pods[at];
+            let key = shortages.add_pod(wish, facts.cache.pod_text(pod.id), pod.is_stuck());
+            let reason = "IPAM has free addresses for the pod, but not for all pods that wait";
+            explained[at] = Explanation::of_group(GroupKey::Room(key), reason.into());
+            explained[at].cause.is_shortage = false;
+        }
+    }
+    explained
+}
+
+/// Pods that compete for the same addresses.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rivals {
+    key: Key,
+    /// Their node, unless all nodes can use all addresses.
+    node: Option<NodeId>,
+}
+
+impl Rivals {
+    fn of(key: Key, wish: &Wish) -> Self {
+        let node = (key.lack != Lack::Full).then_some(wish.need.node);
+        Self { key, node }
+    }
+}
+
+fn despite_room(facts: &Facts<'_>, requests: Requests<'_>, pod: &Pod<'_>) -> Cause {
+    if requests.dump.namespaces.contains_key(pod.namespace) {
+        return Cause::despite_room(facts, pod, requests.events.is_some());
+    }
+    let reason = "IPAM has free addresses for the pod, unless a label or an annotation of its \
+                  namespace, which is unknown, restricts it to other pools";
+    Cause::unknown(pod, reason.into())
+}

@@ -1,0 +1,116 @@
+//! The trial of pods that name their addresses.
+
+use std::cell::OnceCell;
+use std::net::IpAddr;
+
+use futures::executor::block_on;
+use ipam::assign::AssignIp;
+use ipam::block::BlockError;
+use ipam::capacity::TrialClock;
+use ipam::error::chain;
+use ipam::pools::PoolError;
+use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore};
+use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::inventory::BlockOwner;
+use ipam_objects::requests::ADDRESSES;
+
+use super::Pod;
+use super::cause::{Cause, edit_pod};
+use crate::{Command, Facts, Forecast, Requests, Step};
+
+/// Assigns fixed addresses in a copy of the IPAM objects, which is made for the first of them.
+pub(super) struct FixedAddresses<'a> {
+    facts: &'a Facts<'a>,
+    forecast: &'a Forecast<'a>,
+    requests: Requests<'a>,
+    ipam: OnceCell<Ipam<MemStore, TrialClock>>,
+}
+
+impl<'a> FixedAddresses<'a> {
+    pub fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>, requests: Requests<'a>) -> Self {
+        Self {
+            facts,
+            forecast,
+            requests,
+            ipam: OnceCell::new(),
+        }
+    }
+
+    /// Assigns the address that a pod requests. Returns why that fails.
+    pub fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
+        let Requests { dump, capacity, .. } = self.requests;
+        let ipam = self
+            .ipam
+            .get_or_init(|| capacity.trial(dump.store.rows(), self.facts.now));
+        let cache = self.facts.cache;
+        let node = cache.node_text(pod.node);
+        let error = block_on(ipam.assign_ip(&AssignIp::new(ip, node))).err()?;
+        if let Some(cause) = self.cause_of_allocation(pod, ip) {
+            return Some(cause);
+        }
+        let correct = format!("correct the annotation {ADDRESSES} of the pod");
+        let (why, step) = match &error {
+            Error::AlreadyAssigned(_) => (
+                "is in its cooldown, or goes to another waiting pod".into(),
+                explain("see the cooldown and the waiting pods", ip),
+            ),
+            Error::Pool(PoolError::NotInPool(_)) => {
+                ("lies in no enabled pool".into(), edit_pod(pod, &correct))
+            }
+            Error::Block(BlockError::NotOwner(block, _)) => (
+                format!(
+                    "lies in block {}, and strict affinity keeps it from node {node}",
+                    block_with_owner(cache, *block)
+                ),
+                edit_pod(
+                    pod,
+                    &format!("run the pod on the node of the block, or {correct}"),
+                ),
+            ),
+            other => (
+                format!("is refused: {}", chain(other)),
+                explain("see what keeps the address from being assigned", ip),
+            ),
+        };
+        Some(Cause::fixed_address(ip, &why, step))
+    }
+
+    /// Returns the cause for an address that is allocated.
+    fn cause_of_allocation(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
+        let cache = self.facts.cache;
+        let (at, _, slot) = cache.allocations_at(ip).next()?;
+        let owner = cache.owner_text(slot);
+        let owner = owner.unwrap_or_else(|| "an unknown owner".into());
+        if let Some(leak) = self.forecast.leak(at)
+            && leak.obstacle.is_none()
+        {
+            let why = format!("is leaked, and still allocated to {owner}");
+            let step = self
+                .forecast
+                .release("release it", Command::ipamctl("release").value(ip));
+            return Some(Cause::fixed_address(ip, &why, step));
+        }
+        // The allocation of a pod that is just starting may be that of its present sandbox.
+        if slot.class() == OwnerClass::Pod(pod.id) && pod.failure().is_some() {
+            return Some(Cause::own_sandbox(self.facts, pod, ip));
+        }
+        let step = explain("see whether the address can be released", ip);
+        Some(Cause::fixed_address(
+            ip,
+            &format!("is allocated to {owner}"),
+            step,
+        ))
+    }
+}
+
+fn explain(text: &str, ip: IpAddr) -> Step {
+    Step::run(text, Command::ipamctl("explain").value(ip))
+}
+
+/// Returns the CIDR of a block with its owner.
+pub(super) fn block_with_owner(cache: &Inventory, cidr: BlockCidr) -> String {
+    match cache.block_of(cidr.net()).map(|(_, block)| block.owner) {
+        Some(BlockOwner::Host(node)) => format!("{cidr} of node {}", cache.node_text(node)),
+        _ => cidr.to_string(),
+    }
+}

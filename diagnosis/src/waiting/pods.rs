@@ -1,0 +1,116 @@
+//! Which pods wait for an address.
+
+use ipam_accounting::facts::{Lookup, NodeId, PodFacts, PodId, UnixSeconds};
+use ipam_accounting::{Evidence as _, Inventory, Time};
+use ipam_dump::Dump;
+use ipam_inspect::sandboxes::SandboxFailure;
+use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
+
+use super::STUCK_AFTER_SECONDS;
+use crate::{Facts, Requests};
+
+/// A pod for which the kubelet tries to set up a sandbox.
+pub(super) struct Pod<'a> {
+    pub id: PodId,
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub node: NodeId,
+    pub facts: &'a PodFacts,
+    pub request: Result<PodRequest, InvalidAnnotation>,
+    pub is_young: bool,
+    pub event: Option<&'a SandboxFailure>,
+}
+
+impl Pod<'_> {
+    pub fn is_selected(
+        &self,
+        cache: &Inventory,
+        select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
+    ) -> bool {
+        let request = self.request.as_ref().ok();
+        select(cache.pod_text(self.id), cache.node_text(self.node), request)
+    }
+
+    pub fn is_stuck(&self) -> bool {
+        !self.is_young || self.event.is_some()
+    }
+
+    /// Returns the message of the last failure of its sandbox.
+    pub fn failure(&self) -> Option<&str> {
+        self.event.map(|event| event.message.as_str())
+    }
+}
+
+/// Returns whether a pod is so new that it may just be starting.
+fn is_young(pod: &PodFacts, now: Time) -> bool {
+    let times = pod.created.zip(UnixSeconds::of(now));
+    times.is_some_and(|(created, now)| now.since(created) < STUCK_AFTER_SECONDS)
+}
+
+/// Returns the pods that need a sandbox, so far without their age and their events.
+pub(super) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator<Item = Pod<'a>> {
+    dump.requests.waiting().filter_map(|(namespace, name)| {
+        let id = cache.pod_id(namespace, name)?;
+        let Lookup::Seen(facts) = cache.pod(id) else {
+            return None;
+        };
+        Some(Pod {
+            id,
+            namespace,
+            name,
+            node: facts.node?,
+            facts,
+            request: dump.requests.of(namespace, name),
+            is_young: false,
+            event: None,
+        })
+    })
+}
+
+/// Returns the pods that need a sandbox, sorted by name.
+pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
+    let events = requests.events.unwrap_or_default();
+    let mut pods = Vec::from_iter(pods_of(facts.cache, requests.dump));
+    for pod in &mut pods {
+        let name = (pod.namespace, pod.name);
+        let found = events.binary_search_by(|event| (&*event.namespace, &*event.pod).cmp(&name));
+        // A StatefulSet gives a new pod the name of an earlier one, whose events outlive it.
+        let is_of_this_pod = |event: &&SandboxFailure| {
+            let times = event.last.and_then(UnixSeconds::of).zip(pod.facts.created);
+            times.is_none_or(|(last, created)| last >= created)
+        };
+        pod.event = found.ok().map(|at| &events[at]).filter(is_of_this_pod);
+        pod.is_young = is_young(pod.facts, facts.now);
+    }
+    pods
+}
+
+/// Returns the pods that have had no address for longer than a start takes, sorted by name, for a
+/// caller that does not know what pods request.
+pub(super) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
+    let cache = facts.cache;
+    let stuck = cache.live_pods().filter_map(|(id, pod)| {
+        let node = pod.node?;
+        let is_stuck = pod.vouches()
+            && pod.ips.is_empty()
+            && pod.finished_from.is_none()
+            && !is_young(pod, facts.now)
+            && facts.scope.of_node(node).is_none();
+        is_stuck.then(|| {
+            let (namespace, name) = cache.pod_name(id);
+            Pod {
+                id,
+                namespace,
+                name,
+                node,
+                facts: pod,
+                request: RequestAnnotations::default().request(None),
+                is_young: false,
+                event: None,
+            }
+        })
+    });
+    let mut stuck = Vec::from_iter(stuck);
+    stuck.sort_by_key(|pod| (pod.namespace, pod.name));
+    stuck
+}

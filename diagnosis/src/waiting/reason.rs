@@ -1,0 +1,104 @@
+//! Why one pod gets no address from its pools, in words.
+
+use ipam::capacity::{Capacity, Shortage};
+use ipam::pools::{Enabled, Family, PoolRequest, Use, qualify_borrowed};
+use ipam_objects::capabilities::Feature;
+
+use super::fixed::block_with_owner;
+use super::trial::Trial;
+use crate::Facts;
+use crate::naming::NamedBy;
+use crate::room::{Key, Lack, Need, Wish};
+
+/// Maximum number of empty blocks, and of unused pools, that are named.
+const NAMED: usize = 3;
+
+/// Returns what the assignment for a wish reports.
+pub(super) fn of_shortage(
+    facts: &Facts<'_>,
+    trial: &mut Trial<'_>,
+    wish: &Wish,
+    key: &Key,
+    shortage: Option<&Shortage>,
+) -> String {
+    match (&key.lack, shortage) {
+        (Lack::Unusable(unusable), _) => {
+            let subject = match wish.naming.as_ref().map(|naming| &naming.by) {
+                Some(NamedBy::CniConfig) => "the CNI configuration in calico-config names",
+                _ => "the pod requests",
+            };
+            format!("{subject} pool {}, which {}", unusable.entry, unusable.why)
+        }
+        (Lack::SingleBlock, _) => "the block of the node is full: a Windows node gets only one \
+                                   block, because its CNI configuration sets \
+                                   windows_use_single_network"
+            .into(),
+        (_, Some(why @ Shortage::StrictAffinity)) => {
+            format!(
+                "{why}{}",
+                empty_blocks(facts, &mut trial.before, &wish.need)
+            )
+        }
+        (_, Some(Shortage::Exhausted) | None) => format!(
+            "no IPv{} address is free in {}{}",
+            key.family.number(),
+            key.pools_phrase(),
+            unused_pools(facts, trial, &wish.need, &key.pools)
+        ),
+        (_, Some(why)) => why.to_string(),
+    }
+}
+
+/// Names the empty blocks that a later version of Calico would take over.
+fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, need: &Need) -> String {
+    let Some(needs) = facts.calico.requirement(Feature::EmptyBlockTakeOver) else {
+        return String::new();
+    };
+    let request = need.request(facts);
+    let empty = before.withheld(&request, need.family, need.labels(facts), NAMED, facts.now);
+    let empty = Vec::from_iter(
+        empty
+            .into_iter()
+            .map(|cidr| block_with_owner(facts.cache, cidr)),
+    );
+    if empty.is_empty() {
+        return String::new();
+    }
+    format!(
+        "; taking over an empty block ({}) {needs}",
+        empty.join(", ")
+    )
+}
+
+/// Returns one of the `used` pools, and as many others as are named. Both lists are sorted by name.
+fn sample(enabled: &[Enabled], used: &[String]) -> Vec<Enabled> {
+    let is_used = |pool: &&Enabled| used.binary_search(&pool.name).is_ok();
+    let others = enabled.iter().filter(|pool| !is_used(pool)).take(NAMED);
+    let first = used.first();
+    let at = first.and_then(|name| enabled.binary_search_by(|pool| pool.name.cmp(name)).ok());
+    others.chain(at.map(|at| &enabled[at])).cloned().collect()
+}
+
+/// Says why pools other than the `used` ones were not used.
+fn unused_pools(facts: &Facts<'_>, trial: &Trial<'_>, need: &Need, used: &[String]) -> String {
+    let request = PoolRequest {
+        family: need.family,
+        intended_use: Use::Workload.as_str(),
+        named: &need.named,
+        host: facts.cache.node_text(need.node),
+        node: &need.labels(facts),
+        namespace: Some(&need.namespace),
+        reserve: None,
+    };
+    let enabled = &trial.enabled[usize::from(need.family == Family::V6)];
+    // Otherwise, all selectors would be matched again for each pod.
+    let few = need.named.is_empty().then(|| sample(enabled, used));
+    let enabled = few.as_ref().unwrap_or(enabled);
+    let mut unused = Vec::new();
+    let qualified = qualify_borrowed(facts.pools, enabled, &request, |pool, why| {
+        if unused.len() < NAMED {
+            unused.push(format!("; pool {pool} was not used: {why}"));
+        }
+    });
+    qualified.map(|_| unused.concat()).unwrap_or_default()
+}
