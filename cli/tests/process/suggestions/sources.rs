@@ -5,11 +5,12 @@ use ipam_tests::{files, is_test, repo};
 
 use super::{COMPUTED, PROGRAMS, Suggestions, starts_a_command};
 
-const FOLDERS: [&str; 7] = [
+const FOLDERS: [&str; 8] = [
     "accounting/src",
     "cli/src",
     "controller/src",
     "datastore",
+    "diagnosis/src",
     "ipam/src",
     "metrics/src",
     "monitoring/src",

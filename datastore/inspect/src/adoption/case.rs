@@ -71,7 +71,7 @@ impl Obstacle {
     }
 
     /// Returns whether another plugin or IPAM has assigned the address.
-    pub(super) fn is_of_other_ipam(self) -> bool {
+    pub fn is_of_other_ipam(self) -> bool {
         matches!(self, Self::ForeignNode | Self::OtherPlugin)
     }
 }
@@ -115,7 +115,7 @@ pub struct PodUser {
 
 impl PodUser {
     /// Returns whether the pod runs a virtual machine.
-    pub(super) fn is_of_vm(&self) -> bool {
+    pub fn is_of_vm(&self) -> bool {
         let is_instance = |owner: &Workload| owner.kind == "VirtualMachineInstance";
         self.name.starts_with(LAUNCHER) || self.workload.as_ref().is_some_and(is_instance)
     }
