@@ -212,6 +212,7 @@ pub struct PoolUsers<'a> {
 }
 
 impl<'a> PoolUsers<'a> {
+    /// Counts nothing until the first question.
     pub fn new(cache: &'a Inventory) -> Self {
         let by_pool = OnceCell::new();
         Self { cache, by_pool }

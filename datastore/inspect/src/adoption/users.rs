@@ -35,7 +35,8 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn named<'a>(users: impl IntoIterator<Item = &'a User>) -> Self {
+    /// Returns the pods and nodes of these users.
+    pub fn named<'a>(users: impl IntoIterator<Item = &'a User>) -> Self {
         let mut wanted = Self::default();
         for user in users {
             match user.pod() {
@@ -103,7 +104,7 @@ impl Found {
     }
 
     /// Returns the pod of a user; `None` for a tunnel, and for a pod that was not found.
-    pub(super) fn pod_of(&self, user: &User) -> Option<(&Name, &PodNetwork)> {
+    pub fn pod_of(&self, user: &User) -> Option<(&Name, &PodNetwork)> {
         let pod = user.pod()?;
         let name = (pod.namespace.clone(), pod.name.clone());
         self.pods.get_key_value(&name)
