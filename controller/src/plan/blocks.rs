@@ -1,11 +1,11 @@
 //! Collection of cooled addresses, and release of the spare empty blocks of existing nodes.
 
 use chrono::TimeDelta;
-use ipam::assign::MIN_CLAIM_AGE;
 use ipam::ids::BlockCidr;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, CachedBlock, RowState};
+use ipam_inspect::empty_blocks::{obstacle, old_enough_at};
 use ipnet::IpNet;
 
 use super::{Action, Observed, Planner};
@@ -108,7 +108,7 @@ impl Planner<'_> {
                 continue;
             }
             let empty = self.record_empty_block(block.cidr, cached.seq);
-            let Some(due) = self.empty_block_due(empty, cached.claim_time) else {
+            let Some(due) = self.empty_block_due(empty, cached) else {
                 continue;
             };
             let is_spare = usable > 1 || block.is_useless;
@@ -145,10 +145,7 @@ impl Planner<'_> {
 
     /// Returns whether a block stays with its node, however many others the node has.
     fn must_keep_block(&self, block: &OwnedBlock, cached: &CachedBlock) -> bool {
-        let cache = &self.view.cache;
-        let is_used = !cached.is_empty() || cache.needs_block(cached);
-        is_used
-            || cache.holds.block(block.cidr)
+        obstacle(&self.view.cache, cached).is_some()
             || !(block.is_confirmed || block.is_interrupted)
             || self.opt_outs().block(cached)
     }
@@ -167,19 +164,17 @@ impl Planner<'_> {
     }
 
     /// Returns when an empty block may be released; never without a grace period.
-    fn empty_block_due(&self, empty: EmptyBlock, claimed: Option<Time>) -> Option<Time> {
+    fn empty_block_due(&self, empty: EmptyBlock, block: &CachedBlock) -> Option<Time> {
         if self.policy.limits.grace <= TimeDelta::zero() {
             return None;
         }
         let grace_ends = empty.since.checked_add_signed(self.policy.limits.grace)?;
-        Some(grace_ends.max(self.old_enough(claimed)))
+        Some(grace_ends.max(self.old_enough(block)))
     }
 
-    /// Returns the monotonic time at which a block that was claimed at `claimed` may be released.
-    pub(super) fn old_enough(&self, claimed: Option<Time>) -> Time {
-        claimed
-            .and_then(|t| t.checked_add_signed(MIN_CLAIM_AGE))
-            .map_or(Time::MIN_UTC, |t| self.steady(t))
+    /// Returns the monotonic time at which a block is old enough for a release.
+    pub(super) fn old_enough(&self, block: &CachedBlock) -> Time {
+        old_enough_at(block).map_or(Time::MIN_UTC, |t| self.steady(t))
     }
 
     /// Plans to release a block, or an affinity without a block.

@@ -4,6 +4,7 @@ use chrono::TimeDelta;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock};
 use ipam_accounting::schedule::{NodeState, departed};
+use ipam_inspect::empty_blocks::obstacle;
 use ipam_inspect::release_rules::Decision;
 use rustc_hash::FxHashSet;
 
@@ -90,15 +91,15 @@ impl Planner<'_> {
         let mut progress = Progress::default();
         for (cidr, id) in view.cache.owned_blocks(node) {
             progress.found += 1;
-            let empty = |b: &&CachedBlock| b.is_empty() && !view.cache.needs_block(b);
-            let Some(block) = view.cache.block(id).filter(empty) else {
+            let is_free = |block: &&CachedBlock| obstacle(&view.cache, block).is_none();
+            let Some(block) = view.cache.block(id).filter(is_free) else {
                 continue;
             };
             // A block that was just claimed may belong to a node that is about to register.
-            let old_enough = self.old_enough(block.claim_time);
+            let old_enough = self.old_enough(block);
             if old_enough > self.now {
                 self.wake_block(cidr, old_enough);
-            } else if !view.cache.holds.block(cidr) && !self.defer_if_settling(id) {
+            } else if !self.defer_if_settling(id) {
                 progress.planned += 1;
                 self.release_block(name, cidr, Observed::EmptyBlock { seq: block.seq }, true);
             }

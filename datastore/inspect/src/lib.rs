@@ -14,6 +14,7 @@
 //! | [`by_unit`] | what is worked out once for all addresses that are released together |
 //! | [`brake`] | the rule of the circuit breaker, for the operator and for forecasts |
 //! | [`departures`] | when the absent nodes are a mass departure |
+//! | [`empty_blocks`] | what keeps an empty block, for the operator and `ipamctl` alike |
 //! | [`recheck`] | the last read of owners and nodes before a release |
 //! | [`adoption`] | addresses that are in use without an allocation, and their adoption |
 //! | [`opt_outs`] | objects whose addresses must not be released |
@@ -32,6 +33,7 @@ pub mod by_unit;
 pub mod collect;
 pub mod confirm;
 pub mod departures;
+pub mod empty_blocks;
 mod explained;
 pub mod installed;
 pub mod named_pools;
