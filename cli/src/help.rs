@@ -54,6 +54,7 @@ pub const GROUPS: &[Group] = &[
         examples: &[
             "release --all-leaked",
             "release --all-leaked --node worker-1 --dry-run",
+            "release --empty-blocks --dry-run",
             "release 10.48.0.43 10.48.0.44",
             "adopt --dry-run",
             "adopt -n shop",

@@ -29,6 +29,7 @@ use serde::Serialize;
 pub use self::allocations::each_allocation;
 use self::allocations::{Suspects, each_suspect};
 pub(crate) use self::allocations::{Verdicts, each_allocation_of};
+pub(crate) use self::doubts::UncertainOwners;
 pub use self::filter::FilterArgs;
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};
@@ -366,7 +367,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let mut summary = CheckSummary::default();
     let needs_all = args.show_all_ips || !args.filter.is_empty();
     let suspects = (!needs_all).then(|| Suspects::find(&loaded, now, &mut summary));
-    let mut uncertain = doubts::UncertainOwners::new(&args.filter);
+    let mut uncertain = UncertainOwners::new(&args.filter);
     let place = args.filter.by_place();
     let mut totals = summary.verdicts.clone();
     let take = |_: &Row<BlockKind>, _: u32, checked: CheckedAllocation| {

@@ -106,7 +106,7 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
         return Ok(CommandResult::done(json));
     }
     let text = args.output.render(&items, |screen| {
-        objects::text(&loaded, &target, &items, &pods, screen)
+        objects::text(&loaded, &target, &items, &pods, &named, screen)
             + &objects::remedies(&items, &named, screen)
     })?;
     Ok(CommandResult::done(text))

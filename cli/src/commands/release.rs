@@ -1,4 +1,5 @@
-//! The command `release`: releases leaked addresses, and handles without addresses.
+//! The command `release`: releases leaked addresses, handles without addresses, and the empty
+//! blocks of deleted nodes.
 //!
 //! # Guarantees
 //!
@@ -11,6 +12,7 @@
 
 mod all_leaked;
 mod candidates;
+mod empty_blocks;
 mod events;
 mod evidence;
 mod refresh;
@@ -41,8 +43,8 @@ use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, addresses_of};
 use crate::commands::check::{FilterArgs, LeakedHandle};
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
-use crate::snapshot::{ClusterClient, Loaded};
+use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, note, note_lines};
+use crate::snapshot::{ClusterClient, Loaded, NotJudged};
 
 /// Arguments of `release`.
 #[derive(Debug, Args)]
@@ -63,7 +65,7 @@ An address is released only if it is leaked: its owner does not exist or no long
 ))]
 pub struct ReleaseArgs {
     /// Addresses to release.
-    #[arg(value_name = "ADDRESS", required_unless_present_any = ["ip", "from_report", "all_leaked"])]
+    #[arg(value_name = "ADDRESS", required_unless_present_any = ["ip", "from_report", "all_leaked", "empty_blocks"])]
     pub addresses: Vec<String>,
 
     /// Address to release, as in calicoctl.
@@ -74,6 +76,11 @@ pub struct ReleaseArgs {
     /// later. If most nodes are missing, their addresses are kept.
     #[arg(long)]
     pub all_leaked: bool,
+
+    /// Release the empty blocks of deleted nodes instead of addresses, so that other nodes can claim
+    /// them. If most nodes are missing, their blocks are kept.
+    #[arg(long, conflicts_with_all = ["addresses", "ip", "from_report", "unowned", "selection"])]
+    pub empty_blocks: bool,
 
     /// Time between the two reads of --all-leaked, which tests shorten.
     #[arg(long, hide = true, env = "IPAMCTL_SECOND_READ_AFTER", value_name = "DURATION",
@@ -179,10 +186,16 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let mut loaded = read(cluster)?;
     let read_at = MonotonicClock::start();
     args.opt_outs.apply(&mut loaded)?.accept(args.force)?;
+    if args.empty_blocks {
+        return empty_blocks::run(args, loaded, &read_at);
+    }
     let mut results = Vec::new();
+    let mut not_judged = NotJudged::default();
     let wanted = if args.all_leaked {
+        let selection = all_leaked::selected(&loaded, &args.filter)?;
+        not_judged = selection.not_judged;
         Wanted {
-            addresses: all_leaked::selected(&loaded, &args.filter)?,
+            addresses: selection.leaked,
             handles: Vec::new(),
         }
     } else if args.from_report.is_empty() {
@@ -214,7 +227,7 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
             ));
         }
         results.extend(handles.iter().map(|handle| handle.result(status, "")));
-        return render_results(args, results);
+        return render_results(args, results, &not_judged);
     }
     let has_work = !candidates.is_empty() || !handles.is_empty();
     let interval = args.second_read_after.to_std().unwrap_or_default();
@@ -255,7 +268,7 @@ pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
                 .map(|handle| handle.result(ReleaseStatus::Failed, &why)),
         );
     }
-    render_results(args, results)
+    render_results(args, results, &not_judged)
 }
 
 /// Shows what is to be released, and returns whether the user agrees.
@@ -328,17 +341,29 @@ fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
 fn render_results(
     args: &ReleaseArgs,
     mut results: Vec<ReleaseResult>,
+    not_judged: &NotJudged,
 ) -> Result<CommandResult, Error> {
     results.sort_by(|a, b| a.object.cmp(&b.object));
-    Ok(CommandResult {
+    let was_named = !args.all_leaked && !args.empty_blocks;
+    let has_problem = results.iter().any(|row| row.is_problem(was_named));
+    if let Some(sentence) = not_judged.sentence()
+        && !matches!(args.output.output, OutputFormat::Table | OutputFormat::Wide)
+    {
+        note(format_args!("note: {sentence}"));
+    }
+    let result = CommandResult {
         text: args.output.render(&results, |screen| {
-            if args.all_leaked && results.is_empty() {
-                return "Found no leaked address to release.\n".into();
+            if was_named || !results.is_empty() {
+                text(&results, screen)
+            } else if args.empty_blocks {
+                "Found no empty block of a deleted node.\n".into()
+            } else {
+                "Found no leaked address to release.\n".into()
             }
-            text(&results, screen)
         })?,
-        problems: results.iter().any(|row| row.is_problem(!args.all_leaked)),
-    })
+        problems: has_problem || !not_judged.0.is_empty(),
+    };
+    Ok(not_judged.append_to(result, &args.output))
 }
 
 /// Reads the owners of these allocations again, judges them again, and releases exactly those that

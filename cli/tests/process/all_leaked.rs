@@ -234,6 +234,26 @@ async fn a_refused_event_is_one_note() {
     assert!(text.contains("[exit status 0]"), "{text}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn addresses_that_cannot_be_judged_are_no_clean_result() {
+    let lab = lab(leaky()).await;
+    let only_pod = "/api/v1/namespaces/ns/pods/p-10.2.0.0?gracePeriodSeconds=0";
+    remove(&lab.plane.client().await, only_pod).await;
+    for (options, addresses) in [
+        ("--yes", "6 addresses"),
+        ("--dry-run", "6 addresses"),
+        ("--yes --node b -o json", "1 address"),
+    ] {
+        let (text, gone) = lab
+            .released(&[&format!("release --all-leaked {options}")])
+            .await;
+        let want = format!("Not judged: {addresses} with an uncertain owner.");
+        assert!(gone.is_empty() && text.contains(&want), "{text}");
+        assert!(text.contains("[exit status 2]"), "{text}");
+    }
+}
+
 #[test]
 fn a_filter_is_never_ignored() {
     refuses(
@@ -243,6 +263,9 @@ fn a_filter_is_never_ignored() {
             ("release --from-report r -n ns", "cannot be used with"),
             ("release 10.0.0.1 --all-leaked", "cannot be used with"),
             ("release --all-leaked --unowned", "cannot be used with"),
+            ("release --empty-blocks --node a", "cannot be used with"),
+            ("release --empty-blocks --all-leaked", "cannot be used with"),
+            ("release --empty-blocks 10.0.0.1", "cannot be used with"),
             ("release --pool p", "--all-leaked"),
         ],
     );

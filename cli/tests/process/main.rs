@@ -20,6 +20,7 @@ mod drain_permissions;
 mod drain_races;
 mod drain_stops;
 mod dumps;
+mod empty_blocks;
 mod explain;
 mod files;
 mod following;

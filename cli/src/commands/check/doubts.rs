@@ -11,7 +11,7 @@ use crate::output::note;
 use crate::snapshot::{Loaded, NotJudged};
 
 /// Counts the addresses whose owner could not be read.
-pub(super) struct UncertainOwners {
+pub(crate) struct UncertainOwners {
     /// Selects by place, but not by verdict: each of these addresses may be leaked.
     filter: FilterArgs,
     addresses: usize,
@@ -40,6 +40,12 @@ impl UncertainOwners {
         }
     }
 
+    /// Returns the addresses of pods, nodes and virtual machines as a noun phrase, if there are any.
+    pub fn phrase(&self) -> Option<String> {
+        let addresses = quantity(self.addresses, "address", "addresses");
+        (self.addresses > 0).then(|| format!("{addresses} with an uncertain owner"))
+    }
+
     /// Returns these addresses, and all else that the check could not judge.
     pub fn not_judged(&self, loaded: &Loaded) -> NotJudged {
         let mut not_judged = loaded.not_judged_with_config(NotJudged::AUDITED);
@@ -52,9 +58,7 @@ impl UncertainOwners {
                 .0
                 .insert(0, format!("{addresses} of Services that were not read"));
         }
-        if self.addresses > 0 {
-            let addresses = quantity(self.addresses, "address", "addresses");
-            let phrase = format!("{addresses} with an uncertain owner");
+        if let Some(phrase) = self.phrase() {
             not_judged.0.insert(0, phrase);
         }
         not_judged

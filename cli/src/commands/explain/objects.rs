@@ -9,8 +9,9 @@ use ipam_accounting::explain::pod_line;
 use ipam_accounting::facts::{Lookup, NodeId, PodId};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
-use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
-use ipam_diagnosis::{Fate, Target};
+use ipam_accounting::{Evidence as _, VerdictKind};
+use ipam_diagnosis::{Command, Fate, Target};
+use ipam_inspect::empty_blocks::of_deleted_nodes;
 
 use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};
@@ -29,6 +30,7 @@ pub(super) fn text(
     target: &ExplainTarget,
     addresses: &[ExplainedAddress],
     waiting: &[StuckPod],
+    named: &Target,
     screen: &Screen,
 ) -> String {
     let head = match target {
@@ -36,7 +38,9 @@ pub(super) fn text(
         ExplainTarget::Pod(pod) => pod_text(loaded, *pod, addresses, waiting, screen),
         ExplainTarget::Vm(vm) => field(screen, "VM:", loaded.cache.vm_text(*vm)),
         ExplainTarget::Handle(handle) => handle_text(loaded, handle, screen),
-        ExplainTarget::Node(node) => return node_text(loaded, *node, addresses, waiting, screen),
+        ExplainTarget::Node(node) => {
+            return node_text(loaded, *node, addresses, waiting, named, screen);
+        }
     };
     if addresses.len() > MOST_IN_DETAIL {
         return format!("{head}\n{}", address_table(addresses, screen));
@@ -111,6 +115,7 @@ fn node_text(
     node: NodeId,
     addresses: &[ExplainedAddress],
     waiting: &[StuckPod],
+    named: &Target,
     screen: &Screen,
 ) -> String {
     let cache = &loaded.cache;
@@ -137,7 +142,10 @@ fn node_text(
     }
     let departed = cache.node(node).is_absent();
     if departed && !blocks.is_empty() {
-        out += &field(screen, "Kept by:", &kept_by(addresses));
+        out += &match kept_by(addresses) {
+            Some(addresses) => field(screen, "Kept by:", &addresses),
+            None => empty_blocks_text(loaded, name, named, screen),
+        };
     }
     for (i, pod) in waiting.iter().enumerate() {
         let label = if i == 0 { "Waiting pods:" } else { "" };
@@ -198,8 +206,28 @@ fn rule(address: &ExplainedAddress) -> &'static str {
     }
 }
 
-/// Describes what keeps the blocks of a departed node.
-fn kept_by(addresses: &[ExplainedAddress]) -> String {
+/// Says for each block of a departed node without addresses what keeps it, or how to release it.
+fn empty_blocks_text(loaded: &Loaded, node: &str, named: &Target, screen: &Screen) -> String {
+    let mut blocks = of_deleted_nodes(&loaded.cache, loaded.active_opt_outs());
+    blocks.0.retain(|block| block.node == node);
+    let mut out = String::new();
+    for block in &blocks.0 {
+        if let Some(kept) = block.kept {
+            out += &field(screen, "Kept:", &format!("{}, because {kept}", block.cidr));
+        }
+    }
+    if let count @ 1.. = blocks.releasable().count() {
+        let are = quantity(count, "block is", "blocks are");
+        let command = Command::ipamctl("release --empty-blocks").line(named);
+        let remedy =
+            format!("{are} empty; unless an operator releases such blocks, run `{command}`");
+        out += &field(screen, "Remedy:", &remedy);
+    }
+    out
+}
+
+/// Describes the addresses that keep the blocks of a departed node, if there are any.
+fn kept_by(addresses: &[ExplainedAddress]) -> Option<String> {
     let count = |test: &dyn Fn(&ExplainedAddress) -> bool| {
         addresses.iter().filter(|address| test(address)).count()
     };
@@ -232,12 +260,5 @@ fn kept_by(addresses: &[ExplainedAddress]) -> String {
         .filter(|(n, ..)| *n > 0)
         .map(|(n, singular, plural)| quantity(n, singular, plural))
         .collect();
-    if parts.is_empty() {
-        format!(
-            "nothing, or addresses that are {}",
-            Verdict::Cooling.reason()
-        )
-    } else {
-        parts.join(", ")
-    }
+    (!parts.is_empty()).then(|| parts.join(", "))
 }

@@ -4,43 +4,60 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ipam::{BlockCidr, Clock as _, MonotonicClock};
-use ipam_accounting::VerdictKind;
 use ipam_accounting::inventory::Slot;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::GracePeriods;
+use ipam_accounting::{Verdict, VerdictKind};
 
 use super::candidates::Expected;
 use super::evidence::Circumstances;
 use crate::Error;
-use crate::commands::check::{FilterArgs, each_allocation_of};
+use crate::commands::check::{FilterArgs, UncertainOwners, each_allocation_of};
 use crate::output::note;
 use crate::progress::Countdown;
-use crate::snapshot::{ClusterClient, Loaded};
+use crate::snapshot::{ClusterClient, Loaded, NotJudged};
 use crate::watch::pause;
 
 /// Time between the two reads that the command promises.
 const PROMISED_INTERVAL: Duration = Duration::from_secs(120);
 
+/// What the filters select.
+pub(super) struct Selection {
+    pub leaked: Vec<Expected>,
+    /// What may hide further leaks.
+    pub not_judged: NotJudged,
+}
+
 /// Returns the leaked addresses that the filters select.
-pub(super) fn selected(loaded: &Loaded, filter: &FilterArgs) -> Result<Vec<Expected>, Error> {
+pub(super) fn selected(loaded: &Loaded, filter: &FilterArgs) -> Result<Selection, Error> {
     filter.require_known(loaded)?;
     let cache = &loaded.cache;
     let now = loaded.clock().now();
     let mut blocks = BTreeSet::new();
     for (_, block) in cache.blocks() {
-        let is_leaked = |slot: &Slot| cache.member(block, slot, now).verdict.leak().is_some();
-        if block.slots.iter().any(is_leaked) {
+        let may_be_leaked = |slot: &Slot| {
+            let verdict = cache.member(block, slot, now).verdict;
+            matches!(verdict, Verdict::Leaked(_) | Verdict::Unknown(_))
+        };
+        if block.slots.iter().any(may_be_leaked) {
             blocks.extend(BlockCidr::new(block.cidr));
         }
     }
     let mut leaked = BTreeSet::new();
+    let mut uncertain = UncertainOwners::new(filter);
     let limits = GracePeriods::default();
     each_allocation_of(loaded, &blocks, &limits, now, |_, _, allocation| {
+        uncertain.count(loaded, &allocation);
         if allocation.verdict == VerdictKind::Leaked && filter.selects(loaded, &allocation) {
             leaked.insert(allocation.ip);
         }
     })?;
-    Ok(leaked.into_iter().map(Expected::any).collect())
+    let mut not_judged = loaded.not_judged(&["IPAMBlock"]);
+    not_judged.0.extend(uncertain.phrase());
+    Ok(Selection {
+        leaked: leaked.into_iter().map(Expected::any).collect(),
+        not_judged,
+    })
 }
 
 /// Says how to release the addresses of a mass departure, if there is one.

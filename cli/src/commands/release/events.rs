@@ -117,9 +117,12 @@ fn reference(version: &str, kind: &str, name: &str) -> ObjectReference {
 /// Returns the text of an event, which names as many objects as fit.
 fn summary(user: &str, released: &[&ReleaseResult]) -> String {
     let user: String = user.chars().take(LONGEST_USER).collect();
-    // The results of one call are either all addresses or all handles.
-    let objects = if released.iter().all(|row| row.object.starts_with("ip/")) {
+    // The results of one call are all addresses, all blocks or all handles.
+    let are_all = |kind: &str| released.iter().all(|row| row.object.starts_with(kind));
+    let objects = if are_all("ip/") {
         quantity(released.len(), "address", "addresses")
+    } else if are_all("ipamblock/") {
+        quantity(released.len(), "empty block", "empty blocks")
     } else {
         quantity(released.len(), "handle", "handles")
     };

@@ -1,4 +1,4 @@
-//! What `release` reports about each address and handle.
+//! What `release` reports about each address, handle and block.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::candidates::Candidate;
 use crate::output::{Item, Screen, TextTable, folded, text as column};
 
-/// What happened to an address or handle.
+/// What happened to an address, handle or block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReleaseStatus {
@@ -40,16 +40,17 @@ impl ReleaseStatus {
     }
 }
 
-/// Result for an address or handle.
+/// Result for an address, handle or block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ReleaseResult {
-    /// The address or handle, such as `ip/10.0.0.1` or `ipamhandle/ID`.
+    /// The address, handle or block, such as `ip/10.0.0.1`, `ipamhandle/ID` or
+    /// `ipamblock/10-0-0-0-26`.
     pub object: String,
     /// What happened.
     pub result: ReleaseStatus,
     /// Evidence for a release, or the reason why the object was kept.
     pub reason: String,
-    /// Owner that the allocation names.
+    /// Owner that the allocation names, or the node of a block.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// Node that the allocation names, if it was to be released.

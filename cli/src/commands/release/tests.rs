@@ -9,10 +9,11 @@ use std::path::Path;
 use clap::Parser as _;
 use ipam_accounting::Time;
 use ipam_dump::CompleteKind;
+use ipam_inspect::empty_blocks::of_deleted_nodes;
 use ipam_inspect::opt_outs::OptOutSettings;
 use ipam_inspect::recheck::LiveEvidence;
 use ipam_operator::config::OperatorConfig;
-use ipam_operator::execute::event::ActionKind;
+use ipam_operator::execute::event::{ActionEvent, ActionKind};
 use ipam_operator::operator::session::Session;
 use tempfile::TempDir;
 
@@ -67,7 +68,7 @@ fn now() -> Time {
     NOW.parse().expect("a time")
 }
 
-fn released_by_operator(cluster: &RandomCluster, files: &Files) -> BTreeSet<Allocation> {
+fn actions_of_operator(cluster: &RandomCluster, files: &Files) -> Vec<ActionEvent> {
     let settings = OptOutSettings::parse(&cluster.config()).expect("valid");
     let config = OperatorConfig {
         opt_outs: OptOutSettings::opt_outs(&[settings]),
@@ -76,8 +77,12 @@ fn released_by_operator(cluster: &RandomCluster, files: &Files) -> BTreeSet<Allo
     let complete = [CompleteKind::Pod, CompleteKind::Node];
     let dump = [files.path("dump").into()];
     let mut session = Session::load(&dump, &complete, &config, &mut |_| {}).expect("loaded");
-    let events = session.fast_forward(now()).events.into_iter();
-    events
+    session.fast_forward(now()).events
+}
+
+fn released_by_operator(cluster: &RandomCluster, files: &Files) -> BTreeSet<Allocation> {
+    actions_of_operator(cluster, files)
+        .into_iter()
         .filter(|event| event.action == ActionKind::ReleaseAddress)
         .map(|event| Allocation {
             ip: event.ip.expect("an address"),
@@ -182,4 +187,33 @@ fn ipamctl_is_never_bolder_than_the_operator() {
     assert!(released_tunnels > 40, "{released_tunnels} tunnels");
     assert!(reported > 400, "{reported} unused entries");
     assert!(advised > 200, "{advised} addresses in commands");
+}
+
+#[test]
+fn ipamctl_releases_only_empty_blocks_that_the_operator_releases() {
+    let mut released = 0;
+    let mut kept = 0;
+    for seed in 0..SEEDS {
+        let cluster = RandomCluster::new(seed).with_empty_blocks();
+        if cluster.has_invalid_config {
+            continue;
+        }
+        let files = Files::write(&cluster);
+        let of_operator: BTreeSet<_> = actions_of_operator(&cluster, &files)
+            .into_iter()
+            .filter(|event| event.action == ActionKind::ReleaseBlock)
+            .filter_map(|event| event.block)
+            .collect();
+        let checked = check::checked(&files.check_args(&[])).expect("checked");
+        let loaded = &checked.loaded;
+        for block in of_deleted_nodes(&loaded.cache, loaded.active_opt_outs()).0 {
+            if block.kept.is_none() {
+                assert!(of_operator.contains(&block.cidr), "seed {seed}: {block:?}");
+                released += 1;
+            } else if !of_operator.contains(&block.cidr) {
+                kept += 1;
+            }
+        }
+    }
+    assert!(released > 20 && kept > 20, "{released} and {kept} blocks");
 }

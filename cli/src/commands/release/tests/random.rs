@@ -37,13 +37,21 @@ impl RandomCluster {
         cluster.add_settings();
         cluster.add_nodes();
         for cidr in BLOCKS {
-            cluster.add_block(cidr);
+            cluster.add_block(cidr, 3);
         }
         if cluster.one_in(3) {
-            cluster.add_block(OVERLAPPING);
+            cluster.add_block(OVERLAPPING, 3);
         }
         cluster.choose_opt_outs();
         cluster
+    }
+
+    /// Adds blocks without allocations to both pools.
+    pub fn with_empty_blocks(mut self) -> Self {
+        for cidr in ["10.0.0.32/29", "10.0.1.32/29", "10.0.1.64/29"] {
+            self.add_block(cidr, 0);
+        }
+        self
     }
 
     pub fn dump(&self) -> String {
@@ -115,7 +123,8 @@ impl RandomCluster {
         }
     }
 
-    fn add_block(&mut self, cidr: &str) {
+    /// Adds a block of which at most the first `used` addresses are allocated.
+    fn add_block(&mut self, cidr: &str, used: usize) {
         let net: Ipv4Net = cidr.parse().expect("a CIDR");
         let node = self.pick(&NODES);
         let mut attributes = Vec::new();
@@ -123,7 +132,7 @@ impl RandomCluster {
         let mut unallocated = Vec::new();
         for (ordinal, host) in net.subnets(32).expect("IPv4").enumerate() {
             let ip = host.addr().to_string();
-            if ordinal < 3 && !self.one_in(4) {
+            if ordinal < used && !self.one_in(4) {
                 allocations.push(Some(attributes.len()));
                 attributes.push(self.allocation(&ip, node));
                 continue;

@@ -1,0 +1,199 @@
+//! The option `--empty-blocks`: releases the empty blocks of deleted nodes.
+//!
+//! # Guarantees
+//!
+//! * [`of_deleted_nodes`] decides, by the rules of the operator.
+//! * The node is read again immediately before each write, and must still be absent.
+//! * The write takes effect only on a block that is unchanged since the user saw it.
+
+use std::collections::BTreeMap;
+
+use ipam::affinity::{AffinityRelease, ReleaseConditions};
+use ipam::error::chain;
+use ipam::{BlockCidr, Ipam, MonotonicClock, Owner};
+use ipam_accounting::plural::quantity;
+use ipam_inspect::empty_blocks::{EmptyBlock, Kept, of_deleted_nodes};
+use ipam_inspect::recheck::{ClusterRecheck, node_is_absent};
+use ipam_objects::names::cidr_name;
+use ipnet::IpNet;
+
+use super::events::Events;
+use super::refresh::Refresher;
+use super::results::table;
+use super::{
+    ReleaseArgs, ReleaseResult, ReleaseStatus, STALE_AFTER, cluster_of, confirmed, render_results,
+};
+use crate::Error;
+use crate::output::{CommandResult, Screen, note, note_lines};
+use crate::snapshot::{ClusterClient, Loaded};
+
+/// Number of blocks after which all objects are brought up to date: any pod may have begun to report
+/// an address of the next ones. Each block takes several requests.
+const BATCH: usize = 50;
+
+/// Why a block is released.
+const REASON: &str = "it is empty, and its node does not exist";
+
+/// Runs the command on the objects that were read at `read_at`.
+pub(super) fn run(
+    args: &ReleaseArgs,
+    loaded: Loaded,
+    read_at: &MonotonicClock,
+) -> Result<CommandResult, Error> {
+    let not_judged = loaded.not_judged(&["Node", "IPAMBlock"]);
+    let blocks = of_deleted_nodes(&loaded.cache, loaded.active_opt_outs());
+    if let Some(missing) = blocks.mass_departure() {
+        note(format_args!(
+            "note: {missing} nodes are missing, which is most of those that own blocks, so \
+             --empty-blocks keeps their blocks. An operator releases them after its grace period"
+        ));
+    }
+    let mut results = Vec::new();
+    let mut candidates = Vec::new();
+    for block in blocks.0 {
+        match refusal(&loaded, &block) {
+            Some(refused) => results.push(refused),
+            None => candidates.push(block),
+        }
+    }
+    if args.write.dry_run || candidates.is_empty() {
+        results.extend(all_with(&candidates, ReleaseStatus::WouldRelease, REASON));
+        return render_results(args, results, &not_judged);
+    }
+    if !args.write.yes && !ask_to_release(args, &candidates)? {
+        return Ok(CommandResult::done("Nothing was released.\n"));
+    }
+    let kept = results.len();
+    let is_recent = read_at.elapsed() < STALE_AFTER;
+    if let Err(e) = release_all(args, loaded, is_recent, &candidates, &mut results) {
+        // The results so far must not be lost.
+        let rest = &candidates[results.len() - kept..];
+        let why = format!("not released: {}", chain(&e));
+        results.extend(all_with(rest, ReleaseStatus::Failed, &why));
+    }
+    render_results(args, results, &not_judged)
+}
+
+fn result(block: &EmptyBlock, status: ReleaseStatus, reason: impl Into<String>) -> ReleaseResult {
+    let object = format!("ipamblock/{}", cidr_name(block.cidr));
+    ReleaseResult {
+        owner: Some(block.node.clone()),
+        node: Some(block.node.clone()),
+        ..ReleaseResult::of_object(object, status, reason)
+    }
+}
+
+fn all_with(blocks: &[EmptyBlock], status: ReleaseStatus, reason: &str) -> Vec<ReleaseResult> {
+    let results = blocks.iter().map(|block| result(block, status, reason));
+    results.collect()
+}
+
+/// Returns the result for a block that has changed since it was judged, which needs no attention.
+fn changed(block: &EmptyBlock) -> ReleaseResult {
+    let reason = "the block or its node has changed in the meantime";
+    ReleaseResult {
+        is_routine: true,
+        ..result(block, ReleaseStatus::Refused, reason)
+    }
+}
+
+/// Returns the result for a block that must be kept.
+fn refusal(loaded: &Loaded, block: &EmptyBlock) -> Option<ReleaseResult> {
+    if loaded.has_invalid_config() {
+        let reason = "the IPAM configuration is invalid";
+        return Some(result(block, ReleaseStatus::Refused, reason));
+    }
+    let kept = block.kept?;
+    let needs_attention = matches!(
+        kept,
+        Kept::Reported | Kept::Quarantine | Kept::PodsUnknown | Kept::MassDeparture(_)
+    );
+    Some(ReleaseResult {
+        is_routine: !needs_attention,
+        ..result(block, ReleaseStatus::Refused, kept.to_string())
+    })
+}
+
+/// Shows what is to be released, and returns whether the user agrees.
+fn ask_to_release(args: &ReleaseArgs, candidates: &[EmptyBlock]) -> Result<bool, Error> {
+    let rows = all_with(candidates, ReleaseStatus::Leaked, REASON);
+    note_lines(&table(&rows, &Screen::of(&args.output)));
+    let blocks = quantity(rows.len(), "block", "blocks");
+    confirmed(&format!("Release {blocks}?"))
+}
+
+/// Releases the candidates in batches, and adds the result of each. `is_recent` tells whether the
+/// objects need not be read again before the first batch.
+fn release_all(
+    args: &ReleaseArgs,
+    mut loaded: Loaded,
+    mut is_recent: bool,
+    candidates: &[EmptyBlock],
+    results: &mut Vec<ReleaseResult>,
+) -> Result<(), Error> {
+    let mut events = Events::default();
+    let mut refresher = Refresher::new(args);
+    let mut batches = candidates.chunks(BATCH).peekable();
+    while let Some(batch) = batches.next() {
+        if !is_recent {
+            loaded = refresher.refresh(loaded, batches.peek().is_none())?;
+            let problems = args.opt_outs.apply(&mut loaded)?;
+            problems.require_complete(args.force)?;
+        }
+        is_recent = false;
+        let cluster = cluster_of(&loaded)?;
+        let of_batch = release_batch(&loaded, cluster, batch);
+        events.record(cluster, &of_batch);
+        results.extend(of_batch);
+    }
+    Ok(())
+}
+
+/// Judges the blocks again, and releases those that are unchanged and still free.
+fn release_batch(
+    loaded: &Loaded,
+    cluster: &ClusterClient,
+    batch: &[EmptyBlock],
+) -> Vec<ReleaseResult> {
+    let judged = of_deleted_nodes(&loaded.cache, loaded.active_opt_outs());
+    let current: BTreeMap<IpNet, &EmptyBlock> =
+        judged.0.iter().map(|block| (block.cidr, block)).collect();
+    let release_if_free = |seen: &EmptyBlock| match current.get(&seen.cidr) {
+        Some(block) if block.node == seen.node && block.seq == seen.seq => {
+            refusal(loaded, block).unwrap_or_else(|| release(loaded, cluster, block))
+        }
+        _ => changed(seen),
+    };
+    batch.iter().map(release_if_free).collect()
+}
+
+/// Reads the node of a block again, and releases the block if the node is still absent.
+fn release(loaded: &Loaded, cluster: &ClusterClient, block: &EmptyBlock) -> ReleaseResult {
+    let cidr = match BlockCidr::new(block.cidr) {
+        Ok(cidr) => cidr,
+        Err(e) => return result(block, ReleaseStatus::Refused, e.to_string()),
+    };
+    let recheck = ClusterRecheck {
+        connection: cluster.store.connection().clone(),
+        at_once: 1,
+    };
+    if !cluster.wait(node_is_absent(&loaded.cache, &recheck, &block.node)) {
+        let reason = "the node has returned, or could not be read again";
+        return result(block, ReleaseStatus::Refused, reason);
+    }
+    let conditions = ReleaseConditions {
+        must_be_empty: true,
+        seq: Some(block.seq),
+        row: None,
+    };
+    let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
+    let owner = Owner::Host(block.node.clone());
+    match cluster.wait(ipam.release_block_affinity(&owner, cidr, conditions)) {
+        Ok(AffinityRelease::Block | AffinityRelease::Ownership | AffinityRelease::Row) => {
+            result(block, ReleaseStatus::Released, REASON)
+        }
+        Ok(AffinityRelease::Nothing | AffinityRelease::NotOurs)
+        | Err(ipam::Error::NotEmpty(_) | ipam::Error::Conflict) => changed(block),
+        Err(e) => result(block, ReleaseStatus::Failed, chain(&e)),
+    }
+}
