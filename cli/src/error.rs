@@ -32,8 +32,8 @@ pub enum Error {
     #[error("no kubeconfig found: name one with --kubeconfig, or read a file with --from")]
     NoInput,
     /// The API server at this address does not respond as expected.
-    #[error("{0}")]
-    Server(String, #[source] ipam_client::ConnectError),
+    #[error("API server {}: {}", .0, ipam_client::connection::reason(.1))]
+    Server(String, ipam_client::ConnectError),
     /// The cluster cannot be reached.
     #[error(transparent)]
     Connect(#[from] ipam_client::ConnectError),

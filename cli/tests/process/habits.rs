@@ -78,10 +78,8 @@ fn an_unusable_cluster_is_named_once() {
     });
     std::fs::write(file.path(), config.to_string()).expect("written");
     let (_, err, code) = shown(name(&file), &["show"]);
-    assert_eq!((err.lines().count(), code), (1, Some(1)), "{err}");
-    for part in ["https://127.0.0.1:1", "Connection refused"] {
-        assert_eq!(err.matches(part).count(), 1, "{err}");
-    }
+    let expected = "ipamctl: API server https://127.0.0.1:1/: the connection is refused\n";
+    assert_eq!((err.as_str(), code), (expected, Some(1)));
     // The version of the program itself is known nevertheless.
     let (out, err, code) = shown(name(&file), &["version"]);
     assert_eq!((err.as_str(), code), ("", Some(0)));

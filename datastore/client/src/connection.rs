@@ -18,6 +18,7 @@ use kube::Client;
 use kube::client::Body;
 use tokio::time::timeout;
 
+use self::failure::in_one_clause;
 use self::renewal::{Renewal, first_client};
 pub use self::sources::context_names;
 pub(crate) use self::streams::{Target, Transfer};
@@ -27,6 +28,7 @@ use crate::traffic::Traffic;
 
 mod client;
 mod credentials;
+mod failure;
 mod file_lock;
 mod identity;
 mod kubeconfig;
@@ -76,12 +78,17 @@ impl ConnectError {
     }
 }
 
+/// Returns the text of an error without its preamble, for a message that names the server itself.
+pub fn reason(error: &ConnectError) -> &str {
+    &error.0
+}
+
 /// Why a request has no complete response.
 #[derive(Debug, thiserror::Error)]
 enum SendError {
     #[error(transparent)]
     InvalidRequest(#[from] http::Error),
-    #[error("{}", chain(.0.as_ref()))]
+    #[error("{}", in_one_clause(.0.as_ref()))]
     Transport(Box<kube::Error>),
 }
 

@@ -36,7 +36,10 @@ pub fn listed<'a>(groups: impl IntoIterator<Item = &'a str>) -> Vec<ApiGroup> {
 
 /// Returns the error for a discovery that has failed.
 pub fn failed(e: StoreError) -> ConnectError {
-    ConnectError::new(format!("discovery: {}", ipam::error::chain(&e)))
+    match e {
+        StoreError::Unavailable(why) => ConnectError::new(why),
+        e => ConnectError::new(format!("discovery: {}", ipam::error::chain(&e))),
+    }
 }
 
 /// Returns the JSON of a response, which is null if the path does not exist.

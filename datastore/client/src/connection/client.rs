@@ -11,6 +11,7 @@ use kube::{Client, Config};
 use tower::{BoxError, service_fn};
 
 use super::credentials::{Credential, CredentialError, Credentials, Reuse};
+use super::failure::in_one_clause;
 use super::identity::Identity;
 use super::kubeconfig::KubeconfigError;
 use super::proxy::ProxyError;
@@ -91,7 +92,9 @@ pub(super) fn build(
             }
             let transport = transports.with_certificate(credential.certificate)?;
             transport.send(request).await.map_err(|e| match proxy {
-                Some(proxy) => BoxError::from(format!("through the proxy {proxy}: {}", chain(&e))),
+                Some(proxy) => {
+                    BoxError::from(format!("through the proxy {proxy}: {}", in_one_clause(&e)))
+                }
                 None => BoxError::from(e),
             })
         }
