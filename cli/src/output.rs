@@ -319,7 +319,7 @@ const FOLDED: usize = 20;
 /// Returns the colour of a cell with this text.
 fn colour(text: &str) -> Option<Color> {
     match text {
-        "leaked" | "error" | "Failed" | "FAIL" | "unhealthy" | "unreadable" => Some(Color::Red),
+        "leaked" | "error" | "Failed" | "PROBLEM" | "unhealthy" | "unreadable" => Some(Color::Red),
         "unknown" | "warning" | "disabled" | "masked" | "deleting" => Some(Color::Yellow),
         "in-use" | "released" | "healthy" => Some(Color::Green),
         _ => None,

@@ -7,7 +7,12 @@ use ipam_accounting::tracker::Counts;
 
 use crate::room::Shortages;
 use crate::waiting::Waiting;
-use crate::{Area, Facts, Fate, Forecast, Lock, Problem, Severity};
+use crate::{Area, Facts, Fate, Forecast, Lock, Problem};
+
+/// The figures of an area in which nothing is counted.
+const NONE: &str = "none";
+/// Number of problems that a line names.
+const FAULTS: usize = 2;
 
 /// What the lines say beside the problems.
 pub(crate) struct Figures<'a> {
@@ -39,26 +44,21 @@ impl<'a> Figures<'a> {
         self.full_nodes = shortages.full_nodes();
     }
 
+    /// Returns the figures of an area, and what is wrong with it as far as they do not show that.
     pub fn text(&self, area: Area, problems: &[Problem]) -> String {
-        match area {
-            Area::Pools => {
-                // The figures show the others.
-                let own = problems.iter().filter(|p| p.area == Area::Pools);
-                let own = own
-                    .filter(|p| !["pool-full", "pool-nearly-full", "no-pool"].contains(&&*p.kind));
-                let kinds = own.map(|problem| format!("; {}", problem.kind.replace('-', " ")));
-                self.pools() + &String::from_iter(kinds)
-            }
-            Area::Pods => or_problems(self.pods(), area, problems),
-            Area::Conflicts => self.conflicts(problems),
-            Area::Leaks => or_problems(self.leaks(), area, problems),
-            Area::Nodes => self.nodes(problems),
+        let figures = match area {
+            Area::Pools => self.pools(),
+            Area::Pods => self.pods(),
+            Area::Conflicts => self.conflicts(),
+            Area::Leaks => self.leaks(),
+            Area::Nodes => self.nodes(),
             Area::Lock => match self.facts.lock {
                 Lock::Locked { origin, .. } => format!("locked {origin}"),
                 Lock::Open | Lock::Unknown => "not locked".into(),
             },
             Area::Operator => self.facts.operator.summary(),
-        }
+        };
+        with_faults(figures, area, problems)
     }
 
     fn pools(&self) -> String {
@@ -91,14 +91,14 @@ impl<'a> Figures<'a> {
     fn pods(&self) -> String {
         let starting = format!("{} just starting", self.starting_pods);
         match (self.stuck_pods, self.starting_pods) {
-            (0, 0) => "none".into(),
+            (0, 0) => NONE.into(),
             (0, _) => starting,
             (stuck, 0) => format!("{stuck} stuck"),
             (stuck, _) => format!("{stuck} stuck, {starting}"),
         }
     }
 
-    fn conflicts(&self, problems: &[Problem]) -> String {
+    fn conflicts(&self) -> String {
         let findings = self.facts.findings.unwrap_or_default();
         let count = |kinds: &[FindingKind]| {
             let is_of = |f: &&AnyFinding| f.kind.basic().is_some_and(|kind| kinds.contains(&kind));
@@ -117,21 +117,8 @@ impl<'a> Figures<'a> {
                 quantity(bare, "address", "addresses")
             ));
         }
-        let own = problems.iter().filter(|p| p.area == Area::Conflicts);
-        let (untidy, harmful): (Vec<_>, Vec<_>) =
-            own.partition(|p| p.severity == Severity::Bookkeeping);
         if parts.is_empty() {
-            parts.extend(harmful.iter().map(|problem| in_words(problem)));
-        }
-        if let objects @ 1.. = untidy.iter().map(|p| p.affected.count).sum::<usize>() {
-            parts.push(quantity(
-                objects,
-                "inconsistent object",
-                "inconsistent objects",
-            ));
-        }
-        if parts.is_empty() {
-            return "none".into();
+            return NONE.into();
         }
         parts.join(", ")
     }
@@ -141,7 +128,7 @@ impl<'a> Figures<'a> {
         let with = |fate| leaks.iter().filter(|leak| leak.fate == fate).count();
         let all = quantity(leaks.len(), "address", "addresses");
         match (with(Fate::Released), with(Fate::Kept)) {
-            _ if leaks.is_empty() => "none".into(),
+            _ if leaks.is_empty() => NONE.into(),
             (0, 0) => all,
             (released, 0) => format!("{all}; the operator will release {released}"),
             (0, kept) => format!("{all}; {kept} must be kept"),
@@ -151,53 +138,96 @@ impl<'a> Figures<'a> {
         }
     }
 
-    fn nodes(&self, problems: &[Problem]) -> String {
-        let mut parts = vec![quantity(
-            self.facts.cache.live_nodes().count(),
-            "node",
-            "nodes",
-        )];
-        if self.full_nodes > 0 {
-            parts.push(format!("{} without room", self.full_nodes));
+    fn nodes(&self) -> String {
+        let all = quantity(self.facts.cache.live_nodes().count(), "node", "nodes");
+        match self.full_nodes {
+            0 => all,
+            full => format!("{all}, {full} without room"),
         }
-        let own = problems
-            .iter()
-            .filter(|p| p.area == Area::Nodes && p.also.is_empty());
-        parts.extend(own.map(in_words));
-        parts.join(", ")
     }
 }
 
-/// Returns the figures of an area, or its problems if the figures count none of them.
-fn or_problems(figures: String, area: Area, problems: &[Problem]) -> String {
-    let own = Vec::from_iter(problems.iter().filter(|p| p.area == area).map(in_words));
-    if figures == "none" && !own.is_empty() {
-        own.join(", ")
-    } else {
-        figures
+/// Adds to the figures of an area the worst of its problems that they do not show.
+fn with_faults(figures: String, area: Area, problems: &[Problem]) -> String {
+    let has_figures = figures != NONE;
+    let mut faults = Vec::new();
+    for problem in problems.iter().filter(|problem| problem.concerns(area)) {
+        let fault = fault(problem);
+        let is_shown = has_figures && is_shown_by_figures(area, problem);
+        if !is_shown && !faults.contains(&fault) {
+            faults.push(fault);
+        }
     }
+    if faults.len() > FAULTS {
+        faults.truncate(FAULTS);
+        faults.push("and more");
+    }
+    if has_figures || faults.is_empty() {
+        faults.insert(0, &figures);
+    }
+    faults.join("; ")
 }
 
-/// Returns the kind of a problem with the number of the affected: "tunnel missing (2)".
-fn in_words(problem: &Problem) -> String {
-    format!(
-        "{} ({})",
-        problem.kind.replace('-', " "),
-        problem.affected.count
-    )
+/// Returns whether the figures of an area already say what a problem is.
+fn is_shown_by_figures(area: Area, problem: &Problem) -> bool {
+    // Of a problem of another area, the figures count the symptoms.
+    if problem.area != area {
+        return true;
+    }
+    let kinds: &[&str] = match area {
+        Area::Pods | Area::Lock => return true,
+        Area::Pools => &["pool-full", "pool-nearly-full"],
+        Area::Conflicts => &["shared-address", crate::unprotected::KIND],
+        Area::Leaks => &["leaks"],
+        Area::Nodes => &[],
+        Area::Operator => &[
+            "operator-stopped",
+            "operator-paused",
+            "operator-releases-fail",
+        ],
+    };
+    kinds.contains(&problem.kind.as_str())
+}
+
+/// Returns what is wrong in few words: the first clause of the cause. That of a lack of room is
+/// about the pods that suffer from it, and so does not serve.
+fn fault(problem: &Problem) -> &str {
+    match problem.kind.as_str() {
+        "strict-affinity" => "no block is left for a node",
+        "block-limit" => "the limit of blocks per node is reached",
+        "no-new-blocks" => "nodes may not claim blocks",
+        "windows-block-full" => "the block of a Windows node is full",
+        "no-pool" => "an IP family that pods need has no pool",
+        "no-pool-selects" => "no pool selects a node or namespace",
+        "pool-named-wrongly" => "pods ask for a pool that they cannot use",
+        "strict-affinity-required" => "Windows nodes need strict affinity",
+        "requests-refused" => "requests for addresses are refused",
+        _ => problem.cause.split(": ").next().unwrap_or_default(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Severity;
 
     #[test]
-    fn a_line_with_a_problem_does_not_say_none() {
-        let mut problem = Problem::new("service-gone", Area::Leaks, Severity::Leak, "");
-        problem.affected.count = 2;
-        let problems = [problem];
-        let line = |area: Area| or_problems("none".into(), area, &problems);
-        assert_eq!(line(Area::Leaks), "service gone (2)");
-        assert_eq!(line(Area::Pods), "none");
+    fn a_line_says_what_its_figures_do_not() {
+        let problem = |kind, area, cause| Problem::new(kind, area, Severity::Risk, cause);
+        let problems = [
+            problem("service-gone", Area::Leaks, "2 addresses are unused"),
+            problem("pool-full", Area::Pools, "1 pod cannot start: p is full"),
+            problem("a", Area::Nodes, "a is down: details"),
+            problem("b", Area::Nodes, "b is down"),
+            problem("c", Area::Nodes, "c is down"),
+        ];
+        let line = |figures: &str, area| with_faults(figures.into(), area, &problems);
+        assert_eq!(line("none", Area::Leaks), "2 addresses are unused");
+        assert_eq!(line("none", Area::Pods), "none");
+        assert_eq!(line("0 free", Area::Pools), "0 free");
+        assert_eq!(
+            line("3 nodes", Area::Nodes),
+            "3 nodes; a is down; b is down; and more"
+        );
     }
 }

@@ -42,7 +42,9 @@ pub use self::findings::{FindingGroup, Remedies, end_borrowing};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
 pub use self::operator::Operator;
-pub use self::problem::{Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict};
+pub use self::problem::{
+    Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict, with_short_ids,
+};
 pub use self::restarts::restart_steps;
 use self::room::Shortages;
 pub use self::room::{WaitingByNode, room_steps};

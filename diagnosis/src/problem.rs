@@ -129,6 +129,24 @@ impl Affected {
     }
 }
 
+/// Shortens the container IDs in a text, which make up most of the name of a handle.
+pub fn with_short_ids(text: &str) -> String {
+    /// Number of digits of a container ID, and of those that are kept.
+    const WHOLE: usize = 64;
+    const KEPT: usize = 12;
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    let mut short = String::new();
+    for part in text.split_inclusive(is_separator) {
+        let word = part.trim_end_matches(is_separator);
+        if word.len() == WHOLE && word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            short += &format!("{}…{}", &word[..KEPT], &part[WHOLE..]);
+        } else {
+            short += part;
+        }
+    }
+    short
+}
+
 /// One cause, with all of its symptoms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
@@ -174,6 +192,21 @@ impl Problem {
     pub fn concerns(&self, area: Area) -> bool {
         self.area == area || self.also.contains(&area)
     }
+
+    /// Counts problems as the verdict does, for which those that need nobody are only notes:
+    /// "2 problems and 1 note".
+    pub fn counted(all: &[Self]) -> String {
+        let notes = all.iter().filter(|problem| !problem.needs_person).count();
+        let of_problems = quantity(all.len() - notes, "problem", "problems");
+        let of_notes = quantity(notes, "note", "notes");
+        if notes == 0 {
+            of_problems
+        } else if notes == all.len() {
+            of_notes
+        } else {
+            format!("{of_problems} and {of_notes}")
+        }
+    }
 }
 
 /// The state of an area.
@@ -198,6 +231,16 @@ impl Status {
             Self::Attention => "attention",
             Self::Problem => "problem",
             Self::NotChecked => "not-checked",
+        }
+    }
+
+    /// Returns the word that people see, wherever the state is shown.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Attention => "attention",
+            Self::Problem => "PROBLEM",
+            Self::NotChecked => "not checked",
         }
     }
 }
@@ -261,7 +304,8 @@ impl Diagnosis {
         });
         problems.sort_by_key(|problem| problem.kind != super::unprotected::KIND);
         let line = |area: Area| {
-            let worst = problems.iter().find(|problem| problem.concerns(area));
+            let own = problems.iter().filter(|problem| problem.concerns(area));
+            let worst = own.max_by_key(|problem| problem.needs_person);
             let gap = gaps.iter().find(|gap| gap.area == area);
             let (status, text) = match (worst, gap) {
                 (Some(worst), _) if worst.needs_person => {

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::docs::assert_described;
 use crate::live::Lab;
-use crate::shell::{folder, run};
+use crate::releases::words;
+use crate::shell::{folder, run, session};
 
 /// Returns a kubeconfig with the contexts `one` and `two` for the server of another one, and
 /// `closed` for a port on which nothing listens.
@@ -52,6 +53,18 @@ async fn each_context_is_a_row_even_if_it_is_unreachable() {
     assert_eq!(rows, want, "{out}{err}");
     assert_eq!(status, Some(2));
     assert!(out.contains("--context=one"), "{out}");
+    let row = "one unhealthy ok ok PROBLEM PROBLEM ok ok ok";
+    assert!(words(&out).contains(row), "{out}");
+    assert!(
+        words(&out).contains("/: the connection is refused."),
+        "{out}"
+    );
+
+    // Where the columns do not fit, the same states are named below the table.
+    let further = ["--kubeconfig", &file];
+    let narrow = session(&["doctor --all-contexts"], &further, Some("60"));
+    let states = words(&narrow).matches("PROBLEM: conflicts, leaks.").count();
+    assert_eq!(states, 2, "{narrow}");
 
     let (out, ..) = doctor(&["--context", "two", "--context", "one", "-o", "json"]);
     let list: Value = serde_json::from_str(&out).expect("JSON");

@@ -13,6 +13,7 @@ mod doctor;
 mod doctor_contexts;
 mod doctor_gaps;
 mod doctor_room;
+mod doctor_screen;
 mod drain;
 mod drain_hazards;
 mod drain_live;

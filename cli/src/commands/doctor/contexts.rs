@@ -4,9 +4,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::{ArgMatches, Args, FromArgMatches};
+use console::measure_text_width;
 use ipam_client::Access;
 use ipam_client::connection::context_names;
-use ipam_diagnosis::{Area, Command, Step, Target};
+use ipam_diagnosis::{Area, Command, Status, Step, Target};
 
 use super::text::{narrowed, sentence, steps};
 use super::{DiagnosedCluster, DoctorArgs, examine};
@@ -119,39 +120,37 @@ fn examine_one(args: &DoctorArgs, context: &str) -> DiagnosedCluster {
 }
 
 fn text(clusters: &[DiagnosedCluster], target: &Target, screen: &Screen) -> String {
-    let mut table = TextTable::new([
-        column("CONTEXT", 0),
-        column("VERDICT", 0),
-        column("POOLS", 1),
-        column("PODS", 1),
-        column("CONFLICTS", 1),
-        column("LEAKS", 2),
-        column("NODES", 2),
-        column("LOCK", 3),
-        column("OPERATOR", 3),
-    ]);
-    for cluster in clusters {
-        let [pools, pods, conflicts, leaks, nodes, lock, operator] =
-            Area::ALL.map(|area| mark(cluster, area).to_owned());
-        let name = cluster.context.clone();
-        let verdict = cluster.verdict.to_owned();
-        table.row([
-            name, verdict, pools, pods, conflicts, leaks, nodes, lock, operator,
-        ]);
+    // No name is cut short, and no column is left out.
+    let mut unlimited = *screen;
+    unlimited.width = None;
+    let mut out = areas_table(clusters).render(&unlimited);
+    let width = out.lines().map(measure_text_width).max().unwrap_or(0);
+    let shows_areas = screen.width.is_none_or(|room| width <= room);
+    if !shows_areas {
+        out = verdicts_table(clusters).render(&unlimited);
     }
-    let mut out = table.render(screen);
     let screen = &narrowed(screen);
-    let unwell = Vec::from_iter(clusters.iter().filter(|cluster| !cluster.is_healthy()));
-    if !unwell.is_empty() {
-        out.push('\n');
+    let mut details = String::new();
+    for cluster in clusters {
+        let mut sentences = Vec::new();
+        if !cluster.is_healthy() {
+            let worst = cluster.problems.iter().find(|problem| problem.needs_person);
+            let what = worst.map_or(&cluster.message, |problem| &problem.cause);
+            sentences.push(sentence(what, '.'));
+        }
+        if !shows_areas {
+            sentences.extend(states(cluster));
+        }
+        if !sentences.is_empty() {
+            let text = format!("{}: {}", cluster.context, sentences.join(" "));
+            details += screen.fold(&text, 2).trim_start_matches(' ');
+        }
     }
-    for cluster in &unwell {
-        let worst = cluster.problems.iter().find(|problem| problem.needs_person);
-        let what = worst.map_or(&cluster.message, |problem| &problem.cause);
-        let text = screen.fold(&format!("{}: {}", cluster.context, sentence(what, '.')), 2);
-        out += text.trim_start_matches(' ');
+    if !details.is_empty() {
+        out += &format!("\n{details}");
     }
-    if let Some(first) = unwell.iter().find(|cluster| !cluster.areas.is_empty()) {
+    let mut unwell = clusters.iter().filter(|cluster| !cluster.is_healthy());
+    if let Some(first) = unwell.find(|cluster| !cluster.areas.is_empty()) {
         let target = Target {
             context: Some(first.context.clone()),
             ..target.clone()
@@ -162,13 +161,60 @@ fn text(clusters: &[DiagnosedCluster], target: &Target, screen: &Screen) -> Stri
     out
 }
 
-/// Returns the state of an area in at most four characters.
-fn mark(cluster: &DiagnosedCluster, area: Area) -> &'static str {
-    let found = cluster.areas.iter().find(|line| line.area == area.as_str());
-    match found.map(|line| line.status) {
-        Some("ok") => "ok",
-        Some("attention") => "note",
-        Some("problem") => "FAIL",
-        _ => "?",
+fn areas_table(clusters: &[DiagnosedCluster]) -> TextTable<9> {
+    let headers = [
+        "CONTEXT",
+        "VERDICT",
+        "POOLS",
+        "PODS",
+        "CONFLICTS",
+        "LEAKS",
+        "NODES",
+        "LOCK",
+        "OPERATOR",
+    ];
+    let mut table = TextTable::new(headers.map(|header| column(header, 0)));
+    for cluster in clusters {
+        let [pools, pods, conflicts, leaks, nodes, lock, operator] =
+            Area::ALL.map(|area| status(cluster, area).map_or("-", Status::word).to_owned());
+        let name = cluster.context.clone();
+        let verdict = cluster.verdict.to_owned();
+        table.row([
+            name, verdict, pools, pods, conflicts, leaks, nodes, lock, operator,
+        ]);
     }
+    table
+}
+
+fn verdicts_table(clusters: &[DiagnosedCluster]) -> TextTable<2> {
+    let mut table = TextTable::new([column("CONTEXT", 0), column("VERDICT", 0)]);
+    for cluster in clusters {
+        table.row([cluster.context.clone(), cluster.verdict.to_owned()]);
+    }
+    table
+}
+
+/// The states of an area other than `ok`, the worst first.
+const NOT_OK: [Status; 3] = [Status::Problem, Status::NotChecked, Status::Attention];
+
+/// Returns a sentence for each state other than `ok`, with its areas: "PROBLEM: pools, leaks."
+fn states(cluster: &DiagnosedCluster) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for state in NOT_OK {
+        let areas = Area::ALL.into_iter();
+        let areas = areas.filter(|area| status(cluster, *area) == Some(state));
+        let names = Vec::from_iter(areas.map(Area::as_str)).join(", ");
+        if !names.is_empty() {
+            sentences.push(sentence(&format!("{}: {names}", state.word()), '.'));
+        }
+    }
+    sentences
+}
+
+/// Returns the state of an area; `None` if the cluster could not be read.
+fn status(cluster: &DiagnosedCluster, area: Area) -> Option<Status> {
+    let mut lines = cluster.areas.iter();
+    let line = lines.find(|line| line.area == area.as_str())?;
+    let mut states = NOT_OK.into_iter().chain([Status::Ok]);
+    states.find(|state| state.as_str() == line.status)
 }

@@ -2,7 +2,7 @@
 
 use console::Color;
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Diagnosis, Line, Problem, Status, Step, Target, Verdict};
+use ipam_diagnosis::{Diagnosis, Line, Problem, Status, Step, Target, Verdict, with_short_ids};
 
 use crate::output::Screen;
 
@@ -10,8 +10,6 @@ use crate::output::Screen;
 const WIDTH: usize = 80;
 /// Number of lines after which no further problem is shown with its steps.
 const HEIGHT: usize = 24;
-/// Number of problems that are named without their steps.
-const NAMED: usize = 3;
 /// Number of the steps of a problem that are shown.
 const STEPS: usize = 4;
 /// Maximum number of characters of a piece of evidence. Events begin with a long preamble.
@@ -43,7 +41,7 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
     out.extend(diagnosis.lines.iter().map(|line| area(line, screen)));
     let mut shown = 0;
     for problem in &diagnosis.problems {
-        let text = details(&label(shown, problem), problem, target, screen);
+        let text = details(&label(&diagnosis.problems, shown), problem, target, screen);
         let is_last = shown + 1 == diagnosis.problems.len();
         let reserved = if is_last { 0 } else { 3 };
         let fits = out.lines().count() + text.lines().count() + 1 + reserved <= HEIGHT;
@@ -53,8 +51,7 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
         out = out + "\n" + &text;
         shown += 1;
     }
-    let (detailed, others) = diagnosis.problems.split_at(shown);
-    let mut commands = detailed
+    let mut commands = diagnosis.problems[..shown]
         .iter()
         .flat_map(|p| &p.steps)
         .flat_map(|s| &s.command);
@@ -65,24 +62,30 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
         );
     }
     let room = HEIGHT.saturating_sub(out.lines().count() + 2);
-    out + &rest(shown, others, room.min(NAMED), screen)
+    out + &rest(&diagnosis.problems, shown, room, screen)
 }
 
-/// Returns what precedes a problem: its number, unless it needs nobody.
-fn label(index: usize, problem: &Problem) -> String {
-    if problem.needs_person {
-        format!("{}. ", index + 1)
-    } else {
-        "Note: ".into()
+/// Returns what precedes the problem at an index: its number, unless it needs nobody.
+fn label(all: &[Problem], index: usize) -> String {
+    if !all[index].needs_person {
+        return "Note: ".into();
     }
+    let numbered = all[..=index].iter().filter(|problem| problem.needs_person);
+    format!("{}. ", numbered.count())
+}
+
+/// Formats the cause of a problem after its label.
+fn heading(label: &str, problem: &Problem, screen: &Screen) -> String {
+    let cause = format!("{label}{}", sentence(&problem.cause, '.'));
+    screen.fold(&cause, 3).trim_start_matches(' ').to_owned()
 }
 
 fn area(line: &Line, screen: &Screen) -> String {
-    let (word, colour) = match line.status {
-        Status::Ok => ("ok", Color::Green),
-        Status::Attention => ("attention", Color::Yellow),
-        Status::Problem => ("PROBLEM", Color::Red),
-        Status::NotChecked => ("not checked", Color::Yellow),
+    let word = line.status.word();
+    let colour = match line.status {
+        Status::Ok => Color::Green,
+        Status::Attention | Status::NotChecked => Color::Yellow,
+        Status::Problem => Color::Red,
     };
     let status = screen.paint(&format!("{word:<11}"), colour);
     let text = screen.fold(&line.text, FIGURES_AT);
@@ -95,23 +98,25 @@ fn area(line: &Line, screen: &Screen) -> String {
 
 /// Formats a problem with its steps. `label`, such as a number, comes before its first line.
 pub(crate) fn details(label: &str, problem: &Problem, target: &Target, screen: &Screen) -> String {
-    let cause = format!("{label}{}", sentence(&problem.cause, '.'));
-    let mut out = screen.fold(&cause, 3).trim_start_matches(' ').to_owned();
+    let mut out = heading(label, problem, screen);
     let (names, pieces) = if screen.is_wide() {
         (usize::MAX, usize::MAX)
     } else {
         (3, 2)
     };
+    let fitted = |text: &str| {
+        if screen.is_wide() {
+            text.to_owned()
+        } else {
+            shortened(&with_short_ids(text))
+        }
+    };
     if problem.affected.count > 0 {
-        out += &screen.fold(&format!("Affected: {}", problem.affected.phrase(names)), 3);
+        let affected = fitted(&problem.affected.phrase(names));
+        out += &screen.fold(&format!("Affected: {affected}"), 3);
     }
     for evidence in problem.evidence.iter().take(pieces) {
-        let evidence = if screen.is_wide() {
-            evidence.clone()
-        } else {
-            shortened(evidence)
-        };
-        out += &screen.fold(&sentence(&evidence, '.'), 3);
+        out += &screen.fold(&sentence(&fitted(evidence), '.'), 3);
     }
     let most = if screen.is_wide() { usize::MAX } else { STEPS };
     let (shown, others) = problem.steps.split_at(most.min(problem.steps.len()));
@@ -139,23 +144,21 @@ pub(crate) fn steps(steps: &[Step], target: &Target, indent: usize, screen: &Scr
     out
 }
 
-/// Names the first of the problems whose steps are not shown, each in one line.
-fn rest(shown: usize, others: &[Problem], named: usize, screen: &Screen) -> String {
-    if others.is_empty() {
+/// Names the problems after the first `shown`, as far as their causes fit into `room` lines.
+fn rest(all: &[Problem], shown: usize, room: usize, screen: &Screen) -> String {
+    if shown == all.len() {
         return String::new();
     }
-    let mut out = String::from("\n");
-    for (at, problem) in others.iter().take(named).enumerate() {
-        let line = label(shown + at, problem) + &sentence(&problem.cause, '.');
-        let line = ipam_objects::text::one_line(&line);
-        out += &console::truncate_str(&line, screen.width.unwrap_or(WIDTH), "…");
-        out.push('\n');
+    let mut named = String::new();
+    for (index, problem) in all.iter().enumerate().skip(shown) {
+        let text = heading(&label(all, index), problem, screen);
+        if named.lines().count() + text.lines().count() > room {
+            break;
+        }
+        named += &text;
     }
-    let all = shown + others.len();
-    out + &screen.fold(
-        &format!("Add -o wide for all {all} problems and their steps."),
-        0,
-    )
+    let hint = format!("Add -o wide for the steps of {}.", Problem::counted(all));
+    format!("\n{named}{}", screen.fold(&hint, 0))
 }
 
 /// Returns a clause as a sentence.
@@ -176,13 +179,23 @@ pub(super) fn sentence(clause: &str, end: char) -> String {
     sentence
 }
 
-/// Leaves out the middle of a long text.
+/// Leaves out words in the middle of a long text.
 fn shortened(text: &str) -> String {
-    let chars = Vec::from_iter(text.chars());
-    if chars.len() <= EVIDENCE {
+    if text.chars().count() <= EVIDENCE {
         return text.into();
     }
-    let start = String::from_iter(&chars[..EVIDENCE / 4]);
-    let end = String::from_iter(&chars[chars.len() - EVIDENCE * 3 / 4..]);
-    format!("{start} … {end}")
+    let words = Vec::from_iter(text.split(' '));
+    let (start, later) = words.split_at(fitting(words.iter(), EVIDENCE / 4));
+    let end = &later[later.len() - fitting(later.iter().rev(), EVIDENCE * 3 / 4)..];
+    [start, &["…"], end].concat().join(" ")
+}
+
+/// Returns how many of the words fit into so many characters.
+fn fitting<'a>(words: impl Iterator<Item = &'a &'a str>, room: usize) -> usize {
+    let mut used = 0;
+    let fits = |word: &&&str| {
+        used += word.chars().count() + 1;
+        used <= room
+    };
+    words.take_while(fits).count()
 }

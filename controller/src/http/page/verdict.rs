@@ -1,7 +1,6 @@
 //! The top of the overview: whether IPAM is healthy, and what to do next.
 
-use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Command, Diagnosis, Line, Problem, Status, Step, Target};
+use ipam_diagnosis::{Command, Diagnosis, Line, Problem, Step, Target, with_short_ids};
 use maud::{Markup, html};
 
 use super::rows::span;
@@ -40,14 +39,15 @@ pub fn verdict(
                     }
                     @for problem in shown { (folded(problem, target)) }
                     @if problems.len() > PROBLEMS { p.note {
-                        "… and " (quantity(problems.len() - PROBLEMS, "more problem", "more problems")) "."
+                        "Not shown: " (Problem::counted(&problems[PROBLEMS..])) "."
                     } }
                 } }
                 ul.lines { @for line in &diagnosis.lines { (area(line)) } }
             }
             p.note {
                 @if let Some(at) = state.index_repair.at {
-                    "Findings are those of the last audit, " (span(state.now.wall - at)) " ago. "
+                    "The verdict rests on the " a href="/findings" { "findings" }
+                    " of the last audit, " (span(state.now.wall - at)) " ago. "
                 }
                 (doctor) " checks everything now, and tries each waiting pod."
             }
@@ -57,15 +57,9 @@ pub fn verdict(
 
 /// Renders the line of an area. Its mark says in a word what its colour does.
 fn area(line: &Line) -> Markup {
-    let mark = match line.status {
-        Status::Ok => "ok",
-        Status::Attention => "attention",
-        Status::Problem => "problem",
-        Status::NotChecked => "not checked",
-    };
     html! {
         li {
-            span.mark.(line.status.as_str()) { (mark) }
+            span.mark.(line.status.as_str()) { (line.status.word()) }
             span { strong { (line.area.title()) ": " } (with_code(&line.text)) }
         }
     }
@@ -87,9 +81,9 @@ fn folded(problem: &Problem, target: &Target) -> Markup {
 fn details(problem: &Problem, target: &Target) -> Markup {
     html! {
         @if !problem.affected.names.is_empty() {
-            p.note { "Affected: " (problem.affected.phrase(NAMES)) }
+            p.note { "Affected: " (with_short_ids(&problem.affected.phrase(NAMES))) }
         }
-        @for clause in &problem.evidence { p.note { (sentence(clause)) } }
+        @for clause in &problem.evidence { p.note { (sentence(&with_short_ids(clause))) } }
         @if !problem.steps.is_empty() {
             ol { @for one in &problem.steps { li { (step(one, target)) } } }
         }
