@@ -23,6 +23,10 @@
 //! | [`operator_state`] | whether the operator is installed, and what it does |
 //! | `releasable` | what keeps a leaked address, and the clock of the API server |
 //! | `known` | the loaded objects as the input of a diagnosis |
+//! | `checked` | allocations with their verdicts, findings, filters for both, and reports |
+//! | `target`, `settings` | the object that a user asks about, and the IPAM configuration as rows |
+//! | `steps` | problems and their steps as text |
+//! | `user` | the name of the user, and confirmations |
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | `placement` | addresses for many nodes, assigned in a copy of the IPAM objects |
@@ -31,6 +35,7 @@
 
 pub mod args;
 mod as_of;
+mod checked;
 pub mod command_line;
 mod commands;
 #[doc(hidden)]
@@ -47,8 +52,11 @@ mod placement;
 pub mod progress;
 mod releasable;
 pub mod schema;
+mod settings;
 pub mod snapshot;
 mod steps;
+mod target;
+mod user;
 pub mod watch;
 mod write_guard;
 

@@ -1,13 +1,21 @@
-//! The steps of several remedies, of which one command may end several problems.
+//! Problems and their steps as text.
 
 use std::cell::RefCell;
 
-use ipam_diagnosis::{Command, Step, Target};
+use ipam_accounting::plural::quantity;
+use ipam_diagnosis::{Command, Problem, Step, Target, with_short_ids};
 
-use crate::commands::doctor::steps_text;
 use crate::output::Screen;
 
-/// Formats steps, and each command only once: a second `kubectl create` would fail.
+/// Number of the steps of a problem that are shown.
+const STEPS: usize = 4;
+/// Maximum number of characters of a piece of evidence. Events begin with a long preamble.
+const EVIDENCE: usize = 220;
+/// Indentation of commands.
+const COMMANDS_AT: usize = 6;
+
+/// Formats the steps of several remedies, and each command only once:
+/// a second `kubectl create` would fail.
 #[derive(Default)]
 pub(crate) struct StepPrinter {
     printed: RefCell<Vec<Command>>,
@@ -35,4 +43,107 @@ impl StepPrinter {
         }
         steps_text(&steps, target, 3, screen)
     }
+}
+
+/// Formats a problem with its steps. `label`, such as a number, comes before its first line.
+pub(crate) fn problem_text(
+    label: &str,
+    problem: &Problem,
+    target: &Target,
+    screen: &Screen,
+) -> String {
+    let mut out = heading(label, problem, screen);
+    let (names, pieces) = if screen.is_wide() {
+        (usize::MAX, usize::MAX)
+    } else {
+        (3, 2)
+    };
+    let fitted = |text: &str| {
+        if screen.is_wide() {
+            text.to_owned()
+        } else {
+            shortened(&with_short_ids(text))
+        }
+    };
+    if problem.affected.count > 0 {
+        let affected = fitted(&problem.affected.phrase(names));
+        out += &screen.fold(&format!("Affected: {affected}"), 3);
+    }
+    for evidence in problem.evidence.iter().take(pieces) {
+        out += &screen.fold(&sentence(&fitted(evidence), '.'), 3);
+    }
+    let most = if screen.is_wide() { usize::MAX } else { STEPS };
+    let (shown, others) = problem.steps.split_at(most.min(problem.steps.len()));
+    out += &steps_text(shown, target, 3, screen);
+    if !others.is_empty() {
+        let more = quantity(others.len(), "more step", "more steps");
+        out += &screen.fold(&format!("Add -o wide for {more}."), 3);
+    }
+    out
+}
+
+/// Formats the cause of a problem after its label.
+pub(crate) fn heading(label: &str, problem: &Problem, screen: &Screen) -> String {
+    let cause = format!("{label}{}", sentence(&problem.cause, '.'));
+    screen.fold(&cause, 3).trim_start_matches(' ').to_owned()
+}
+
+/// Formats steps, each command on lines of its own, so that it can be pasted.
+pub(crate) fn steps_text(
+    steps: &[Step],
+    target: &Target,
+    indent: usize,
+    screen: &Screen,
+) -> String {
+    let width = screen
+        .width
+        .map_or(usize::MAX, |w| w.saturating_sub(COMMANDS_AT));
+    let mut out = String::new();
+    for step in steps {
+        let end = if step.command.is_some() { ':' } else { '.' };
+        out += &screen.fold(&sentence(&step.instruction(), end), indent);
+        for line in step.command.iter().flat_map(|c| c.lines(target, width)) {
+            out += &format!("{}{line}\n", " ".repeat(COMMANDS_AT));
+        }
+    }
+    out
+}
+
+/// Returns a clause as a sentence.
+pub(crate) fn sentence(clause: &str, end: char) -> String {
+    let mut sentence = clause.trim_end_matches('.').to_owned();
+    // A name, such as that of a pod or a setting, keeps its spelling.
+    let first_word = clause.split(' ').next().unwrap_or_default();
+    if first_word
+        .chars()
+        .all(|c| c.is_ascii_lowercase() || c == ',')
+        && let Some(first) = sentence.get_mut(..1)
+    {
+        first.make_ascii_uppercase();
+    }
+    if !sentence.ends_with('?') {
+        sentence.push(end);
+    }
+    sentence
+}
+
+/// Leaves out words in the middle of a long text.
+fn shortened(text: &str) -> String {
+    if text.chars().count() <= EVIDENCE {
+        return text.into();
+    }
+    let words = Vec::from_iter(text.split(' '));
+    let (start, later) = words.split_at(fitting(words.iter(), EVIDENCE / 4));
+    let end = &later[later.len() - fitting(later.iter().rev(), EVIDENCE * 3 / 4)..];
+    [start, &["…"], end].concat().join(" ")
+}
+
+/// Returns how many of the words fit into so many characters.
+fn fitting<'a>(words: impl Iterator<Item = &'a &'a str>, room: usize) -> usize {
+    let mut used = 0;
+    let fits = |word: &&&str| {
+        used += word.chars().count() + 1;
+        used <= room
+    };
+    words.take_while(fits).count()
 }

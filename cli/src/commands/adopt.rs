@@ -18,10 +18,10 @@ use self::result::Results;
 pub use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
 use crate::Error;
 use crate::args::{InputArgs, WriteArgs};
-use crate::commands::check::FilterArgs;
-use crate::commands::release::confirmed;
+use crate::checked::FilterArgs;
 use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
 use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
+use crate::user::confirmed;
 use crate::watch::pause;
 
 /// Arguments of `adopt`.

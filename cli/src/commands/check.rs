@@ -1,45 +1,34 @@
 //! The command `check`: judges every allocated address and audits the IPAM objects.
 
-mod allocations;
-mod doubts;
-mod filter;
 mod names;
 mod remedies;
-mod report;
 mod text;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use clap::{Args, ValueEnum};
-use ipam::audit::{AnyFinding, ObjectName, Severity};
+use clap::Args;
+use ipam::audit::{AnyFinding, Severity};
 use ipam::model::BlockKind;
 use ipam::{Clock as _, Row};
-use ipam_accounting::facts::Attrs;
-use ipam_accounting::schedule::{GracePeriods, LeakState};
+use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
 use ipam_diagnosis::{Facts, Lock, Operator, Remedies};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
-use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use self::allocations::each_allocation;
-use self::allocations::{Suspects, each_suspect};
-pub(crate) use self::allocations::{Verdicts, each_allocation_of};
-pub(crate) use self::doubts::UncertainOwners;
-pub use self::filter::FilterArgs;
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
-pub use self::report::{LeakedHandle, Report, ReportedAllocation, read_report, version};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+pub use crate::checked::report::{Report, read_report};
+pub use crate::checked::{CheckSummary, CheckedAllocation, Problem};
+use crate::checked::{
+    FilterArgs, Suspects, UncertainOwners, each_allocation, each_suspect, is_shown, report,
+};
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{
-    CommandResult, Item, OutputArgs, OutputFormat, as_optional_text, as_text, name_of,
-};
+use crate::output::{CommandResult, OutputArgs, OutputFormat};
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source, basic_findings};
 use crate::watch::{WatchArgs, watched};
 
@@ -89,64 +78,6 @@ pub struct CheckArgs {
     pub watch: WatchArgs,
 }
 
-/// Part of the result that `--only` selects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Part {
-    /// Leaked addresses.
-    Leaked,
-    /// Inconsistencies between IPAM objects.
-    Findings,
-    /// Leaked addresses of nodes that no longer exist.
-    Departed,
-}
-
-/// An allocated address with its verdict.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct CheckedAllocation {
-    /// The address.
-    pub ip: IpAddr,
-    /// CIDR of the block.
-    pub block: String,
-    /// Name of the block's pool.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pool: Option<String>,
-    /// Node that the owner attributes name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node: Option<String>,
-    /// Handle id as stored.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub handle: Option<String>,
-    /// Owner: `namespace/pod`, `vm:namespace/name`, `service:namespace/name`, or the value of the
-    /// attribute `type`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub owner: Option<String>,
-    /// Attributes of the active owner as stored.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub attributes: Attrs,
-    /// Attributes of the alternate owner, to which a migrating virtual machine moves.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub alternate: Attrs,
-    /// Verdict: `in-use`, `cooling`, `leaked` or `unknown`.
-    #[serde(serialize_with = "as_text")]
-    #[schemars(with = "String")]
-    pub verdict: VerdictKind,
-    /// Name of the rule that led to the verdict; docs/rules.md explains the rules.
-    pub rule: &'static str,
-    /// Reason for the verdict.
-    pub why: String,
-    /// State of the leak: `opted-out`, `handle-held`, `with-node`, `grace`, `gc-off` or `due`;
-    /// docs/metrics.md explains the states. Missing if the address is not leaked.
-    #[serde(
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "as_optional_text"
-    )]
-    #[schemars(with = "Option<String>")]
-    pub state: Option<LeakState>,
-    /// Whether the address is leaked, and must be kept however long one waits.
-    #[serde(skip)]
-    pub is_kept: bool,
-}
-
 /// Result of a check.
 #[derive(Debug, Serialize)]
 pub struct CheckReport {
@@ -159,116 +90,6 @@ pub struct CheckReport {
     /// Whether an address is leaked or a finding is a problem.
     #[serde(skip)]
     pub problems: bool,
-}
-
-/// Number of addresses by verdict and by reason, and of findings by kind.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
-pub struct CheckSummary {
-    /// Number of addresses by verdict.
-    pub verdicts: BTreeMap<&'static str, u64>,
-    /// Number of leaked and unknown addresses by rule.
-    pub rules: BTreeMap<&'static str, u64>,
-    /// Number of findings by kind.
-    pub findings: BTreeMap<&'static str, usize>,
-    /// What could not be judged, because objects are missing or cannot be decoded. Missing if the
-    /// check is complete.
-    #[serde(rename = "notJudged", default, skip_serializing_if = "Vec::is_empty")]
-    pub not_judged: Vec<String>,
-}
-
-impl CheckSummary {
-    fn count_findings(&mut self, findings: &[AnyFinding]) {
-        for finding in findings {
-            *self.findings.entry(finding.kind.name()).or_default() += 1;
-        }
-    }
-
-    fn count(&mut self, a: &CheckedAllocation) {
-        *self.verdicts.entry(a.verdict.as_str()).or_default() += 1;
-        if is_shown(a) {
-            *self.rules.entry(a.rule).or_default() += 1;
-        }
-    }
-}
-
-/// Returns whether an address is shown without `--show-all-ips`.
-fn is_shown(a: &CheckedAllocation) -> bool {
-    matches!(a.verdict, VerdictKind::Leaked | VerdictKind::Unknown)
-}
-
-/// A problem that `check` found, or an address without one.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Problem {
-    /// `leaked`, `unknown`, `in-use` or `cooling` for an address, otherwise the kind of the finding.
-    pub kind: &'static str,
-    /// `error`, `warning` or `info`.
-    #[serde(serialize_with = "as_text")]
-    #[schemars(with = "String")]
-    pub severity: Severity,
-    /// Object concerned, as `Kind/name`.
-    #[serde(serialize_with = "as_text")]
-    #[schemars(with = "String")]
-    pub object: ObjectName,
-    /// Description of the problem.
-    pub message: String,
-    /// What can be done about the problem.
-    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
-    #[schemars(with = "String")]
-    pub advice: Arc<str>,
-    /// The allocation, if the problem concerns an address.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub allocation: Option<CheckedAllocation>,
-}
-
-impl Item for Problem {
-    const KIND: &'static str = "Problem";
-
-    fn name(&self) -> String {
-        name_of(&self.object)
-    }
-}
-
-impl Problem {
-    fn from_allocation(a: CheckedAllocation) -> Self {
-        Self {
-            kind: a.verdict.as_str(),
-            severity: if a.verdict == VerdictKind::Leaked {
-                Severity::Warning
-            } else {
-                Severity::Info
-            },
-            object: ObjectName::of_address(a.ip),
-            message: a.why.clone(),
-            advice: Arc::default(),
-            allocation: Some(a),
-        }
-    }
-
-    /// Describes findings about pools that are only planned, so their advice has no commands.
-    pub(crate) fn of_planned(loaded: &Loaded, findings: &[AnyFinding]) -> Vec<Self> {
-        let operator = Operator::Unknown("it was not looked for".into());
-        let known = Known::of(loaded, loaded.clock().now(), operator);
-        let remedies = Remedies::new(&known.facts());
-        let problem = |finding| {
-            let steps = remedies.steps_for(finding).into_iter();
-            Self::of_finding(
-                finding,
-                &Vec::from_iter(steps.map(|step| step.text)).join("; "),
-            )
-        };
-        findings.iter().map(problem).collect()
-    }
-
-    fn of_finding(finding: &AnyFinding, advice: &str) -> Self {
-        Self {
-            kind: finding.kind.name(),
-            severity: finding.kind.severity(),
-            object: finding.object.clone(),
-            message: finding.message.clone(),
-            advice: advice.into(),
-            allocation: None,
-        }
-    }
 }
 
 /// Checks the loaded objects as of `now`.
@@ -361,7 +182,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     if let Some(path) = &args.report {
         let findings = basic_findings(&findings);
         report::write(&loaded, &findings, &limits, now, path, &args.source.files())?;
-        doubts::warn_of_absent_nodes(&loaded);
+        report::warn_of_absent_nodes(&loaded);
     }
     let mut problems = Vec::new();
     let mut summary = CheckSummary::default();

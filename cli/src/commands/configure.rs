@@ -9,8 +9,8 @@ use ipam_objects::text::{boolean, duration, integer};
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::commands::show::{Setting, settings};
 use crate::output::{CommandResult, OutputArgs};
+use crate::settings::{Setting, feature_of, settings};
 use crate::snapshot::ClusterClient;
 
 /// Arguments of `configure`.
@@ -177,15 +177,6 @@ fn require_stored(sent: &Config, stored: &Config) -> Result<(), Error> {
             "the API server has stored {}; all other settings were stored as requested",
             differences.join(", and ")
         )))
-    }
-}
-
-/// Returns the feature of a setting that only some versions of Calico have.
-pub(crate) fn feature_of(setting: &Setting) -> Option<Feature> {
-    match setting.property {
-        "KubeVirtVMAddressPersistence" => Some(Feature::VmPersistence),
-        "IPCooldownSeconds" => Some(Feature::Cooldown),
-        _ => None,
     }
 }
 

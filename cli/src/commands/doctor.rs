@@ -16,13 +16,13 @@ use ipam_objects::text::time;
 use self::contexts::Contexts;
 use self::gaps::gaps;
 pub use self::report::DiagnosedCluster;
-pub(crate) use self::text::{details as problem_text, steps as steps_text};
 use crate::args::InputArgs;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::progress::Progress;
 use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
+pub(crate) use crate::steps::{problem_text, steps_text};
 use crate::{Error, operator_state};
 
 /// Arguments of `doctor`.

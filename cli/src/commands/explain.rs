@@ -7,7 +7,6 @@ mod objects;
 mod obstacles;
 mod outlook;
 mod reading;
-mod target;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,14 +19,14 @@ use ipam_objects::text::namespace_name;
 pub use self::address::{ExplainedAddress, RelatedAddress};
 use self::explainer::Explainer;
 use self::outlook::Outlook;
-pub use self::target::ExplainTarget;
-pub(crate) use self::target::TargetName;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::commands::stuck::{StuckPod, waiting, waiting_for};
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, OutputFormat};
 use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read, Source};
+pub use crate::target::ExplainTarget;
+use crate::target::TargetName;
 use crate::{as_of, compat, operator_state};
 
 /// Arguments of `explain`.

@@ -25,9 +25,9 @@ use self::result::Period;
 pub use self::result::{HistoryGap, HistorySummary, TenancyRow};
 use crate::Error;
 use crate::args::InputArgs;
-use crate::commands::explain::TargetName;
 use crate::output::{CommandResult, OutputArgs, Screen, note};
 use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
+use crate::target::TargetName;
 
 /// Folders in which `chrono` looks for the zone that the variable `TZ` names.
 const ZONE_FOLDERS: [&str; 4] = [

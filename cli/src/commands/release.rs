@@ -21,7 +21,6 @@ mod results;
 #[cfg(test)]
 mod tests;
 
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,10 +40,12 @@ pub use self::results::{ReleaseResult, ReleaseStatus};
 use self::results::{table, text};
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, addresses_of};
-use crate::commands::check::{FilterArgs, LeakedHandle};
+use crate::checked::FilterArgs;
+use crate::checked::report::LeakedHandle;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, note, note_lines};
 use crate::snapshot::{ClusterClient, Loaded, NotJudged};
+use crate::user::confirmed;
 
 /// Arguments of `release`.
 #[derive(Debug, Args)]
@@ -137,24 +138,6 @@ const BATCH: usize = 500;
 /// Age from which the first read is not used for a release, for example because the confirmation
 /// took long.
 const STALE_AFTER: Duration = Duration::from_secs(10);
-
-/// Asks the user for confirmation on standard error.
-///
-/// # Errors
-/// Standard input is not a terminal.
-pub fn confirmed(question: &str) -> Result<bool, Error> {
-    if !std::io::stdin().is_terminal() {
-        return Err(Error::Unconfirmed);
-    }
-    let mut err = std::io::stderr().lock();
-    drop(write!(err, "{question} [y/N] ").and_then(|()| err.flush()));
-    let mut answer = String::new();
-    std::io::stdin()
-        .lock()
-        .read_line(&mut answer)
-        .map_err(|_| Error::Unconfirmed)?;
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
-}
 
 /// Sorts the decisions into what can be released and the results for everything else.
 fn partition_decisions(decisions: Vec<Decision>) -> (Vec<Candidate>, Vec<ReleaseResult>) {

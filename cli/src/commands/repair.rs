@@ -17,10 +17,10 @@ use serde::Serialize;
 use self::basis::Basis;
 use crate::Error;
 use crate::args::{ClusterArgs, Given, WriteArgs};
-use crate::commands::release::confirmed;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, as_text, name_of, note, note_lines};
 use crate::snapshot::{ClusterClient, Loaded, Read, Source};
+use crate::user::confirmed;
 use crate::watch::pause;
 
 mod basis;

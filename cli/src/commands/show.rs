@@ -11,12 +11,9 @@ mod reading;
 use std::net::IpAddr;
 
 use clap::Args;
-use ipam::model::Config;
 use ipam_diagnosis::Step;
 use ipam_inspect::adoption::Case;
 use ipam_objects::text::node_name;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 pub(crate) use self::address::AssignmentState;
 pub use self::address::{AddressAssignment, assignment};
@@ -27,10 +24,11 @@ pub(crate) use self::pools::AddressCounts;
 pub use self::pools::{BlockRow, ORPHANS, PoolRow, percent, utilization};
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs, address_of};
-use crate::commands::configure::feature_of;
-use crate::commands::doctor::steps_text;
-use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, Screen, TextTable, note, text};
+use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, TextTable, note, text};
+pub use crate::settings::Setting;
+use crate::settings::{feature_of, settings};
 use crate::snapshot::{FullArgs, Loaded};
+use crate::steps::steps_text;
 use crate::watch::{WatchArgs, watched};
 use crate::{as_of, compat};
 
@@ -86,44 +84,6 @@ pub struct ShowArgs {
     /// Repetition.
     #[command(flatten)]
     pub watch: WatchArgs,
-}
-
-/// A setting of the IPAM configuration.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Setting {
-    /// Name of the setting.
-    pub property: &'static str,
-    /// Value in force, which may be a default.
-    pub value: String,
-}
-
-impl Item for Setting {
-    const KIND: &'static str = "Setting";
-
-    fn name(&self) -> String {
-        format!("setting/{}", self.property)
-    }
-}
-
-/// Returns the settings of an IPAM configuration.
-pub fn settings(config: &Config) -> Vec<Setting> {
-    let persistence = if config.vm_address_persistence {
-        "Enabled"
-    } else {
-        "Disabled"
-    };
-    [
-        ("StrictAffinity", config.strict_affinity.to_string()),
-        (
-            "AutoAllocateBlocks",
-            config.auto_allocate_blocks.to_string(),
-        ),
-        ("MaxBlocksPerHost", config.max_blocks_per_host.to_string()),
-        ("KubeVirtVMAddressPersistence", persistence.into()),
-        ("IPCooldownSeconds", config.cooldown_seconds.to_string()),
-    ]
-    .map(|(property, value)| Setting { property, value })
-    .into()
 }
 
 fn settings_text(settings: &[Setting], screen: &Screen) -> String {

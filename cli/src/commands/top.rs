@@ -9,13 +9,12 @@ use ipam::model::PoolKind;
 use ipam::pools::PoolState;
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::{Counts, Evidence as _, Inventory, Verdict, judge};
-use ipam_objects::text::integer;
+use ipam_objects::text::{integer, percent};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
-use crate::commands::show::percent;
 use crate::output::{
     CommandResult, Item, OutputArgs, Screen, TextTable, WIDE, number, text as column,
 };

@@ -18,7 +18,8 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::{WithOldKeys, when};
 use crate::Error;
-use crate::commands::check::{CheckArgs, Checked, CheckedAllocation, Verdicts, checked, run};
+use crate::checked::{CheckedAllocation, Verdicts};
+use crate::commands::check::{CheckArgs, Checked, checked, run};
 use crate::output::{CommandResult, List, OutputFormat, print};
 use crate::progress::Progress;
 use crate::snapshot::Loaded;

@@ -13,9 +13,9 @@ use serde::Serialize;
 
 use super::AdoptArgs;
 use crate::Error;
-use crate::commands::doctor::steps_text;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, folded, text as column};
 use crate::snapshot::NotJudged;
+use crate::steps::steps_text;
 
 /// What happened to an address or block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]

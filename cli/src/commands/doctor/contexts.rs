@@ -9,11 +9,12 @@ use ipam_client::Access;
 use ipam_client::connection::context_names;
 use ipam_diagnosis::{Area, Command, Status, Step, Target};
 
-use super::text::{narrowed, sentence, steps};
+use super::text::narrowed;
 use super::{DiagnosedCluster, DoctorArgs, examine};
 use crate::Error;
 use crate::output::{CommandResult, Screen, TextTable, name_notes_of_thread, text as column};
 use crate::progress::Progress;
+use crate::steps::{sentence, steps_text};
 
 /// Number of clusters that are read at once. Each needs the memory of a `check`.
 const AT_ONCE: usize = 8;
@@ -156,7 +157,7 @@ fn text(clusters: &[DiagnosedCluster], target: &Target, screen: &Screen) -> Stri
             ..target.clone()
         };
         let step = Step::run("see the steps for one cluster", Command::ipamctl("doctor"));
-        out += &steps(&[step], &target, 0, screen);
+        out += &steps_text(&[step], &target, 0, screen);
     }
     out
 }

@@ -14,8 +14,8 @@ use ipam_inspect::narrow::{Subject, is_in_use};
 use ipam_objects::text::ObjectKind;
 
 use super::ExplainTarget;
-use super::target::TargetName;
 use crate::snapshot::{Loaded, Need};
+use crate::target::TargetName;
 
 /// Returns what a target most likely names. [`TargetName::find`] decides on the objects that are
 /// read for it.

@@ -12,7 +12,7 @@ use ipam_accounting::{Verdict, VerdictKind};
 use super::candidates::Expected;
 use super::evidence::Circumstances;
 use crate::Error;
-use crate::commands::check::{FilterArgs, UncertainOwners, each_allocation_of};
+use crate::checked::{FilterArgs, UncertainOwners, each_allocation_of};
 use crate::output::note;
 use crate::progress::Countdown;
 use crate::snapshot::{ClusterClient, Loaded, NotJudged};

@@ -20,12 +20,11 @@ use ipnet::IpNet;
 use super::events::Events;
 use super::refresh::Refresher;
 use super::results::table;
-use super::{
-    ReleaseArgs, ReleaseResult, ReleaseStatus, STALE_AFTER, cluster_of, confirmed, render_results,
-};
+use super::{ReleaseArgs, ReleaseResult, ReleaseStatus, STALE_AFTER, cluster_of, render_results};
 use crate::Error;
 use crate::output::{CommandResult, Screen, note, note_lines};
 use crate::snapshot::{ClusterClient, Loaded};
+use crate::user::confirmed;
 
 /// Number of blocks after which all objects are brought up to date: any pod may have begun to report
 /// an address of the next ones. Each block takes several requests.

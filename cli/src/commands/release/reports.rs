@@ -17,7 +17,7 @@ use ipam_objects::wire::ClusterDetails;
 use super::candidates::{Expected, Identity};
 use super::{ReleaseResult, ReleaseStatus, Wanted};
 use crate::Error;
-use crate::commands::check::{LeakedHandle, Report, read_report, version};
+use crate::checked::report::{LeakedHandle, Report, read_report, version};
 use crate::output::note;
 use crate::snapshot::Loaded;
 

@@ -3,11 +3,10 @@
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
-use ipam_accounting::{Evidence as _, Verdict, VerdictKind};
+use ipam_accounting::{Verdict, VerdictKind};
 use ipam_diagnosis::LACKS_OWNER;
 
 use super::{CheckedAllocation, FilterArgs};
-use crate::output::note;
 use crate::snapshot::{Loaded, NotJudged};
 
 /// Counts the addresses whose owner could not be read.
@@ -74,26 +73,5 @@ fn is_unread_service(loaded: &Loaded, owner: &str) -> bool {
         Trust::Full => false,
         Trust::Namespace(only) => service.split('/').next() != Some(only),
         Trust::Nothing => true,
-    }
-}
-
-/// Warns if a report takes nodes for deleted that a dump may only have left out. Nothing in the dump
-/// shows that if they are few, and calicoctl releases what a report lists without another check.
-pub(super) fn warn_of_absent_nodes(loaded: &Loaded) {
-    let dump = &loaded.dump;
-    // With a gap, the report lists every address as in use.
-    if dump.is_complete("Node") || dump.is_complete("Pod") || !dump.gaps().is_empty() {
-        return;
-    }
-    let cache = &loaded.cache;
-    let absent = cache.concerned_nodes().filter(|node| {
-        cache.node(*node).is_absent() && cache.allocations_of(*node).next().is_some()
-    });
-    if let count @ 1.. = absent.count() {
-        note(format_args!(
-            "warning: the report assumes the deletion of {} that the dump lacks: if the dump was \
-             limited to some nodes, do not use the report; otherwise, add --complete Node",
-            quantity(count, "node", "nodes")
-        ));
     }
 }

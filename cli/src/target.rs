@@ -1,4 +1,4 @@
-//! What the user wants to have explained.
+//! The address, pod, node or handle that a user asks about.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
-//! Selection of the problems that `check` shows.
+//! Selection of the problems that `check` shows, and that `release` and `adopt` act on.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, SubjectRow};
 use ipam_accounting::facts::{Attrs, Lookup};
 use ipam_accounting::inventory::{BlockOwner, NO_POOL};
@@ -11,7 +11,7 @@ use ipam_objects::names::cidr_name;
 use ipam_objects::text::{node_name, pool_name};
 use ipnet::IpNet;
 
-use super::{CheckedAllocation, Part};
+use super::CheckedAllocation;
 use crate::Error;
 use crate::args::NamespaceArgs;
 use crate::snapshot::Loaded;
@@ -42,6 +42,17 @@ pub struct FilterArgs {
     pub only: Option<Part>,
 }
 
+/// Part of the result that `--only` selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Part {
+    /// Leaked addresses.
+    Leaked,
+    /// Inconsistencies between IPAM objects.
+    Findings,
+    /// Leaked addresses of nodes that no longer exist.
+    Departed,
+}
+
 #[derive(Debug, thiserror::Error)]
 #[error(
     "there is no verdict, rule or finding of this name, such as leaked, pod-gone or handle-count; \
@@ -65,18 +76,18 @@ fn is_wanted(wanted: &Option<String>, value: Option<&str>) -> bool {
 
 impl FilterArgs {
     /// Returns whether the options select all problems.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         let names = [&self.node, &self.scope.namespace, &self.pool];
         names.into_iter().all(Option::is_none) && self.kind.is_empty() && self.only.is_none()
     }
 
     /// Returns whether `--only` selects nothing but leaks.
-    pub(super) fn selects_only_leaks(&self) -> bool {
+    pub(crate) fn selects_only_leaks(&self) -> bool {
         matches!(self.only, Some(Part::Leaked | Part::Departed))
     }
 
     /// Returns the options that select by node, namespace and pool, and not by verdict.
-    pub(super) fn by_place(&self) -> Self {
+    pub(crate) fn by_place(&self) -> Self {
         Self {
             kind: Vec::new(),
             only: self.only.filter(|part| *part == Part::Findings),
@@ -85,7 +96,7 @@ impl FilterArgs {
     }
 
     /// Adds the options that `release --all-leaked` needs to select the same leaks.
-    pub(super) fn append_to(&self, mut command: Command) -> Command {
+    pub(crate) fn append_to(&self, mut command: Command) -> Command {
         let options = [
             ("--node", &self.node),
             ("--namespace", &self.scope.namespace),
@@ -184,7 +195,7 @@ impl FilterArgs {
     }
 
     /// Returns whether a finding is selected.
-    pub(super) fn selects_finding(&self, loaded: &Loaded, finding: &AnyFinding) -> bool {
+    pub(crate) fn selects_finding(&self, loaded: &Loaded, finding: &AnyFinding) -> bool {
         if self.selects_only_leaks() || !self.selects_any_kind(&[finding.kind.name()]) {
             return false;
         }

@@ -11,8 +11,9 @@ use ipam::store::Scanned;
 use ipam::{BlockCidr, HandleId, Owner, Table};
 use ipam_accounting::facts::is_windows_handle;
 use ipam_accounting::inventory::Reporter;
+use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::GracePeriods;
-use ipam_accounting::{Time, VerdictKind};
+use ipam_accounting::{Evidence as _, Time, VerdictKind};
 use ipam_dump::files::write_file;
 use ipam_dump::input::read_json;
 use ipam_objects::ApiGroup;
@@ -283,7 +284,7 @@ fn leaked_handles(loaded: &Loaded, findings: &[Finding]) -> Result<Vec<LeakedHan
 }
 
 /// Writes a report to a file, which must not be one of `inputs`.
-pub(super) fn write(
+pub(crate) fn write(
     loaded: &Loaded,
     findings: &[Finding],
     limits: &GracePeriods,
@@ -323,4 +324,25 @@ pub fn read_report(path: &Path) -> Result<Report, Error> {
         ));
     }
     serde_json::from_str(&file.text).map_err(|e| Error::Report(name, e))
+}
+
+/// Warns if a report takes nodes for deleted that a dump may only have left out. Nothing in the dump
+/// shows that if they are few, and calicoctl releases what a report lists without another check.
+pub(crate) fn warn_of_absent_nodes(loaded: &Loaded) {
+    let dump = &loaded.dump;
+    // With a gap, the report lists every address as in use.
+    if dump.is_complete("Node") || dump.is_complete("Pod") || !dump.gaps().is_empty() {
+        return;
+    }
+    let cache = &loaded.cache;
+    let absent = cache.concerned_nodes().filter(|node| {
+        cache.node(*node).is_absent() && cache.allocations_of(*node).next().is_some()
+    });
+    if let count @ 1.. = absent.count() {
+        note(format_args!(
+            "warning: the report assumes the deletion of {} that the dump lacks: if the dump was \
+             limited to some nodes, do not use the report; otherwise, add --complete Node",
+            quantity(count, "node", "nodes")
+        ));
+    }
 }

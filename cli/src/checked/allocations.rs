@@ -50,7 +50,7 @@ pub(crate) fn each_allocation_of(
 }
 
 /// Passes the addresses that are leaked or unknown to `each`, with their block and ordinal.
-pub(super) fn each_suspect(
+pub(crate) fn each_suspect(
     loaded: &Loaded,
     suspects: &Suspects,
     limits: &GracePeriods,
@@ -160,13 +160,13 @@ impl<'a> Verdicts<'a> {
 
 /// The allocations that are leaked or unknown. Nothing is shown of the others, so they need not be
 /// read again.
-pub(super) struct Suspects {
+pub(crate) struct Suspects {
     ordinals: BTreeMap<BlockCidr, BTreeSet<u32>>,
 }
 
 impl Suspects {
     /// Judges all allocations, and counts those in `summary` that are in use or cooling.
-    pub(super) fn find(loaded: &Loaded, now: Time, summary: &mut CheckSummary) -> Self {
+    pub(crate) fn find(loaded: &Loaded, now: Time, summary: &mut CheckSummary) -> Self {
         let cache = &loaded.cache;
         let mut ordinals = BTreeMap::new();
         for (_, block) in cache.blocks() {
