@@ -6,7 +6,6 @@
 
 mod arguments;
 mod check;
-pub(crate) mod loaders;
 mod show;
 
 use std::net::IpAddr;

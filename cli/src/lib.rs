@@ -31,7 +31,7 @@
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
 //! | `placement` | addresses for many nodes, assigned in a copy of the IPAM objects |
 //! | [`schema`] | the JSON schema of all results |
-//! | `compat` | arguments, JSON and functions of earlier versions |
+//! | `compat` | arguments and JSON of earlier versions |
 
 pub mod args;
 mod as_of;

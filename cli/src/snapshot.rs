@@ -25,9 +25,8 @@ pub use self::model::{Loaded, namespace_of, origin};
 pub use self::narrow::FullArgs;
 pub(crate) use self::narrow::{Need, Question};
 pub(crate) use self::not_judged::NotJudged;
+pub use self::read::loaded;
 pub(crate) use self::read::{
     About, LEAK_COUNTS, Leaks, OF_ASSIGNMENTS, Order, Read, Source, list_objects,
 };
 pub(crate) use self::scope::without_calico;
-#[doc(hidden)]
-pub use crate::compat::loaders::{loaded, loaded_kinds, read, read_kinds};

@@ -165,6 +165,14 @@ impl Loaded {
     }
 }
 
+/// Reads all objects without a second read, for callers that judge them without a command.
+///
+/// # Errors
+/// The cluster cannot be read, or the files cannot be used or contain no IPAM objects.
+pub fn loaded(source: &InputArgs, complete: &[CompleteKind]) -> Result<Loaded, Error> {
+    Loaded::read(Source::input(source, complete), Read::ALL_UNCONFIRMED)
+}
+
 fn read_whole_cluster(cluster: ClusterClient, read: Read<'_>) -> Result<Loaded, Error> {
     let mut loaded = list_objects(&cluster, read.lists())?;
     loaded.cluster = Some(cluster);

@@ -5,11 +5,9 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use http::Method;
-use ipam::model::{BlockKind, HandleKind};
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::proxy::{Proxy, Spoil};
-use ipamctl::args::InputArgs;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, annotated};
@@ -354,25 +352,6 @@ async fn full_reads_for_one_subject() {
     an_address_that_turns_out_to_be_in_use_is_not_free(&lab).await;
     only_a_leak_that_is_shown_needs_a_second_look(&lab).await;
     scripts_get_everything(&lab).await;
-    released_function_fills_the_store(&lab).await;
-}
-
-/// Programs that were written against version 0d8f45f find blocks and handles there.
-async fn released_function_fills_the_store(lab: &Lab) {
-    let mut source = InputArgs::default();
-    source.cluster.kubeconfig = Some(lab.kubeconfig.clone().into());
-    let read = move || ipamctl::snapshot::loaded(&source, &[]).map(|loaded| loaded.dump);
-    let dump = tokio::task::spawn_blocking(read).await.expect("no panic");
-    let dump = dump.expect("the cluster is read");
-    let stored = [
-        dump.store.rows::<BlockKind>().len() as u64,
-        dump.store.rows::<HandleKind>().len() as u64,
-    ];
-    // One handle of the example is half-deleted.
-    assert_eq!(
-        stored,
-        [dump.counts["IPAMBlock"], dump.counts["IPAMHandle"] - 1]
-    );
 }
 
 /// With v1, the requests for v3 are abandoned, and need not reach the server.
