@@ -10,6 +10,8 @@ use crate::steps::{heading, problem_text};
 const WIDTH: usize = 80;
 /// Number of lines after which no further problem is shown with its steps.
 const HEIGHT: usize = 24;
+/// Number of further problems that are named even if the screen is full.
+const NAMED: usize = 3;
 /// Column at which the text of an area begins.
 const FIGURES_AT: usize = 27;
 
@@ -84,7 +86,8 @@ fn area(line: &Line, screen: &Screen) -> String {
     )
 }
 
-/// Names the problems after the first `shown`, as far as their causes fit into `room` lines.
+/// Names the problems after the first `shown`: the worst, and others as far as their causes fit
+/// into `room` lines.
 fn rest(all: &[Problem], shown: usize, room: usize, screen: &Screen) -> String {
     if shown == all.len() {
         return String::new();
@@ -92,7 +95,8 @@ fn rest(all: &[Problem], shown: usize, room: usize, screen: &Screen) -> String {
     let mut named = String::new();
     for (index, problem) in all.iter().enumerate().skip(shown) {
         let text = heading(&label(all, index), problem, screen);
-        if named.lines().count() + text.lines().count() > room {
+        let is_always_named = problem.needs_person && index < shown + NAMED;
+        if !is_always_named && named.lines().count() + text.lines().count() > room {
             break;
         }
         named += &text;
