@@ -6,6 +6,7 @@
 //! | `line` | the format of the lines, which is a released interface |
 //! | `recorder` | what the operator writes, and when |
 //! | `reader` | finds the lines of one address, pod or node in any text |
+//! | `records` | joins the lines that a container runtime has split |
 //! | `coverage` | the periods of which no line is missing |
 //! | `join` | the tenancies of log and cluster together, and what they prove |
 
@@ -14,6 +15,7 @@ mod join;
 mod line;
 mod reader;
 mod recorder;
+mod records;
 
 use std::net::IpAddr;
 
@@ -30,8 +32,8 @@ pub use self::recorder::{Recorder, Sink, WatchState};
 /// Allows for timestamps in whole seconds, and for clocks that differ by a second.
 const SLACK: TimeDelta = TimeDelta::seconds(2);
 
-/// Length in bytes at which a name is cut, so that no container runtime splits a line. Valid names
-/// are shorter.
+/// Length in bytes at which a name is cut, which limits the length of a line. Valid names are
+/// shorter.
 const LONGEST_NAME: usize = 400;
 
 /// An allocation of an address to one owner, on one node and under one handle. A name that the

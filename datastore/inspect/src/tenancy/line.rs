@@ -19,6 +19,7 @@ use chrono::{Datelike as _, SecondsFormat};
 use ipam_accounting::Time;
 use ipam_objects::text::to_rfc3339;
 use ipnet::IpNet;
+use memchr::memchr_iter;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::Tenancy;
@@ -174,10 +175,7 @@ impl Display for Line {
 impl Line {
     /// Parses a line without anything before or after it.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b" =%,-._/:".contains(&byte);
-        if !text.bytes().all(is_allowed) {
-            return None;
-        }
+        let id = LineId::of(text.as_bytes())?;
         let pairs = text.split(' ').map(|field| field.split_once('='));
         let fields = Fields(pairs.collect::<Option<_>>()?);
         let event = match *fields.0.get("tenancy")? {
@@ -187,14 +185,32 @@ impl Line {
         Some(Self {
             event,
             cluster: fields.name("cluster"),
-            id: LineId::of(text.as_bytes())?,
+            id,
         })
     }
 }
 
+/// Returns whether a text consists only of fields. A line that was split does not: it contains a
+/// newline, or the prefix of its second part.
+fn is_intact(line: &[u8]) -> bool {
+    let count = |byte: u8| memchr_iter(byte, line).count();
+    // Without an early end, the compiler tests many bytes at once.
+    let is_plain = line.iter().fold(true, |all, byte| all & is_allowed(*byte));
+    is_plain && count(b'=') == count(b' ') + 1
+}
+
+fn is_allowed(byte: u8) -> bool {
+    let is_sign = (byte == b' ') | (byte == b'=') | (byte == b'%') | (byte == b'_');
+    // The range has the digits and `,-./:`.
+    byte.is_ascii_alphabetic() | (b','..=b':').contains(&byte) | is_sign
+}
+
 impl LineId {
-    /// Reads only the end of a line.
+    /// Reads only the end of a line; `None` if any part of the line is damaged.
     pub(super) fn of(line: &[u8]) -> Option<Self> {
+        if !is_intact(line) {
+            return None;
+        }
         let (rest, observer) = line.split_last_chunk::<OBSERVER_DIGITS>()?;
         let rest = rest.strip_suffix(OBSERVER.as_bytes())?;
         let start = rest.iter().rposition(|byte| !byte.is_ascii_digit())? + 1;

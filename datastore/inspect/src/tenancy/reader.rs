@@ -1,7 +1,7 @@
 //! Finds the lines of one address, pod or node in any text.
 //!
 //! Lines are found by their start and their end, so no prefix or wrapper needs to be known. Of the
-//! line of another address only the number is read.
+//! line of another address only the number is read, and only if the line is intact.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,6 +11,7 @@ use memchr::{memchr, memrchr};
 
 use super::coverage::{Coverage, Observer};
 use super::line::{ENDED, OBSERVER, OBSERVER_DIGITS, TAG, encoded};
+use super::records::SplitLines;
 use super::{Ended, Event, Line, LineId, Tenancy};
 
 /// Length that no line exceeds.
@@ -70,6 +71,7 @@ pub struct LogReader {
     needle: Finder<'static>,
     /// The text after the last newline.
     rest: Vec<u8>,
+    split: SplitLines,
     observers: BTreeMap<u64, Observer>,
     pub(super) ended: BTreeSet<Ended>,
     clusters: BTreeSet<String>,
@@ -85,6 +87,7 @@ impl LogReader {
             subject,
             cluster: cluster.map(Into::into),
             rest: Vec::new(),
+            split: SplitLines::default(),
             observers: BTreeMap::new(),
             ended: BTreeSet::new(),
             clusters: BTreeSet::new(),
@@ -98,21 +101,21 @@ impl LogReader {
             if self.rest.len() > LONGEST_REST {
                 // A line that is read twice does no harm.
                 let overlap = self.rest[self.rest.len() - LONGEST_LINE..].to_vec();
-                self.end_of_log();
+                self.read_rest();
                 self.rest = overlap;
             }
             return;
         };
         self.rest.extend_from_slice(&bytes[..first]);
-        self.end_of_log();
-        self.search(&bytes[first..last]);
+        self.read_rest();
+        self.read(&bytes[first..last]);
         self.rest.extend_from_slice(&bytes[last + 1..]);
     }
 
     /// Reads what is left of a log whose last line has no newline.
     pub fn end_of_log(&mut self) {
-        let rest = std::mem::take(&mut self.rest);
-        self.search(&rest);
+        self.read_rest();
+        self.split = SplitLines::default();
     }
 
     /// Returns whether any line was found, whatever its subject.
@@ -128,6 +131,18 @@ impl LogReader {
     /// Returns the periods of which no line is missing.
     pub fn coverage(&self) -> Coverage {
         Coverage::of(self.observers.values())
+    }
+
+    fn read_rest(&mut self) {
+        let rest = std::mem::take(&mut self.rest);
+        self.read(&rest);
+    }
+
+    fn read(&mut self, text: &[u8]) {
+        self.search(text);
+        for line in self.split.join(text) {
+            self.search(&line);
+        }
     }
 
     fn search(&mut self, text: &[u8]) {

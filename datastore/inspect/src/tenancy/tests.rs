@@ -175,6 +175,83 @@ fn a_line_is_found_in_any_wrapper_and_however_the_text_is_split() {
     }
 }
 
+/// Returns the lines of a log in which a tenancy ends between two markers.
+fn around(tenancy: Ended) -> [String; 3] {
+    let first = line(1, marker(0));
+    let last = line(3, marker(900));
+    [first, line(2, Event::Ended(tenancy)), last].map(|line| line.to_string())
+}
+
+fn record(tag: &str, text: &str) -> String {
+    format!("2026-12-22T00:03:23.1Z stderr {tag} {text}\n")
+}
+
+/// Says who had the address at a second, if it is free now.
+fn answer_at(logs: &LogReader, second: i64) -> Answer {
+    let cache = Inventory::new();
+    let present = Present {
+        cache: &cache,
+        earliest: at(800),
+        latest: at(800),
+        is_complete: true,
+    };
+    History::join(logs, Some(present)).answer(at(second))
+}
+
+#[test]
+fn a_line_that_the_runtime_has_split_anywhere_is_joined() {
+    let [first, tenancy, last] = around(ended("shop/web-1", 100, 200));
+    for (start, end) in (0..=tenancy.len()).map(|at| tenancy.split_at(at)) {
+        let (middle, end) = end.split_at(end.len() / 2);
+        let records = [
+            record("F", &first),
+            record("P", start),
+            "2026-12-22T00:03:23.1Z stdout F another stream\n".into(),
+            record("P", middle),
+            record("F", end),
+            record("F", &last),
+        ];
+        for size in [7, 10_000] {
+            let mut logs = reader();
+            for part in records.concat().as_bytes().chunks(size) {
+                logs.feed(part);
+            }
+            assert_eq!(answer_at(&logs, 150), Answer::Owner, "{start}");
+            assert_eq!(answer_at(&logs, 300), Answer::Nobody, "{start}");
+        }
+    }
+}
+
+#[test]
+fn a_line_that_is_split_in_an_unknown_way_counts_as_missing() {
+    let [first, tenancy, last] = around(ended("shop/web-1", 100, 200));
+    let between = ["\n", "\"}\n{\"log\":\"", " 2026-12-22T00:03:23Z node-1 "];
+    for (start, end) in (1..tenancy.len()).map(|at| tenancy.split_at(at)) {
+        for seam in between {
+            let logs = read(&format!("{first}\n{start}{seam}{end}\n{last}\n"));
+            let answer = answer_at(&logs, 150);
+            assert!(matches!(answer, Answer::Unknown(_)), "{start}{seam}{end}");
+        }
+    }
+}
+
+#[test]
+fn the_parts_of_different_lines_are_not_joined() {
+    let [first, tenancy, last] = around(ended("shop/web-1", 100, 200));
+    let (start, end) = tenancy.split_at(tenancy.find(" pool=").expect("a pool"));
+    let of_other_replica = first.replace("observer=0", "observer=f");
+    let merged = [
+        record("F", &first),
+        record("P", start),
+        record("F", &of_other_replica),
+        record("P", "tenancy=ended address=10.0.0.2"),
+        record("F", end),
+        record("F", &last),
+    ];
+    let answer = answer_at(&read(&merged.concat()), 150);
+    assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
+}
+
 #[test]
 fn a_text_of_megabytes_without_a_newline_loses_no_line() {
     let events = (0..10_000).map(|n| Event::Ended(ended("a/b", 10 * n, 10 * n + 5)));
