@@ -41,6 +41,8 @@ pub struct Span {
     pub last_seen: Time,
     /// It had ended at this time; `None` if no end is known.
     pub until: Option<Time>,
+    /// Whether it had ended before, and a restore has brought it back with its old timestamp.
+    has_returned: bool,
 }
 
 impl Span {
@@ -52,6 +54,7 @@ impl Span {
             pool,
             last_seen,
             until,
+            has_returned: false,
         }
     }
 
@@ -83,12 +86,17 @@ impl Span {
             return;
         }
         self.earliest = self.earliest.max(Some(earlier.last_seen));
-        // A restore can bring a tenancy back, at any time after its end.
-        let has_returned = own == other;
         self.begun = match (self.begun, earlier.until) {
-            (Some(begun), Some(until)) if !has_returned => Some(begun.max(until + SLACK)),
+            (Some(begun), Some(until)) => Some(begun.max(until + SLACK)),
             _ => None,
         };
+    }
+
+    /// Records that the same tenancy has ended before. It may have returned at any time since.
+    fn return_after(&mut self, earlier: &Span) {
+        self.has_returned = true;
+        self.earliest = Some(earlier.last_seen);
+        self.begun = None;
     }
 
     /// Returns the time by which any other tenancy of `time` had ended, if this one shows that.
@@ -99,7 +107,11 @@ impl Span {
         // The timestamp of a VM is that of its pod, which may become the owner much later.
         let Tenancy { owner, handle, .. } = &self.tenancy;
         let is_of_vm = owner.starts_with("vm:") || handle.contains(".vmi.");
-        let from = self.tenancy.from.filter(|_| !is_of_vm);
+        let from = if is_of_vm || self.has_returned {
+            None
+        } else {
+            self.tenancy.from
+        };
         let written = from.map(|from| from.max(time) + LONGEST_ASSIGNMENT);
         written.into_iter().chain(self.until).min()
     }
@@ -153,6 +165,13 @@ impl History {
             spans.extend(running);
         }
         let end = |span: &Span| span.until.unwrap_or(Time::MAX_UTC);
+        spans.sort_by(|a, b| a.tenancy.cmp(&b.tenancy).then(end(a).cmp(&end(b))));
+        for at in 1..spans.len() {
+            let (earlier, later) = spans.split_at_mut(at);
+            if earlier[at - 1].tenancy == later[0].tenancy {
+                later[0].return_after(&earlier[at - 1]);
+            }
+        }
         spans.sort_by_key(|span| (span.tenancy.ip, end(span)));
         for of_address in spans.chunk_by_mut(|a, b| a.tenancy.ip == b.tenancy.ip) {
             for at in 1..of_address.len() {

@@ -347,6 +347,28 @@ fn nobody_needs_all_lines_up_to_a_later_tenancy_or_the_present() {
     }
 }
 
+/// A tenancy that begins after the last line of the first log is rolled back without a line.
+#[test]
+fn a_tenancy_that_a_restore_has_brought_back_proves_nothing_about_the_time_between() {
+    let anna = || Event::Ended(ended("shop/anna", 10, 100));
+    let carl = Event::Ended(ended("shop/carl", 110, 150));
+    let returned = Event::Ended(ended("shop/anna", 10, 2500));
+    let after = log([marker(2000), returned, marker(3000)]).replace("observer=0", "observer=f");
+    let outage = Gap {
+        from: Some(at(997)),
+        until: Some(at(2000)),
+        cause: Cause::NotObserved,
+    };
+    for before in [
+        log([marker(0), anna(), marker(1000)]),
+        log([marker(0), anna(), carl, marker(1000)]),
+    ] {
+        let history = History::join(&read(&(before + &after)), None);
+        assert_eq!(history.answer(at(50)), Answer::Owner);
+        assert_eq!(history.answer(at(300)), Answer::Unknown(Doubt::Gap(outage)));
+    }
+}
+
 #[test]
 fn a_moved_handle_keeps_its_timestamp_and_still_begins_after_the_old_one() {
     let mut moved = ended("a/b", 100, 400);
