@@ -4,6 +4,7 @@
 use clap::Args;
 use ipam::model::ClusterKind;
 use ipam::{Row, StoreError, Table};
+use ipam_client::lookup::authenticated_user;
 use ipam_diagnosis::Unlock;
 use ipam_objects::ApiGroup;
 use ipam_objects::migration::Migration;
@@ -163,10 +164,20 @@ fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange,
 
 /// Returns the name of the user who runs the program.
 pub(crate) fn user_name() -> String {
+    local_user().unwrap_or_else(|| "an unknown user".into())
+}
+
+fn local_user() -> Option<String> {
     let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());
-    let name = names.find(|name| !name.is_empty());
-    name.unwrap_or_else(|| "an unknown user".into())
+    names.find(|name| !name.is_empty())
+}
+
+/// Does the same as [`user_name`], and asks the API server if the environment has no name, as in a
+/// pod.
+fn user_on(cluster: &ClusterClient) -> String {
+    let of_server = || cluster.wait(authenticated_user(cluster.store.connection()));
+    local_user().or_else(of_server).unwrap_or_else(user_name)
 }
 
 /// Runs the command `lock`.
@@ -176,7 +187,7 @@ pub(crate) fn user_name() -> String {
 pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
     cluster.require_group_to_lock(&args.cluster)?;
-    let origin_of_lock = format!("{}: {}", user_name(), args.reason);
+    let origin_of_lock = format!("{}: {}", user_on(&cluster), args.reason);
     let LockChange { changed, before } = set_lock(&cluster, Some(&origin_of_lock))?;
     let text = if changed {
         "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \

@@ -100,6 +100,15 @@ async fn forgets_the_reason_of_an_earlier_lock(lab: &Lab) {
     expect(lab, "unlock", 0, &["by a program that gave no reason"]);
 }
 
+fn records_the_user_of_the_api_server_if_the_environment_has_none(lab: &Lab) {
+    let mut lock = ipamctl(&["lock", "--kubeconfig", &lab.kubeconfig]);
+    for variable in ["USER", "LOGNAME", "USERNAME"] {
+        lock.env_remove(variable);
+    }
+    assert!(lock.output().expect("runs").status.success());
+    expect(lab, "unlock", 0, &["locked by admin: no reason given"]);
+}
+
 /// calicoctl before v3.27.5 writes the UID of a handle as it is stored.
 async fn accepts_reports_of_old_calicoctl(lab: &Lab) {
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -229,6 +238,7 @@ async fn commands_on_the_schemas_of_v3_26() {
     refuses_settings_that_calico_lacks(&lab).await;
     refuses_to_split_pools_of_the_tigera_operator(&lab).await;
     forgets_the_reason_of_an_earlier_lock(&lab).await;
+    records_the_user_of_the_api_server_if_the_environment_has_none(&lab);
     accepts_reports_of_old_calicoctl(&lab).await;
 }
 

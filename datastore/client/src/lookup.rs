@@ -6,7 +6,7 @@ use ipam_objects::facts::CoreObject;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::resources::place;
 use ipam_objects::update::{ControllerSettings, ResourceKind};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::connection::Connection;
 use crate::direct_reads;
@@ -91,6 +91,28 @@ pub async fn server_version(connection: &Connection) -> Result<String, StoreErro
     Ok(version["gitVersion"].as_str().unwrap_or("unknown").into())
 }
 
+/// Returns the name under which the API server knows the user, or `None` if it does not tell.
+pub async fn authenticated_user(connection: &Connection) -> Option<String> {
+    let kind = "SelfSubjectReview";
+    // Kubernetes 1.27 has only the beta.
+    for version in ["authentication.k8s.io/v1", "authentication.k8s.io/v1beta1"] {
+        let path = format!("/apis/{version}/selfsubjectreviews");
+        let request = json!({ "apiVersion": version, "kind": kind });
+        let body = request.to_string().into_bytes();
+        let answer = connection.write(Purpose::Create, kind, &path, body).await;
+        match answer.into_result(Purpose::Create, kind) {
+            Ok(body) => {
+                let review: Value = serde_json::from_slice(&body).ok()?;
+                let name = review["status"]["userInfo"]["username"].as_str()?;
+                return (!name.is_empty()).then(|| name.into());
+            }
+            Err(StoreError::Absent | StoreError::NotServed(_)) => {}
+            Err(_) => return None,
+        }
+    }
+    None
+}
+
 /// Returns the UID of the object at a path, or `None` if it cannot be read.
 pub async fn uid(connection: &Connection, path: &str) -> Option<String> {
     let body = connection
@@ -106,8 +128,6 @@ pub async fn uid(connection: &Connection, path: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::fake::{Server, absent, refusal};
 
@@ -229,6 +249,28 @@ mod tests {
             (version, requests[0].0.as_str()),
             (Ok("v1.35.0".into()), "GET /version")
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_user_is_known_if_the_server_serves_a_review_in_any_version() {
+        let mut server = Server::new();
+        let connection = server.connection.clone();
+        let review = json!({"status": {"userInfo": {"username": "anna"}}});
+        let anna = || (201, review.to_string());
+        for (answers, version, want) in [
+            (vec![anna()], "v1", Some("anna")),
+            (vec![refusal(404), anna()], "v1beta1", Some("anna")),
+            (vec![refusal(404), refusal(404)], "v1beta1", None),
+            (vec![refusal(403)], "v1", None),
+        ] {
+            let asking = authenticated_user(&connection);
+            let (user, requests) = server.answering(answers, asking).await;
+            assert_eq!(user.as_deref(), want);
+            assert_eq!(
+                requests.last().expect("a request").0,
+                format!("POST /apis/authentication.k8s.io/{version}/selfsubjectreviews")
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]
