@@ -8,12 +8,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use axum::http::Method;
-use ipam_metrics::further::{ADOPTED, USED_UNALLOCATED};
+use ipam_metrics::further::{ADOPTED, RELISTS, USED_UNALLOCATED};
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::agents::path;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::view::{ObservedAddress, ObservedBlock, Pod};
 use ipam_tests::cluster::{BeforeRestore, TestCluster};
+use ipam_tests::large::probe::ask;
 use serde_json::{Value, json};
 
 use crate::ALONE;
@@ -222,17 +223,33 @@ async fn restart_sandboxes(cluster: &TestCluster, prefix: &str) {
     }
 }
 
+/// How etcd is restored.
+#[derive(Clone, Copy)]
+enum Restore {
+    /// With the revision of the backup.
+    Plain,
+    /// With the command of the runbook, which raises the revision.
+    AsInRunbook,
+}
+
 /// Backs up etcd, replaces the pod `site/web-*`, restarts the sandboxes of the two pods `site/db-*`,
 /// and restores the backup. Returns the four addresses of the latter, which are now free in IPAM,
 /// and the next that their node assigns. The pod that returns gets those of its successor, which is
 /// gone; the operator does not adopt under a lock, and could not prevent it from taking others.
-async fn roll_back(cluster: &mut TestCluster, site: &str) -> BTreeMap<IpAddr, Vec<String>> {
+async fn roll_back(
+    cluster: &mut TestCluster,
+    site: &str,
+    how: Restore,
+) -> BTreeMap<IpAddr, Vec<String>> {
     let web = format!("{site}/web");
     let db = format!("{site}/db");
     add_site(cluster, site).await;
     deploy(cluster, &web, 1).await;
     deploy(cluster, &db, 2).await;
-    let backup = cluster.plane.get_mut().back_up();
+    let backup = match how {
+        Restore::Plain => cluster.plane.get_mut().back_up(),
+        Restore::AsInRunbook => cluster.plane.get_mut().save_snapshot().await,
+    };
 
     let replaced = replace_pod(cluster, &web).await;
     restart_sandboxes(cluster, &db).await;
@@ -294,7 +311,7 @@ async fn after_a_restore_of_etcd_only_adoption_keeps_addresses_from_being_double
     cluster.until_a_replica_leads().await;
 
     // By default, the operator only reports the addresses, and the next pod gets two of them.
-    let lost = roll_back(&mut cluster, "manual").await;
+    let lost = roll_back(&mut cluster, "manual", Restore::Plain).await;
     until_metrics(&cluster, 4.0, 0.0).await;
     until_events(&cluster, "manual", "AddressNotAllocated").await;
     deploy(&cluster, "manual/next", 1).await;
@@ -310,10 +327,44 @@ async fn after_a_restore_of_etcd_only_adoption_keeps_addresses_from_being_double
 
     let adopting = [&VALUES[..], &["--set", "config.gc.adopt=true"]].concat();
     cluster.helm("upgrade", &adopting).await;
-    let lost = roll_back(&mut cluster, "automatic").await;
+    let lost = roll_back(&mut cluster, "automatic", Restore::Plain).await;
     until_metrics(&cluster, 0.0, 4.0).await;
     until_events(&cluster, "automatic", "AddressAdopted").await;
     assert_protected(&cluster, "automatic", &lost).await;
+}
+
+/// Returns for which reasons the operator has listed the blocks.
+fn reasons_for_lists_of_blocks(cluster: &TestCluster) -> BTreeSet<String> {
+    let (port, _) = cluster.operators().leader().expect("a leader");
+    let (_, metrics) = ask(port, "/metrics").expect("metrics");
+    let series = format!("{}{{kind=\"block\",reason=\"", RELISTS.name);
+    let counts = metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix(&series));
+    let counts = counts.filter_map(|rest| rest.split_once("\"} "));
+    let counted = counts.filter(|(_, count)| *count != "0");
+    counted.map(|(reason, _)| reason.to_owned()).collect()
+}
+
+/// The watches of Calico's components end in the same way as those of the operator.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn after_a_restore_with_a_raised_revision_watches_expire_and_only_leaks_are_released() {
+    let _alone = ALONE.lock().await;
+    let mut cluster = start(ApiGroup::V1).await;
+    cluster.add_node("system", "a", "system").await;
+    cluster.install(&VALUES, false).await;
+    cluster.until_a_replica_leads().await;
+
+    let lost = roll_back(&mut cluster, "raised", Restore::AsInRunbook).await;
+    until_metrics(&cluster, 4.0, 0.0).await;
+    let reasons = reasons_for_lists_of_blocks(&cluster);
+    assert!(reasons.contains("expired"), "{reasons:?}");
+    assert!(!reasons.contains("revision-back"), "{reasons:?}");
+
+    adopt_as_advised(&cluster).await;
+    until_metrics(&cluster, 0.0, 0.0).await;
+    assert_protected(&cluster, "raised", &lost).await;
 }
 
 /// Returns the commands of the runbook up to `unlock`, in the order of its numbered steps.
@@ -338,7 +389,7 @@ async fn restore_with_returning_pod(cluster: &mut TestCluster, site: &str) -> Be
     add_site(cluster, site).await;
     deploy(cluster, &web, 1).await;
     deploy(cluster, &db, 1).await;
-    let backup = cluster.plane.get_mut().back_up();
+    let backup = cluster.plane.get_mut().save_snapshot().await;
     restart_sandboxes(cluster, &db).await;
     replace_pod(cluster, &web).await;
     cluster.restore(backup.path()).await

@@ -17,7 +17,7 @@ const LATER_WRITES: usize = 2000;
 pub struct BeforeRestore(Vec<Write>);
 
 impl TestCluster {
-    /// Restores a [backup](crate::control_plane::ControlPlane::back_up), and restarts the API server.
+    /// [Restores](crate::control_plane::ControlPlane::restore) a backup, and restarts the API server.
     /// The kubelets and the controllers notice nothing until they [resume](Self::resume).
     ///
     /// # Panics

@@ -6,11 +6,16 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use data_encoding::BASE64;
 use ipam_objects::ApiGroup;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{ControlPlane, tool};
 use crate::repo;
+
+/// Name of the snapshot in the runbook.
+const SNAPSHOT: &str = "snapshot.db";
 
 /// Copies a folder with the data of etcd, most of which is space that etcd has reserved.
 pub(super) fn copy(data: &Path, to: &Path) {
@@ -31,15 +36,53 @@ impl ControlPlane {
         backup
     }
 
-    /// Restarts etcd on a [backup](Self::back_up), and the API server with it.
+    /// Returns a folder with a snapshot of etcd, as `etcdctl snapshot save` writes it.
+    pub async fn save_snapshot(&self) -> TempDir {
+        let request = http::Request::post("/v3/maintenance/snapshot").body(b"{}".to_vec());
+        let etcd = self.etcd_client();
+        let parts = etcd.request_text(request.expect("a request")).await;
+        let mut bytes = Vec::new();
+        for part in parts.expect("a snapshot").lines() {
+            let part: Value = serde_json::from_str(part).expect("JSON");
+            let blob = part["result"]["blob"].as_str().expect("data");
+            bytes.extend(BASE64.decode(blob.as_bytes()).expect("base64"));
+        }
+        let backup = tempfile::tempdir().expect("a folder");
+        std::fs::write(backup.path().join(SNAPSHOT), bytes).expect("written");
+        backup
+    }
+
+    /// Restarts etcd on a backup, and the API server with it. A [snapshot](Self::save_snapshot) is
+    /// restored as the runbook says; a [copy of the data](Self::back_up) keeps its old revision.
     pub async fn restore(&mut self, backup: &Path) {
         self.stop_server();
         self.stop_etcd();
         std::fs::remove_dir_all(self.etcd_data()).expect("removed");
-        copy(&backup.join("etcd"), &self.etcd_data());
+        if backup.join(SNAPSHOT).exists() {
+            self.restore_as_in_runbook(backup);
+        } else {
+            copy(&backup.join("etcd"), &self.etcd_data());
+        }
         self.start_etcd();
         self.start_server();
         self.ready().await;
+    }
+
+    fn restore_as_in_runbook(&self, backup: &Path) {
+        let runbooks = std::fs::read_to_string(repo("docs/runbooks.md")).expect("found");
+        let mut quoted = runbooks.split('`');
+        let arguments = quoted.find_map(|text| text.strip_prefix("etcdutl "));
+        let peer = format!("http://127.0.0.1:{}", self.ports[1]);
+        let done = Command::new(tool("etcdutl"))
+            .args(arguments.expect("the runbook has the command").split(' '))
+            .arg(format!("--data-dir={}", self.etcd_data().display()))
+            .arg(format!("--initial-cluster=default={peer}"))
+            .arg(format!("--initial-advertise-peer-urls={peer}"))
+            .current_dir(backup)
+            .output()
+            .expect("etcdutl runs");
+        let errors = String::from_utf8_lossy(&done.stderr);
+        assert!(done.status.success(), "{errors}");
     }
 }
 
