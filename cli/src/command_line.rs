@@ -81,7 +81,7 @@ pub enum Command {
     Configure(ConfigureArgs),
     /// Split a pool into smaller pools.
     Split(SplitArgs),
-    /// Lock the datastore: Calico assigns and releases no addresses until it is unlocked.
+    /// Lock the datastore: Calico assigns and releases no addresses of pods until it is unlocked.
     Lock(LockArgs),
     /// Unlock the datastore, and show who had locked it and why.
     Unlock(UnlockArgs),

@@ -64,7 +64,8 @@ impl Lock {
         let Self::Locked { origin, unlock } = self else {
             return None;
         };
-        let cause = format!("the datastore is locked ({origin}), so Calico assigns no addresses");
+        let cause =
+            format!("the datastore is locked ({origin}), so Calico assigns no addresses to pods");
         Some(Problem {
             steps: vec![unlock.step()],
             ..Problem::new("locked", Area::Lock, Severity::Outage, cause)

@@ -1,5 +1,5 @@
-//! The commands `lock` and `unlock`: while the datastore is locked, Calico and the operator change
-//! no IPAM objects.
+//! The commands `lock` and `unlock`: while the datastore is locked, Calico's CNI plugin, its
+//! controller and the operator change no IPAM objects. calico-node ignores the lock.
 
 use clap::Args;
 use ipam::model::ClusterKind;
@@ -23,8 +23,9 @@ use crate::write_guard::is_our_lock;
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 While the datastore is locked, Felix stops on every node, so changes of network policies and routes \
-     are not applied. Pods that need an address do not start, and pods cannot be deleted. Unlock \
-     the datastore with `ipamctl unlock` as soon as possible.")]
+     are not applied. Pods that need an address do not start, and pods cannot be deleted. \
+     Tunnels ignore the lock: a calico-node that starts may still claim a block and an address. \
+     Unlock the datastore with `ipamctl unlock` as soon as possible.")]
 pub struct LockArgs {
     /// Why the datastore is locked, for others who find it locked.
     #[arg(long, value_name = "TEXT", default_value = "no reason given")]
@@ -192,7 +193,8 @@ pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let text = if changed {
         "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \
          changes of network policies and routes are not applied; pods that need an address do not \
-         start, and pods cannot be deleted."
+         start, and pods cannot be deleted. A calico-node that starts may still claim a block and a \
+         tunnel address."
             .into()
     } else {
         format!("The datastore was already locked {}.", origin(&before))
