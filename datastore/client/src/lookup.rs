@@ -1,5 +1,7 @@
 //! Reads of single objects, such as the recheck before a release.
 
+mod many;
+
 use ipam::StoreError;
 use ipam_accounting::facts::Lookup;
 use ipam_objects::facts::CoreObject;
@@ -8,6 +10,7 @@ use ipam_objects::resources::place;
 use ipam_objects::update::{ControllerSettings, ResourceKind};
 use serde_json::{Value, json};
 
+pub use self::many::{NamedObjects, Take};
 use crate::connection::Connection;
 use crate::direct_reads;
 use crate::object::path_of;

@@ -4,20 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
-use futures::future::join_all;
 use ipam::StoreError;
-use ipam_accounting::facts::{Lookup, NodeFacts};
+use ipam_accounting::facts::NodeFacts;
 use ipam_accounting::set::Ranges;
-use ipam_client::direct_reads;
-use ipam_client::lookup::lookup;
-use ipam_client::object::{Content, Name, Shape, read_object};
-use ipam_client::reader::ObjectReader;
+use ipam_client::lookup::NamedObjects;
+use ipam_client::object::Name;
 use ipam_client::store::KubeStore;
 use ipam_dump::{Dump, read_core_objects};
 use ipam_objects::facts::{CoreObject, PodNetwork};
 use ipam_objects::resources::place;
 use ipam_objects::update::ResourceKind;
-use serde_json::value::RawValue;
 
 use super::case::User;
 
@@ -182,76 +178,18 @@ impl Users for KubeStore {
             (ResourceKind::Node, &wanted.nodes),
             (ResourceKind::Pod, &wanted.pods),
         ] {
-            let read = KindRead {
-                store: self,
-                kind,
-                names,
-                wanted,
+            let (text, _) = place(kind, self.group());
+            let mut take = |name: &Name, object: Option<&CoreObject>| match object {
+                Some(object) => found.add_named(wanted, text, name, object),
+                None => drop(found.unsure.insert(name.clone())),
             };
-            let is_few = wanted.addresses.is_none() && names.len() <= FEW;
-            if !is_few || !read.by_name(&mut found).await {
-                read.by_list(&mut found).await?;
+            let named = NamedObjects { kind, names };
+            if wanted.addresses.is_some() {
+                named.list(self, &mut take).await?;
+            } else {
+                named.read(self, FEW, &mut take).await?;
             }
         }
         Ok(found)
-    }
-}
-
-/// A read of the wanted pods, or of the wanted nodes.
-struct KindRead<'a> {
-    store: &'a KubeStore,
-    kind: ResourceKind,
-    names: &'a BTreeSet<Name>,
-    wanted: &'a Wanted,
-}
-
-impl KindRead<'_> {
-    /// Returns false, and adds nothing, if an answer is not certain. A user may be allowed only to
-    /// list.
-    async fn by_name(&self, found: &mut Found) -> bool {
-        let mut reads = Vec::new();
-        for (namespace, name) in self.names {
-            reads.push(lookup(self.store.connection(), self.kind, namespace, name));
-        }
-        let answers = join_all(reads).await;
-        if answers
-            .iter()
-            .any(|answer| matches!(answer, Lookup::Unsure))
-        {
-            return false;
-        }
-        let (kind, _) = place(self.kind, self.store.group());
-        for answer in answers {
-            if let Lookup::Seen(object) = answer {
-                found.add(self.wanted, kind, &object);
-            }
-        }
-        true
-    }
-
-    /// Also tells the watch of the kind in which state the named objects were found.
-    async fn by_list(&self, found: &mut Found) -> Result<(), StoreError> {
-        let (kind, path) = place(self.kind, self.store.group());
-        let mut revisions = BTreeMap::new();
-        let mut take = |item: &RawValue| {
-            let Ok(object) = read_object(item, Shape::Core) else {
-                return;
-            };
-            match &object.content {
-                Content::Core(core) => found.add_named(self.wanted, kind, &object.name, core),
-                _ => drop(found.unsure.insert(object.name.clone())),
-            }
-            if self.names.contains(&object.name) {
-                revisions.insert(object.name, object.revision);
-            }
-        };
-        let reader = ObjectReader::new(self.store);
-        reader.each_item(kind, &path, &mut take).await?;
-        for name in self.names {
-            let revision = revisions.remove(name);
-            let state = revision.map_or(direct_reads::Found::Absent, direct_reads::Found::Revision);
-            direct_reads::report(self.store.connection(), &path, name, state);
-        }
-        Ok(())
     }
 }

@@ -2,28 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
 use ipam::model::PoolKind;
 use ipam::store::Freshness;
 use ipam::{Row, StoreError, Table};
 use ipam_accounting::facts::{Lookup, NodeFacts, OwnerClass, PodFacts, VmiFacts};
 use ipam_accounting::inventory::{Services, Slot, Trust};
 use ipam_accounting::{Inventory, Time};
-use ipam_client::direct_reads;
-use ipam_client::lookup::lookup;
-use ipam_client::object::{Content, Name, Shape, read_object};
+use ipam_client::lookup::NamedObjects;
+use ipam_client::object::Name;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
 use ipam_objects::facts::{CoreObject, deleted_until, lacks_network};
-use ipam_objects::resources::place;
 use ipam_objects::services;
 use ipam_objects::update::{ResourceKind, Update};
-use serde_json::value::RawValue;
 
 use crate::recheck::{LiveNode, Recheck};
-
-/// Maximum number of concurrent requests for a kind.
-const AT_ONCE: usize = 16;
 
 /// Objects that are to be read again.
 #[derive(Debug, Default)]
@@ -112,12 +105,16 @@ impl WantedObjects {
         let Some(names) = self.names.get(&kind) else {
             return Ok(Found::new());
         };
-        if names.len() <= max_by_name
-            && let Some(found) = read_by_name(store, kind, names, facts).await
-        {
-            return Ok(found);
-        }
-        read_by_list(store, kind, names, facts).await
+        let absent = names.iter().map(|name| (name.clone(), Lookup::Absent));
+        let mut found: Found<T> = absent.collect();
+        let mut take = |name: &Name, object: Option<&CoreObject>| {
+            if let Some(state) = found.get_mut(name) {
+                *state = object.map_or(Lookup::Unsure, |object| Lookup::Seen(facts(object)));
+            }
+        };
+        let named = NamedObjects { kind, names };
+        named.read(store, max_by_name, &mut take).await?;
+        Ok(found)
     }
 
     async fn are_pools_unchanged(
@@ -151,66 +148,6 @@ impl WantedObjects {
         }
         Ok(all)
     }
-}
-
-/// Picks the objects from a list of all, and tells the watch of the kind what it has found.
-async fn read_by_list<T: Send>(
-    store: &KubeStore,
-    kind: ResourceKind,
-    names: &BTreeSet<Name>,
-    facts: &(dyn Fn(&CoreObject) -> T + Sync),
-) -> Result<Found<T>, StoreError> {
-    let absent = names.iter().map(|name| (name.clone(), Lookup::Absent));
-    let mut found: Found<T> = absent.collect();
-    let mut revisions = BTreeMap::new();
-    let mut take = |item: &RawValue| {
-        if let Ok(object) = read_object(item, Shape::Core)
-            && let Some(state) = found.get_mut(&object.name)
-        {
-            *state = match object.content {
-                Content::Core(core) => Lookup::Seen(facts(&core)),
-                _ => Lookup::Unsure,
-            };
-            revisions.insert(object.name, object.revision);
-        }
-    };
-    let (kind, path) = place(kind, store.group());
-    ObjectReader::new(store)
-        .each_item(kind, &path, &mut take)
-        .await?;
-    for name in names {
-        let found = match revisions.remove(name) {
-            Some(revision) => direct_reads::Found::Revision(revision),
-            None => direct_reads::Found::Absent,
-        };
-        direct_reads::report(store.connection(), &path, name, found);
-    }
-    Ok(found)
-}
-
-/// Reads objects one by one. Returns `None` after an answer that is not certain, for example because
-/// the user may only list them.
-async fn read_by_name<T>(
-    store: &KubeStore,
-    kind: ResourceKind,
-    names: &BTreeSet<Name>,
-    facts: &(dyn Fn(&CoreObject) -> T + Sync),
-) -> Option<Found<T>> {
-    let mut found = Found::new();
-    for names in Vec::from_iter(names).chunks(AT_ONCE) {
-        let mut reads = Vec::new();
-        for (namespace, name) in names {
-            reads.push(lookup(store.connection(), kind, namespace, name));
-        }
-        let answers = join_all(reads).await;
-        for (name, answer) in names.iter().zip(answers) {
-            if matches!(answer, Lookup::Unsure) {
-                return None;
-            }
-            found.insert((*name).clone(), answer.map(|object| facts(&object)));
-        }
-    }
-    Some(found)
 }
 
 fn get<'a, T>(found: &'a Found<T>, namespace: &str, name: &str) -> Option<Lookup<&'a T>> {

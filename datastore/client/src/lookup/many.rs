@@ -1,0 +1,107 @@
+//! Reads many pods, nodes or virtual machines: few by name, and more with one list.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use ipam::StoreError;
+use ipam_accounting::facts::Lookup;
+use ipam_objects::facts::CoreObject;
+use ipam_objects::resources::place;
+use ipam_objects::update::ResourceKind;
+use serde_json::value::RawValue;
+
+use super::lookup;
+use crate::direct_reads::{self, Found};
+use crate::object::{Content, Name, Shape, read_object};
+use crate::reader::ObjectReader;
+use crate::store::KubeStore;
+
+/// Maximum number of concurrent requests.
+const AT_ONCE: usize = 16;
+
+/// Takes the name of an object that exists, and its content if that can be decoded.
+pub type Take<'a> = dyn FnMut(&Name, Option<&CoreObject>) + Send + 'a;
+
+/// Objects of one kind whose current state is wanted. The watch of the kind learns that state, too.
+#[derive(Clone, Copy, Debug)]
+pub struct NamedObjects<'a> {
+    /// Their kind.
+    pub kind: ResourceKind,
+    /// Their names.
+    pub names: &'a BTreeSet<Name>,
+}
+
+impl NamedObjects<'_> {
+    /// Passes at least those of the objects that exist to `take`. More than `max_by_name` are
+    /// [listed](Self::list), and so are all after an answer that is not certain: a user may have the
+    /// permission to list, and not to get.
+    ///
+    /// # Errors
+    /// The kind cannot be listed.
+    pub async fn read(
+        self,
+        store: &KubeStore,
+        max_by_name: usize,
+        take: &mut Take<'_>,
+    ) -> Result<(), StoreError> {
+        if self.names.len() <= max_by_name
+            && let Some(found) = self.get(store).await
+        {
+            for (name, object) in &found {
+                take(name, Some(object));
+            }
+            return Ok(());
+        }
+        self.list(store, take).await
+    }
+
+    /// Passes all objects of the kind to `take`, also those of other names.
+    ///
+    /// # Errors
+    /// The kind cannot be listed.
+    pub async fn list(self, store: &KubeStore, take: &mut Take<'_>) -> Result<(), StoreError> {
+        let mut revisions = BTreeMap::new();
+        let mut each = |item: &RawValue| {
+            let Ok(object) = read_object(item, Shape::Core) else {
+                return;
+            };
+            match &object.content {
+                Content::Core(core) => take(&object.name, Some(core)),
+                _ => take(&object.name, None),
+            }
+            if self.names.contains(&object.name) {
+                revisions.insert(object.name, object.revision);
+            }
+        };
+        let (kind, path) = place(self.kind, store.group());
+        let reader = ObjectReader::new(store);
+        reader.each_item(kind, &path, &mut each).await?;
+        for name in self.names {
+            let state = revisions
+                .remove(name)
+                .map_or(Found::Absent, Found::Revision);
+            direct_reads::report(store.connection(), &path, name, state);
+        }
+        Ok(())
+    }
+
+    /// Returns the objects that exist; `None` after an answer that is not certain.
+    async fn get(self, store: &KubeStore) -> Option<Vec<(Name, CoreObject)>> {
+        let mut found = Vec::new();
+        for names in Vec::from_iter(self.names).chunks(AT_ONCE) {
+            let mut reads = Vec::new();
+            for (namespace, name) in names {
+                reads.push(lookup(store.connection(), self.kind, namespace, name));
+            }
+            let answers = join_all(reads).await;
+            for (name, answer) in names.iter().zip(answers) {
+                match answer {
+                    Lookup::Seen(object) => found.push(((*name).clone(), object)),
+                    Lookup::Absent => {}
+                    Lookup::Unsure => return None,
+                }
+            }
+        }
+        Some(found)
+    }
+}
