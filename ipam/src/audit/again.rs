@@ -9,6 +9,7 @@ use ipam_accounting::facts::{Attrs, is_windows_handle};
 
 use super::confirm::still_holds;
 use super::finding::{Finding, FindingKind, FindingSubject, SubjectRow};
+use crate::adopt::ADOPTED;
 use crate::block::{Attribute, Block};
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::mem::{MemStore, StoredKind};
@@ -139,7 +140,7 @@ impl WantedRows {
         }
         for (index, entry) in (0..).zip(&mut row.value.attributes) {
             if !asked.contains(&index) {
-                entry.active = Attrs::new();
+                entry.active = Attrs::from_iter(entry.active.remove_entry(ADOPTED));
                 entry.alternate = Attrs::new();
                 entry.handle.take_if(|handle| {
                     !is_windows_handle(handle) && !self.handles.contains(&HandleId::new(handle))
@@ -292,7 +293,8 @@ impl CurrentRows {
         holds
     }
 
-    /// Returns a wanted block. It has only the owners that were asked for.
+    /// Returns a wanted block. It has only the owners that were asked for, and the marks of
+    /// adoptions.
     ///
     /// # Errors
     /// The block exists, but cannot be decoded.

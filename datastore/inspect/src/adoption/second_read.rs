@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use futures::future::join_all;
 use ipam::adopt::ADOPTED;
+use ipam::audit::WantedRows;
 use ipam::handle_ids;
-use ipam::model::{BlockKind, PoolKind, ReservationKind};
+use ipam::model::{PoolKind, ReservationKind};
 use ipam::pools::{block_for, enabled, pool_for};
-use ipam::store::{Freshness, Scanned};
+use ipam::store::Freshness;
 use ipam::{Attribute, Block, BlockCidr, Datastore, Family, IpNet, StoreError, Table};
 use ipam_accounting::facts::classify;
 use ipam_accounting::set::Ranges;
@@ -149,41 +149,29 @@ impl Blocks {
         }
     }
 
-    async fn read_by_name(
-        store: &impl Table<BlockKind>,
-        wanted: &BTreeSet<BlockCidr>,
+    /// Reads the blocks of the cases, and those that may be `unfinished`.
+    async fn read(
+        store: &impl Datastore,
         places: &BTreeMap<IpAddr, BlockCidr>,
+        unfinished: &BTreeSet<BlockCidr>,
+        by_name: usize,
     ) -> Result<Self, StoreError> {
-        let mut reads = Vec::new();
-        for cidr in wanted {
-            reads.push(store.get(cidr));
+        let mut wanted = WantedRows::default();
+        for (ip, cidr) in places {
+            wanted.block(*cidr, Some(*ip));
         }
-        let answers = join_all(reads).await;
+        for cidr in unfinished {
+            wanted.block(*cidr, None);
+        }
+        let current = wanted.read(store, by_name).await?;
         let mut blocks = Self::default();
-        for (cidr, answer) in wanted.iter().zip(answers) {
-            match answer {
+        for cidr in BTreeSet::from_iter(places.values().chain(unfinished).copied()) {
+            match current.block(cidr).await {
                 Ok(Some(row)) => blocks.add(&row.value, places),
                 Ok(None) => {}
-                Err(StoreError::Undecodable(_)) => drop(blocks.undecodable.insert(*cidr)),
-                Err(e) => return Err(e),
+                Err(_) => drop(blocks.undecodable.insert(cidr)),
             }
         }
-        Ok(blocks)
-    }
-
-    async fn scan(
-        store: &impl Table<BlockKind>,
-        wanted: &BTreeSet<BlockCidr>,
-        places: &BTreeMap<IpAddr, BlockCidr>,
-    ) -> Result<Self, StoreError> {
-        let mut blocks = Self::default();
-        let mut each = |scanned: Scanned<BlockKind>| match scanned {
-            Scanned::Row(row) if wanted.contains(&row.key) => blocks.add(&row.value, places),
-            Scanned::Bad(object) => blocks.undecodable.extend(object.block),
-            Scanned::Restart => blocks = Self::default(),
-            Scanned::Row(_) | Scanned::HalfDeleted(_) => {}
-        };
-        store.scan(&mut each).await?;
         Ok(blocks)
     }
 }
@@ -208,19 +196,7 @@ impl Rows {
                 rows.places.insert(case.ip, cidr);
             }
         }
-        let wanted = rows.places.values().chain(&survey.unfinished);
-        let wanted = BTreeSet::from_iter(wanted.copied());
-        let mut read = None;
-        if wanted.len() <= by_name {
-            read = Some(Blocks::read_by_name(store, &wanted, &rows.places).await);
-        }
-        rows.blocks = match read {
-            // A user may have the permission to list, and not to get.
-            None | Some(Err(StoreError::Forbidden(_))) => {
-                Blocks::scan(store, &wanted, &rows.places).await?
-            }
-            Some(blocks) => blocks?,
-        };
+        rows.blocks = Blocks::read(store, &rows.places, &survey.unfinished, by_name).await?;
         Ok(rows)
     }
 
