@@ -11,6 +11,7 @@
 //!   objects of a kind are read by name, and many with one list.
 //! * While pods start or end, the last read is five seconds after the latest list began.
 
+mod about;
 mod claims;
 mod objects;
 #[cfg(test)]

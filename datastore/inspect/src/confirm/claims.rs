@@ -12,6 +12,7 @@ use ipam_client::object::Name;
 use ipam_objects::update::ResourceKind;
 
 use super::Place;
+use super::about::About;
 use super::objects::{CurrentObjects, WantedObjects};
 
 /// A statement about one object.
@@ -37,43 +38,43 @@ pub(super) enum Claim {
     ServiceGone(String, IpAddr),
 }
 
-/// Returns what a finding says about objects other than its subject. An undecodable object and the
-/// kind of IPAM need no claims: they do not come from a comparison of two lists.
+/// Returns what a finding says about objects other than its subject.
 pub(super) fn claims(
     finding: &AnyFinding,
     cache: &Inventory,
     pools: &[Row<PoolKind>],
 ) -> Vec<Claim> {
-    let mut claims = Vec::new();
     let name = &finding.object.name;
-    let basic = finding.kind.basic();
     let pods = finding.pods.iter().cloned();
-    match finding.object.kind.as_str() {
-        _ if finding.subject.is_some() || basic == Some(FindingKind::BadObject) => {}
-        "IP" => {
-            if let Ok(ip) = name.parse() {
-                claims = address_claims(ip, basic, cache, pools);
-                claims.extend(pods.map(|pod| Claim::Reports(pod, ip)));
-            }
-        }
-        "Pod" => claims.extend(pods.map(Claim::Starts)),
-        "Node" => claims = node_claims(finding, cache),
-        "Namespace" => {
-            let is_named = |block: &IpNet| {
-                finding
-                    .pools
-                    .iter()
-                    .any(|pool| pool == cache.pool_text(*block))
+    match About::of(finding.kind) {
+        None | Some(About::Subject | About::OneList) => Vec::new(),
+        Some(About::Address) => {
+            let Ok(ip) = name.parse() else {
+                return Vec::new();
             };
-            for node in &finding.nodes {
-                claims.extend(full_blocks(cache, node, is_named));
-            }
-            claims.push(Claim::Pools);
+            let mut claims = address_claims(ip, finding.kind.basic(), cache, pools);
+            claims.extend(pods.map(|pod| Claim::Reports(pod, ip)));
+            claims
         }
-        "IPAMBlock" => claims.extend(name.parse().ok().map(|cidr| Claim::Block(cidr, 0))),
-        "IPPool" | "IPFamily" => claims.push(Claim::Pools),
-        _ => {}
+        Some(About::Pod) => pods.map(Claim::Starts).collect(),
+        Some(About::Node) => node_claims(finding, cache),
+        Some(About::Namespace) => namespace_claims(finding, cache),
+        Some(About::Block) => Vec::from_iter(name.parse().map(|cidr| Claim::Block(cidr, 0))),
+        Some(About::Pools) => vec![Claim::Pools],
     }
+}
+
+/// Returns the claims of a finding about a namespace.
+fn namespace_claims(finding: &AnyFinding, cache: &Inventory) -> Vec<Claim> {
+    let is_named = |block: &IpNet| {
+        let mut pools = finding.pools.iter();
+        pools.any(|pool| pool == cache.pool_text(*block))
+    };
+    let mut claims = Vec::new();
+    for node in &finding.nodes {
+        claims.extend(full_blocks(cache, node, is_named));
+    }
+    claims.push(Claim::Pools);
     claims
 }
 
