@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | [`survey`] | a cache | the addresses that are not allocated to their one user |
 //! | [`confirm`] | their blocks and users | those that still are, for an alarm |
+//! | [`review`] | only their users | the same, for the findings of an audit |
 //! | [`plan`] | all blocks, handles, pods and nodes | the same, with a handle for each adoptable one |
 //! | [`adopt`] | the same, and the users again afterwards | what was written |
 //!
@@ -21,6 +22,7 @@
 //! The caller lets [`SETTLED`] pass between the first read and the second.
 
 mod case;
+mod current;
 mod handles;
 mod procedure;
 mod review;

@@ -434,10 +434,11 @@ impl Case {
     /// Without an owner, these are all pods: the successor of one could get the address again.
     pub fn to_restart(&self) -> impl Iterator<Item = &User> {
         let is_unowned_pod = |user: &User| user.pod().is_some() && !user.is_owner;
-        let tunnels = self.users.iter().filter(|user| user.pod().is_none());
+        let tunnels = Vec::from_iter(self.users.iter().filter(|user| user.pod().is_none()));
+        let is_adoptable = matches!(tunnels[..], [tunnel] if tunnel.obstacle.is_none());
         // A single tunnel is adopted once the pods have left.
         let tunnel_stays =
-            self.holder.is_none() && tunnels.count() == 1 && self.users.iter().any(is_unowned_pod);
+            self.holder.is_none() && is_adoptable && self.users.iter().any(is_unowned_pod);
         self.users.iter().filter(move |user| match self.obstacle {
             None | Some(Obstacle::ForeignNode | Obstacle::OtherPlugin | Obstacle::StaleStatus) => {
                 false

@@ -1,6 +1,7 @@
 //! The handle under which the address of a pod is adopted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipam::handle_ids;
 use ipam::ids::check_handle;
@@ -95,16 +96,19 @@ impl KnownHandles {
         store.scan(&mut each).await
     }
 
-    /// Returns the handle with which the plugin has allocated an address in `block` to the running
+    /// Returns the handle with which the plugin has allocated an address to the running
     /// sandbox of a pod, if that is certain.
-    pub fn of_plugin(&self, name: &Name, pod: &PodNetwork, block: BlockCidr) -> Option<String> {
+    pub fn of_plugin(&self, name: &Name, pod: &PodNetwork, ip: IpAddr) -> Option<String> {
         let container = pod.current_container()?;
         let siblings = self.of_pods.get(name).filter(|all| !all.is_empty());
         let handle = if let Some(siblings) = siblings {
             only(siblings)?.clone()
         } else if let Some(stored) = self.of_containers.get(container) {
             // The others may be those of secondary networks.
-            let counting = stored.iter().filter(|(_, blocks)| blocks.contains(&block));
+            let has_ip = |block: &BlockCidr| block.ordinal(ip).is_some();
+            let counting = stored
+                .iter()
+                .filter(|(_, blocks)| blocks.iter().any(has_ip));
             only(counting)?.0.clone()
         } else {
             let of_node = pod.facts.node.as_ref().and_then(|n| self.of_nodes.get(n));

@@ -1,78 +1,74 @@
 //! Corrects cases and findings by the annotations and conditions of pods, which a cache lacks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, MissingKinds};
-use ipam::model::ReservationKind;
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, MissingKinds};
+use ipam::model::{HandleKind, ReservationKind};
 use ipam::{StoreError, Table};
 use ipam_accounting::Inventory;
 
-use super::case::{Case, Obstacle, User};
-use super::second_read::reserved_for;
-use super::survey::case_of;
-use super::users::{Found, Users, Wanted};
+use super::case::{Case, Obstacle};
+use super::current::CurrentUsers;
+use super::second_read::refuse_fixed_addresses;
+use super::survey::{Survey, survey_of};
+use super::users::{Users, Wanted};
 
-/// Reads the pods of these cases to find out who has assigned their addresses, and whether they have
-/// left them. Unlike [`confirm`](super::confirm), it drops only the cases that a reservation has ended.
+/// Decides the cases of free addresses as an adoption would. Unlike [`confirm`](super::confirm), it
+/// reads no block, and keeps a case whose user it does not find.
 ///
 /// # Errors
 /// The objects cannot be read.
 pub async fn review(
-    store: &impl Table<ReservationKind>,
+    store: &(impl Table<ReservationKind> + Table<HandleKind>),
     users: &impl Users,
-    mut cases: Vec<Case>,
+    cases: Vec<Case>,
 ) -> Result<Vec<Case>, StoreError> {
-    if cases.iter().all(|case| only_pod(case).is_none()) {
-        return Ok(cases);
+    let survey = Survey {
+        cases,
+        ..Survey::default()
+    };
+    review_survey(store, users, survey).await
+}
+
+async fn review_survey(
+    store: &(impl Table<ReservationKind> + Table<HandleKind>),
+    users: &impl Users,
+    mut survey: Survey,
+) -> Result<Vec<Case>, StoreError> {
+    survey.cases.retain(|case| case.holder.is_none());
+    if !survey.cases.iter().any(has_pod) {
+        return Ok(survey.cases);
     }
-    let wanted = Wanted::named(cases.iter().filter_map(only_pod));
+    let wanted = Wanted::named(survey.cases.iter().flat_map(|case| &case.users));
     let found = users.read(&wanted).await?;
-    let reserved = reserved_for(store, &cases, &found).await?;
-    for case in &mut cases {
-        if let Some(user) = corrected_user(case, &found, reserved.contains(case.ip)) {
-            case.obstacle = user.obstacle;
-            case.users = vec![user];
+    let mut current = CurrentUsers::new(store, &survey, &found).await?;
+    for before in std::mem::take(&mut survey.cases) {
+        if before.users.iter().all(|user| found.has(user)) {
+            survey.cases.extend(current.decide(before, None));
+        } else {
+            survey.cases.push(before);
         }
     }
-    cases.retain(|case| {
-        case.finding_kind() != FindingKind::UsedUnreserved || !reserved.contains(case.ip)
-    });
-    Ok(cases)
+    refuse_fixed_addresses(store, &mut survey, &found).await?;
+    Ok(survey.cases)
 }
 
-/// Returns the pod that alone reports a free address.
-fn only_pod(case: &Case) -> Option<&User> {
-    match case.users.as_slice() {
-        [user] if case.holder.is_none() && user.pod().is_some() => Some(user),
-        _ => None,
-    }
-}
-
-/// Returns the user of a case as its pod shows it, if the cache could not know that.
-fn corrected_user(case: &Case, found: &Found, is_reserved: bool) -> Option<User> {
-    let earlier = only_pod(case)?;
-    let ((namespace, name), pod) = found.pod_of(earlier)?;
-    let mut user = User::of_pod(case.ip, (namespace, name), pod);
-    user.inherit(earlier, is_reserved);
-    let is_news = earlier.is_in_doubt
-        || matches!(
-            user.obstacle,
-            Some(Obstacle::OtherPlugin | Obstacle::StaleStatus)
-        );
-    (is_news && user.is(earlier)).then_some(user)
+fn has_pod(case: &Case) -> bool {
+    case.users.iter().any(|user| user.pod().is_some())
 }
 
 /// The findings of an audit that a [`review`] may correct.
 #[derive(Debug, Default)]
 pub struct FindingReview {
-    cases: Vec<Case>,
+    survey: Survey,
 }
 
-/// Returns the address of a finding that says that IPAM may assign it again.
-fn assignable_address(finding: &AnyFinding) -> Option<IpAddr> {
+/// Returns the address of a finding that a free address in use may have.
+fn used_address(finding: &AnyFinding) -> Option<IpAddr> {
+    use FindingKind::{OutsidePools, UsedTwice, UsedUnallocated, UsedUnreserved};
     match finding.kind.basic()? {
-        FindingKind::UsedUnallocated | FindingKind::UsedUnreserved => {
+        UsedUnallocated | UsedUnreserved | UsedTwice | OutsidePools => {
             finding.object.name.parse().ok()
         }
         _ => None,
@@ -88,16 +84,16 @@ impl FindingReview {
         missing: MissingKinds,
         is_canal: bool,
     ) -> Self {
-        let ips = Vec::from_iter(findings.iter().filter_map(assignable_address));
+        let ips = Vec::from_iter(findings.iter().filter_map(used_address));
         if ips.is_empty() {
             return Self::default();
         }
-        let scope = IpamScope::of(cache, missing, is_canal);
-        let mut cases = Vec::from_iter(ips.into_iter().filter_map(|ip| case_of(cache, &scope, ip)));
-        cases.retain(|case| {
-            only_pod(case).is_some() && (case.is_in_doubt() || !case.needs_only_reservation())
+        let mut survey = survey_of(cache, missing, is_canal, ips);
+        survey.cases.retain(|case| {
+            let may_change = case.is_in_doubt() || !case.needs_only_reservation();
+            case.holder.is_none() && has_pod(case) && may_change
         });
-        Self { cases }
+        Self { survey }
     }
 
     /// Returns the corrected findings, of which a second read may have dropped some before.
@@ -105,26 +101,27 @@ impl FindingReview {
     /// # Errors
     /// The objects cannot be read.
     pub async fn correct(
-        self,
-        store: &impl Table<ReservationKind>,
+        mut self,
+        store: &(impl Table<ReservationKind> + Table<HandleKind>),
         users: &impl Users,
         findings: Vec<AnyFinding>,
     ) -> Result<Vec<AnyFinding>, StoreError> {
-        let mut selected = BTreeMap::from_iter(self.cases.into_iter().map(|case| (case.ip, case)));
-        let ips = findings.iter().filter_map(assignable_address);
-        let cases = Vec::from_iter(ips.filter_map(|ip| selected.remove(&ip)));
-        if cases.is_empty() {
+        let left = BTreeSet::from_iter(findings.iter().filter_map(used_address));
+        self.survey.cases.retain(|case| left.contains(&case.ip));
+        if self.survey.cases.is_empty() {
             return Ok(findings);
         }
-        let mut reviewed = BTreeMap::from_iter(cases.iter().map(|case| (case.ip, None)));
-        for case in review(store, users, cases).await? {
+        let cases = self.survey.cases.iter();
+        let mut reviewed = BTreeMap::from_iter(cases.map(|case| (case.ip, None)));
+        for case in review_survey(store, users, self.survey).await? {
             reviewed.insert(case.ip, Some(case));
         }
-        let correct = |finding: AnyFinding| match assignable_address(&finding)
-            .and_then(|ip| reviewed.get(&ip))
-        {
-            Some(case) => finding_of(case.as_ref()?, finding),
-            None => Some(finding),
+        let correct = |finding: AnyFinding| {
+            let case = used_address(&finding).and_then(|ip| reviewed.get(&ip));
+            match case {
+                Some(case) => finding_of(case.as_ref()?, finding),
+                None => Some(finding),
+            }
         };
         let mut findings = Vec::from_iter(findings.into_iter().filter_map(correct));
         findings.sort();
@@ -132,20 +129,26 @@ impl FindingReview {
     }
 }
 
-/// Returns a finding as its reviewed case has it; `None` if nobody uses the address.
+/// Returns a finding as its reviewed case has it; `None` if that disproves it.
 fn finding_of(case: &Case, mut finding: AnyFinding) -> Option<AnyFinding> {
+    let [user] = case.users.as_slice() else {
+        return Some(finding);
+    };
     if case.obstacle == Some(Obstacle::StaleStatus) {
         return None;
     }
-    let kind = AnyFindingKind::Basic(case.finding_kind());
-    if kind != finding.kind {
-        let user = case.users.first()?;
-        finding.kind = kind;
-        finding.message = if case.needs_only_reservation() {
-            format!("reported by {user}, which bypasses IPAM, and not reserved")
-        } else {
-            format!("reported by {user}, not allocated")
-        };
+    match finding.kind.basic()? {
+        FindingKind::UsedTwice => return None,
+        FindingKind::OutsidePools => return Some(finding),
+        _ => {}
     }
+    finding.kind = AnyFindingKind::Basic(case.finding_kind());
+    finding.message = if case.needs_only_reservation() {
+        format!("reported by {user}, which bypasses IPAM, and not reserved")
+    } else {
+        format!("reported by {user}, not allocated")
+    };
+    let pod = user.pod();
+    finding.pods = Vec::from_iter(pod.map(|pod| (pod.namespace.clone(), pod.name.clone())));
     Some(finding)
 }

@@ -9,14 +9,15 @@ use std::net::IpAddr;
 use ipam::adopt::ADOPTED;
 use ipam::audit::WantedRows;
 use ipam::handle_ids;
-use ipam::model::{PoolKind, ReservationKind};
+use ipam::model::{HandleKind, PoolKind};
 use ipam::pools::{block_for, enabled, pool_for};
 use ipam::store::Freshness;
 use ipam::{Attribute, Block, BlockCidr, Datastore, Family, IpNet, StoreError, Table};
 use ipam_accounting::facts::classify;
-use ipam_accounting::set::Ranges;
+use ipam_objects::facts::PodNetwork;
 
 use super::case::{Case, Holder, Obstacle, User, UserKind};
+use super::current::CurrentUsers;
 use super::handles::of_unknown_sandbox;
 use super::survey::Survey;
 use super::users::{FEW, Found, Users, Wanted};
@@ -33,11 +34,12 @@ pub async fn confirm(
     if survey.cases.is_empty() && survey.unfinished.is_empty() {
         return Ok(survey);
     }
-    let mut rows = Rows::read(store, &survey, FEW).await?;
+    let rows = Rows::read(store, &survey, FEW).await?;
     let wanted = Wanted::named(survey.cases.iter().flat_map(|case| &case.users));
     let found = users.read(&wanted).await?;
-    rows.reserved = reserved_for(store, &survey.cases, &found).await?;
-    rows.decide_again(&mut survey, &found);
+    let users = CurrentUsers::new(store, &survey, &found).await?;
+    rows.decide_again(&mut survey, users);
+    refuse_fixed_addresses(store, &mut survey, &found).await?;
     Ok(survey)
 }
 
@@ -64,17 +66,38 @@ pub(super) async fn plan_with_users(
         return Ok((survey, Found::default()));
     }
     // The files of a dump can only be scanned.
-    let mut rows = Rows::read(store, &survey, 0).await?;
+    let rows = Rows::read(store, &survey, 0).await?;
     let of_cases = survey.cases.iter().map(|case| IpNet::from(case.ip));
     let lost = rows.places.values().filter(|cidr| rows.is_lost(**cidr));
     let addresses = of_cases.chain(lost.map(|cidr| cidr.net())).collect();
     let wanted = Wanted::default().and_all_users_of(addresses);
     let found = users.read(&wanted).await?;
-    rows.reserved = reserved_for(store, &survey.cases, &found).await?;
-    rows.decide_again(&mut survey, &found);
+    let users = CurrentUsers::new(store, &survey, &found).await?;
+    rows.decide_again(&mut survey, users);
+    choose_handles(store, &mut survey, &found, |_| true).await?;
+    Ok((survey, found))
+}
 
+/// Refuses the addresses that pods ask for, as far as [`plan`] would. Only for these does the handle
+/// decide whether they can be adopted, so the handles are hardly ever listed.
+pub(super) async fn refuse_fixed_addresses(
+    store: &impl Table<HandleKind>,
+    survey: &mut Survey,
+    found: &Found,
+) -> Result<(), StoreError> {
+    choose_handles(store, survey, found, |pod| pod.has_fixed_addresses).await
+}
+
+/// Chooses the handles for the adoptable addresses of tunnels, and of the wanted pods.
+async fn choose_handles(
+    store: &impl Table<HandleKind>,
+    survey: &mut Survey,
+    found: &Found,
+    is_wanted: fn(&PodNetwork) -> bool,
+) -> Result<(), StoreError> {
+    let pod_of = |user: &User| found.pod_of(user).filter(|(_, pod)| is_wanted(pod));
     let adoptable = survey.cases.iter().filter(|case| case.obstacle.is_none());
-    let pods = adoptable.filter_map(|case| found.pod_of(case.users.first()?));
+    let pods = adoptable.filter_map(|case| pod_of(case.users.first()?));
     let containers = BTreeSet::from_iter(pods.filter_map(|(_, pod)| pod.current_container()));
     if !containers.is_empty() {
         survey.handles.read(store, &containers).await?;
@@ -85,8 +108,8 @@ pub(super) async fn plan_with_users(
         };
         if let UserKind::Tunnel(tunnel) = user.kind {
             case.handle = Some(handle_ids::tunnel(tunnel, &user.node));
-        } else if let Some((name, pod)) = found.pod_of(user) {
-            case.handle = survey.handles.of_plugin(name, pod, rows.places[&case.ip]);
+        } else if let Some((name, pod)) = pod_of(user) {
+            case.handle = survey.handles.of_plugin(name, pod, case.ip);
             match case.handle {
                 Some(_) => {}
                 // The next sandbox would be refused its address.
@@ -95,24 +118,7 @@ pub(super) async fn plan_with_users(
             }
         }
     }
-    Ok((survey, found))
-}
-
-/// Returns the reserved addresses, or none if no case depends on them.
-pub(super) async fn reserved_for(
-    store: &impl Table<ReservationKind>,
-    cases: &[Case],
-    found: &Found,
-) -> Result<Ranges, StoreError> {
-    let has_other_plugin = (found.pods.values()).any(|pod| !pod.of_other_plugins.is_empty());
-    if !has_other_plugin && !cases.iter().any(Case::needs_only_reservation) {
-        return Ok(Ranges::default());
-    }
-    let all = store.list(&(), Freshness::Latest).await?;
-    let nets = all
-        .iter()
-        .flat_map(|row| Vec::from_iter(row.value.set().nets()));
-    Ok(nets.collect())
+    Ok(())
 }
 
 /// What the IPAM objects say about the cases now.
@@ -121,7 +127,6 @@ struct Rows {
     /// The block of each address, which may not exist.
     places: BTreeMap<IpAddr, BlockCidr>,
     blocks: Blocks,
-    reserved: Ranges,
 }
 
 /// The blocks of the cases.
@@ -204,38 +209,27 @@ impl Rows {
         !self.blocks.existing.contains(&cidr)
     }
 
-    fn decide_again(&self, survey: &mut Survey, found: &Found) {
-        let mut users = found.users();
+    fn decide_again(&self, survey: &mut Survey, mut users: CurrentUsers) {
         let cases = std::mem::take(&mut survey.cases).into_iter();
-        let again = |before: Case| self.case_again(users.remove(&before.ip)?, before);
+        let again = |before| self.case_again(before, &mut users);
         survey.cases = cases.filter_map(again).collect();
         let with_adopted = &self.blocks.with_adopted;
         survey.unfinished.retain(|cidr| with_adopted.contains(cidr));
     }
 
     /// Returns a case as it is now, if both reads show it.
-    fn case_again(&self, mut users: Vec<User>, before: Case) -> Option<Case> {
-        let ip = before.ip;
-        let cidr = *self.places.get(&ip)?;
-        let entry = self.blocks.entries.get(&ip);
-        let earlier = |user: &User| before.users.iter().find(|earlier| earlier.is(user));
-        let is_same = entry.is_some() == before.holder.is_some()
-            && users.iter().any(|user| earlier(user).is_some());
-        if !is_same || self.blocks.undecodable.contains(&cidr) {
+    fn case_again(&self, before: Case, users: &mut CurrentUsers) -> Option<Case> {
+        let cidr = *self.places.get(&before.ip)?;
+        let entry = self.blocks.entries.get(&before.ip);
+        if entry.is_some() != before.holder.is_some() || self.blocks.undecodable.contains(&cidr) {
             return None;
-        }
-        for user in &mut users {
-            if let Some(earlier) = earlier(user) {
-                user.inherit(earlier, self.reserved.contains(ip));
-            }
         }
         let holder = entry.map(|entry| {
             let (class, node) = classify(entry.handle.as_deref(), &entry.active, &entry.alternate);
             Holder { class, node }
         });
-        let mut case = Case::decide(ip, before.pool, users, holder)?;
+        let mut case = users.decide(before, holder)?;
         case.lost_block = self.is_lost(cidr).then_some(cidr);
-        let only_bypasses = case.finding_kind() == ipam::audit::FindingKind::UsedUnreserved;
-        (!only_bypasses || !self.reserved.contains(ip)).then_some(case)
+        Some(case)
     }
 }

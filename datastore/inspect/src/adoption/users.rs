@@ -106,6 +106,14 @@ impl Found {
         self.pods.get_key_value(&name)
     }
 
+    /// Returns whether the pod or node of a user was found.
+    pub(super) fn has(&self, user: &User) -> bool {
+        match user.pod() {
+            Some(_) => self.pod_of(user).is_some(),
+            None => self.nodes.contains_key(&user.node),
+        }
+    }
+
     /// Returns whether the object of a user exists, but says nothing certain.
     pub(super) fn is_unsure(&self, user: &User) -> bool {
         match user.pod() {

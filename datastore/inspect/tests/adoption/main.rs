@@ -3,6 +3,7 @@
 mod decisions;
 mod other_plugins;
 mod races;
+mod reviews;
 
 use std::sync::Mutex;
 

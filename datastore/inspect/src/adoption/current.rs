@@ -1,0 +1,58 @@
+//! Decides a case by what its pods and nodes say, which is more than a cache keeps. Every second
+//! read decides here, so no alarm asks for an adoption that would find nothing.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipam::audit::FindingKind;
+use ipam::model::ReservationKind;
+use ipam::store::Freshness;
+use ipam::{StoreError, Table};
+use ipam_accounting::set::Ranges;
+
+use super::case::{Case, Holder, User};
+use super::survey::Survey;
+use super::users::Found;
+
+/// Who uses the addresses of a survey now.
+pub(super) struct CurrentUsers {
+    users: BTreeMap<IpAddr, Vec<User>>,
+    /// Empty if no case depends on it.
+    reserved: Ranges,
+}
+
+impl CurrentUsers {
+    /// Reads the reservations, if they are needed.
+    pub async fn new(
+        store: &impl Table<ReservationKind>,
+        survey: &Survey,
+        found: &Found,
+    ) -> Result<Self, StoreError> {
+        let users = found.users();
+        let has_other_plugin = (found.pods.values()).any(|pod| !pod.of_other_plugins.is_empty());
+        let mut reserved = Ranges::default();
+        if has_other_plugin || survey.cases.iter().any(Case::needs_only_reservation) {
+            let all = store.list(&(), Freshness::Latest).await?;
+            let rows = all.iter();
+            let nets = rows.flat_map(|row| Vec::from_iter(row.value.set().nets()));
+            reserved = nets.collect();
+        }
+        Ok(Self { users, reserved })
+    }
+
+    /// Returns a case as it is now; `None` if it has ended, or none of its users is left.
+    pub fn decide(&mut self, before: Case, holder: Option<Holder<'_>>) -> Option<Case> {
+        let mut users = self.users.remove(&before.ip)?;
+        let is_reserved = self.reserved.contains(before.ip);
+        let mut has_same_user = false;
+        for user in &mut users {
+            if let Some(earlier) = before.users.iter().find(|earlier| earlier.is(user)) {
+                user.inherit(earlier, is_reserved);
+                has_same_user = true;
+            }
+        }
+        let case = Case::decide(before.ip, before.pool, users, holder)?;
+        let is_protected = is_reserved && case.finding_kind() == FindingKind::UsedUnreserved;
+        (has_same_user && !is_protected).then_some(case)
+    }
+}

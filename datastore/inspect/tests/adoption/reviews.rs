@@ -1,0 +1,78 @@
+//! Alarms and findings decide about an address as an adoption does.
+
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
+
+use super::*;
+
+const IP: &str = "10.0.0.1";
+
+/// Returns a pod whose sandbox has ended, and whose status still has the address.
+fn without_sandbox(name: &str) -> Value {
+    stopped(with_sandbox(pod(name, &[IP]), "", 'a'))
+}
+
+fn obstacles(cases: &[Case]) -> Vec<&'static str> {
+    let name = |case: &Case| case.obstacle.map_or("none", Obstacle::name);
+    cases.iter().map(name).collect()
+}
+
+#[test]
+fn every_second_read_finds_the_same_obstacle() {
+    let mut of_vm = pod("vm", &[IP]);
+    of_vm["metadata"]["ownerReferences"] = json!([{"kind": "VirtualMachineInstance"}]);
+    let fixed = annotated(pod("fixed", &[IP]), "ipAddrs", r#"["10.0.0.1"]"#);
+    for (pods, want) in [
+        (vec![pod("web", &[IP])], &["none"][..]),
+        (vec![without_sandbox("db")], &[]),
+        (vec![without_sandbox("db"), pod("web", &[IP])], &["none"]),
+        (vec![stopped(pod("crashed", &[IP]))], &["not-running"]),
+        (vec![of_vm], &["virtual-machine"]),
+        (vec![fixed], &["fixed-address"]),
+    ] {
+        let cluster = Cluster::new(pods);
+        let store = &cluster.lab.store;
+        let users = decoded(&cluster.objects);
+        let planned = block_on(plan(store, &users, cluster.survey())).expect("readable");
+        assert_eq!(obstacles(&planned.cases), want);
+        let alarm = block_on(confirm(store, &users, cluster.survey())).expect("readable");
+        assert_eq!(obstacles(&alarm.cases), want);
+        let reviewed = block_on(review(store, &users, cluster.survey().cases));
+        assert_eq!(obstacles(&reviewed.expect("readable")), want);
+    }
+}
+
+/// Returns the findings of these kinds that are left if a review finds the pods `later`.
+fn corrected(cluster: &Cluster, kinds: &[FindingKind], later: &[Value]) -> Vec<String> {
+    let finding = |kind: &FindingKind| {
+        let object = ObjectName::of_address(ip(IP));
+        AnyFinding::new(AnyFindingKind::Basic(*kind), object, "as audited".into())
+    };
+    let findings = Vec::from_iter(kinds.iter().map(finding));
+    let review = FindingReview::new(&findings, &cluster.cache(), MissingKinds::default(), false);
+    let left = block_on(review.correct(&cluster.lab.store, &decoded(later), findings));
+    let line = |finding: &AnyFinding| format!("{}: {}", finding.kind.name(), finding.message);
+    left.expect("readable").iter().map(line).collect()
+}
+
+#[test]
+fn only_a_pod_that_is_seen_without_a_sandbox_disproves_its_finding() {
+    let unallocated = [FindingKind::UsedUnallocated];
+    let alone = Cluster::new([without_sandbox("db")]);
+    assert_eq!(corrected(&alone, &unallocated, &alone.objects), [""; 0]);
+    assert_eq!(
+        corrected(&alone, &unallocated, &[]),
+        ["used-unallocated: reported by pod ns/db, not allocated"]
+    );
+
+    let twice = [FindingKind::UsedUnallocated, FindingKind::UsedTwice];
+    let shared = Cluster::new([without_sandbox("db"), pod("web", &[IP])]);
+    assert_eq!(
+        corrected(&shared, &twice, &shared.objects),
+        ["used-unallocated: reported by pod ns/web, not allocated"]
+    );
+    let doubled = Cluster::new([pod("db", &[IP]), pod("web", &[IP])]);
+    assert_eq!(
+        corrected(&doubled, &twice, &doubled.objects),
+        ["used-unallocated: as audited", "used-twice: as audited"]
+    );
+}
