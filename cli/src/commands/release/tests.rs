@@ -208,9 +208,12 @@ fn ipamctl_releases_only_empty_blocks_that_the_operator_releases() {
         let loaded = &checked.loaded;
         for block in of_deleted_nodes(&loaded.cache, loaded.active_opt_outs()).0 {
             if block.kept.is_none() {
-                assert!(of_operator.contains(&block.cidr), "seed {seed}: {block:?}");
+                assert!(
+                    of_operator.contains(&block.cidr.to_string()),
+                    "seed {seed}: {block:?}"
+                );
                 released += 1;
-            } else if !of_operator.contains(&block.cidr) {
+            } else if !of_operator.contains(&block.cidr.to_string()) {
                 kept += 1;
             }
         }
