@@ -71,7 +71,7 @@ pub enum Command {
     Drain(DrainArgs),
     /// Show the differences between two dumps, or between a dump and the cluster.
     Diff(DiffArgs),
-    /// Release leaked addresses.
+    /// Release leaked addresses, or the empty blocks of deleted nodes.
     Release(ReleaseArgs),
     /// Allocate addresses again that pods and tunnels use, but that IPAM calls free.
     Adopt(AdoptArgs),
