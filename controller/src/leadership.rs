@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use self::elector::{Elector, LeaseChange, Lost, Record, Step, Timing};
@@ -41,6 +41,8 @@ struct State {
     clock: MonotonicClock,
     /// Time until which this replica may act, in nanoseconds of `clock`.
     until: AtomicU64,
+    /// Why this replica may neither acquire the Lease nor act yet; `None` once it is admitted.
+    waits: watch::Sender<Option<String>>,
     changed: Notify,
     /// Whether the work of this process as leader has ended, so that another replica may take over
     /// at once.
@@ -72,6 +74,7 @@ impl Leadership {
         Self(Arc::new(State {
             clock: MonotonicClock::start(),
             until: AtomicU64::new(until),
+            waits: watch::Sender::new(None),
             changed: Notify::new(),
             work_ended: AtomicBool::new(false),
             holder: Mutex::default(),
@@ -80,10 +83,36 @@ impl Leadership {
         }))
     }
 
-    /// Returns whether this replica may act at this moment. The call only reads the clock and is
-    /// cheap.
+    /// Keeps this replica from leading until it is known that its pod is not being deleted.
+    pub fn require_admission(&self) {
+        self.0.waits.send_replace(Some("no response yet".into()));
+    }
+
+    /// Records why the pod cannot be read, unless the replica has been admitted.
+    pub(crate) fn explain_wait(&self, why: &str) {
+        self.0.waits.send_modify(|waits| {
+            if let Some(known) = waits {
+                why.clone_into(known);
+            }
+        });
+    }
+
+    /// Lets this replica lead.
+    pub(crate) fn admit(&self) {
+        if self.0.waits.send_replace(None).is_some() {
+            self.0.changed.notify_one();
+        }
+    }
+
+    async fn admitted(&self) {
+        // The sender is a part of `self`, so the wait cannot fail.
+        drop(self.0.waits.subscribe().wait_for(Option::is_none).await);
+    }
+
+    /// Returns whether this replica may act at this moment. The call is cheap.
     pub fn active(&self) -> bool {
-        nanoseconds(self.0.clock.elapsed()) < self.0.until.load(Ordering::Acquire)
+        let is_valid = nanoseconds(self.0.clock.elapsed()) < self.0.until.load(Ordering::Acquire);
+        is_valid && self.0.waits.borrow().is_none()
     }
 
     /// Completes when leadership may have been acquired or lost.
@@ -114,8 +143,11 @@ impl Leadership {
         pod.into()
     }
 
-    /// Returns why this replica cannot become the leader, if it lacks a permission.
+    /// Returns why this replica cannot become the leader, if it lacks a permission or its admission.
     pub(crate) fn denied(&self) -> Option<String> {
+        if let Some(why) = &*self.0.waits.borrow() {
+            return Some(format!("the operator's own pod cannot be read: {why}"));
+        }
         let denied = self.0.denied.lock().unwrap_or_else(PoisonError::into_inner);
         if self.active() {
             return None;
@@ -167,9 +199,13 @@ pub async fn hold(
     leadership: Leadership,
     stop: impl Future<Output = ()>,
 ) {
-    let mut candidate = Candidate::new(connection, &lease, identity, leadership);
+    let mut candidate = Candidate::new(connection, &lease, identity, leadership.clone());
+    let compete = async {
+        leadership.admitted().await;
+        while candidate.advance().await {}
+    };
     tokio::select! {
-        () = async { while candidate.advance().await {} } => {}
+        () = compete => {}
         () = stop => {}
     }
     let held = candidate.elector.active(candidate.now());

@@ -25,6 +25,7 @@
 //! | `compat` | what version 251a9ad offered; `config` uses it for the timing of the Lease |
 //! | [`leadership`] | leader election |
 //! | [`observe`] | reports through logs, events, metrics and conditions |
+//! | [`own_pod`] | notices that the operator's pod is being deleted |
 //! | [`operator`] | the main loop, on a cluster or on a dump |
 //! | [`http`] | metrics, probes, explanations and the status page |
 
@@ -37,6 +38,7 @@ pub mod http;
 pub mod leadership;
 pub mod observe;
 pub mod operator;
+pub mod own_pod;
 pub mod plan;
 pub mod state;
 pub mod threads;

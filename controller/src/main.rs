@@ -38,6 +38,7 @@ use ipam_operator::observe::tenancy_log::TenancyLog;
 use ipam_operator::operator::cluster::{Cluster, Election, elect};
 use ipam_operator::operator::context::{RunContext, SetLog};
 use ipam_operator::operator::session::Session;
+use ipam_operator::own_pod;
 use ipam_operator::state::view::OwnPod;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -273,6 +274,7 @@ async fn operate_and_send_events(
         Some(lease) => Leadership::of(lease, clocks),
         None => Leadership::alone(clocks),
     };
+    let stop = stop_request(connection, identity, leadership.clone())?;
     let (events, queue) = mpsc::channel(64);
     let group = Arc::new(Mutex::new(setup.config.api_group.unwrap_or(ApiGroup::V3)));
     let cluster = Cluster {
@@ -312,7 +314,7 @@ async fn operate_and_send_events(
         std::future::pending().await
     };
     tokio::select! {
-        done = operate_then_end_election(context, cluster, end_election, election) => done,
+        done = operate_then_end_election(context, cluster, stop, end_election, election) => done,
         never = send_events => never,
     }
 }
@@ -324,19 +326,36 @@ fn own_pod(identity: &Identity) -> Option<OwnPod> {
     })
 }
 
-/// Runs the main loop until a signal stops it. Fails if leader election ends before that.
+/// Returns a future that completes on a signal, or when the operator's pod is being deleted. In a
+/// pod, the replica leads only after this future has found the contrary.
+fn stop_request(
+    connection: &Connection,
+    identity: &Identity,
+    leadership: Leadership,
+) -> anyhow::Result<impl Future<Output = ()>> {
+    let signal = stop_signal()?;
+    if identity.is_pod() {
+        leadership.require_admission();
+    }
+    Ok(async move {
+        tokio::select! {
+            () = signal => {}
+            () = own_pod::deletion(connection, identity, &leadership), if identity.is_pod() => {}
+        }
+    })
+}
+
+/// Runs the main loop until `stop` completes. Fails if leader election ends before that.
 async fn operate_then_end_election(
     context: RunContext,
     cluster: Cluster,
+    stop: impl Future<Output = ()>,
     end_election: oneshot::Sender<()>,
     mut election: Option<Election>,
 ) -> anyhow::Result<()> {
-    let work = while_served(
-        context,
-        cluster,
-        stop_signal()?,
-        async |cluster, context| cluster.operate(context).await,
-    );
+    let work = while_served(context, cluster, stop, async |cluster, context| {
+        cluster.operate(context).await
+    });
     let done = tokio::select! {
         done = work => done.map(drop),
         ended = election_ended(&mut election) => {

@@ -44,9 +44,17 @@ struct Container {
     ports: [u16; 3],
     /// Whether the test has told the process to end.
     signalled: bool,
+    /// The log of the last process.
+    log: PathBuf,
 }
 
 impl Container {
+    /// Returns whether the process has seen the deletion of its pod, which it may do before the test.
+    fn has_seen_its_deletion(&self) -> bool {
+        let log = std::fs::read_to_string(&self.log).unwrap_or_default();
+        log.contains("the pod of this replica is being deleted")
+    }
+
     fn pod_name(&self) -> &str {
         self.pod["metadata"]["name"].as_str().expect("a name")
     }
@@ -157,6 +165,7 @@ impl Operators {
                 pause: 0,
                 ports: free_ports(),
                 signalled: false,
+                log: PathBuf::new(),
             });
         container.pod = pod;
     }
@@ -167,7 +176,8 @@ impl Operators {
         let mut crashed = false;
         for container in self.containers.values_mut() {
             let ended = container.process.take_if(|process| process.has_ended());
-            crashed |= ended.is_some() && !container.signalled;
+            crashed |=
+                ended.is_some() && !container.signalled && !container.has_seen_its_deletion();
         }
         assert!(
             !crashed,
@@ -205,6 +215,8 @@ impl Operators {
                 .folder
                 .path()
                 .join(format!("{name}.{}.log", self.usage.starts));
+            // Reading `/dev/full` would never end, so the container keeps the name without the link.
+            container.log.clone_from(&log);
             if self.disk_full {
                 log.set_extension("full");
                 std::os::unix::fs::symlink("/dev/full", &log).expect("linked");
