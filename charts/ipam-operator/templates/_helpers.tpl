@@ -111,19 +111,20 @@ tolerations:
 {{- end }}
 
 {{/*
-Configuration keys that take effect only after a restart. A change of any other key must not restart
-the pods, because a restart resets all grace periods.
+The values of the keys that take effect only after a restart; files/config.json lists these keys with
+their defaults. A change of any other key must not restart the pods, because a restart resets all
+grace periods.
 */}}
 {{- define "ipam-operator.restartConfig" -}}
 {{- $config := include "ipam-operator.settings" . | fromYaml -}}
-{{- dict
-  "apiGroup" (dig "datastore" "apiGroup" "" $config)
-  "maxInFlight" (dig "datastore" "maxInFlight" "" $config)
-  "kubevirt" (dig "gc" "kubevirt" "" $config)
-  "format" (dig "log" "format" "" $config)
-  "server" (dig "server" dict $config)
-  "leaderElection" (dig "leaderElection" dict $config)
-| toJson }}
+{{- $values := dict -}}
+{{- range $path, $default := (.Files.Get "files/config.json" | fromJson).restart -}}
+{{- $names := splitList "." $path -}}
+{{- $section := $config -}}
+{{- range initial $names }}{{ $section = dig . dict $section }}{{ end -}}
+{{- $_ := set $values $path (dig (last $names) $default $section) -}}
+{{- end -}}
+{{- toJson $values }}
 {{- end }}
 
 {{- define "ipam-operator.leaseName" -}}

@@ -32,7 +32,7 @@ fn key_schema(key: &Key) -> Value {
     json!({ "if": { "anyOf": forms }, "else": refusal })
 }
 
-/// Returns the content of `files/config.json`, which `templates/_config.tpl` interprets.
+/// Returns the content of `files/config.json`, which the templates interpret.
 pub fn rules() -> Value {
     let mut keys = Map::new();
     let mut add_rule = |path: &str, kind: ValueKind, default: Value| {
@@ -52,7 +52,10 @@ pub fn rules() -> Value {
             units.insert((*name).to_owned(), json!(nanoseconds as u64));
         }
     }
-    json!({ "keys": keys, "nanoseconds": units })
+    // The pods restart when one of these keys changes.
+    let restart = KEYS.iter().filter(|key| !key.live);
+    let restart = Map::from_iter(restart.map(|key| (key.path.to_owned(), key.default_value())));
+    json!({ "keys": keys, "nanoseconds": units, "restart": restart })
 }
 
 /// Returns how a template reads a value; `None` if the schema is enough.

@@ -6,7 +6,7 @@ use ipam_accounting::Time;
 use ipam_dump::config_file;
 use ipam_inspect::opt_outs::OptOutSettings;
 
-use super::{ConfigError, OperatorConfig, Overrides, Values};
+use super::{ConfigError, OperatorConfig, Overrides, Remark, Values};
 
 /// Why writes are suspended if a file that may have new opt-outs cannot be parsed.
 const UNREADABLE: &str = "the opt-outs of the file cannot be read";
@@ -147,6 +147,13 @@ impl FollowedConfig {
         let mistakes = &self.values.opt_outs.mistakes;
         let of_values = (!mistakes.is_empty()).then(|| mistakes.join("; "));
         self.unapplied.clone().or(of_values)
+    }
+
+    /// Returns the keys whose values in the file are not in force before a restart.
+    pub(crate) fn awaiting_restart(&self) -> Vec<&'static str> {
+        let notes = self.values.notes.iter();
+        let waiting = notes.filter(|(_, note)| matches!(note, Remark::NeedsRestart));
+        waiting.map(|(key, _)| *key).collect()
     }
 
     /// Returns whether all writes are suspended, for any reason.

@@ -65,6 +65,15 @@ impl Observer {
             rejected.is_none(),
             rejected.unwrap_or_default(),
         );
+        let waiting = config_file.awaiting_restart();
+        set(
+            ConditionType::ConfigNeedsRestart,
+            !waiting.is_empty(),
+            format!(
+                "the change of {} takes effect only after a restart",
+                waiting.join(", ")
+            ),
+        );
         let clocks = clock_skew(state.policy.in_step, state.skew);
         set(ConditionType::ClockInStep, clocks.status, clocks.message);
         let empty = empty_kinds(state.view.cache.empty_kinds());

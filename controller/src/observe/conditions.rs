@@ -57,6 +57,9 @@ conditions! {
     ClusterMatches normally true
         "The cluster has the GUID in `datastore.clusterGUID`, or that key is empty.";
     ConfigAccepted normally true "The configuration file of the operator is valid.";
+    ConfigNeedsRestart normally false
+        "The configuration file has a new value that takes effect only after a restart."
+        otherwise "No value of the configuration file waits for a restart.";
     DatastoreReady normally true "Calico's datastore is not locked.";
     DependenciesResponding normally true "No remote dependency has exceeded its deadline.";
     EmptyKind normally false

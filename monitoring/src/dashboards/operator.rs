@@ -27,7 +27,7 @@ pub fn dashboard() -> Dashboard {
             12,
             &[(
                 "{{condition}}",
-                "m(ipam_operator_condition{condition!~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|OtherCollectorActive|EmptyKind|ReclaimingDisabled\"})",
+                "m(ipam_operator_condition{condition!~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|OtherCollectorActive|EmptyKind|ReclaimingDisabled|ConfigNeedsRestart\"})",
             )],
         ),
         Panel::new(
@@ -37,7 +37,7 @@ pub fn dashboard() -> Dashboard {
             12,
             &[(
                 "{{condition}}",
-                "M(ipam_operator_condition{condition=~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|OtherCollectorActive|EmptyKind|ReclaimingDisabled\"})",
+                "M(ipam_operator_condition{condition=~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|OtherCollectorActive|EmptyKind|ReclaimingDisabled|ConfigNeedsRestart\"})",
             )],
         ),
     ];

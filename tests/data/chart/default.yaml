@@ -224,7 +224,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: ipam-operator-0.1.1
       annotations:
-        checksum/config: 57914798f135d78d6767a1c930eb64b4a8e87f856bd1d434abd5d3c955d859e4
+        checksum/config: 8ab62b01ccc3f04a9a83a1a14e513eec65029dc956f7622fcd254c653c3c7c77
     spec:
       serviceAccountName: ipam-operator
       automountServiceAccountToken: true

@@ -224,7 +224,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: ipam-operator-0.1.1
       annotations:
-        checksum/config: 6e6f50bb1f80fe616cca155585d4cc1a0f2f5f6062f1878fbe986824a6978b13
+        checksum/config: 08eec5883e4103c8d39ecaa420592c3f654c7c6d1d1d5012a6dee283073c1a6a
     spec:
       serviceAccountName: ipam-operator
       automountServiceAccountToken: true

@@ -261,7 +261,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: ipam-operator-0.1.1
       annotations:
-        checksum/config: d5af9ea72aaa611a3e8cc75bad4f016b9356ba18389bc1ca0ed8f3158f52ad89
+        checksum/config: 71371f9bf8cbcc522bc49b4db33c310d3aa03d19299da0844dfdbdfdf5ae4afa
     spec:
       serviceAccountName: ipam-operator
       automountServiceAccountToken: true

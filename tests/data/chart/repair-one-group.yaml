@@ -227,7 +227,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: ipam-operator-0.1.1
       annotations:
-        checksum/config: 2ed3005defd56b23745eaf91d1f4b8da2fc70f3d80a2fb81575dd83cfc32909d
+        checksum/config: 74d46337e14c8a74df2df4e8c36da6ee92473d4f5db647b4422a3258606cf230
     spec:
       serviceAccountName: ipam-operator
       automountServiceAccountToken: true

@@ -198,7 +198,12 @@ fn meaning(mut all: Objects) -> Objects {
 
 /// Returns whether a difference from a release is intended.
 fn is_excepted(release: &str, line: &str) -> bool {
-    let versions = ["helm.sh/chart", "app.kubernetes.io/version"];
+    // The checksum only restarts the pods, as a change of the two labels does.
+    let versions = [
+        "helm.sh/chart",
+        "app.kubernetes.io/version",
+        "checksum/config",
+    ];
     let of_251a9ad = [
         // The operator of the same release no longer makes these requests.
         "rules.list leases",

@@ -1,5 +1,9 @@
 //! Tests values of the chart on a cluster.
 
+use std::path::Path;
+
+use ipam_operator::config::keys::{KEYS, Key, ValueKind};
+
 use super::*;
 
 /// Write permissions are revoked or were never granted: the operator continues with those of audit
@@ -55,6 +59,63 @@ async fn missing_write_permissions_are_reported() {
     running.stop("-TERM");
 }
 
+/// Returns a valid value of a key that needs a restart, other than that of the chart.
+fn other_value(key: &Key) -> &'static str {
+    match (key.path, key.kind) {
+        ("log.format", _) => "text",
+        ("gc.kubevirt", _) => "off",
+        (_, ValueKind::Flag) if key.default == "true" => "false",
+        (_, ValueKind::Flag) => "true",
+        (_, ValueKind::Group) => "v1",
+        (_, ValueKind::Whole(..)) => "4",
+        (_, ValueKind::Duration(_)) => "7s",
+        (_, ValueKind::Endpoint(_)) => "127.0.0.1:9000",
+        _ => "other",
+    }
+}
+
+/// The file of a running replica changes, as it does without the chart.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn status_names_a_setting_that_waits_for_a_restart() {
+    let installed = Installed::new(ApiGroup::V3, "examples/leaky-cluster.v3.yaml", &[]).await;
+    installed.pod("ipam-0").await;
+    let mut running = installed.start("ipam-0", None).await;
+    let _metrics = running.address();
+    let admin = running.address();
+    let ipamctl = Path::new(env!("CARGO_BIN_EXE_ipam-operator")).with_file_name("ipamctl");
+    let names_the_key = async |admin: &str| {
+        let mut status = std::process::Command::new(&ipamctl);
+        let done = status.args(["status", "--address", admin]).output();
+        let text = String::from_utf8(done.expect("runs").stdout).expect("text");
+        let has_passed = text.contains("finished its last pass");
+        has_passed
+            .then(|| text.contains("ConfigNeedsRestart is True") && text.contains("log.tenancies"))
+    };
+    let tenancies = ["--set", "config.log.tenancies=true"];
+    for (values, waits) in [
+        (&[][..], false),
+        (&tenancies, true),
+        (&[], false),
+        (&tenancies, true),
+    ] {
+        installed.upgrade(values);
+        installed.mount().await;
+        let is_shown = async || names_the_key(&admin).await == Some(waits);
+        until(&format!("status with {values:?}"), is_shown).await;
+    }
+
+    running.stop("-TERM");
+    let mut running = installed.start("ipam-0", None).await;
+    let _metrics = running.address();
+    let admin = running.address();
+    running.wait_for("tenancy=began");
+    until("nothing waits", async || {
+        names_the_key(&admin).await == Some(false)
+    })
+    .await;
+}
+
 /// Runs `helm lint`, and checks the effects of values: changes of live keys do not restart the
 /// pods, other changes do. `values.rs` covers invalid values.
 #[tokio::test(flavor = "multi_thread")]
@@ -81,17 +142,15 @@ async fn pods_restart_only_if_changed_values_require_it() {
     ] {
         assert_eq!(checksum(&["--set", live]), plain, "{live} needs no restart");
     }
-    for restart in [
-        "config.log.format=text",
-        "config.datastore.maxInFlight=4",
-        "config.leaderElection.leaseDuration=20s",
-        "config.gc.kubevirt=off",
-    ] {
-        assert_ne!(
-            checksum(&["--set", restart]),
-            plain,
-            "{restart} needs a restart"
-        );
+    let at_default = "config.log.tenancies=false,config.datastore.maxInFlight=16";
+    assert_eq!(checksum(&["--set", at_default]), plain);
+    // The two files of TLS must be set together, so each change starts from these values.
+    let tls = "config.server.tls.certFile=a,config.server.tls.keyFile=b";
+    let before = checksum(&["--set", tls]);
+    for key in KEYS.iter().filter(|key| !key.live) {
+        let value = format!("config.{}={}", key.path, other_value(key));
+        let after = checksum(&["--set", tls, "--set", &value]);
+        assert_ne!(after, before, "{value} needs a restart");
     }
     let verbs = |values: &[&str]| {
         plane.helm(
