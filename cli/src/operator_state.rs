@@ -121,7 +121,12 @@ impl Reader<'_> {
         };
         let leader = election.leader(&installation.pods);
         state.namespace.clone_from(&installation.namespace);
+        state.deployment.clone_from(&installation.deployment);
         state.health = health(installation, &election, self.now);
+        let pods = &installation.pods;
+        if !pods.iter().any(|pod| pod.is_running) {
+            state.unstarted_pods = pods.iter().map(|pod| pod.name.clone()).collect();
+        }
         if let Election::Read(Some(lease)) = &election {
             add_history(&mut state, lease, self.now);
         }
@@ -241,36 +246,70 @@ impl Election {
     }
 }
 
-/// Judges an operator by its pods and its Lease.
+const SCALED_DOWN: &str = "its Deployment is scaled to 0";
+const SILENT_NODE: &str = "its node is not ready";
+
+/// Judges an operator by its Lease and its pods. A Lease that is renewed counts for more: what
+/// Kubernetes says of a pod depends on a kubelet.
 fn health(installation: &Installation, election: &Election, now: Time) -> Health {
     let stopped = |why: &str| Health::Stopped(why.into());
-    let pods = &installation.pods;
     let lease = match election {
         Election::Read(Some(lease)) if lease.is_fresh(now) => Some(lease),
         _ => None,
     };
-    let is_held = lease.is_some_and(|lease| lease.holder.is_some());
-    let is_ready = |pod: &InstalledPod| pod.is_running && !pod.is_unready;
-    if installation.is_scaled_down {
-        return stopped("its Deployment is scaled to 0");
+    if let Some(holder) = lease.and_then(|lease| lease.holder.as_ref()) {
+        return health_of_holder(installation, holder);
     }
-    if !is_held && !pods.iter().any(|pod| pod.is_running) {
+    let running = Vec::from_iter(installation.pods.iter().filter(|pod| pod.is_running));
+    if !matches!(election, Election::Read(_)) {
+        for pod in &running {
+            if let Some(although) = sign_of_a_stop(installation, Some(pod)) {
+                let name = &pod.name;
+                return Health::Unverified(format!("{name} may still run, although {although}"));
+            }
+        }
+    }
+    if installation.is_scaled_down {
+        return stopped(SCALED_DOWN);
+    }
+    if running.is_empty() {
         return stopped("none of its pods runs");
     }
-    if !is_held && !pods.iter().any(is_ready) {
+    if running.iter().all(|pod| pod.is_unready) {
         return stopped("none of its pods is ready");
     }
     match election {
         Election::Off => Health::Working,
         Election::Unread(why) => Health::Unverified(format!("its Lease cannot be read: {why}")),
         Election::Read(_) if lease.is_none() => stopped("no replica is the leader"),
-        Election::Read(_) => match election.leader(pods) {
-            Some(pod) if pod.is_unready => {
-                stopped(&format!("its leader {} is not ready", pod.name))
-            }
-            // A Lease that was just given up is about to be taken by a pod that is ready.
-            _ => Health::Working,
-        },
+        // A Lease that was just given up is about to be taken by a pod that is ready.
+        Election::Read(_) => Health::Working,
+    }
+}
+
+/// Judges an operator whose Lease a replica renews.
+fn health_of_holder(installation: &Installation, holder: &str) -> Health {
+    let mut pods = installation.pods.iter();
+    let pod = pods.find(|pod| pod.is_running && pod.name == holder);
+    if let Some(although) = sign_of_a_stop(installation, pod) {
+        let pod = holder.into();
+        return Health::Adrift { pod, although };
+    }
+    if pod.is_some_and(|pod| pod.is_unready) {
+        // The replica itself has told its kubelet so.
+        return Health::Stopped(format!("its leader {holder} is not ready"));
+    }
+    Health::Working
+}
+
+/// Returns what suggests that a replica has stopped, but does not prove it.
+fn sign_of_a_stop(installation: &Installation, pod: Option<&InstalledPod>) -> Option<&'static str> {
+    if installation.is_scaled_down {
+        Some(SCALED_DOWN)
+    } else if pod.is_some_and(InstalledPod::is_on_silent_node) {
+        Some(SILENT_NODE)
+    } else {
+        None
     }
 }
 

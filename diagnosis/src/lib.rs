@@ -69,9 +69,10 @@ pub fn diagnose_with(
     let mut findings = Cow::from(facts.findings.unwrap_or_default());
     let survey = survey.or_else(|| Some(facts.requests?.capacity.survey(facts.now)));
     let mut problems = Vec::new();
+    let mut waiting = Waiting::default();
     if let Some(survey) = survey {
         let mut shortages = Shortages::survey(facts, survey);
-        let waiting = Waiting::all(facts, forecast, &mut shortages);
+        waiting = Waiting::all(facts, forecast, &mut shortages);
         figures.count(&waiting, &shortages);
         gaps.extend(waiting.gap(facts));
         problems.extend(waiting.problems());
@@ -90,6 +91,7 @@ pub fn diagnose_with(
         ..*facts
     }));
     problems.extend(facts.operator.problems());
+    facts.operator.join_waiting_pods(&waiting, &mut problems);
     symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);
     Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))

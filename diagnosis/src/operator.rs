@@ -2,8 +2,10 @@
 
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
-use crate::{Affected, Area, Command, Gap, Problem, Severity, Step};
+use crate::{Affected, Area, Command, Gap, Problem, Severity, Step, Waiting, WaitingPod};
 
+/// Kind of the problem of an operator that releases nothing.
+const STOPPED: &str = "operator-stopped";
 /// Conditions for which there is another problem.
 const SHOWN_ELSEWHERE: [&str; 3] = ["BrakeEngaged", "DatastoreReady", "Paused"];
 /// Conditions that end by themselves, or that a person has chosen.
@@ -50,6 +52,7 @@ impl Operator {
         }
         match &state.health {
             Health::Stopped(_) => parts.push("does not work".into()),
+            Health::Adrift { although, .. } => parts.push(format!("leads, although {although}")),
             Health::Unverified(why) => parts.push(why.clone()),
             Health::Working if state.conditions_unread.is_some() => {
                 parts.push("leads; its conditions cannot be read".into());
@@ -82,7 +85,10 @@ impl Operator {
         };
         if let Health::Stopped(why) = &state.health {
             let cause = format!("the operator does not work: {why}");
-            return vec![problem("operator-stopped", cause)];
+            return vec![problem(STOPPED, cause)];
+        }
+        if let Health::Adrift { pod, although } = &state.health {
+            return vec![adrift(state, pod, although)];
         }
         let mut problems = Vec::from_iter(failing_releases(state));
         if state.paused {
@@ -92,7 +98,13 @@ impl Operator {
             });
         }
         for Condition { name, message } in &state.conditions {
-            if !SHOWN_ELSEWHERE.contains(&name.as_str()) {
+            if name == "ConfigNeedsRestart" {
+                let cause = format!("a setting of the operator is not in force: {message}");
+                problems.push(Problem {
+                    steps: vec![restart(state)],
+                    ..problem("operator-needs-restart", cause)
+                });
+            } else if !SHOWN_ELSEWHERE.contains(&name.as_str()) {
                 let cause = format!("the operator reports {name}: {message}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
@@ -101,6 +113,68 @@ impl Operator {
             }
         }
         problems
+    }
+
+    /// Makes an operator that does not run a part of the problem for which its pods get no address.
+    pub(crate) fn join_waiting_pods(&self, waiting: &Waiting, problems: &mut Vec<Problem>) {
+        let stopped = problems.iter().position(|problem| problem.kind == STOPPED);
+        let (Some(state), Some(stopped)) = (self.state(), stopped) else {
+            return;
+        };
+        let is_own = |pod: &&WaitingPod| {
+            pod.namespace == state.namespace && state.unstarted_pods.contains(&pod.name)
+        };
+        let mut own = waiting.pods.iter().filter(is_own);
+        let found = own.find_map(|pod| problems.iter().position(|p| denies(p, waiting, pod)));
+        let Some(at) = found else {
+            return;
+        };
+        let problem = &mut problems[at];
+        problem.also.push(Area::Operator);
+        let evidence = "the operator's own pods are among them; \
+                        with the chart value hostNetwork=true, they need no address";
+        // Only two pieces are shown by default, and the first explains the remedy.
+        let second = problem.evidence.len().min(1);
+        problem.evidence.insert(second, evidence.into());
+        problems.remove(stopped);
+    }
+}
+
+/// Returns whether a problem is the reason why IPAM gives a pod no address.
+fn denies(problem: &Problem, waiting: &Waiting, pod: &WaitingPod) -> bool {
+    let summary = &waiting.groups[pod.group].summary;
+    let is_of_pod = problem.concerns(Area::Pods) && problem.cause.ends_with(summary);
+    is_of_pod && (pod.is_shortage || problem.area != Area::Pods)
+}
+
+fn restart(state: &OperatorState) -> Step {
+    let text = "restart the operator, whose grace periods then begin again";
+    let Some(name) = &state.deployment else {
+        return Step::say(text);
+    };
+    let command = Command::kubectl("rollout restart deployment -n").value(&state.namespace);
+    Step::run(text, command.value(name))
+}
+
+/// Returns the problem of a leader that its kubelet neither stops nor reconfigures.
+fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
+    let cause = format!("the operator {pod} still leads, although {although}");
+    let delete = Command::kubectl("delete pod --wait=false --ignore-not-found -n");
+    let delete = delete.value(&state.namespace).value(pod);
+    let evidence = "it renews its Lease, so it may release addresses; without a kubelet, no new \
+                    setting reaches it, not even a pause";
+    let withdraw = "if it still leads a minute later, set the chart value config.mode=audit, \
+                    which withdraws its permission to release";
+    Problem {
+        evidence: vec![evidence.into()],
+        steps: vec![
+            Step::run(
+                "delete its pod, which stops it even without a kubelet",
+                delete,
+            ),
+            Step::say(withdraw),
+        ],
+        ..Problem::new("operator-adrift", Area::Operator, Severity::Risk, cause)
     }
 }
 

@@ -6,7 +6,7 @@ use ipam_accounting::plural::quantity;
 use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
-use ipam_diagnosis::{Area, Command, Diagnosis, Target, Verdict};
+use ipam_diagnosis::{Area, Command, Diagnosis, Step, Target, Verdict};
 use ipam_inspect::brake_allowance;
 use ipam_objects::text::{integer, namespace_name, url};
 use schemars::JsonSchema;
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::commands::doctor::problem_text;
+use crate::commands::doctor::{problem_text, steps_text};
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text as column};
 use crate::snapshot::ClusterClient;
 
@@ -165,6 +165,11 @@ impl Replica {
         lines.iter().map(|line| screen.fold(line, 0)).collect()
     }
 
+    /// Returns whether it is a pod that has not answered because it does not run.
+    fn is_not_running(&self) -> bool {
+        self.status.is_none() && matches!(&*self.phase, "Pending" | "Succeeded" | "Failed")
+    }
+
     fn is_leader(&self) -> bool {
         self.status.as_ref().is_some_and(|s| s["leader"] == true)
     }
@@ -173,6 +178,23 @@ impl Replica {
 /// Formats the verdict of the leader on the cluster, with the worst problem.
 fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
     let doctor = Command::ipamctl("doctor").line(target);
+    if let Some(first) = replicas.first()
+        && let Some((namespace, name)) = first.replica.split_once('/')
+        && replicas.iter().all(Replica::is_not_running)
+    {
+        let describe = Command::kubectl("describe pod -n").value(namespace);
+        let steps = [
+            Step::run(
+                "see whether its pods wait for an address",
+                Command::ipamctl("doctor"),
+            ),
+            Step::run(
+                "for any other cause, read the events of a pod",
+                describe.value(name),
+            ),
+        ];
+        return screen.fold(NO_POD_RUNS, 0) + &steps_text(&steps, target, 0, screen);
+    }
     let Some(diagnosis) = replicas.iter().find_map(Replica::diagnosis) else {
         return format!("For a verdict on pools and pods, run `{doctor}`.\n");
     };
@@ -232,6 +254,8 @@ fn text(replicas: &[Replica], screen: &Screen) -> String {
     }
     format!("{}\n{details}", table.render(screen))
 }
+
+const NO_POD_RUNS: &str = "No pod of the operator runs, so it releases no address.";
 
 /// Text if all replicas are standbys.
 const NO_LEADER: &str = "No replica is the leader, so no address is released.";
@@ -305,7 +329,12 @@ fn in_cluster(args: &StatusArgs) -> Result<Vec<Replica>, Error> {
     let read = |pod: &OperatorPod| {
         let status = cluster.wait(read_admin_port(connection, pod, args.port, STATUS));
         let name = format!("{}/{}", pod.namespace, pod.name);
-        Replica::new(name, pod.phase.clone(), status)
+        let mut replica = Replica::new(name, pod.phase.clone(), status);
+        if replica.is_not_running() {
+            // The API server only says "pod not found".
+            replica.error = Some("the pod does not run".into());
+        }
+        replica
     };
     Ok(pods.iter().map(read).collect())
 }

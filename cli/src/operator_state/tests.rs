@@ -15,12 +15,14 @@ fn lease(holder: &str, age: i64, history: &Value) -> Lease {
     }))
 }
 
-/// Returns an operator whose pods `p0`, `p1` and so on are `ready`, `unready` or `crashed`.
+/// Returns an operator whose pods `p0`, `p1` and so on are `ready`, `unready`, `crashed`, or on a
+/// `silent` node.
 fn installation(pods: &str) -> Installation {
     let pod = |(n, state)| InstalledPod {
         name: format!("p{n}"),
         is_running: state != "crashed",
         is_unready: state != "ready",
+        has_ready_containers: matches!(state, "ready" | "silent"),
     };
     let values = ConfiguredValues::default();
     Installation {
@@ -28,6 +30,7 @@ fn installation(pods: &str) -> Installation {
         lease: values.lease("ipam"),
         values,
         unread_file: None,
+        deployment: None,
         is_scaled_down: false,
         pods: pods.split_whitespace().enumerate().map(pod).collect(),
     }
@@ -62,12 +65,41 @@ fn pods_and_lease_show_whether_the_operator_works() {
     ] {
         assert_eq!(health(&installation(pods), &election, NOW), want, "{pods}");
     }
-    let mut scaled_down = installation("");
-    scaled_down.is_scaled_down = true;
-    assert_eq!(
-        health(&scaled_down, &held("p0_1f", 1), NOW),
-        stopped("its Deployment is scaled to 0")
-    );
+}
+
+#[test]
+fn a_replica_counts_as_stopped_only_when_its_lease_shows_that() {
+    let held = |holder, age| Election::Read(Some(lease(holder, age, &Value::Null)));
+    let adrift = |although| Health::Adrift {
+        pod: "p0".into(),
+        although,
+    };
+    let may_run = |why| Health::Unverified(format!("p0 may still run, although {why}"));
+    let unread = || Election::Unread("403".into());
+
+    let silent = installation("silent ready");
+    let why = "its node is not ready";
+    assert_eq!(health(&silent, &held("p0_1f", 1), NOW), adrift(why));
+    assert_eq!(health(&silent, &held("p1_1f", 1), NOW), Health::Working);
+    assert_eq!(health(&silent, &unread(), NOW), may_run(why));
+    assert_eq!(health(&silent, &Election::Off, NOW), may_run(why));
+
+    let scaled_down = |pods| Installation {
+        is_scaled_down: true,
+        ..installation(pods)
+    };
+    let why = "its Deployment is scaled to 0";
+    let stopped = Health::Stopped(why.into());
+    for (pods, election, want) in [
+        ("silent", held("p0_1f", 1), adrift(why)),
+        ("", held("p0_1f", 1), adrift(why)),
+        ("silent", held("p0_1f", 41), stopped.clone()),
+        ("silent", held("", 1), stopped.clone()),
+        ("silent", unread(), may_run(why)),
+        ("", Election::Off, stopped),
+    ] {
+        assert_eq!(health(&scaled_down(pods), &election, NOW), want, "{pods}");
+    }
 }
 
 #[test]

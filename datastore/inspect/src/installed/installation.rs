@@ -19,6 +19,8 @@ pub struct Installation {
     pub values: ConfiguredValues,
     /// Why `values` lacks the configuration file.
     pub unread_file: Option<String>,
+    /// Name of its Deployment, if one was found.
+    pub deployment: Option<String>,
     /// Whether it has a Deployment that wants no pod.
     pub is_scaled_down: bool,
     /// Its pods that have not finished.
@@ -34,27 +36,42 @@ pub struct InstalledPod {
     pub is_running: bool,
     /// Whether its condition `Ready` is false.
     pub is_unready: bool,
+    /// Whether its kubelet has last reported all of its containers as ready.
+    pub has_ready_containers: bool,
+}
+
+impl InstalledPod {
+    /// Returns whether it is unready only because its node is: Kubernetes then changes the condition
+    /// of the pod, but not the status of its containers, which may well go on running.
+    pub fn is_on_silent_node(&self) -> bool {
+        self.is_running && self.is_unready && self.has_ready_containers
+    }
 }
 
 /// The object in which a container of the operator was found.
 pub(super) enum Workload {
-    Deployment { is_scaled_down: bool },
+    Deployment { name: String, is_scaled_down: bool },
     Pod(InstalledPod),
 }
 
 impl Workload {
     pub(super) fn of(kind: &str, object: &Value) -> Self {
+        let name = text(&object["metadata"]["name"]).to_owned();
         if kind != "Pod" {
             let is_scaled_down = object["spec"]["replicas"] == 0;
-            return Self::Deployment { is_scaled_down };
+            return Self::Deployment {
+                name,
+                is_scaled_down,
+            };
         }
         let status = &object["status"];
         let runs = |container: &Value| container["state"]["running"].is_object();
         let says_unready = |c: &Value| c["type"] == "Ready" && c["status"] == "False";
         Self::Pod(InstalledPod {
-            name: text(&object["metadata"]["name"]).into(),
+            name,
             is_running: items(&status["containerStatuses"]).any(runs),
             is_unready: items(&status["conditions"]).any(says_unready),
+            has_ready_containers: items(&status["containerStatuses"]).all(|c| c["ready"] == true),
         })
     }
 }
@@ -73,6 +90,7 @@ impl Installation {
                 lease,
                 values,
                 unread_file,
+                deployment: None,
                 is_scaled_down: false,
                 pods: Vec::new(),
             });
@@ -83,7 +101,13 @@ impl Installation {
 
     fn add(&mut self, workload: Workload) {
         match workload {
-            Workload::Deployment { is_scaled_down } => self.is_scaled_down = is_scaled_down,
+            Workload::Deployment {
+                name,
+                is_scaled_down,
+            } => {
+                self.deployment = Some(name);
+                self.is_scaled_down = is_scaled_down;
+            }
             Workload::Pod(pod) => {
                 // Several lists show the same pod.
                 self.pods.retain(|known| known.name != pod.name);

@@ -12,6 +12,10 @@ use crate::brake::{Allowance, Counted, Limit};
 pub struct OperatorState {
     /// Its namespace; empty if that is unknown.
     pub namespace: String,
+    /// Name of its Deployment, if that is known.
+    pub deployment: Option<String>,
+    /// Names of its pods, if none of them runs.
+    pub unstarted_pods: Vec<String>,
     /// Whether its mode is `enforce`.
     pub enforces: bool,
     /// Whether its writes are paused.
@@ -84,6 +88,14 @@ pub enum Health {
     Working,
     /// Only its settings are known, for this reason.
     Unverified(String),
+    /// A replica renews the Lease, and so may release addresses, although Kubernetes shows it as
+    /// stopped or not ready.
+    Adrift {
+        /// Name of its pod.
+        pod: String,
+        /// What Kubernetes shows, such as "its Deployment is scaled to 0".
+        although: &'static str,
+    },
     /// It releases nothing, for this reason, such as "no replica is the leader".
     Stopped(String),
 }
