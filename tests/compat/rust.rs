@@ -24,3 +24,4 @@ macro_rules! release {
 release!(release_251a9ad, paths, "releases/251a9ad");
 release!(release_0d8f45f, paths, "releases/0d8f45f");
 release!(release_6dc34e5, api, "releases/6dc34e5");
+release!(release_8cd50bc, api, "releases/8cd50bc");

@@ -10,6 +10,7 @@ mod probe;
 mod record;
 #[path = "../../../tests/compat/rust.rs"]
 mod rust;
+mod tenancies;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -9,11 +9,11 @@ use ipam_tests::control_plane::{self, ControlPlane};
 use serde_json::{Value, json};
 
 use super::facts::Facts;
-use super::history;
+use super::{history, tenancies};
 use crate::{Running, TIMEOUT, get, request};
 
 const NOW: &str = "--now=2026-11-29T20:35:20Z";
-const LISTEN: &str = "--listen 127.0.0.1:0 --admin-listen 127.0.0.1:0";
+pub const LISTEN: &str = "--listen 127.0.0.1:0 --admin-listen 127.0.0.1:0";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/ipam/leases";
 
 /// The two programs, on the files of one release.
@@ -149,7 +149,7 @@ impl Programs {
         &ports[usize::from(name == "ADMIN")]
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut words = line.split_whitespace().peekable();
         let variables: Vec<_> = std::iter::from_fn(|| words.next_if(|w| w.contains('='))).collect();
         let program = self.binaries.join(words.next().expect("a program"));
@@ -246,6 +246,10 @@ impl Programs {
             ["HISTORY"] => {
                 let programs = Self::new(&self.binaries, &self.source, &self.release);
                 format!("{:#}\n", history::lease_with_history(programs).await)
+            }
+            ["TENANCIES", format] => {
+                let programs = Self::new(&self.binaries, &self.source, &self.release);
+                tenancies::logged(programs, format).await
             }
             _ => return self.run(source),
         };
