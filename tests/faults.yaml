@@ -428,6 +428,25 @@
       old: '«self.opt_outs.allocation(block, slot).is_some()»; let cache = self.cache;'
       new: 'false'
 
+# A node that is not ready does not keep its leaks.
+- name: IgnoreUnreadyNode
+  noticed_by: {scenario: SilentKubelet, rule: running pod}
+  changes:
+    - file: accounting/src/host.rs
+      old: '«self.is_not_ready && !self.is_shut_down»'
+      new: 'false'
+    - file: datastore/inspect/src/recheck/nodes.rs
+      old: 'if «*keeps_leaks == Some(true)» {'
+      new: 'false'
+
+# The time for which a node is not ready counts towards the grace period.
+- name: CountUnreadyTime
+  noticed_by: {scenario: SilentKubelet, rule: running pod}
+  changes:
+    - file: controller/src/plan/leaks.rs
+      old: 'is_suspended: «unready.is_some()»,'
+      new: 'false'
+
 # A pass ignores that a pod has reported an address that is about to be released.
 - name: IgnoreLaterReport
   noticed_by: {scenario: Adopted, rule: running pod}

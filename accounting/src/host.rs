@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use crate::facts::UnixSeconds;
 
-/// Facts about a node that only audits and counts of its room read. No verdict depends on them.
+/// Facts about a node for audits, counts of its room and releases. No verdict depends on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct HostFacts {
@@ -25,6 +25,8 @@ pub struct HostFacts {
     pub is_virtual: bool,
     /// Whether the node has the condition `Ready` with another status than `True`.
     pub is_not_ready: bool,
+    /// Whether a taint of the node states that its machine is switched off.
+    pub is_shut_down: bool,
     /// `metadata.creationTimestamp`; `None` if missing or invalid.
     pub created: Option<UnixSeconds>,
     /// `status.allocatable.pods`: how many pods the kubelet accepts; `None` if unknown.
@@ -37,6 +39,12 @@ pub struct HostFacts {
 const END: char = '\0';
 
 impl HostFacts {
+    /// Returns whether the node keeps its leaks: only a working kubelet ends the containers of a
+    /// deleted pod, so they may still run.
+    pub fn keeps_leaks(&self) -> bool {
+        self.is_not_ready && !self.is_shut_down
+    }
+
     /// Returns the labels that node selectors match.
     pub fn labels(&self) -> BTreeMap<String, String> {
         let mut parts = self.labels.split_terminator(END).map(str::to_owned);

@@ -6,6 +6,7 @@
 //! changed. Actions are ordered: leaked addresses, cooled addresses, empty blocks, departed nodes.
 
 mod action;
+mod aliases;
 mod blocks;
 pub(crate) mod brake;
 mod departures;
@@ -111,7 +112,8 @@ impl<'a> Planner<'a> {
         ReleaseRules::new(&self.view.cache, self.opt_outs(), self.config.cooldown())
     }
 
-    fn run(&mut self, dirty: Dirty) {
+    fn run(&mut self, mut dirty: Dirty) {
+        self.mark_changed_aliases(&mut dirty);
         for cidr in &dirty.removed {
             self.ledger.forget(*cidr);
         }
@@ -152,6 +154,7 @@ impl<'a> Planner<'a> {
         // The departures that were recorded since the last check change the waits of rivals.
         self.judged = Judged::default();
         let leaked = self.scan(blocks, &mut nodes);
+        self.record_aliases(&nodes);
         self.release_due_units(leaked);
         self.collect_cooled(blocks);
         // Sorted by name, so that the order does not depend on internal ids.
@@ -169,7 +172,9 @@ impl<'a> Planner<'a> {
             }
         }
         for (name, node) in departed {
-            self.clean_up_departed(name, node);
+            if self.unready_node_behind(node).is_none() {
+                self.clean_up_departed(name, node);
+            }
         }
     }
 

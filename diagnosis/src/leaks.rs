@@ -1,9 +1,12 @@
 //! What will happen to the leaks of a cluster, and what a user must do about them.
 
+mod unready;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
+use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
@@ -50,7 +53,9 @@ pub enum Fate {
     /// No operator releases it, and so many nodes are gone with its own that `release
     /// --all-leaked` does not either.
     MassDeparture,
-    /// An [`Obstacle`] keeps it from the operator and from `ipamctl`.
+    /// Its node is not ready, which keeps it from the operator and from `ipamctl`.
+    NodeNotReady,
+    /// Another [`Obstacle`] keeps it from the operator and from `ipamctl`.
     Kept,
 }
 
@@ -70,6 +75,9 @@ impl Fate {
                 "even in enforce mode, an operator's circuit breaker holds back so many releases"
             }
             Self::MassDeparture => "so many nodes are gone that it may be a mistake",
+            Self::NodeNotReady => {
+                "a node that is not ready keeps its leaks, as their containers may still run"
+            }
             Self::Kept => "a rule or an opt-out forbids the release",
         }
     }
@@ -97,6 +105,14 @@ impl Leak {
     pub fn can_be_released(&self) -> bool {
         self.obstacle.is_none() && !self.has_left_en_masse
     }
+
+    /// Returns the node that keeps it because it is not ready.
+    pub fn unready_node(&self) -> Option<NodeId> {
+        match self.obstacle? {
+            Obstacle::NodeNotReady(node) => Some(node),
+            _ => None,
+        }
+    }
 }
 
 /// The leaks of a cluster, each with its fate. That depends on all of them, because of the circuit
@@ -108,6 +124,8 @@ pub struct Forecast<'a> {
     leaks: Vec<Leak>,
     /// Indices of the leaks that can be released, by the name of their pool.
     releasable: OnceLock<BTreeMap<String, Vec<usize>>>,
+    /// The names of the nodes that keep leaks because they are not ready.
+    unready: BTreeMap<NodeId, String>,
     breaker: Option<Counted>,
     uncertain: usize,
 }
@@ -131,7 +149,7 @@ impl<'a> Forecast<'a> {
         });
         let holds = breaker.is_some();
         let fate_under = |leak: &Found, operator: &Operator| match leak.fate(operator, holds, now) {
-            fate @ (Fate::Released | Fate::Kept) => fate,
+            fate @ (Fate::Released | Fate::NodeNotReady | Fate::Kept) => fate,
             _ if leak.has_left_en_masse => Fate::MassDeparture,
             fate => fate,
         };
@@ -145,8 +163,11 @@ impl<'a> Forecast<'a> {
         });
         let mut leaks = Vec::from_iter(leaks);
         leaks.sort_by_key(|leak| leak.at);
+        let unready = leaks.iter().filter_map(Leak::unready_node);
+        let unready = unready.map(|node| (node, cache.node_text(node).into()));
         Self {
             operator,
+            unready: unready.collect(),
             leaks,
             releasable: OnceLock::new(),
             breaker,
@@ -218,11 +239,19 @@ impl<'a> Forecast<'a> {
         Command::ipamctl("release --all-leaked")
     }
 
-    /// Returns what a user should do about leaks with this fate; nothing if the operator does it.
+    /// Returns what a user should do about all leaks with this fate.
     pub fn steps(&self, fate: Fate) -> Vec<Step> {
+        let leaks = self.leaks.iter().filter(|leak| leak.fate == fate);
+        self.steps_for(fate, &Vec::from_iter(leaks))
+    }
+
+    /// Returns what a user should do about some leaks with this fate; nothing if the operator does
+    /// it.
+    pub fn steps_for(&self, fate: Fate, leaks: &[&Leak]) -> Vec<Step> {
         let release = |text| vec![self.release(text, Self::release_all())];
         match fate {
             Fate::Released => Vec::new(),
+            Fate::NodeNotReady => unready::steps(&self.unready_nodes(leaks)),
             Fate::Kept => vec![Step::run(
                 "see what keeps each of them",
                 Command::ipamctl("check --only leaked --limit 0 -o wide"),
@@ -244,6 +273,13 @@ impl<'a> Forecast<'a> {
         }
     }
 
+    /// Returns the names of the nodes that keep these leaks because they are not ready.
+    fn unready_nodes(&self, leaks: &[&Leak]) -> BTreeSet<&str> {
+        let nodes = leaks.iter().filter_map(|leak| leak.unready_node());
+        let names = nodes.filter_map(|node| self.unready.get(&node));
+        names.map(String::as_str).collect()
+    }
+
     /// Returns the fate and the steps as one clause.
     pub fn advice(&self, fate: Fate, target: &Target) -> String {
         match Step::joined(&self.steps(fate), target).as_str() {
@@ -253,21 +289,37 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns one problem for each fate. `are_released` says that a step of another problem
-    /// releases all leaks that it can.
-    pub(crate) fn problems(&self, are_released: bool) -> Vec<Problem> {
+    /// releases all leaks that it can, and `is_missed` whether pods lack room in the pool of a leak.
+    pub(crate) fn problems(
+        &self,
+        are_released: bool,
+        is_missed: impl Fn(&Leak) -> bool,
+    ) -> Vec<Problem> {
         let mut by_fate = BTreeMap::<Fate, Vec<&Leak>>::new();
         let is_left = |leak: &&Leak| !(are_released && leak.can_be_released());
         for leak in self.leaks.iter().filter(is_left) {
             by_fate.entry(leak.fate).or_default().push(leak);
         }
-        let problems = by_fate.into_iter();
+        let mut problems = Vec::new();
+        for (fate, mut leaks) in by_fate {
+            leaks.sort_by_key(|leak| leak.ip);
+            let mut problem = self.problem(fate, &leaks);
+            if fate == Fate::NodeNotReady {
+                let nodes = Affected::of(self.unready_nodes(&leaks));
+                problem.evidence = vec![format!("not ready: {}", nodes.phrase(3))];
+                // Most nodes return by themselves.
+                problem.needs_person = leaks.iter().copied().any(&is_missed);
+                if problem.needs_person {
+                    let why = "pods lack room in the pool of these addresses";
+                    problem.evidence.push(why.into());
+                }
+            }
+            problems.push(problem);
+        }
         problems
-            .map(|(fate, leaks)| self.problem(fate, leaks))
-            .collect()
     }
 
-    fn problem(&self, fate: Fate, mut leaks: Vec<&Leak>) -> Problem {
-        leaks.sort_by_key(|leak| leak.ip);
+    fn problem(&self, fate: Fate, leaks: &[&Leak]) -> Problem {
         let are_leaked = quantity(leaks.len(), "address is leaked", "addresses are leaked");
         let cause = format!("{are_leaked}: {}", fate.reason());
         let obstacles = BTreeSet::from_iter(
@@ -281,7 +333,7 @@ impl<'a> Forecast<'a> {
             needs_person: !matches!(fate, Fate::Released | Fate::Kept),
             evidence: obstacles.into_iter().take(3).collect(),
             affected: Affected::of(leaks.iter().map(|leak| leak.ip)),
-            steps: self.steps(fate),
+            steps: self.steps_for(fate, leaks),
             ..Problem::new("leaks", Area::Leaks, Severity::Leak, cause)
         }
     }
@@ -301,6 +353,9 @@ impl Found {
     fn fate(&self, operator: &Operator, breaker_holds: bool, now: Time) -> Fate {
         let is_held = breaker_holds && self.is_counted_by_breaker;
         let state = match operator {
+            _ if matches!(self.obstacle, Some(Obstacle::NodeNotReady(_))) => {
+                return Fate::NodeNotReady;
+            }
             _ if self.obstacle.is_some() => return Fate::Kept,
             Operator::Unknown(_) if is_held => return Fate::UnknownOperatorBreaker,
             Operator::Unknown(_) => return Fate::UnknownOperator,

@@ -149,14 +149,21 @@ alerts! {
         "ipam-operator releases them, but pods keep ending without a call of the CNI plugin. Run \
          `ipamctl check --only leaked` to see which nodes are affected.";
     IPAMLeaksHigh Warning "15m"
-        "sum without (ippool, state) (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held\"})) \
-         > 100 and sum without (ippool, state) \
-         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held\"})) > 0.25 * sum without \
-         (ippool, node) (M(ipam_allocations_in_use))"
+        "sum without (ippool, state) \
+         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready\"})) > 100 and \
+         sum without (ippool, state) \
+         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready\"})) > 0.25 * \
+         sum without (ippool, node) (M(ipam_allocations_in_use))"
         "Many of the allocated addresses are leaked"
         "No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. \
          Either pods end without releasing their addresses, or ipam-operator does not see all \
          pods. Examine some addresses with `ipamctl explain ADDRESS`.";
+    IPAMLeaksOnUnreadyNodes Warning "1h"
+        "M(ipam_gc_leaks{state=~\"node[-_]not[-_]ready\"}) > 0"
+        "Nodes that are not ready keep leaked addresses of IP pool {{ $labels.ippool }}"
+        "Addresses that are not released, because their containers may still run: {{ $value }}. \
+         Run `ipamctl doctor` to see the nodes. Repair them or, if the machines are off, taint \
+         them as out of service or delete their Nodes.";
     IPAMReleasesBraked Warning "5m"
         "M(ipam_operator_condition{condition=\"BrakeEngaged\"}) == 1 and on (cluster) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"

@@ -17,7 +17,7 @@ use ipam_dump::{Dump, DumpRows};
 use ipam_inspect::installed::InstalledOperators;
 use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
-use ipam_inspect::release_rules::Obstacle;
+use ipam_inspect::release_rules::{AnyLeakState, Hold, Obstacle};
 use ipam_objects::capabilities::Capabilities;
 
 use super::ClusterClient;
@@ -167,7 +167,7 @@ impl Loaded {
         wait: Wait,
         limits: &GracePeriods,
         now: Time,
-    ) -> (LeakState, Option<Obstacle>) {
+    ) -> (AnyLeakState, Option<Obstacle>) {
         self.leak_state_with(&mut UnitStates::default(), at, wait, limits, now)
     }
 
@@ -180,16 +180,14 @@ impl Loaded {
         wait: Wait,
         limits: &GracePeriods,
         now: Time,
-    ) -> (LeakState, Option<Obstacle>) {
+    ) -> (AnyLeakState, Option<Obstacle>) {
         let obstacle = self.obstacle(units, at);
         let opt_outs = self.active_opt_outs();
         let is_opted_out = |(block, slot)| opt_outs.allocation(block, slot).is_some();
-        let state = match obstacle {
-            Some(Obstacle::Unit(_)) if self.cache.slot(at).is_some_and(is_opted_out) => {
-                LeakState::OptedOut
-            }
-            Some(Obstacle::Unit(_)) => LeakState::HandleHeld,
-            _ => limits.leak_state(wait, now, now),
+        let state = match obstacle.and_then(Hold::of) {
+            Some(_) if self.cache.slot(at).is_some_and(is_opted_out) => LeakState::OptedOut.into(),
+            Some(hold) => hold.state(),
+            None => limits.leak_state(wait, now, now).into(),
         };
         (state, obstacle)
     }

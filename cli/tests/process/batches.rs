@@ -18,6 +18,7 @@ use crate::live::Lab;
 use crate::proxy::{Server, serve};
 use crate::releases::{lab, of_pod};
 use crate::shell::{ipamctl, name, result};
+use crate::unready_nodes::not_ready;
 
 const CALICO: &str = "/apis/crd.projectcalico.org/v1";
 const PODS: &str = "/api/v1/namespaces/ns/pods";
@@ -135,6 +136,17 @@ async fn changes_between_batches_keep_addresses_without_a_further_read() {
     let done = release(&lab, |_| false, OF_SECOND_BATCH, keep_three(&lab)).await;
     assert_eq!(done.allocated, WITH_THREE_KEPT, "{}", done.notes);
     assert_eq!(done.reads, 2, "{}", done.notes);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_node_that_falls_silent_between_batches_keeps_its_leaks() {
+    let lab = lab(leaky()).await;
+    let silence = lab.patch("/api/v1/nodes/a/status", not_ready());
+    let done = release(&lab, |_| false, OF_SECOND_BATCH, silence).await;
+    let third_batch = ["10.2.0.0", "10.2.0.1", "10.2.0.2", "10.2.0.3"];
+    let kept = [&third_batch[..], &["10.2.0.8", "10.3.0.0"]].concat();
+    assert_eq!(done.allocated, kept, "{}", done.notes);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -71,6 +71,8 @@ pub enum Refusal {
     OptedOut,
     /// The node is not known to be absent any more.
     NodePresent,
+    /// The node is not ready any more.
+    NodeNotReady,
     /// This replica is not the leader any more, or is shutting down.
     NotLeader,
     /// Something that the whole plan depends on has changed.
@@ -79,13 +81,14 @@ pub enum Refusal {
 
 impl Refusal {
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::InUse,
         Self::Unknown,
         Self::Stale,
         Self::Conflict,
         Self::OptedOut,
         Self::NodePresent,
+        Self::NodeNotReady,
         Self::NotLeader,
         Self::Outdated,
     ];
@@ -99,6 +102,7 @@ impl Refusal {
             Refusal::Conflict => "conflict",
             Refusal::OptedOut => "opted-out",
             Refusal::NodePresent => "node-present",
+            Refusal::NodeNotReady => "node-not-ready",
             Refusal::NotLeader => "not-leader",
             Refusal::Outdated => "outdated",
         }
@@ -109,7 +113,11 @@ impl Refusal {
     pub fn is_by_recheck(self) -> bool {
         matches!(
             self,
-            Refusal::InUse | Refusal::Unknown | Refusal::OptedOut | Refusal::NodePresent
+            Refusal::InUse
+                | Refusal::Unknown
+                | Refusal::OptedOut
+                | Refusal::NodePresent
+                | Refusal::NodeNotReady
         )
     }
 
@@ -128,6 +136,7 @@ impl Refusal {
             Refusal::Conflict => "the object has changed since the decision",
             Refusal::OptedOut => "the recheck found that the node is excluded from releases",
             Refusal::NodePresent => "the recheck could not confirm that the node has departed",
+            Refusal::NodeNotReady => "the recheck found that the node is not ready",
             Refusal::NotLeader => "this replica has lost leadership or is shutting down",
             Refusal::Outdated => {
                 "the configuration or the state of the cluster changed during the pass"
@@ -144,6 +153,15 @@ mod tests {
     fn refusals_that_only_mean_a_change_are_not_worth_reporting() {
         let reported = Refusal::ALL.into_iter().filter(|why| why.is_by_recheck());
         let names: Vec<&str> = reported.map(Refusal::as_str).collect();
-        assert_eq!(names, ["in-use", "unknown", "opted-out", "node-present"]);
+        assert_eq!(
+            names,
+            [
+                "in-use",
+                "unknown",
+                "opted-out",
+                "node-present",
+                "node-not-ready"
+            ]
+        );
     }
 }

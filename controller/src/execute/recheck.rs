@@ -2,7 +2,7 @@
 
 use chrono::TimeDelta;
 use ipam_accounting::{Inventory, Verdict};
-pub use ipam_inspect::recheck::{ClusterRecheck, LiveNode, NoRecheck, Recheck};
+pub use ipam_inspect::recheck::{ClusterRecheck, LiveNode, NoRecheck, Recheck, WholeNode};
 use ipam_inspect::recheck::{LiveEvidence, Objection, Terms};
 
 use crate::execute::guard::Refusal;
@@ -30,6 +30,7 @@ pub(crate) fn refusal(
         Objection::NotLeaked(Verdict::Unknown(_)) | Objection::Young => Refusal::Unknown,
         Objection::NotLeaked(_) | Objection::FreesUsed => Refusal::InUse,
         Objection::OptedOut => Refusal::OptedOut,
+        Objection::NodePresent if fresh.unready_node_at(leak.ip).is_some() => Refusal::NodeNotReady,
         Objection::NodePresent => Refusal::NodePresent,
     };
     Some(refusal)

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::schedule::Wait;
 use ipam_inspect::explained;
+use ipam_inspect::release_rules::Hold;
 use ipam_objects::text::to_rfc3339;
 use serde_json::{Value, json};
 
@@ -42,7 +43,10 @@ pub fn explain(state: &StateSnapshot<'_>, ip: IpAddr) -> Value {
     out["state"] = state.gauges().state(block, slot, entry).as_str().into();
     out["since"] = to_rfc3339(now.wall(entry.since)).into();
     out["waitsFor"] = waits_for(entry.wait).into();
-    if let Some(due) = policy.limits.due(entry.wait, entry.since) {
+    // While the node is not ready, the grace period stands still.
+    if entry.held != Some(Hold::NodeNotReady)
+        && let Some(due) = policy.limits.due(entry.wait, entry.since)
+    {
         out["due"] = to_rfc3339(now.wall(due)).into();
     }
     if let Some(by) = entry.held {

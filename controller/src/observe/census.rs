@@ -9,6 +9,7 @@ use ipam_accounting::Time;
 use ipam_accounting::facts::{HandleKey, NodeId};
 use ipam_accounting::inventory::{CachedBlock, Slot, UNKNOWN_NODE};
 use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
+use ipam_inspect::release_rules::{AnyLeakState, Hold};
 use ipnet::IpNet;
 
 use crate::observe::departed::DepartedState;
@@ -40,7 +41,7 @@ pub struct Census {
 /// The numbers of the leaks of one pool.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct PoolLeaks {
-    pub states: Occurrences<LeakState>,
+    pub states: Occurrences<AnyLeakState>,
     /// The nodes of the leaks that Calico's gauge counts as candidates.
     pub candidates: Occurrences<String>,
     /// When the leaks that wait for their own release were first seen.
@@ -55,7 +56,7 @@ struct BlockLeaks {
 
 /// What one leak adds to the numbers.
 struct CountedLeak {
-    state: LeakState,
+    state: AnyLeakState,
     candidate_on: Option<String>,
     waiting_since: Option<Time>,
     held: Option<(&'static str, HandleKey)>,
@@ -106,12 +107,16 @@ impl CountedLeak {
         let cache = &gauges.view.cache;
         let node = slot.node().map_or(UNKNOWN_NODE, |n| cache.node_text(n));
         let is_waiting = !state.is_held() && state != LeakState::WithNode;
+        let held = match entry.held {
+            Some(Hold::Unit(by)) => Some(held_label(by)),
+            Some(Hold::NodeNotReady) | None => None,
+        };
         Self {
             state,
             // Calico's own gauge does not count a tunnel address that waits for its node.
             candidate_on: (entry.wait != Wait::WithNode).then(|| node.into()),
             waiting_since: is_waiting.then_some(entry.since),
-            held: entry.held.map(held_label).zip(slot.handle()),
+            held: held.zip(slot.handle()),
         }
     }
 }

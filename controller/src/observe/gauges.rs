@@ -12,6 +12,7 @@ use ipam_accounting::inventory::{BlockOwner, CachedBlock, NO_POOL, Slot};
 use ipam_accounting::schedule::{HeldBy, LeakState, Member, NodeState, departed};
 use ipam_accounting::tracker::{Counts, PoolId};
 use ipam_accounting::{Evidence as _, Verdict, VerdictKind, judge};
+use ipam_inspect::release_rules::AnyLeakState;
 use ipam_metrics::Samples;
 use ipam_metrics::further as series;
 use ipnet::IpNet;
@@ -134,15 +135,15 @@ impl<'a> Gauges<'a> {
     }
 
     /// Returns the state of a known leak.
-    pub fn state(&self, block: &CachedBlock, slot: &Slot, entry: &LeakEntry) -> LeakState {
+    pub fn state(&self, block: &CachedBlock, slot: &Slot, entry: &LeakEntry) -> AnyLeakState {
         if self.opt_outs().allocation(block, slot).is_some() {
-            return LeakState::OptedOut;
+            return LeakState::OptedOut.into();
         }
-        if entry.held.is_some() {
-            return LeakState::HandleHeld;
+        if let Some(hold) = entry.held {
+            return hold.state();
         }
         let limits = &self.policy.limits;
-        match limits.leak_state(entry.wait, entry.since, self.now.steady) {
+        let state = match limits.leak_state(entry.wait, entry.since, self.now.steady) {
             LeakState::Due if self.policy.mode == Mode::Audit => LeakState::Audit,
             LeakState::Due if self.policy.paused => LeakState::Paused,
             LeakState::Due
@@ -152,7 +153,8 @@ impl<'a> Gauges<'a> {
                 LeakState::Brake
             }
             state => state,
-        }
+        };
+        state.into()
     }
 
     /// Returns the samples of all gauges.
@@ -274,7 +276,7 @@ impl<'a> Gauges<'a> {
 
     fn add_leaks(&self, census: &Census, out: &mut Samples) {
         for (pool, _, _) in self.view.cache.tracker.pools() {
-            for state in LeakState::ALL {
+            for state in AnyLeakState::all() {
                 out.set(&series::LEAKS, &[pool, state.as_str()], 0.0);
             }
             out.set(&series::OLDEST, &[pool], 0.0);

@@ -8,6 +8,7 @@ use ipam::model::Config;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::HeldBy;
+use ipam_inspect::release_rules::Hold;
 use ipam_objects::opt_out::DO_NOT_RELEASE;
 
 use crate::observe::census::Census;
@@ -206,7 +207,10 @@ impl TransitionTracker {
         let leaks_of = |cidr| gauges.ledger.leaks_of(cidr).map(move |leak| (cidr, leak));
         for (cidr, (ordinal, entry)) in census.blocks_with_held_handles().flat_map(leaks_of) {
             let is_held_for_long = gauges.now.steady - entry.since >= HELD_HANDLE_EVENT
-                && matches!(entry.held, Some(HeldBy::InUse | HeldBy::Unknown));
+                && matches!(
+                    entry.held,
+                    Some(Hold::Unit(HeldBy::InUse | HeldBy::Unknown))
+                );
             if !is_held_for_long {
                 continue;
             }
@@ -230,7 +234,7 @@ impl TransitionTracker {
                     (None, Some(node)) => Regarding::Node(cache.node_text(node).into()),
                     _ => continue,
                 };
-                let why = entry.held.map_or("", HeldBy::reason);
+                let why = entry.held.map_or("", Hold::reason);
                 events.say(
                     about,
                     EventReason::HandleHeld,

@@ -7,7 +7,7 @@ use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::{Member, Wait};
 use ipam_accounting::{Inventory, Verdict, judge};
-use ipam_inspect::release_rules::{Decision, Obstacle};
+use ipam_inspect::release_rules::{Decision, Hold, Obstacle, unready_node};
 use rustc_hash::FxHashSet;
 
 use super::{Action, Leaked, Planner};
@@ -132,10 +132,17 @@ impl Planner<'_> {
         let rules = self.rules();
         let mut judged = std::mem::take(&mut self.judged);
         let member = |block: &CachedBlock, slot: &Slot| self.member(block, slot);
-        let decision = rules.decide(&members, member, &limits, &mut judged);
+        let mut decision = rules.decide(&members, member, &limits, &mut judged);
         self.judged = judged;
+        // The rules do not know the aliases that only the ledger remembers.
+        let mut slots = members.iter().filter_map(|at| view.cache.slot(*at));
+        if matches!(decision, Decision::Open { .. })
+            && let Some(node) = slots.find_map(|(_, slot)| self.unready_node_behind(slot.node()?))
+        {
+            decision = Decision::Kept(Obstacle::NodeNotReady(node));
+        }
         let held = match decision {
-            Decision::Kept(Obstacle::Unit(by)) => Some(by),
+            Decision::Kept(obstacle) => Hold::of(obstacle),
             _ => None,
         };
         for at in &members {
@@ -159,6 +166,8 @@ impl Planner<'_> {
             (Leak::PodRecreated, OwnerClass::Pod(pod)) => self.view.cache.pod_created(pod),
             _ => None,
         };
+        let unready =
+            unready_node(&self.view.cache, slot).or_else(|| self.unready_node_behind(slot.node()?));
         let since = self.ledger.see_leak(
             block,
             slot,
@@ -166,6 +175,7 @@ impl Planner<'_> {
                 leak,
                 recreated,
                 wait: member.wait,
+                is_suspended: unready.is_some(),
             },
             self.now,
         );

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use chrono::TimeDelta;
-use imbl::HashSet;
+use imbl::{HashMap, HashSet};
 use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
 pub use ipam_inspect::departures::DepartureLimit;
@@ -14,6 +14,14 @@ pub use ipam_inspect::departures::DepartureLimit;
 pub(crate) struct Departure {
     pub(crate) at: Time,
     pub(crate) node: Box<str>,
+}
+
+/// The node for which the plugin has another name.
+#[derive(Clone, Debug)]
+pub(crate) struct RealNode {
+    pub(crate) name: Box<str>,
+    /// Whether it kept its leaks in the last pass, because it was not ready.
+    pub(crate) keeps_leaks: bool,
 }
 
 /// Nodes that own blocks and were seen alive, and those of them that departed.
@@ -30,6 +38,9 @@ pub struct Departures {
     pub(crate) unobserved: HashSet<Box<str>>,
     /// Those of `suspect` that are the plugin's name for an existing node.
     pub(crate) aliases: HashSet<Box<str>>,
+    /// Nodes by the name that the plugin has for them. Only their pods prove that name, and all of
+    /// those may be deleted by force.
+    pub(crate) real_nodes: HashMap<Box<str>, RealNode>,
     /// Recent departures that earlier leaders have seen, by [`digest`] of the name.
     pub(crate) inherited: BTreeMap<u32, Time>,
     pub(crate) is_mass_departure: bool,
@@ -50,6 +61,7 @@ impl Departures {
         self.suspect.remove(name);
         self.unobserved.remove(name);
         self.aliases.remove(name);
+        self.real_nodes.remove(name);
         self.inherited.remove(&digest(name));
         self.departed.retain(|departure| *departure.node != *name);
         if owns_blocks {
@@ -72,6 +84,7 @@ impl Departures {
         self.suspect.retain(|name, _| known(name));
         self.unobserved.retain(|name| known(name));
         self.aliases.retain(|name| known(name));
+        self.real_nodes.retain(|name, _| known(name));
     }
 
     /// Makes the addresses of a node wait that departed at an unknown time, and possibly together

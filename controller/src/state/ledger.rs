@@ -3,6 +3,8 @@
 //! The large parts are persistent maps: a clone shares them, so planning on a clone costs only as
 //! much as it changes.
 
+mod timers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +18,12 @@ use ipam_accounting::Time;
 use ipam_accounting::facts::{EntryFingerprint, NodeId, UnixSeconds};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, NO_POOL, Slot, UNKNOWN_NODE};
 use ipam_accounting::judge::Leak;
-use ipam_accounting::schedule::{HeldBy, Wait};
+use ipam_accounting::schedule::Wait;
+use ipam_inspect::release_rules::Hold;
 use ipnet::IpNet;
 use rustc_hash::FxBuildHasher;
 
+pub use self::timers::{TimerKey, Timers};
 use crate::state::backlog::Backlog;
 use crate::state::brake::Brake;
 use crate::state::departures::Departures;
@@ -39,8 +43,10 @@ pub struct LeakEntry {
     /// Fingerprint of the allocation's attributes. Any change means that this is another
     /// allocation.
     entry: EntryFingerprint,
-    /// Monotonic time at which the leak was first observed.
+    /// Monotonic time at which the leak was first observed, plus the time that does not count.
     pub since: Time,
+    /// Monotonic time since which the wait stands still, because the node is not ready.
+    suspended: Option<Time>,
     /// Reason of the leak.
     pub leak: Leak,
     /// Creation time of the pod that has taken the owner's name, if this is the reason of the leak.
@@ -48,7 +54,7 @@ pub struct LeakEntry {
     /// Condition that the release must wait for.
     pub wait: Wait,
     /// Reason why the leak is kept, if any.
-    pub held: Option<HeldBy>,
+    pub held: Option<Hold>,
 }
 
 /// A leak as it is judged in the current pass.
@@ -60,6 +66,8 @@ pub struct SeenLeak {
     pub recreated: Option<UnixSeconds>,
     /// Condition that the release must wait for.
     pub wait: Wait,
+    /// Whether the wait stands still, because the node is not ready.
+    pub is_suspended: bool,
 }
 
 /// An empty block that has been observed.
@@ -69,61 +77,6 @@ pub struct EmptyBlock {
     pub since: Time,
     /// Sequence number of the block, unchanged since then.
     pub seq: i64,
-}
-
-/// What is checked again when a timer expires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TimerKey {
-    /// A block.
-    Block(IpNet),
-    /// A departed node.
-    Node(NodeId),
-}
-
-/// Timers, at most one per key.
-#[derive(Clone, Debug, Default)]
-pub struct Timers {
-    by_time: OrdSet<(Time, TimerKey)>,
-    by_key: SharedMap<TimerKey, Time>,
-}
-
-impl Timers {
-    /// Sets the timer of `subject` to `at`, unless an earlier time is set already.
-    pub fn lower(&mut self, subject: TimerKey, at: Time) {
-        match self.by_key.get(&subject) {
-            Some(before) if *before <= at => return,
-            Some(before) => drop(self.by_time.remove(&(*before, subject))),
-            None => {}
-        }
-        self.by_key.insert(subject, at);
-        self.by_time.insert((at, subject));
-    }
-
-    /// Removes the timer of `subject`.
-    pub fn clear(&mut self, subject: TimerKey) {
-        if let Some(at) = self.by_key.remove(&subject) {
-            self.by_time.remove(&(at, subject));
-        }
-    }
-
-    /// Removes and returns the keys whose timers have expired. A timer expires at exactly its time,
-    /// not after it.
-    pub fn take_due(&mut self, now: Time) -> Vec<TimerKey> {
-        let mut due = Vec::new();
-        while let Some(&(at, subject)) = self.by_time.get_min() {
-            if at > now {
-                break;
-            }
-            self.clear(subject);
-            due.push(subject);
-        }
-        due
-    }
-
-    /// Returns the time at which the next timer expires, if any.
-    pub fn next(&self) -> Option<Time> {
-        self.by_time.get_min().map(|(at, _)| *at)
-    }
 }
 
 /// The object of an action.
@@ -288,7 +241,8 @@ impl Ledger {
 
     /// Records a leak, and returns the time since which it has been observed. The time is kept only
     /// for the same allocation. It restarts when a new pod takes the name of the owner, because the
-    /// new pod gets the whole grace period to report its addresses.
+    /// new pod gets the whole grace period to report its addresses. Time for which the wait was
+    /// suspended is left out once it continues.
     pub fn see_leak(
         &mut self,
         block: &CachedBlock,
@@ -300,6 +254,7 @@ impl Ledger {
             leak,
             recreated,
             wait,
+            is_suspended,
         } = seen;
         self.outdate(block.cidr);
         let entries = self.leaks.entry(block.cidr).or_default();
@@ -309,10 +264,15 @@ impl Ledger {
         let has_new_pod = |e: &LeakEntry| {
             leak == Leak::PodRecreated && (e.leak != leak || e.recreated != recreated)
         };
-        let since = match known {
-            Some(known) if !has_new_pod(known) => known.since,
-            _ => now,
+        let (mut since, mut suspended) = match known {
+            Some(known) if !has_new_pod(known) => (known.since, known.suspended),
+            _ => (now, None),
         };
+        if is_suspended {
+            suspended.get_or_insert(now);
+        } else if let Some(from) = suspended.take() {
+            since += now - from.max(since);
+        }
         let held = known.and_then(|known| known.held);
         entries.insert(
             slot.ordinal,
@@ -320,6 +280,7 @@ impl Ledger {
                 seq: slot.seq,
                 entry: slot.entry,
                 since,
+                suspended,
                 leak,
                 recreated,
                 wait,
@@ -348,6 +309,7 @@ impl Ledger {
         for (_, entries) in self.leaks.iter_mut() {
             for entry in entries.values_mut() {
                 entry.since += gap;
+                entry.suspended = entry.suspended.map(|from| from + gap);
             }
         }
         let later = |(cidr, empty): (&IpNet, &EmptyBlock)| {
@@ -381,7 +343,7 @@ impl Ledger {
     }
 
     /// Records why a leak is kept.
-    pub fn set_held(&mut self, block: IpNet, ordinal: u16, held: Option<HeldBy>) {
+    pub fn set_held(&mut self, block: IpNet, ordinal: u16, held: Option<Hold>) {
         if let Some(entry) = self.leaks.get_mut(&block).and_then(|e| e.get_mut(&ordinal)) {
             entry.held = held;
             self.outdate(block);

@@ -12,6 +12,7 @@
 //! A pod that starts after the recheck gets a new allocation. The release names the old one
 //! exactly, so it cannot affect the new one.
 
+mod nodes;
 mod rivals;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,29 +29,11 @@ use ipam_accounting::judge::{Leak, SandboxRelation, Unknown, node_has_departed};
 use ipam_accounting::schedule::Wait;
 use ipam_accounting::{Evidence, Inventory, Verdict, judge};
 use ipam_client::{Connection, lookup};
-use ipam_objects::facts::CoreObject;
 use ipam_objects::update::ResourceKind;
 
+pub use self::nodes::{LiveNode, WholeNode};
 use self::rivals::JudgedRivals;
-
-/// What an existing node says about its addresses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LiveNode {
-    /// Whether the node is opted out.
-    pub opted_out: bool,
-    /// Tunnel addresses that the node reports.
-    pub tunnels: Vec<IpAddr>,
-}
-
-impl LiveNode {
-    fn from_object(object: &CoreObject) -> Self {
-        let tunnels = object.node().tunnels.iter().map(|t| t.ip).collect();
-        Self {
-            opted_out: object.opt_out().is_some_and(|says| says.holds()),
-            tunnels,
-        }
-    }
-}
+use crate::release_rules::node_of_containers;
 
 /// Source of live evidence for the recheck. By default every method returns `None`, which means
 /// that there is nothing fresher than the cache.
@@ -66,6 +49,11 @@ pub trait Recheck: Send + Sync {
     /// Reads a node.
     fn node(&self, _name: &str) -> impl Future<Output = Option<Lookup<LiveNode>>> + Send {
         std::future::ready(None)
+    }
+    /// Reads a node, and whether it is ready.
+    #[doc(hidden)]
+    fn whole_node(&self, name: &str) -> impl Future<Output = Option<Lookup<WholeNode>>> + Send {
+        async move { Some(self.node(name).await?.map(WholeNode::from)) }
     }
     /// Reads a virtual machine.
     fn vm(&self, _namespace: &str, _name: &str) -> impl Future<Output = Option<Lookup<()>>> + Send {
@@ -114,10 +102,13 @@ impl Recheck for ClusterRecheck {
         )
     }
     async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
+        Some(self.whole_node(name).await?.map(|node| node.live))
+    }
+    async fn whole_node(&self, name: &str) -> Option<Lookup<WholeNode>> {
         Some(
             lookup(&self.connection, ResourceKind::Node, "", name)
                 .await
-                .map(|node| LiveNode::from_object(&node)),
+                .map(|node| WholeNode::from_object(&node)),
         )
     }
     async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {
@@ -168,7 +159,8 @@ pub enum Objection {
     Young,
     /// The node of the allocation is opted out.
     OptedOut,
-    /// The release relies on the departure of the node, which is no longer certain.
+    /// Containers may still run on the node: it is not ready, or the release relies on its
+    /// departure, which is no longer certain.
     NodePresent,
     /// The write would also free an address of the block that is in use.
     FreesUsed,
@@ -185,6 +177,8 @@ pub struct LiveEvidence<'a> {
     tunnels: BTreeMap<IpAddr, NodeId>,
     /// Nodes that are opted out.
     opted_out: BTreeSet<NodeId>,
+    /// Nodes that keep their leaks, because they are not ready.
+    unready: BTreeSet<NodeId>,
     vms: BTreeMap<VmId, Lookup<()>>,
     vmis: BTreeMap<VmId, Lookup<VmiFacts>>,
     rivals: JudgedRivals,
@@ -209,6 +203,7 @@ impl Involved {
                 continue;
             };
             involved.nodes.extend(slot.node());
+            involved.nodes.extend(node_of_containers(cache, slot));
             match slot.class() {
                 OwnerClass::Pod(pod) => drop(involved.pods.insert(pod)),
                 OwnerClass::Vm(Some(vm)) => drop(involved.vms.insert(vm)),
@@ -232,6 +227,7 @@ impl<'a> LiveEvidence<'a> {
             reporters: BTreeMap::new(),
             tunnels: BTreeMap::new(),
             opted_out: BTreeSet::new(),
+            unready: BTreeSet::new(),
             vms: BTreeMap::new(),
             vmis: BTreeMap::new(),
             rivals: JudgedRivals::default(),
@@ -255,7 +251,9 @@ impl<'a> LiveEvidence<'a> {
                 facts
             }))
         });
-        let nodes = read_concurrently(nodes, recheck, |node| recheck.node(cache.node_text(node)));
+        let nodes = read_concurrently(nodes, recheck, |node| {
+            recheck.whole_node(cache.node_text(node))
+        });
         let vmis = read_concurrently(vms.clone(), recheck, |vm| async move {
             let (namespace, name) = cache.vm_name(vm);
             recheck.vmi(namespace, name).await
@@ -278,17 +276,6 @@ impl<'a> LiveEvidence<'a> {
             evidence.add_pod(pod, live);
         }
         evidence
-    }
-
-    fn add_node(&mut self, node: NodeId, live: Lookup<LiveNode>) {
-        if let Lookup::Seen(live) = &live {
-            if live.opted_out {
-                self.opted_out.insert(node);
-            }
-            self.tunnels
-                .extend(live.tunnels.iter().map(|ip| (*ip, node)));
-        }
-        self.nodes.insert(node, live.map(|_| ()));
     }
 
     fn add_pod(&mut self, pod: PodId, live: Lookup<PodFacts>) {
@@ -335,6 +322,9 @@ impl<'a> LiveEvidence<'a> {
         };
         if wait == Wait::Now && !node_has_departed(&allocation, self) {
             return Some(Objection::NodePresent);
+        }
+        if let Some(objection) = self.objection_of_node(slot) {
+            return Some(objection);
         }
         let has_waited = terms.scheduled && wait != Wait::Now;
         let now = self.cache.time().and_then(UnixSeconds::of);

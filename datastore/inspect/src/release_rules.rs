@@ -5,19 +5,21 @@
 //! an open one: the operator waits, and a user need not.
 
 mod rivals;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
-use ipam_accounting::facts::NodeId;
+use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, Member, ReleaseState, Wait};
-use ipam_accounting::{Inventory, Time};
+use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipnet::IpNet;
 
 use self::rivals::DecisiveRivals;
+pub use self::state::{AnyLeakState, Hold};
 use crate::opt_outs::ActiveOptOuts;
 
 /// What keeps a leaked address, however long one waits.
@@ -26,6 +28,8 @@ use crate::opt_outs::ActiveOptOuts;
 pub enum Obstacle {
     /// Something keeps the handle or pod sandbox.
     Unit(HeldBy),
+    /// This node is not ready, so containers on it may still use the address.
+    NodeNotReady(NodeId),
     /// The address is released with a departed node that an undecodable object may refer to.
     NodeInQuarantine,
     /// The address is released with a departed node of which something is opted out.
@@ -49,6 +53,7 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unit(by) => f.write_str(by.reason()),
+            Self::NodeNotReady(_) => f.write_str(Hold::NodeNotReady.reason()),
             Self::NodeInQuarantine => {
                 f.write_str("an object that cannot be decoded may refer to its node")
             }
@@ -69,6 +74,30 @@ impl fmt::Display for Obstacle {
             ),
         }
     }
+}
+
+/// Returns the node on which the containers of an allocation run: the one that it records, or the
+/// one that the plugin calls by that name. `None` unless the owner is a pod or VM.
+pub fn node_of_containers(cache: &Inventory, slot: &Slot) -> Option<NodeId> {
+    if !matches!(slot.class(), OwnerClass::Pod(_) | OwnerClass::Vm(_)) {
+        return None;
+    }
+    let recorded = slot.node()?;
+    if cache.node(recorded).is_absent() {
+        return cache.aliased_node(recorded).or(Some(recorded));
+    }
+    Some(recorded)
+}
+
+/// Returns whether a node exists, and keeps its leaks because it is not ready.
+pub fn keeps_leaks(cache: &Inventory, node: NodeId) -> bool {
+    let facts = cache.node_facts(node);
+    facts.is_some_and(|facts| facts.host.keeps_leaks())
+}
+
+/// Returns the node that keeps an allocation, should it be leaked, because it is not ready.
+pub fn unready_node(cache: &Inventory, slot: &Slot) -> Option<NodeId> {
+    node_of_containers(cache, slot).filter(|node| keeps_leaks(cache, *node))
 }
 
 /// Decision about allocations that are released together.
@@ -134,6 +163,10 @@ impl<'a> ReleaseRules<'a> {
             ReleaseState::Quiet => Decision::NotLeaked,
             ReleaseState::Held(by) => Decision::Kept(Obstacle::Unit(by)),
             ReleaseState::Open { due, with_node } => {
+                let mut slots = self.slots(unit).chain(self.slots(&rivals));
+                if let Some(node) = slots.find_map(|(_, slot)| unready_node(cache, slot)) {
+                    return Decision::Kept(Obstacle::NodeNotReady(node));
+                }
                 match self.awaited_nodes(unit, &rivals, with_node, judged) {
                     Ok(nodes) => self
                         .frees_used(unit)

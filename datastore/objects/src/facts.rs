@@ -125,6 +125,14 @@ struct Spec {
     pod_cidrs: Option<Vec<String>>,
     #[serde(default, rename = "podCIDR")]
     pod_cidr: Option<String>,
+    #[serde(default)]
+    taints: Option<Vec<Taint>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Taint {
+    #[serde(default)]
+    key: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -16,7 +16,7 @@ use ipam_objects::requests::ADDRESSES;
 
 use super::Pod;
 use super::cause::{Cause, edit_pod};
-use crate::{Command, Facts, Forecast, Requests, Step};
+use crate::{Command, Facts, Fate, Forecast, Requests, Step};
 
 /// Assigns fixed addresses in a copy of the IPAM objects, which is made for the first of them.
 pub(super) struct FixedAddresses<'a> {
@@ -89,6 +89,17 @@ impl<'a> FixedAddresses<'a> {
                 .forecast
                 .release("release it", Command::ipamctl("release").value(ip));
             return Some(Cause::fixed_address(ip, &why, step));
+        }
+        if let Some(leak) = self.forecast.leak(at)
+            && let Some(node) = leak.unready_node()
+        {
+            let node = cache.node_text(node);
+            let reason = format!(
+                "the pod requests address {ip}, which {owner} may still use, because node {node} \
+                 is not ready"
+            );
+            let steps = self.forecast.steps_for(Fate::NodeNotReady, &[leak]);
+            return Some(Cause::refusal("fixed-address", reason, steps));
         }
         // The allocation of a pod that is just starting may be that of its present sandbox.
         if slot.class() == OwnerClass::Pod(pod.id) && pod.failure().is_some() {

@@ -13,8 +13,9 @@
 //! # Assumptions
 //!
 //! The rules hold only under the assumptions of the operator. Watches and passes lag by less than
-//! half a grace period, and so do the containers of a pod that was deleted by force. No container
-//! runs on a node that was deleted on purpose.
+//! half a grace period. A kubelet needs less than that to end the containers of a pod that was deleted
+//! by force, but only while it works: a silent one ends nothing, for any length of time. No container
+//! runs on a node that was deleted on purpose, or declared to be switched off.
 
 mod cluster;
 mod events;

@@ -25,6 +25,7 @@ scenario_tests! {
     address_assigned_again_to_its_handle_is_kept: AssignedAgain;
     pod_on_a_new_node_keeps_its_address: NewNode;
     pod_deleted_by_force_keeps_its_address_while_it_runs: Forced;
+    pod_of_a_silent_kubelet_keeps_its_address_while_it_runs: SilentKubelet;
     unreported_address_of_a_running_pod_is_kept: TwoAddresses;
     address_of_a_pod_with_an_undecodable_block_is_kept: Undecodable;
     reported_address_of_another_pod_is_kept: Adopted;

@@ -24,7 +24,7 @@ use ipam_objects::Update;
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
 use ipam_operator::config::IndexRepairMode;
-use ipam_operator::execute::recheck::LiveNode;
+use ipam_operator::execute::recheck::{LiveNode, WholeNode};
 use ipam_operator::state::brake::Allowance;
 use ipam_operator::state::departures::DepartureLimit;
 use ipam_operator::state::opt_outs::OptOuts;
@@ -158,9 +158,12 @@ impl World {
                 let tunnels = |facts: NodeFacts| facts.tunnels.iter().map(|t| t.ip).collect();
                 self.live.nodes.insert(
                     name.into(),
-                    facts.map(|facts| LiveNode {
-                        opted_out,
-                        tunnels: tunnels(facts),
+                    facts.map(|facts| WholeNode {
+                        keeps_leaks: Some(facts.host.keeps_leaks()),
+                        live: LiveNode {
+                            opted_out,
+                            tunnels: tunnels(facts),
+                        },
                     }),
                 );
             }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use ipam_accounting::facts::{Lookup, PodFacts, VmiFacts};
-use ipam_operator::execute::recheck::{LiveNode, Recheck};
+use ipam_operator::execute::recheck::{LiveNode, Recheck, WholeNode};
 
 /// Results of the recheck before a release, where they differ from the view.
 #[derive(Debug, Default)]
 pub(super) struct Live {
     pub(super) pods: BTreeMap<(String, String), Lookup<PodFacts<String>>>,
-    pub(super) nodes: BTreeMap<String, Lookup<LiveNode>>,
+    pub(super) nodes: BTreeMap<String, Lookup<WholeNode>>,
     pub(super) vms: BTreeMap<(String, String), Lookup<()>>,
     pub(super) vmis: BTreeMap<(String, String), Lookup<VmiFacts>>,
     /// Kinds and names of the objects for which no recheck has asked since they were set.
@@ -41,6 +41,9 @@ impl Recheck for Live {
         self.staged_pod(namespace, name)
     }
     async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
+        Some(self.whole_node(name).await?.map(|node| node.live))
+    }
+    async fn whole_node(&self, name: &str) -> Option<Lookup<WholeNode>> {
         self.read(&format!("node {name}"));
         self.nodes.get(name).cloned()
     }

@@ -32,7 +32,7 @@ use ipam_objects::opt_out::DO_NOT_RELEASE;
 use ipam_objects::update::ResourceKind;
 use ipam_objects::{ApiGroup, Update};
 use ipam_operator::execute::guard::NoopGuard;
-use ipam_operator::execute::recheck::{ClusterRecheck, LiveNode, Recheck};
+use ipam_operator::execute::recheck::{ClusterRecheck, LiveNode, Recheck, WholeNode};
 use ipam_operator::state::opt_outs::OptOutKind;
 use ipam_operator::state::view::{Gate, View};
 use serde_json::{Value, json};
@@ -153,6 +153,10 @@ impl Recheck for Meanwhile {
     async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
         self.happens().await;
         self.live.node(name).await
+    }
+    async fn whole_node(&self, name: &str) -> Option<Lookup<WholeNode>> {
+        self.happens().await;
+        self.live.whole_node(name).await
     }
     async fn vm(&self, namespace: &str, name: &str) -> Option<Lookup<()>> {
         self.happens().await;

@@ -249,7 +249,8 @@ fn pod_and_node() -> [(&'static str, &'static str, Value); 2] {
             "initContainerStatuses": [status("y", waiting.clone())],
             "ephemeralContainerStatuses": [status("z", waiting), status("zz", running)]}});
     let node = json!({"metadata": metadata,
-        "spec": {"podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd01::/64"]},
+        "spec": {"podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd01::/64"],
+            "taints": [{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]},
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
     [
         ("/api/v1/pods", "/api/v1/namespaces/default/pods", pod),

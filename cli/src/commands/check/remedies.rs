@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ipam::audit::AnyFinding;
 use ipam_accounting::VerdictKind;
-use ipam_diagnosis::{Command, Facts, Fate, Forecast, Remedies, Step, Target};
+use ipam_diagnosis::{Command, Facts, Fate, Forecast, Leak, Remedies, Step, Target};
 
 use super::{FilterArgs, Problem};
 
@@ -60,15 +60,18 @@ impl Adviser<'_> {
         }
         let forecast = self.facts.forecast();
         let mut classes = BTreeMap::<Class, Vec<(IpAddr, &mut Problem)>>::new();
+        let mut leaks = BTreeMap::<Class, Vec<&Leak>>::new();
         for problem in problems {
-            if let Some((ip, class)) = self.classify(problem, &forecast) {
+            if let Some((ip, leak)) = self.classify(problem, &forecast) {
+                let class = leak.map_or(Class::Unknown, |leak| Class::Leaked(leak.fate));
+                leaks.entry(class).or_default().extend(leak);
                 classes.entry(class).or_default().push((ip, problem));
             }
         }
         let mut remedies = Vec::new();
         for (class, members) in classes {
             let addresses: Vec<IpAddr> = members.iter().map(|(ip, _)| *ip).collect();
-            let steps = |ip| self.steps(class, ip, &forecast);
+            let steps = |ip| self.steps(class, ip, &leaks[&class], &forecast);
             let first_steps = steps(addresses[0]);
             let shared = self.advice(class, &first_steps);
             for (ip, problem) in members {
@@ -87,29 +90,40 @@ impl Adviser<'_> {
         remedies
     }
 
-    fn classify(&self, problem: &Problem, forecast: &Forecast<'_>) -> Option<(IpAddr, Class)> {
+    /// Returns the address of a problem with its leak, or without one if its verdict is unknown.
+    fn classify<'f>(
+        &self,
+        problem: &Problem,
+        forecast: &'f Forecast<'_>,
+    ) -> Option<(IpAddr, Option<&'f Leak>)> {
         let allocation = problem.allocation.as_ref()?;
         let ip = allocation.ip;
         match allocation.verdict {
-            VerdictKind::Unknown => Some((ip, Class::Unknown)),
+            VerdictKind::Unknown => Some((ip, None)),
             VerdictKind::Leaked => {
                 let mut slots = self.facts.cache.allocations_at(ip);
                 // An address has several allocations if blocks overlap.
                 let cidr: ipnet::IpNet = allocation.block.parse().ok()?;
                 let (at, _, _) = slots.find(|(_, block, _)| block.cidr == cidr)?;
-                Some((ip, Class::Leaked(forecast.leak(at)?.fate)))
+                Some((ip, Some(forecast.leak(at)?)))
             }
             _ => None,
         }
     }
 
-    fn steps(&self, class: Class, ip: IpAddr, forecast: &Forecast<'_>) -> Vec<Step> {
+    fn steps(
+        &self,
+        class: Class,
+        ip: IpAddr,
+        leaks: &[&Leak],
+        forecast: &Forecast<'_>,
+    ) -> Vec<Step> {
         let explain = |text| vec![Step::run(text, Command::ipamctl("explain").value(ip))];
         match class {
             Class::Unknown => explain("see what is uncertain"),
             Class::Leaked(Fate::Kept) => explain("see what keeps it"),
             Class::Leaked(fate) => {
-                let steps = forecast.steps(fate).into_iter();
+                let steps = forecast.steps_for(fate, leaks).into_iter();
                 steps.map(|step| self.narrowed(step)).collect()
             }
         }

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use ipam_accounting::VerdictKind;
 use ipam_accounting::plural::quantity;
-use ipam_accounting::schedule::LeakState;
 use ipam_diagnosis::{Fate, Step, Target};
+use ipam_inspect::release_rules::AnyLeakState;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -74,7 +74,7 @@ pub struct ExplainedAddress {
         serialize_with = "as_optional_text"
     )]
     #[schemars(with = "Option<String>")]
-    pub state: Option<LeakState>,
+    pub state: Option<AnyLeakState>,
     /// When the address is released, or why it is not, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,

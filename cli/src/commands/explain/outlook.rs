@@ -35,7 +35,9 @@ impl<'a> Outlook<'a> {
     /// Returns the future of the leak at `at`, which has to wait for `wait`.
     pub fn of(&self, at: AllocRef, wait: Wait) -> Option<Prospect> {
         let leak = self.forecast.leak(at)?;
-        if let Some(obstacle) = leak.obstacle {
+        if leak.fate != Fate::NodeNotReady
+            && let Some(obstacle) = leak.obstacle
+        {
             return Some(Prospect {
                 release: format!("not at present: {obstacle}"),
                 fate: leak.fate,
@@ -43,6 +45,7 @@ impl<'a> Outlook<'a> {
             });
         }
         let release = match (leak.fate, self.time_of_release(wait)) {
+            (Fate::NodeNotReady, _) => format!("not at present: {}", leak.fate.reason()),
             (Fate::Released, Some(time)) => format!("by the operator, {time}"),
             (Fate::UnknownOperator, Some(time)) => {
                 format!("only by an operator in enforce mode, {time}")
@@ -55,7 +58,7 @@ impl<'a> Outlook<'a> {
         Some(Prospect {
             release,
             fate: leak.fate,
-            steps: self.forecast.steps(leak.fate),
+            steps: self.forecast.steps_for(leak.fate, &[leak]),
         })
     }
 

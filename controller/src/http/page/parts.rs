@@ -3,8 +3,8 @@
 use chrono::TimeDelta;
 use ipam::pools::PoolState;
 use ipam_accounting::Time;
-use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
+use ipam_inspect::release_rules::AnyLeakState;
 use ipam_objects::program::version_and_revision;
 use maud::{DOCTYPE, Markup, html};
 
@@ -436,7 +436,7 @@ fn address_columns() -> [Column<AddressRow>; 7] {
         Column::text(
             "state",
             "State",
-            |r| html! { (r.address.state.map_or("", LeakState::as_str)) },
+            |r| html! { (r.address.state.map_or("", AnyLeakState::as_str)) },
             |a, b| a.address.state.cmp(&b.address.state),
         ),
         Column::text(

@@ -10,6 +10,7 @@ use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
 use ipam_accounting::{Verdict, judge};
+use ipam_inspect::release_rules::AnyLeakState;
 use ipam_objects::text::network;
 use ipnet::IpNet;
 
@@ -98,7 +99,7 @@ pub struct AddressView {
     /// Verdict on the allocation.
     pub verdict: Verdict,
     /// State of a leak; `None` if the address is not known to be leaked.
-    pub state: Option<LeakState>,
+    pub state: Option<AnyLeakState>,
     /// Time at which the leak was first observed, by the steady clock.
     pub since: Option<Time>,
     /// Time at which the release is due.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam_accounting::schedule::LeakState;
 use ipam_diagnosis::{Facts, Fate, Step};
+use ipam_inspect::release_rules::AnyLeakState;
 use serde::Serialize;
 
 use super::HeldLeak;
@@ -17,7 +18,7 @@ use crate::state::policy::Mode;
 #[derive(Clone, Debug)]
 pub struct Remaining {
     /// Number of leaked addresses in each state.
-    pub(super) by_state: BTreeMap<LeakState, u64>,
+    pub(super) by_state: BTreeMap<AnyLeakState, u64>,
     /// The addresses that the circuit breaker holds back, or would in enforce mode.
     pub(crate) braked: Vec<HeldLeak>,
 }
@@ -55,13 +56,16 @@ impl Remaining {
             let ip = block.ip(slot);
             // A tunnel address waits for the rest of its node, which only the mode keeps.
             let leak_state = if previewed.contains(&ip) {
-                LeakState::Audit
+                LeakState::Audit.into()
             } else {
                 gauges.state(block, slot, entry)
             };
             *by_state.entry(leak_state).or_default() += 1;
             if breaker_holds
-                && matches!(leak_state, LeakState::Audit | LeakState::Brake)
+                && matches!(
+                    leak_state.basic(),
+                    Some(LeakState::Audit | LeakState::Brake)
+                )
                 && is_counted_by_brake(state.view, state.ledger, slot)
             {
                 let handle = slot.handle().map(|h| cache.handle_text(h).into());

@@ -3,6 +3,7 @@
 use ipam_accounting::VerdictKind;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
+use ipam_inspect::release_rules::AnyLeakState;
 
 use super::text::steps;
 use super::{BreakerHold, Document};
@@ -88,7 +89,11 @@ fn untouched(document: &Document) -> String {
     text
 }
 
-fn cause(state: LeakState) -> &'static str {
+fn cause(state: AnyLeakState) -> &'static str {
+    let state = match state {
+        AnyLeakState::Basic(state) => state,
+        AnyLeakState::NodeNotReady => return "a node that is not ready keeps its leaks",
+    };
     match state {
         LeakState::OptedOut => "excluded by an opt-out",
         LeakState::HandleHeld => "not safe to release, as explained above",

@@ -103,6 +103,7 @@ fn leaks_are_counted_by_block() {
     let now = Time::UNIX_EPOCH;
     for (_, block) in view.cache.blocks() {
         let seen = SeenLeak {
+            is_suspended: false,
             leak: Leak::PodGone,
             recreated: None,
             wait: Wait::Grace,

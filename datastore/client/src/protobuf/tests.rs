@@ -21,6 +21,8 @@ const NUMBERS: &str = "
     metadata: creationTimestamp=8 deletionTimestamp=9 labels=11 annotations=12 ownerReferences=13
     ownerReferences: kind=1 name=3 apiVersion=5 controller=6
     spec: containers=2 nodeName=10 hostNetwork=11 hostPID=12 podCIDR=1 providerID=3 podCIDRs=7
+    spec: taints=5
+    taints: key=1 value=2 effect=3
     containers: name=1 image=2
     PodStatus: phase=1 conditions=2 hostIP=5 podIP=6 containerStatuses=8 podIPs=12
     PodStatus: initContainerStatuses=10 ephemeralContainerStatuses=13
@@ -151,7 +153,8 @@ fn examples() -> [(Schema, &'static str, Value); 2] {
             "conditions": [{"type": "PodReadyToStartContainers", "status": "False"}]}});
     let node = json!({"metadata": metadata,
         "spec": {"podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd01::/64"],
-            "providerID": "TEXT"},
+            "providerID": "TEXT", "taints": [
+                {"key": "node.kubernetes.io/out-of-service", "value": "v", "effect": "NoExecute"}]},
         "status": {"volumesInUse": ["g"], "allocatable": {"cpu": "4", "pods": "110"}, "addresses": [
             {"type": "InternalIP", "address": "192.0.2.1"},
             {"type": "Hostname", "address": "TEXT"}],

@@ -10,6 +10,7 @@ use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
 use ipam_accounting::schedule::{GracePeriods, Member, Wait};
 use ipam_accounting::{Inventory, Verdict};
 
+use super::unready_node;
 use crate::by_unit::ByUnit;
 
 /// What a verdict on a rival means for a release.
@@ -26,13 +27,14 @@ enum Effect {
 struct Role {
     effect: Effect,
     is_opted_out: bool,
+    is_on_unready_node: bool,
     is_with_node: bool,
     /// The node, if the rival is released with it.
     node: Option<NodeId>,
 }
 
 impl Role {
-    fn new(member: &Member, slot: &Slot, is_opted_out: bool) -> Self {
+    fn new(cache: &Inventory, member: &Member, slot: &Slot, is_opted_out: bool) -> Self {
         let is_with_node = member.wait == Wait::WithNode;
         Self {
             effect: match member.verdict {
@@ -41,6 +43,7 @@ impl Role {
                 Verdict::InUse(_) | Verdict::Unknown(_) => Effect::Prevents,
             },
             is_opted_out,
+            is_on_unready_node: unready_node(cache, slot).is_some(),
             is_with_node,
             node: slot.node().filter(|_| is_with_node),
         }
@@ -99,7 +102,7 @@ fn last_of_each_role(
             continue;
         };
         let judged = member(block, slot);
-        let role = Role::new(&judged, slot, is_opted_out(block, slot));
+        let role = Role::new(cache, &judged, slot, is_opted_out(block, slot));
         let due = limits.due(judged.wait, judged.since);
         // A wait that never ends is the longest.
         let candidate = (due.is_none(), due, *at);

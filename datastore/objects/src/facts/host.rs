@@ -19,6 +19,11 @@ pub(super) const WIREGUARD: [&str; 2] = [
 pub(super) const INTERNAL: &str = "InternalIP";
 /// Type of the entry of `status.conditions` that is read.
 pub(super) const READY: &str = "Ready";
+/// Keys of the taints by which an administrator or a cloud provider states that a machine is off.
+pub(super) const SHUT_DOWN: [&str; 2] = [
+    "node.kubernetes.io/out-of-service",
+    "node.cloudprovider.kubernetes.io/shutdown",
+];
 /// Labels by which providers mark their virtual nodes.
 const VIRTUAL: [(&str, &str); 3] = [
     ("type", "virtual-kubelet"),
@@ -27,7 +32,7 @@ const VIRTUAL: [(&str, &str); 3] = [
 ];
 
 impl CoreObject {
-    /// Extracts the facts of a node that audits read. What cannot be parsed is left out.
+    /// Extracts the facts of a node that no verdict depends on. What cannot be parsed is left out.
     pub(super) fn host(&self) -> HostFacts {
         let mut host = HostFacts::default();
         let labels = self.node_labels();
@@ -51,6 +56,9 @@ impl CoreObject {
             let cidrs = spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten());
             host.pod_cidrs = cidrs.filter_map(|cidr| cidr.parse().ok()).collect();
             host.pod_cidrs.dedup();
+            let taints = spec.taints.iter().flatten();
+            let mut keys = taints.filter_map(|taint| taint.key.as_deref());
+            host.is_shut_down = keys.any(|key| SHUT_DOWN.contains(&key));
         }
         let allocatable = self.status.as_ref().and_then(|s| s.allocatable.as_ref());
         host.max_pods = allocatable.and_then(|resources| whole_number(&resources["pods"]));
@@ -81,6 +89,36 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_node_keeps_its_leaks_while_it_is_not_ready_and_not_known_to_be_off() {
+        let ready = |status: &str| json!([{"type": "Ready", "status": status}]);
+        let taint = |key: &str| json!([{"key": "other"}, {"key": key, "effect": "NoSchedule"}]);
+        for (conditions, taints, want) in [
+            (ready("True"), Value::Null, false),
+            (json!([]), Value::Null, false),
+            (ready("False"), Value::Null, true),
+            (
+                ready("Unknown"),
+                taint("node.kubernetes.io/unreachable"),
+                true,
+            ),
+            (
+                ready("Unknown"),
+                taint("node.kubernetes.io/out-of-service"),
+                false,
+            ),
+            (
+                ready("False"),
+                taint("node.cloudprovider.kubernetes.io/shutdown"),
+                false,
+            ),
+        ] {
+            let node = json!({"spec": {"taints": taints}, "status": {"conditions": conditions}});
+            let host = CoreObject::deserialize(&node).expect("decodes").host();
+            assert_eq!(host.keeps_leaks(), want, "{node}");
+        }
+    }
 
     #[test]
     fn the_pod_capacity_is_a_quantity_and_never_makes_a_node_undecodable() {

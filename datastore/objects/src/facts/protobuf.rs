@@ -164,6 +164,19 @@ struct NodeSpec {
     #[prost(string, repeated, tag = "7")]
     #[serde(skip_serializing_if = "Vec::is_empty", rename = "podCIDRs")]
     pod_cidrs: Vec<String>,
+    #[prost(message, repeated, tag = "5")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    taints: Vec<Taint>,
+}
+
+#[derive(Message, Serialize)]
+struct Taint {
+    #[prost(string, tag = "1")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    key: String,
+    #[prost(string, tag = "3")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    effect: String,
 }
 
 #[derive(Message, Serialize)]

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::host::{INTERNAL, OWN_ADDRESSES, READY, WIREGUARD};
+use super::host::{INTERNAL, OWN_ADDRESSES, READY, SHUT_DOWN, WIREGUARD};
 use super::network::SANDBOX_READY;
 use super::{
     AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
@@ -139,7 +139,15 @@ fn add_pod_fields(object: &Value, out: &mut Map<String, Value>) {
 }
 
 fn add_node_fields(object: &Value, out: &mut Map<String, Value>) {
-    let spec = selected_fields(&object["spec"], &["podCIDR", "podCIDRs"]);
+    let mut spec = selected_fields(&object["spec"], &["podCIDR", "podCIDRs"]);
+    let taints = object["spec"]["taints"].as_array().into_iter().flatten();
+    let taints: Vec<Value> = taints
+        .filter(|taint| SHUT_DOWN.iter().any(|key| taint["key"] == *key))
+        .map(|taint| selected_fields(taint, &["key", "effect"]).into())
+        .collect();
+    if !taints.is_empty() {
+        spec.insert("taints".into(), taints.into());
+    }
     let addresses = object["status"]["addresses"].as_array().into_iter();
     let internal = addresses.flatten().filter(|a| a["type"] == INTERNAL);
     let internal: Value = internal.cloned().collect();
@@ -182,6 +190,8 @@ mod tests {
                 WIREGUARD[0]: "secret", OWN_ADDRESSES[1]: "fd00::1/64", "private": "secret"},
             "ownerReferences": [{"kind": "VirtualMachine", "name": "private"}]});
         let spec = json!({"nodeName": "n", "hostNetwork": false, "podCIDRs": ["10.0.0.0/24"],
+            "taints": [{"key": "secret", "effect": "NoSchedule"},
+                {"key": "node.kubernetes.io/out-of-service", "value": "secret", "effect": "NoExecute"}],
             "containers": [{"env": [{"name": "PASSWORD", "value": "secret"}]}]});
         let status = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}],
             "allocatable": {"pods": "110", "example.com/secret": "1"},
@@ -204,7 +214,7 @@ mod tests {
                 assert_eq!(a.node(), b.node());
                 let host = b.node().host;
                 assert_eq!((host.addresses.len(), host.pod_cidrs.len()), (2, 1));
-                assert!(host.is_not_ready);
+                assert!(host.is_not_ready && host.is_shut_down);
                 assert_eq!((host.wireguard, host.max_pods), ([true, false], Some(110)));
             }
             if kind == "Pod" {

@@ -1,6 +1,8 @@
 //! The simulated cluster: pods with their addresses, the objects of the API server, and the CNI
 //! plugin, which assigns and releases addresses through the library.
 
+mod server;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
@@ -14,10 +16,10 @@ use ipam_objects::Update;
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::ResourceKind;
 use ipam_operator::clocks::SimClock;
-use ipam_operator::execute::recheck::{LiveNode, Recheck};
 
+pub(super) use self::server::Server;
 use super::events::{Event, Node, Pod, STEADY};
-use crate::gate::{Ending, Gate, Gated, OBJECTS, RowSet};
+use crate::gate::{Ending, Gate, Gated, RowSet};
 
 /// Namespace of all pods.
 const NAMESPACE: &str = "ns";
@@ -30,13 +32,25 @@ pub(super) struct Objects {
     pods: BTreeMap<Pod, PodFacts<String>>,
     /// Nodes, each with whether it is opted out.
     pub(super) nodes: BTreeMap<Node, bool>,
+    /// The kubelets that do not work.
+    kubelets: BTreeMap<Node, Kubelet>,
+}
+
+/// The state of a kubelet, which its node shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Kubelet {
+    Works,
+    Silent,
+    /// The machine is off.
+    Fenced,
 }
 
 /// Whether the containers of a pod run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Life {
     Runs,
-    /// The containers still run, although the pod was deleted by force at this time.
+    /// The containers still run, although the pod was deleted by force. Since then, the kubelet has
+    /// worked for this number of halves of a grace period.
     Lingers(u32),
     Ended,
 }
@@ -60,12 +74,6 @@ pub(super) struct State {
     excluded: BTreeSet<(IpAddr, String)>,
     /// Objects that have disappeared by mistake, and the time at which they did.
     vanished: Option<(u32, Objects)>,
-}
-
-/// The API server, as a replica of the operator rechecks it.
-pub(super) struct Server {
-    requests: Gated,
-    state: Arc<Mutex<State>>,
 }
 
 /// The cluster.
@@ -104,10 +112,17 @@ impl Objects {
         Update::Pod(NAMESPACE.into(), pod_name(pod), facts)
     }
 
+    fn kubelet(&self, node: Node) -> Kubelet {
+        self.kubelets.get(&node).copied().unwrap_or(Kubelet::Works)
+    }
+
     /// Returns the state of a node as a watch shows it.
     fn node(&self, node: Node) -> [Update; 2] {
         let (name, excluded) = (node.to_string(), self.nodes.get(&node));
-        let facts = excluded.map_or(Lookup::Absent, |_| Lookup::Seen(NodeFacts::default()));
+        let mut facts = NodeFacts::default();
+        facts.host.is_not_ready = self.kubelet(node) != Kubelet::Works;
+        facts.host.is_shut_down = self.kubelet(node) == Kubelet::Fenced;
+        let facts = excluded.map_or(Lookup::Absent, |_| Lookup::Seen(facts));
         let opt_out = (excluded == Some(&true)).then(opt_out);
         [
             Update::Node(name.clone(), facts),
@@ -169,6 +184,29 @@ impl State {
         Vec::new()
     }
 
+    /// Returns whether the kubelet of a sandbox works.
+    fn is_tended(&self, sandbox: &Sandbox) -> bool {
+        self.objects.kubelet(sandbox.node) == Kubelet::Works
+    }
+
+    /// Changes the state of a kubelet. A machine that is switched off loses its pods.
+    fn set_kubelet(&mut self, node: Node, kubelet: Kubelet) -> Vec<Update> {
+        match kubelet {
+            Kubelet::Works => self.objects.kubelets.remove(&node),
+            _ => self.objects.kubelets.insert(node, kubelet),
+        };
+        let mut updates = Vec::from(self.objects.node(node));
+        if kubelet == Kubelet::Fenced {
+            for sandbox in self.sandboxes.iter_mut().filter(|s| s.node == node) {
+                if std::mem::replace(&mut sandbox.life, Life::Ended) == Life::Runs {
+                    self.objects.pods.remove(&sandbox.pod);
+                    updates.push(self.objects.pod(sandbox.pod));
+                }
+            }
+        }
+        updates
+    }
+
     /// Shows the last address of a pod in its status.
     fn report(&mut self, pod: Pod) -> Vec<Update> {
         let ip = self.last(pod).and_then(|s| s.ips.last().copied());
@@ -207,6 +245,7 @@ impl State {
         let gone = Objects {
             pods,
             nodes: self.objects.nodes.split_off(&from),
+            kubelets: BTreeMap::new(),
         };
         let updates = self.objects.updates(&gone);
         self.vanished = Some((tick, gone));
@@ -314,15 +353,28 @@ impl Cluster {
         let leaked =
             |pod| ended(pod).is_some_and(|s| held.iter().any(|(_, handle)| *handle == s.handle));
         let room = held.len() < self.size;
+        let kubelet = |node| state.objects.kubelet(node);
+        let works = |node| registered(node) && kubelet(node) == Kubelet::Works;
+        let tended = |pod| state.last(pod).is_some_and(|s| state.is_tended(s));
         match event {
-            Event::Start(pod, node) => registered(node) && !exists(pod) && room,
+            Event::Start(pod, node) => works(node) && !exists(pod) && room,
             Event::StartAgain(pod, node) => {
-                let free = registered(node) && !exists(pod) && ended(pod).is_some();
+                let free = works(node) && !exists(pod) && ended(pod).is_some();
                 free && (room || leaked(pod))
             }
-            Event::Report(pod) => state.objects.pods.get(&pod).is_some_and(|f| !f.reported),
-            Event::End(pod) | Event::Lose(pod) | Event::Force(pod) => exists(pod),
-            Event::Stop(pod) => state.lingers(pod).is_some(),
+            Event::Report(pod) => {
+                tended(pod) && state.objects.pods.get(&pod).is_some_and(|f| !f.reported)
+            }
+            Event::End(pod) | Event::Lose(pod) => exists(pod) && tended(pod),
+            Event::Force(pod) => exists(pod),
+            Event::Stop(pod) => {
+                let lingering = state.lingers(pod).map(|at| &state.sandboxes[at]);
+                lingering.is_some_and(|sandbox| state.is_tended(sandbox))
+            }
+            Event::Silence(node) => works(node),
+            Event::Return(node) | Event::Fence(node) => {
+                registered(node) && kubelet(node) == Kubelet::Silent
+            }
             Event::Release(pod) => leaked(pod),
             Event::Join(node) => !registered(node) && state.vanished.is_none(),
             Event::Depart(node) => registered(node) && state.running().all(|s| s.node != node),
@@ -334,15 +386,27 @@ impl Cluster {
         }
     }
 
-    /// Returns whether half a grace period may pass. The containers of a pod that was deleted by
-    /// force end before the grace period does. Objects that have disappeared by mistake return
-    /// after `patience` halves.
+    /// Returns whether half a grace period may pass. A kubelet ends the containers of a pod that
+    /// was deleted by force before it has worked for a whole one. Objects that have disappeared by
+    /// mistake return after `patience` halves.
     pub(super) fn may_wait(&self, tick: u32, patience: u32) -> bool {
         let state = self.state();
-        let overdue = |s: &Sandbox| matches!(s.life, Life::Lingers(since) if since < tick);
+        let overdue = |s: &Sandbox| matches!(s.life, Life::Lingers(1..)) && state.is_tended(s);
         let vanished = state.vanished.as_ref();
         !state.sandboxes.iter().any(overdue)
             && vanished.is_none_or(|(since, _)| tick - since < patience)
+    }
+
+    /// Lets half a grace period pass for the kubelets that work.
+    pub(super) fn wait(&self) {
+        let state = &mut *self.state();
+        for sandbox in &mut state.sandboxes {
+            if let Life::Lingers(halves) = &mut sandbox.life
+                && state.objects.kubelet(sandbox.node) == Kubelet::Works
+            {
+                *halves += 1;
+            }
+        }
     }
 
     /// Executes an event. Returns the changes as the watches show them.
@@ -361,14 +425,18 @@ impl Cluster {
             Event::Start(..) | Event::StartAgain(..) | Event::Release(_) => Vec::new(),
             Event::Report(pod) => state.report(pod),
             Event::End(pod) | Event::Lose(pod) => state.end(pod, Life::Ended),
-            Event::Force(pod) => state.end(pod, Life::Lingers(tick)),
+            Event::Force(pod) => state.end(pod, Life::Lingers(0)),
             Event::Stop(pod) => state.stop(pod),
+            Event::Silence(node) => state.set_kubelet(node, Kubelet::Silent),
+            Event::Return(node) => state.set_kubelet(node, Kubelet::Works),
+            Event::Fence(node) => state.set_kubelet(node, Kubelet::Fenced),
             Event::Join(node) => {
                 state.objects.nodes.insert(node, false);
                 state.objects.node(node).into()
             }
             Event::Depart(node) => {
                 state.objects.nodes.remove(&node);
+                state.objects.kubelets.remove(&node);
                 state.objects.node(node).into()
             }
             Event::Adopt(pod, of) => {
@@ -494,14 +562,18 @@ impl Cluster {
             .sandboxes
             .iter()
             .filter(|s| matches!(s.life, Life::Lingers(_)));
-        let silent = state
+        let kubelets = state.objects.kubelets.iter();
+        let silent = kubelets.filter(|(_, kubelet)| **kubelet == Kubelet::Silent);
+        let returns = silent.map(|(node, _)| Event::Return(*node));
+        let unreported = state
             .objects
             .pods
             .iter()
             .filter(|(_, facts)| !facts.reported);
         let stops = lingering.map(|s| Event::Stop(s.pod));
-        let reports = silent.map(|(pod, _)| Event::Report(*pod));
-        restore.into_iter().chain(stops).chain(reports).collect()
+        let reports = unreported.map(|(pod, _)| Event::Report(*pod));
+        let endings = restore.into_iter().chain(returns);
+        endings.chain(stops).chain(reports).collect()
     }
 
     /// Returns a leak, or an affinity of a departed node, that the operator must still reclaim.
@@ -529,34 +601,5 @@ impl Cluster {
         leaked
             .map(|(ip, _)| format!("address {ip}"))
             .or_else(|| departed().map(|row| format!("the affinity of {}", row.key.0)))
-    }
-}
-
-impl Recheck for Server {
-    async fn pod(&self, _: &str, name: &str) -> Option<Lookup<PodFacts<String>>> {
-        let pod = name.trim_start_matches('p').parse::<Pod>().ok();
-        let read = || lock(&self.state).objects.pods.get(&pod?).cloned();
-        Some(found(self.requests.ask(OBJECTS, read).await))
-    }
-
-    async fn node(&self, name: &str) -> Option<Lookup<LiveNode>> {
-        let read = || {
-            let state = lock(&self.state);
-            state.objects.nodes.get(&name.chars().next()?).copied()
-        };
-        let node = found(self.requests.ask(OBJECTS, read).await);
-        Some(node.map(|opted_out| LiveNode {
-            opted_out,
-            tunnels: Vec::new(),
-        }))
-    }
-}
-
-/// Converts the result of a read; `None` if it failed.
-fn found<T>(read: Option<Option<T>>) -> Lookup<T> {
-    match read {
-        Some(Some(object)) => Lookup::Seen(object),
-        Some(None) => Lookup::Absent,
-        None => Lookup::Unsure,
     }
 }

@@ -31,6 +31,13 @@ pub enum Event {
     Release(Pod),
     /// A node registers.
     Join(Node),
+    /// The kubelet of a node falls silent, and the node is marked as not ready. Its containers go on
+    /// running, whatever happens to their pods.
+    Silence(Node),
+    /// A silent kubelet works again, and its node is ready.
+    Return(Node),
+    /// The machine of a silent kubelet is switched off, and its node is tainted as out of service.
+    Fence(Node),
     /// A node without running pods is deleted.
     Depart(Node),
     /// A pod starts and reports the addresses that are still allocated to another pod, which has

@@ -72,6 +72,8 @@ scenarios! {
     NewNode,
     /// Pods are deleted by force, and one gets the leaked address of another.
     Forced,
+    /// A pod is deleted by force, and its kubelet falls silent and returns.
+    SilentKubelet,
     /// A pod has two addresses and reports one of them.
     TwoAddresses,
     /// As `TwoAddresses`, and the address that the pod reports is in an undecodable block.
@@ -154,6 +156,13 @@ impl Setup {
         let pods = (0..3).map(|pod| (pod, nodes[random.usize(..3)], random.usize(1..3)));
         let pods = pods.chain([(7, 'a', 2), (8, 'b', 1)]).collect();
         let mut events = [Join('b'), Join('c'), Depart('b'), Depart('c')].repeat(2);
+        events.extend([
+            Silence('b'),
+            Return('b'),
+            Silence('c'),
+            Return('c'),
+            Fence('c'),
+        ]);
         for pod in 0..4 {
             events.extend(nodes.map(|node| Start(pod, node)));
             events.extend(nodes.map(|node| StartAgain(pod, node)));
@@ -193,6 +202,13 @@ impl Setup {
             Scenario::Forced => {
                 let next = [Release(0), Start(1, 'a'), Force(1), Stop(1)];
                 Self::new(&[&[Force(0), Stop(0)], &next[..]].concat(), 3).with((0, 'a', 1))
+            }
+            Scenario::SilentKubelet => {
+                let events = [Silence('b'), Force(0), Return('b'), Stop(0)];
+                Self {
+                    nodes: vec!['a', 'b'],
+                    ..Self::new(&events, 3).with((0, 'b', 1))
+                }
             }
             Scenario::TwoAddresses => Self {
                 pods: vec![(7, 'a', 1), (8, 'a', 1), (0, 'a', 2)],

@@ -516,6 +516,7 @@ impl Schedule for World<'_> {
             Step::Restart(number) => self.restart(number),
             Step::LoseWatch(number, watch) => self.replicas[number].lose_watch(watch),
             Step::Wait => {
+                self.cluster.wait();
                 (self.tick, self.time) = (self.tick + 1, self.time + HALF_GRACE);
                 self.set_clock();
             }

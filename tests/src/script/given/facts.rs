@@ -58,6 +58,12 @@ pub(super) fn node(words: &[&str]) -> Result<Lookup<NodeFacts>, String> {
             facts.host.windows = true;
             Ok(Lookup::Seen(facts))
         }
+        [state @ ("not-ready" | "shut-down")] => {
+            let mut facts = NodeFacts::default();
+            facts.host.is_not_ready = true;
+            facts.host.is_shut_down = *state == "shut-down";
+            Ok(Lookup::Seen(facts))
+        }
         ["pods", most] => {
             let mut facts = NodeFacts::default();
             facts.host.max_pods = Some(most.parse().map_err(|_| bad(most))?);

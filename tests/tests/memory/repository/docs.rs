@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use ipam::ErrorClass;
 use ipam::audit::AnyFindingKind;
 use ipam_accounting::Verdict;
-use ipam_accounting::schedule::LeakState;
 use ipam_inspect::opt_outs::OptOutKind;
+use ipam_inspect::release_rules::AnyLeakState;
 use ipam_metrics::further::{FURTHER, SeriesKind, Visibility};
 use ipam_operator::config::keys::KEYS;
 use ipam_operator::execute::event::ActionKind;
@@ -64,7 +64,7 @@ fn every_metric_is_documented() {
 fn every_state_and_rule_is_documented() {
     let read = |path| std::fs::read_to_string(repo(path)).expect("found");
     let (metrics, rules) = (read("docs/metrics.md"), read("docs/rules.md"));
-    let states = LeakState::ALL.iter().map(|state| state.as_str());
+    let states = AnyLeakState::all().map(AnyLeakState::as_str);
     let nodes = DepartedState::ALL.iter().map(|state| state.as_str());
     let refusals = Refusal::ALL.iter().map(|refusal| refusal.as_str());
     let actions = ActionKind::ALL.iter().map(|action| action.as_str());

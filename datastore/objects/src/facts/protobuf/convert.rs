@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     Condition, ContainerStatus, Entry, Metadata, Node, NodeAddress, OwnerReference, Pod, PodIp,
-    Resource,
+    Resource, Taint,
 };
 use crate::facts::{self, CoreObject};
 
@@ -42,6 +42,7 @@ impl From<Node> for CoreObject {
         let spec = facts::Spec {
             pod_cidr: optional(node.spec.pod_cidr),
             pod_cidrs: list(node.spec.pod_cidrs),
+            taints: list(node.spec.taints),
             ..facts::Spec::default()
         };
         let status = facts::Status {
@@ -106,6 +107,14 @@ impl From<NodeAddress> for facts::NodeAddress {
         Self {
             kind: Some(lossy(entry.kind)),
             address: Some(lossy(entry.address)),
+        }
+    }
+}
+
+impl From<Taint> for facts::Taint {
+    fn from(taint: Taint) -> Self {
+        Self {
+            key: optional(taint.key),
         }
     }
 }

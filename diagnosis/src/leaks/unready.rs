@@ -1,0 +1,32 @@
+//! The ways out for leaks that a node keeps because it is not ready.
+
+use std::collections::BTreeSet;
+
+use crate::{Command, Step};
+
+/// Number of nodes that get commands. The next diagnosis names the others.
+const MOST_NODES: usize = 3;
+
+/// The taint by which an administrator states that a machine is off.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+
+/// Returns the steps that end the hold of these nodes. Each taint has a command of its own, because
+/// it is a statement about one machine.
+pub(super) fn steps(nodes: &BTreeSet<&str>) -> Vec<Step> {
+    let named = || nodes.iter().take(MOST_NODES);
+    let mut steps = vec![Step::run(
+        "repair the node, whose kubelet then ends the containers; see why it is not ready",
+        Command::kubectl("describe node").values(named()),
+    )];
+    for node in named() {
+        let taint = Command::kubectl("taint node").value(node);
+        let text = "declare it out of service until it runs again, or delete its Node";
+        let is_off = format!("the machine of {node} is switched off, and not just unreachable");
+        steps.push(Step::run(text, taint.words(OUT_OF_SERVICE)).after_checking(is_off));
+    }
+    if nodes.len() > MOST_NODES {
+        let again = Command::ipamctl("check --only leaked");
+        steps.push(Step::run("get the commands for the other nodes", again));
+    }
+    steps
+}
