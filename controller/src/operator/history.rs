@@ -44,8 +44,15 @@ pub(super) fn record(view: &View, ledger: &Ledger, actions: &[Action], policy: &
     let now = with_server_time(policy, now);
     let brake = &ledger.brake;
     let planned = count_planned_releases(view, ledger, actions);
+    let next = Releases {
+        at: now.steady,
+        count: planned,
+        permitted: brake.permitted_of(planned),
+    };
+    let all = || brake.released.iter().chain([&next]);
     ledger.journal.record(History {
-        released: releases_by_interval(brake, planned, policy, now),
+        released: by_interval(all().map(|r| (r.at, r.count)), policy, now),
+        permitted: by_interval(all().map(|r| (r.at, r.permitted)), policy, now),
         engaged: brake.state() == BrakeState::Engaged,
         allowance: used_allowance(brake, planned),
         departed: recent_departures(ledger, now),
@@ -65,23 +72,18 @@ fn count_planned_releases(view: &View, ledger: &Ledger, actions: &[Action]) -> u
         .count() as u64
 }
 
-/// Returns the numbers of past and `planned` releases, by the end of their interval.
-fn releases_by_interval(
-    brake: &Brake,
-    planned: u64,
+/// Sums up numbers of releases by the end of the interval of their time.
+fn by_interval(
+    releases: impl Iterator<Item = (Time, u64)>,
     policy: &Policy,
     now: Now,
 ) -> BTreeMap<u32, u32> {
     let step = (policy.brake.window.num_seconds() / INTERVALS).max(1);
-    let next = (planned > 0).then_some(Releases {
-        at: now.steady,
-        count: planned,
-    });
     let mut sums = BTreeMap::<u32, u32>::new();
-    for releases in brake.released.iter().copied().chain(next) {
-        let interval_end = unix_seconds_rounded_up(now.wall(releases.at), step);
+    for (at, count) in releases.filter(|(_, count)| *count > 0) {
+        let interval_end = unix_seconds_rounded_up(now.wall(at), step);
         let sum = sums.entry(interval_end).or_default();
-        *sum = sum.saturating_add(saturating_u32(releases.count));
+        *sum = sum.saturating_add(saturating_u32(count));
     }
     sums
 }
@@ -90,15 +92,12 @@ fn releases_by_interval(
 fn used_allowance(brake: &Brake, planned: u64) -> Option<UsedAllowance> {
     let AllowanceUse {
         allowance,
-        mut released,
+        released,
     } = brake.allowance_use?;
-    if matches!(brake.state(), BrakeState::Allowed(_)) {
-        released += planned;
-    }
     Some(UsedAllowance {
         up_to: allowance.up_to,
         until: allowance.until.to_rfc3339(),
-        used: saturating_u32(released),
+        used: saturating_u32(released + brake.permitted_of(planned)),
     })
 }
 
@@ -152,8 +151,13 @@ pub(super) fn recall(view: &mut View, ledger: &mut Ledger, policy: &Policy, now:
         .map(|(at, count)| Releases {
             at: steady_time(at),
             count: count.into(),
+            permitted: history
+                .permitted
+                .get(&at)
+                .map_or(0, |n| count.min(*n).into()),
         })
         .collect();
+    ledger.brake.is_recalled = true;
     if let Some(last) = ledger.brake.released.last() {
         ledger.bucket.set(0, last.at);
     }

@@ -2,7 +2,8 @@
 //! a time window, none of them is.
 //!
 //! It counts all leaks that are due, not only those that this pass would release, so that leaks
-//! that become due one after the other cannot evade the limit.
+//! that become due one after the other cannot evade the limit. Releases under an allowance count
+//! as well, until no leak is due any more: a person has judged them.
 
 use ipam_accounting::Time;
 use ipam_accounting::inventory::{CachedBlock, Slot};
@@ -42,6 +43,16 @@ impl Planner<'_> {
     pub(super) fn apply_brake(&mut self) {
         let limit = self.policy.brake;
         let count = self.recount();
+        if std::mem::take(&mut self.ledger.brake.is_recalled) {
+            self.ledger.brake.inherited_at = Some(self.now);
+        }
+        if self.policy.writes()
+            && count.due == 0
+            && self.ledger.brake.has_permitted()
+            && !self.may_have_backlog()
+        {
+            self.ledger.brake.forget_permitted();
+        }
         let mut counted = Counted {
             due: count.due,
             released: self.ledger.brake.released_since(self.now - limit.window),
@@ -66,6 +77,23 @@ impl Planner<'_> {
         };
         let held_back = self.releases_beyond(allowed);
         self.drop_actions(&held_back, self.now + ENGAGED_RECHECK);
+    }
+
+    /// Returns whether a leak may belong to the backlog of an allowance although it is not counted
+    /// as due: its block was just written, or its wait began again with this leader.
+    fn may_have_backlog(&self) -> bool {
+        let inherited_at = self.ledger.brake.inherited_at;
+        self.ledger.leaks().any(|(cidr, ordinal, entry)| {
+            let Some(wait_ends) = self.policy.limits.due(entry.wait, entry.since) else {
+                return false;
+            };
+            let is_inherited = inherited_at.is_some_and(|at| entry.since <= at);
+            let block = self.view.cache.block_of(cidr);
+            let slot = block.and_then(|(_, block)| block.slot(ordinal));
+            (wait_ends <= self.now || is_inherited)
+                && entry.held.is_none()
+                && slot.is_some_and(|slot| is_counted_by_brake(self.view, &self.ledger, slot))
+        })
     }
 
     /// Returns the sorted indices of the counted releases that exceed `allowed` addresses.
@@ -153,6 +181,18 @@ impl Brake {
     fn released_since(&mut self, start: Time) -> u64 {
         self.released.retain(|releases| releases.at > start);
         self.released.iter().map(|releases| releases.count).sum()
+    }
+
+    fn has_permitted(&self) -> bool {
+        self.released.iter().any(|releases| releases.permitted > 0)
+    }
+
+    /// Removes the releases under an allowance from the window.
+    fn forget_permitted(&mut self) {
+        for releases in &mut self.released {
+            releases.count -= std::mem::take(&mut releases.permitted);
+        }
+        self.released.retain(|releases| releases.count > 0);
     }
 
     /// Returns the number of addresses that an allowance still permits. A changed allowance starts

@@ -26,6 +26,8 @@ pub(crate) const ENGAGED_RECHECK: TimeDelta = TimeDelta::seconds(60);
 pub(crate) struct Releases {
     pub(crate) at: Time,
     pub(crate) count: u64,
+    /// How many of them an allowance has permitted.
+    pub(crate) permitted: u64,
 }
 
 /// An allowance, and the number of addresses released under it.
@@ -47,6 +49,11 @@ pub struct Brake {
     pub(crate) released: Vec<Releases>,
     /// The last allowance, and the number of addresses released under it.
     pub(crate) allowance_use: Option<AllowanceUse>,
+    /// Whether the history of another leader was taken over since the last pass.
+    pub(crate) is_recalled: bool,
+    /// Time of the first pass with that history. A leak that is as old may have been due for the
+    /// other leader, even if it is not for this one.
+    pub(crate) inherited_at: Option<Time>,
 }
 
 impl Brake {
@@ -70,11 +77,27 @@ impl Brake {
         self.below_limit_since = None;
     }
 
+    /// Returns how many of the next releases happen under an allowance: all or none.
+    pub(crate) fn permitted_of(&self, releases: u64) -> u64 {
+        match self.state {
+            BrakeState::Allowed(_) => releases,
+            BrakeState::Clear | BrakeState::Engaged => 0,
+        }
+    }
+
     /// Records the release of an address that is counted.
     pub fn released(&mut self, at: Time) {
+        let permitted = self.permitted_of(1);
         match self.released.last_mut() {
-            Some(last) if last.at == at => last.count += 1,
-            _ => self.released.push(Releases { at, count: 1 }),
+            Some(last) if last.at == at => {
+                last.count += 1;
+                last.permitted += permitted;
+            }
+            _ => self.released.push(Releases {
+                at,
+                count: 1,
+                permitted,
+            }),
         }
         if let BrakeState::Allowed(left) = &mut self.state
             && let Some(used) = &mut self.allowance_use

@@ -16,6 +16,9 @@ pub struct History {
     /// Number of releases that the circuit breaker counts, by time.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) released: BTreeMap<u32, u32>,
+    /// How many of them an allowance has permitted, by the same times.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) permitted: BTreeMap<u32, u32>,
     /// Whether the circuit breaker is engaged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) engaged: bool,

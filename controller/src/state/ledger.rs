@@ -306,6 +306,7 @@ impl Ledger {
         };
         self.tally = Tally::default();
         self.touched = None;
+        self.brake.inherited_at = self.brake.inherited_at.map(|at| at + gap);
         for (_, entries) in self.leaks.iter_mut() {
             for entry in entries.values_mut() {
                 entry.since += gap;
