@@ -63,7 +63,9 @@ impl UnixSeconds {
         Self::of(text[..end].parse::<DateTime<FixedOffset>>().ok()?.to_utc())
     }
 
-    pub(crate) fn time(self) -> Option<Time> {
+    /// Returns the same time as a [`Time`].
+    #[doc(hidden)]
+    pub fn time(self) -> Option<Time> {
         DateTime::from_timestamp(self.0.get().into(), 0)
     }
 

@@ -1,6 +1,7 @@
 //! What will happen to the leaks of a cluster, and what a user must do about them.
 
 mod unready;
+mod young;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,8 +16,10 @@ use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_inspect::brake::{self, Counted};
 use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::departures::mass_departure;
+use ipam_inspect::recheck::YoungUnits;
 use ipam_inspect::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
 
+use self::young::Young;
 use crate::{
     Affected, Area, Command, Health, Operator, OperatorState, Problem, Severity, Step, Target,
 };
@@ -64,7 +67,7 @@ impl Fate {
     pub fn reason(self) -> &'static str {
         match self {
             Self::Released => "the operator releases leaks after their grace period",
-            Self::Breaker => "the operator's circuit breaker holds back so many releases",
+            Self::Breaker => "the operator's circuit breaker holds back releases",
             Self::NoGracePeriod => "with a leak grace period of 0, the operator keeps leaks",
             Self::Audit => "the operator is in audit mode, and releases nothing",
             Self::Paused => "the operator is paused, and releases nothing",
@@ -96,6 +99,8 @@ pub struct Leak {
     pub fate: Fate,
     /// What would happen to it if the operator worked, in enforce mode and without a pause.
     pub fate_if_enforced: Fate,
+    /// The time from which `ipamctl` releases it, if that lies in the future.
+    pub young_until: Option<Time>,
     /// Whether its node has left in a mass departure.
     has_left_en_masse: bool,
 }
@@ -126,6 +131,9 @@ pub struct Forecast<'a> {
     releasable: OnceLock<BTreeMap<String, Vec<usize>>>,
     /// The names of the nodes that keep leaks because they are not ready.
     unready: BTreeMap<NodeId, String>,
+    /// The young ones among the leaks that can be released.
+    young: Option<Young>,
+    has_invalid_config: bool,
     breaker: Option<Counted>,
     uncertain: usize,
 }
@@ -153,12 +161,14 @@ impl<'a> Forecast<'a> {
             _ if leak.has_left_en_masse => Fate::MassDeparture,
             fate => fate,
         };
+        let mut young = YoungUnits::default();
         let leaks = found.into_iter().map(|leak| Leak {
             at: leak.at,
             ip: leak.ip,
             obstacle: leak.obstacle,
             fate: fate_under(&leak, operator),
             fate_if_enforced: fate_under(&leak, &enforcing),
+            young_until: young.until(cache, leak.at).filter(|until| now < *until),
             has_left_en_masse: leak.has_left_en_masse,
         });
         let mut leaks = Vec::from_iter(leaks);
@@ -168,11 +178,20 @@ impl<'a> Forecast<'a> {
         Self {
             operator,
             unready: unready.collect(),
+            young: Young::among(leaks.iter().filter(|leak| leak.can_be_released())),
+            has_invalid_config: false,
             leaks,
             releasable: OnceLock::new(),
             breaker,
             uncertain,
         }
+    }
+
+    /// Records whether the IPAM configuration is invalid, in which case `ipamctl` releases nothing.
+    #[must_use]
+    pub fn with_invalid_config(mut self, is_invalid: bool) -> Self {
+        self.has_invalid_config = is_invalid;
+        self
     }
 
     /// Returns all leaks.
@@ -219,19 +238,40 @@ impl<'a> Forecast<'a> {
         self.breaker
     }
 
-    /// Returns the step that releases leaks now. `release` is the command that selects them, such as
-    /// [`Self::release_all`], and `text` says what it achieves.
+    /// Returns the step that releases all leaks that can be released. `release` is the command for
+    /// that, and `text` says what it achieves.
     pub fn release(&self, text: impl Into<String>, release: Command) -> Step {
-        let step = Step::run(text, release);
-        let is_paused = self.operator.state().is_some_and(|state| state.paused);
-        match self.breaker {
-            Some(Counted { due, total, .. }) => step.after_checking(format!(
-                "their pods are really gone, and not just missing after a restore: {due} of \
-                 {total} addresses is enough for the circuit breaker"
-            )),
-            None if is_paused => step.after_checking("the reason for the operator's pause is over"),
-            None => step,
+        self.release_step(text.into(), self.young, release)
+    }
+
+    /// Does the same for a command that selects only these leaks.
+    pub fn release_of(&self, text: impl Into<String>, leaks: &[&Leak], release: Command) -> Step {
+        self.release_step(text.into(), Young::among(leaks.iter().copied()), release)
+    }
+
+    /// Builds every step that releases leaks, with all that the command or a person needs first.
+    fn release_step(&self, text: String, young: Option<Young>, release: Command) -> Step {
+        let text = match young {
+            Some(young) => young.qualify(&text),
+            None => text,
+        };
+        let mut first = Vec::new();
+        if self.has_invalid_config {
+            first.push("the IPAM configuration is valid again".to_owned());
         }
+        if let Some(counted) = self.breaker {
+            first.push(format!(
+                "their pods are really gone, and not just missing after a restore: {}",
+                why_breaker_holds(counted, self.operator)
+            ));
+        } else if self.operator.state().is_some_and(|state| state.paused) {
+            first.push("the reason for the operator's pause is over".into());
+        }
+        let step = Step::run(text, release);
+        if first.is_empty() {
+            return step;
+        }
+        step.after_checking(first.join(", and that "))
     }
 
     /// Returns the command that releases all leaks, to which filters can be added.
@@ -248,7 +288,7 @@ impl<'a> Forecast<'a> {
     /// Returns what a user should do about some leaks with this fate; nothing if the operator does
     /// it.
     pub fn steps_for(&self, fate: Fate, leaks: &[&Leak]) -> Vec<Step> {
-        let release = |text| vec![self.release(text, Self::release_all())];
+        let release = |text| vec![self.release_of(text, leaks, Self::release_all())];
         match fate {
             Fate::Released => Vec::new(),
             Fate::NodeNotReady => unready::steps(&self.unready_nodes(leaks)),
@@ -263,7 +303,10 @@ impl<'a> Forecast<'a> {
                 )
                 .after_checking("the machines are gone, and not only their Node objects"),
             ],
-            Fate::Breaker | Fate::UnknownOperatorBreaker => {
+            Fate::Breaker => release(
+                "release them, or permit the operator to with the Helm command that `status` prints",
+            ),
+            Fate::UnknownOperatorBreaker => {
                 release("release them, or permit the operator to with `brake.allow`")
             }
             Fate::Audit if self.breaker.is_none() => {
@@ -419,6 +462,28 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Fou
     (found, uncertain)
 }
 
+/// Says why the circuit breaker holds back releases with these numbers.
+fn why_breaker_holds(counted: Counted, operator: &Operator) -> String {
+    let limit = operator.state().map(|state| state.breaker.limit);
+    let limit = limit.unwrap_or_default();
+    let Counted {
+        due,
+        total,
+        released,
+    } = counted;
+    if !counted.trips(&limit) {
+        return "the circuit breaker is still engaged".into();
+    }
+    if released == 0 {
+        return format!("{due} of {total} addresses is enough for the circuit breaker");
+    }
+    let minutes = limit.window.num_minutes().max(1);
+    format!(
+        "the circuit breaker counts {due} of {total} addresses, and {released} that the operator \
+         has released in the last {minutes} min"
+    )
+}
+
 /// Returns the numbers on which the circuit breaker holds back the release of these leaks.
 fn breaker_hold(
     cache: &Inventory,
@@ -434,4 +499,26 @@ fn breaker_hold(
     };
     let is_engaged = breaker.engaged.is_some() && counted.due > 0;
     (is_engaged || counted.holds(&breaker.limit, breaker.allow, now)).then_some(counted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_of_the_circuit_breaker_has_all_numbers_that_exceed_its_limit() {
+        let why = |due, total, released| {
+            let counted = Counted {
+                due,
+                total,
+                released,
+            };
+            why_breaker_holds(counted, &Operator::Absent)
+        };
+        assert!(why(150, 182, 0).starts_with("150 of 182 addresses is enough"));
+        let after_releases = why(1, 33, 150);
+        assert!(after_releases.contains("1 of 33 addresses, and 150 that"));
+        assert!(after_releases.ends_with("in the last 60 min"));
+        assert_eq!(why(1, 33, 0), "the circuit breaker is still engaged");
+    }
 }

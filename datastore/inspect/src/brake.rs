@@ -7,7 +7,7 @@ use chrono::{DateTime, SubsecRound as _, TimeDelta, Utc};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, Slot};
 use ipam_accounting::{Evidence as _, Inventory, Time};
-use ipam_objects::text::to_rfc3339;
+use ipam_objects::text::{quoted, to_rfc3339};
 
 /// Threshold of the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -112,8 +112,26 @@ pub fn is_counted(cache: &Inventory, slot: &Slot, is_alias: impl FnOnce(NodeId) 
 /// Returns the setting of the operator that permits the release of a number of addresses for an
 /// hour although the circuit breaker is engaged.
 pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
-    let until = to_rfc3339((now + TimeDelta::hours(1)).trunc_subsecs(0));
+    let until = end_of_allowance(now);
     format!("brake: {{allow: {{upTo: {addresses}, until: \"{until}\"}}}}")
+}
+
+/// Returns the Helm command that makes this setting. A person must replace `CHART`; an empty
+/// `namespace` stands for that of the manual.
+pub fn allowance_command(addresses: u64, namespace: &str, now: DateTime<Utc>) -> String {
+    let until = end_of_allowance(now);
+    let namespace = match namespace {
+        "" => "ipam-operator".into(),
+        name => quoted(name),
+    };
+    format!(
+        "helm upgrade ipam-operator CHART -n {namespace} --reuse-values --set \
+         config.brake.allow.upTo={addresses},config.brake.allow.until={until}"
+    )
+}
+
+fn end_of_allowance(now: DateTime<Utc>) -> String {
+    to_rfc3339((now + TimeDelta::hours(1)).trunc_subsecs(0))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 
 mod nodes;
 mod rivals;
+mod young;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,11 +22,9 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use futures::StreamExt as _;
-use ipam_accounting::facts::{
-    Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds, VmId, VmiFacts,
-};
+use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, VmId, VmiFacts};
 use ipam_accounting::inventory::{AllocRef, CachedBlock, Slot};
-use ipam_accounting::judge::{Leak, SandboxRelation, Unknown, node_has_departed};
+use ipam_accounting::judge::{SandboxRelation, Unknown, node_has_departed};
 use ipam_accounting::schedule::Wait;
 use ipam_accounting::{Evidence, Inventory, Verdict, judge};
 use ipam_client::{Connection, lookup};
@@ -33,6 +32,8 @@ use ipam_objects::update::ResourceKind;
 
 pub use self::nodes::{LiveNode, WholeNode};
 use self::rivals::JudgedRivals;
+use self::young::young_until;
+pub use self::young::{REPORTED_AFTER, YoungUnits};
 use crate::release_rules::node_of_containers;
 
 /// Source of live evidence for the recheck. By default every method returns `None`, which means
@@ -135,9 +136,6 @@ impl Recheck for ClusterRecheck {
 
 /// Deadline for all requests of one kind, so that a slow server does not stall the caller.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Seconds after which a pod has certainly reported a new address.
-pub const REPORTED_AFTER: u32 = 600;
 
 /// The terms on which a release was decided.
 #[derive(Clone, Copy, Debug)]
@@ -327,8 +325,9 @@ impl<'a> LiveEvidence<'a> {
             return Some(objection);
         }
         let has_waited = terms.scheduled && wait != Wait::Now;
-        let now = self.cache.time().and_then(UnixSeconds::of);
-        (!has_waited && is_young(leak, allocation.allocated, now)).then_some(Objection::Young)
+        let is_young = young_until(leak, allocation.allocated)
+            .is_some_and(|until| self.cache.time().is_none_or(|now| now < until));
+        (!has_waited && is_young).then_some(Objection::Young)
     }
 
     /// Returns whether a release in a block would also free an address that a pod or node which
@@ -434,17 +433,6 @@ impl Evidence for LiveEvidence<'_> {
     }
 }
 
-/// Returns whether an allocation may belong to a new sandbox of a pod that still reports the
-/// address of its old one.
-fn is_young(leak: Leak, allocated: Option<UnixSeconds>, now: Option<UnixSeconds>) -> bool {
-    let pod_exists = matches!(
-        leak,
-        Leak::PodOtherAddress | Leak::PodOtherNode | Leak::PodRecreated | Leak::SandboxReplaced
-    );
-    let recent = |at| now.is_none_or(|now| now.since(at) < REPORTED_AFTER);
-    pod_exists && allocated.is_some_and(recent)
-}
-
 /// Returns whether a node is absent at this moment. Without live evidence, the cache decides.
 pub async fn node_is_absent(cache: &Inventory, recheck: &impl Recheck, name: &str) -> bool {
     match read_concurrently([name].into(), recheck, |name| recheck.node(name))
@@ -516,22 +504,5 @@ mod tests {
             (4, Lookup::Unsure),
         ];
         assert_eq!(futures::executor::block_on(answers), want.into());
-    }
-
-    /// A pod whose sandbox was recreated reports its old address until the new sandbox is ready.
-    #[test]
-    fn a_new_address_of_an_existing_pod_is_young_for_ten_minutes() {
-        let at = |seconds: u32| {
-            UnixSeconds::parse(&format!(
-                "2026-01-01T00:{:02}:{:02}Z",
-                seconds / 60,
-                seconds % 60
-            ))
-        };
-        let other = Leak::PodOtherAddress;
-        assert!(is_young(other, at(0), at(599)));
-        assert!(!is_young(other, at(0), at(600)));
-        assert!(!is_young(other, None, at(0)));
-        assert!(!is_young(Leak::PodGone, at(0), at(1)));
     }
 }

@@ -85,9 +85,8 @@ impl<'a> FixedAddresses<'a> {
             && leak.obstacle.is_none()
         {
             let why = format!("is leaked, and still allocated to {owner}");
-            let step = self
-                .forecast
-                .release("release it", Command::ipamctl("release").value(ip));
+            let release = Command::ipamctl("release").value(ip);
+            let step = self.forecast.release_of("release it", &[leak], release);
             return Some(Cause::fixed_address(ip, &why, step));
         }
         if let Some(leak) = self.forecast.leak(at)

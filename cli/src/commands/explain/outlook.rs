@@ -27,7 +27,8 @@ pub(super) struct Prospect {
 impl<'a> Outlook<'a> {
     pub fn new(loaded: &Loaded, operator: &'a Operator, given: GracePeriods, now: Time) -> Self {
         Self {
-            forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now),
+            forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
+                .with_invalid_config(loaded.has_invalid_config()),
             limits: operator.state().map_or(given, |state| state.grace),
         }
     }
