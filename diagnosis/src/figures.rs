@@ -127,7 +127,10 @@ impl<'a> Figures<'a> {
         let leaks = self.forecast.leaks();
         let with = |fate| leaks.iter().filter(|leak| leak.fate == fate).count();
         let all = quantity(leaks.len(), "address", "addresses");
-        match (with(Fate::Released), with(Fate::Kept)) {
+        match (
+            with(Fate::Released),
+            with(Fate::NodeNotReady) + with(Fate::Kept),
+        ) {
             _ if leaks.is_empty() => NONE.into(),
             (0, 0) => all,
             (released, 0) => format!("{all}; the operator will release {released}"),

@@ -332,12 +332,8 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns one problem for each fate. `are_released` says that a step of another problem
-    /// releases all leaks that it can, and `is_missed` whether pods lack room in the pool of a leak.
-    pub(crate) fn problems(
-        &self,
-        are_released: bool,
-        is_missed: impl Fn(&Leak) -> bool,
-    ) -> Vec<Problem> {
+    /// releases all leaks that it can.
+    pub(crate) fn problems(&self, are_released: bool) -> Vec<Problem> {
         let mut by_fate = BTreeMap::<Fate, Vec<&Leak>>::new();
         let is_left = |leak: &&Leak| !(are_released && leak.can_be_released());
         for leak in self.leaks.iter().filter(is_left) {
@@ -351,11 +347,7 @@ impl<'a> Forecast<'a> {
                 let nodes = Affected::of(self.unready_nodes(&leaks));
                 problem.evidence = vec![format!("not ready: {}", nodes.phrase(3))];
                 // Most nodes return by themselves.
-                problem.needs_person = leaks.iter().copied().any(&is_missed);
-                if problem.needs_person {
-                    let why = "pods lack room in the pool of these addresses";
-                    problem.evidence.push(why.into());
-                }
+                problem.needs_person = false;
             }
             problems.push(problem);
         }

@@ -48,7 +48,11 @@ fn the_hold_is_a_note_with_the_ways_out_and_no_command_advises_a_release() {
     }
     let file = dump(&silent().complete().0);
     let further = ["--from", name(&file), "--now", NOW, "--complete", "Pod"];
-    for command in [&["doctor", "-o", "wide"][..], &["check"], &["explain", "10.1.0.0"]] {
+    for command in [
+        &["doctor", "-o", "wide"][..],
+        &["check"],
+        &["explain", "10.1.0.0"],
+    ] {
         let said = words(&run(&[command, &further].concat()).0.replace("\\\n", ""));
         assert!(said.contains(TAINT), "{said}");
         assert!(!said.contains("ipamctl release"), "{said}");
@@ -77,21 +81,6 @@ fn the_hold_covers_a_node_that_the_plugin_knows_by_another_name() {
         .node("short.example.com");
     assert_eq!(state(&cluster.clone().with(not_ready())), "node-not-ready");
     assert_ne!(state(&cluster), "node-not-ready");
-}
-
-#[test]
-fn the_hold_is_a_problem_if_pods_lack_room() {
-    let cluster = Cluster::new("v3.32.0")
-        .pool("p", "10.1.0.0/28")
-        .node("a")
-        .used("10.1.0.8/29", "a", 8)
-        .block("10.1.0.0/29", "silent", &vec![of_pod("db", "silent"); 8])
-        .waiting("new", "a")
-        .node("silent")
-        .with(not_ready());
-    let diagnosed = Diagnosed::of(&cluster, &[]);
-    assert_eq!(problem(&diagnosed, "leaks")["needsPerson"], true);
-    assert!(!diagnosed.item.to_string().contains("ipamctl release"));
 }
 
 #[test]

@@ -16,15 +16,24 @@ impl Planner<'_> {
     /// Records for which existing nodes those of `nodes` stand that are only other names.
     pub(super) fn record_aliases(&mut self, nodes: &FxHashSet<NodeId>) {
         let cache = &self.view.cache;
+        let mut new = FxHashSet::default();
         for alias in nodes.iter().filter(|node| cache.node(**node).is_absent()) {
             if let Some(node) = cache.aliased_node(*alias) {
                 let real = RealNode {
                     name: cache.node_text(node).into(),
                     keeps_leaks: keeps_leaks(cache, node),
                 };
-                let real_nodes = &mut self.ledger.departures.real_nodes;
-                real_nodes.insert(cache.node_text(*alias).into(), real);
+                let name = cache.node_text(*alias);
+                let departures = &mut self.ledger.departures;
+                departures.real_nodes.insert(name.into(), real);
+                if !departures.aliases.contains(name) {
+                    new.insert(*alias);
+                }
             }
+        }
+        // Only the scan finds a name that owns no block, and its leaks must wait as well.
+        if !new.is_empty() {
+            self.record_departures(&new);
         }
     }
 

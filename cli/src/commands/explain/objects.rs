@@ -8,10 +8,10 @@ use ipam::{HandleId, Owner};
 use ipam_accounting::explain::pod_line;
 use ipam_accounting::facts::{Lookup, NodeId, PodId};
 use ipam_accounting::plural::quantity;
-use ipam_accounting::schedule::LeakState;
 use ipam_accounting::{Evidence as _, VerdictKind};
 use ipam_diagnosis::{Command, Fate, Target};
 use ipam_inspect::empty_blocks::of_deleted_nodes;
+use ipam_inspect::release_rules::AnyLeakState;
 
 use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};
@@ -232,7 +232,7 @@ fn kept_by(addresses: &[ExplainedAddress]) -> Option<String> {
         addresses.iter().filter(|address| test(address)).count()
     };
     let is = |a: &ExplainedAddress, kind| a.verdict == kind;
-    let held = |a: &ExplainedAddress| a.state.is_some_and(LeakState::is_held);
+    let held = |a: &ExplainedAddress| a.state.is_some_and(AnyLeakState::is_held);
     let parts = [
         (
             count(&|a| is(a, VerdictKind::InUse)),

@@ -1,5 +1,6 @@
 //! Decides which allocations may be released.
 
+use std::cell::RefCell;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
@@ -11,8 +12,9 @@ use ipam_accounting::judge::{Leak, Unknown};
 use ipam_accounting::schedule::{GracePeriods, HeldBy, Member};
 use ipam_accounting::{Time, Verdict};
 use ipam_inspect::by_unit::ByUnit;
-use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms};
+use ipam_inspect::recheck::{LiveEvidence, Objection, REPORTED_AFTER, Terms, YoungUnits};
 use ipam_inspect::release_rules::{self, Judged, Obstacle};
+use ipam_objects::text::to_rfc3339;
 
 use super::evidence::Circumstances;
 use super::{ReleaseResult, ReleaseStatus};
@@ -50,10 +52,11 @@ enum Refusal {
     #[error("{}", .0.reason())]
     Held(HeldBy),
     #[error(
-        "allocated less than {} min ago, and its pod may not have reported it yet",
-        REPORTED_AFTER / 60
+        "allocated less than {} min ago, and its pod may not have reported it yet{}",
+        REPORTED_AFTER / 60,
+        .0.map(|until| format!("; try again from {} on", to_rfc3339(until))).unwrap_or_default()
     )]
-    Young,
+    Young(Option<Time>),
     #[error("its node was missing a moment ago, and is no longer certain to have departed")]
     NodePresent,
     #[error("its node is one of {0} that are missing, which may be a mistake")]
@@ -211,6 +214,7 @@ pub(super) fn decide(
         fresh,
         circumstances,
         cooldown: loaded.config().cooldown(),
+        young: RefCell::default(),
     };
     let mut units = ByUnit::default();
     let mut known = Judged::default();
@@ -285,6 +289,7 @@ struct Judge<'a> {
     fresh: &'a LiveEvidence<'a>,
     circumstances: &'a Circumstances,
     cooldown: TimeDelta,
+    young: RefCell<YoungUnits>,
 }
 
 impl Judge<'_> {
@@ -321,8 +326,8 @@ impl Judge<'_> {
         }
         if let Some(of_unit) = unit.objection {
             return Err(match self.objection(at) {
-                Some(own) => refusal_for(own, false, block),
-                None => refusal_for(of_unit, true, block),
+                Some(own) => self.refusal_for(own, false, allocation),
+                None => self.refusal_for(of_unit, true, allocation),
             });
         }
         candidate.why = match verdict {
@@ -355,21 +360,32 @@ impl Judge<'_> {
     fn accepts_unowned(&self) -> bool {
         self.circumstances.services.is_some()
     }
-}
 
-/// Describes an objection to the release of an address in `block`, or to that of another address
-/// of its sandbox.
-fn refusal_for(objection: Objection, is_about_sibling: bool, block: &CachedBlock) -> Refusal {
-    match objection {
-        Objection::NotLeaked(Verdict::Unknown(_)) if is_about_sibling => {
-            Refusal::Held(HeldBy::Unknown)
+    /// Describes an objection to the release of an allocation, or to that of another address of its
+    /// sandbox.
+    fn refusal_for(
+        &self,
+        objection: Objection,
+        is_about_sibling: bool,
+        allocation: Allocation<'_>,
+    ) -> Refusal {
+        let Allocation { at, block, slot } = allocation;
+        match objection {
+            Objection::NotLeaked(Verdict::Unknown(_)) if is_about_sibling => {
+                Refusal::Held(HeldBy::Unknown)
+            }
+            Objection::NotLeaked(_) if is_about_sibling => Refusal::Held(HeldBy::InUse),
+            Objection::NotLeaked(verdict) => Refusal::NotLeaked(verdict),
+            Objection::Young => {
+                Refusal::Young(self.young.borrow_mut().until(&self.loaded.cache, at))
+            }
+            Objection::OptedOut => Refusal::Held(HeldBy::OptedOut),
+            Objection::NodePresent => match self.fresh.unready_node_at(block.ip(slot)) {
+                Some(node) => Refusal::Obstacle(Obstacle::NodeNotReady(node)),
+                None => Refusal::NodePresent,
+            },
+            Objection::FreesUsed => Refusal::Obstacle(Obstacle::FreesUsed(block.cidr)),
         }
-        Objection::NotLeaked(_) if is_about_sibling => Refusal::Held(HeldBy::InUse),
-        Objection::NotLeaked(verdict) => Refusal::NotLeaked(verdict),
-        Objection::Young => Refusal::Young,
-        Objection::OptedOut => Refusal::Held(HeldBy::OptedOut),
-        Objection::NodePresent => Refusal::NodePresent,
-        Objection::FreesUsed => Refusal::Obstacle(Obstacle::FreesUsed(block.cidr)),
     }
 }
 

@@ -200,10 +200,7 @@ fn check_reports_the_expected_verdict_for_every_address() {
                 other => panic!("{other}"),
             };
             assert_eq!(
-                (
-                    ours.verdict.as_str(),
-                    ours.state.and_then(|state| state.basic())
-                ),
+                (ours.verdict.as_str(), ours.state),
                 (verdict.as_str(), state),
                 "{file} {}",
                 ours.ip
