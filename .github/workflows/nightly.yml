@@ -19,7 +19,8 @@ jobs:
           persist-credentials: false
       - id: list
         working-directory: tests/long
-        run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
+        # The part `nodes` needs cgroup v1, which the runners of GitHub do not have.
+        run: echo "names=$(jq -cn '$ARGS.positional - ["nodes"]' --args -- *)" >> "$GITHUB_OUTPUT"
 
   long:
     needs: parts

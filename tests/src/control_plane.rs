@@ -48,7 +48,7 @@ pub struct ControlPlane {
     ports: [u16; 3],
     etcd: Option<Process>,
     server: Option<Process>,
-    /// Additional arguments of the API server.
+    /// Additional arguments of the API server. Each replaces the usual one of its flag.
     further: Vec<String>,
     versions: Versions,
     /// API group whose definitions are installed.
@@ -121,6 +121,18 @@ impl ControlPlane {
     /// snapshot.
     pub async fn start_with(group: ApiGroup, further: &[&str]) -> Self {
         let plane = Self::servers(group, further).await;
+        plane.define_all().await;
+        plane
+    }
+
+    /// Does the same as [`Self::start_with`], with the API server on a given port.
+    pub async fn start_on(port: u16, group: ApiGroup, further: &[&str]) -> Self {
+        let mut plane = Self::new(group, further);
+        plane.ports[2] = port;
+        plane.write_files();
+        plane.start_etcd();
+        plane.start_server();
+        plane.ready().await;
         plane.define_all().await;
         plane
     }
@@ -285,6 +297,8 @@ impl ControlPlane {
             format!("--audit-policy-file={}", key("audit.yaml")),
             format!("--audit-log-path={}", key("audit.log")),
         ];
+        let flag = |argument: &String| argument.split('=').next().map(str::to_owned);
+        args.retain(|own| self.further.iter().all(|other| flag(other) != flag(own)));
         args.extend_from_slice(&self.further);
         self.server = Some(Process::start(
             &self.versions.server(),

@@ -18,6 +18,7 @@ pub mod matrix;
 pub mod proxy;
 pub mod script;
 pub mod synthetic;
+pub mod terminal;
 pub mod tools;
 
 use std::path::{Path, PathBuf};

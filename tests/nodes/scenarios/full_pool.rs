@@ -1,0 +1,65 @@
+//! The usual first day: the pool is full, and there is no operator yet.
+
+use crate::cluster::Cluster;
+use crate::user::{GRACE, OPERATOR, readme_helm};
+use crate::workloads::{anywhere, on};
+
+const HOST_NETWORK: &str = "hostNetwork=true";
+
+/// Leaks fill the pool. In the README's order, `doctor` makes room, and the chart is installed.
+pub async fn of_leaks(cluster: &Cluster) {
+    cluster.add_pool(8).await;
+    let db = cluster.deploy("db", 2, anywhere()).await;
+    let leaks = cluster.leak("batch", 6, anywhere()).await;
+    cluster.deploy_waiting("web", 3).await;
+    assert!(cluster.are_allocated(&leaks).await, "the DELs are lost");
+
+    let doctor = cluster.terminal.run("ipamctl doctor").await;
+    let names_the_cause = doctor.says("3 pods cannot start") && doctor.says("6 leaks");
+    cluster.expect(
+        doctor.status == 2 && names_the_cause,
+        "doctor does not name the waiting pods and the leaks",
+    );
+    cluster.follow(&doctor).await;
+    cluster.until_released(&leaks).await;
+    cluster.until_running("web", 3).await;
+    cluster.until_no_leak_is_left(&db).await;
+    cluster.expect_healthy("after its commands").await;
+
+    cluster.install("").await;
+    cluster.leak("later", 1, anywhere()).await;
+    cluster.until_no_leak_is_left(&db).await;
+    cluster.expect_healthy("with the operator").await;
+}
+
+/// Running pods fill the pool, and the chart is installed all the same. `doctor` shows the way out.
+pub async fn of_pods(cluster: &Cluster) {
+    cluster.add_pool(4).await;
+    let db = cluster.deploy("db", 3, on("n1")).await;
+    cluster.lose_dels("batch");
+    cluster.deploy("batch", 1, on("n1")).await;
+
+    let grace = format!("config.gc.leakGracePeriod={}s", GRACE.as_secs());
+    let install = readme_helm("install", &format!("--set {grace} --timeout 10s"));
+    let helm = cluster.terminal.attempt(&install).await;
+    assert_ne!(helm.status, 0, "the operator has found addresses");
+    cluster.until_refused(OPERATOR, 2).await;
+
+    let doctor = cluster.terminal.run("ipamctl doctor").await;
+    cluster.expect(
+        doctor.says("1 problem needs you") && doctor.says("2 pods cannot start"),
+        "doctor does not show the operator's pods as a part of the shortage",
+    );
+    let names_the_way_out = doctor.says(HOST_NETWORK);
+    cluster.expect(names_the_way_out, "doctor does not offer hostNetwork");
+
+    // As the page on installation says for a Helm that has run into its timeout.
+    let again = readme_helm("install", &format!("--set {grace} --set {HOST_NETWORK}"));
+    let again = again.replace("helm install", "helm upgrade --install");
+    cluster.terminal.run(&again).await;
+    cluster.enforce().await;
+
+    cluster.delete("batch").await;
+    cluster.until_no_leak_is_left(&db).await;
+    cluster.expect_healthy("with the operator").await;
+}

@@ -1,0 +1,75 @@
+//! etcd is restored, and the steps of "After a restore of etcd" in the runbooks are taken.
+
+use super::operator_on;
+use crate::cluster::{Cluster, until};
+use crate::workloads::on;
+
+async fn until_the_rebooted_run(cluster: &Cluster) {
+    cluster.until_running("web", 3).await;
+    cluster.until_running("cart", 2).await;
+}
+
+pub async fn by_the_runbook(cluster: &mut Cluster) {
+    cluster.add_pool(32).await;
+    cluster.install(&operator_on("n1")).await;
+    let db = cluster.deploy("db", 2, on("n1")).await;
+    cluster.deploy("returning", 1, on("n2")).await;
+    cluster.deploy("web", 3, on("n2")).await;
+    cluster.deploy("cart", 2, on("n2")).await;
+    let backup = cluster.plane.save_snapshot().await;
+
+    // After the backup, a pod ends, a pod starts, and a reboot gives five pods new sandboxes.
+    // The old ones of `web` keep their addresses, so some pods get addresses that were free.
+    cluster.lose_dels("web");
+    cluster.delete("returning").await;
+    cluster.deploy("unknown", 1, on("n1")).await;
+    cluster.nodes[1].switch_off().await;
+    cluster.nodes[1].switch_on();
+    until_the_rebooted_run(cluster).await;
+
+    // Steps 1 and 2. The runbook promises nothing for a pod that is quicker than the lock.
+    cluster.nodes.iter().for_each(|node| node.disconnect());
+    cluster.oracle.excuse_lost_allocations(true);
+    cluster.plane.restore(backup.path()).await;
+    cluster.terminal.run("ipamctl lock").await;
+    cluster.nodes.iter().for_each(|node| node.connect());
+
+    // Step 3.
+    for node in &cluster.nodes {
+        node.stop_kubelet().await;
+        node.start_kubelet();
+    }
+    until_the_rebooted_run(cluster).await;
+    cluster.until_running("unknown", 0).await;
+    let sample = cluster.oracle.sample().await;
+    let unprotected = sample.unprotected();
+    let is_free = |ip| !sample.allocations.contains_key(ip);
+    let has_free = unprotected.iter().any(|sandbox| is_free(&sandbox.ip));
+    assert!(has_free, "the restore has freed no address in use");
+
+    // Steps 4 and 5.
+    let doctor = cluster.terminal.run("ipamctl doctor -o wide").await;
+    let advises = doctor.status == 2 && doctor.says("ipamctl adopt");
+    cluster.expect(advises, "doctor does not advise the adoption");
+    let adopt = cluster.terminal.run("ipamctl adopt").await;
+    let adopted = cluster.oracle.sample().await;
+    for sandbox in &adopted.sandboxes {
+        let is_taken = adopted.allocations.contains_key(&sandbox.ip);
+        cluster.expect(is_taken, &format!("{} is still free", sandbox.ip));
+    }
+
+    // Step 7.
+    cluster.terminal.run("ipamctl unlock").await;
+    cluster.follow(&adopt).await;
+    until_the_rebooted_run(cluster).await;
+    cluster.until_running("returning", 1).await;
+    let are_protected = async || cluster.oracle.sample().await.unprotected().is_empty();
+    until("all addresses in use are allocated", are_protected).await;
+    cluster.oracle.excuse_lost_allocations(false);
+
+    // Steps 8 and 9. The earlier addresses of a rebooted pod stay allocated until it ends.
+    cluster.deploy("new", 4, on("n2")).await;
+    cluster.expect_healthy("after the runbook").await;
+    tokio::join!(cluster.roll_out("web"), cluster.roll_out("cart"));
+    cluster.until_no_leak_is_left(&db).await;
+}

@@ -1,0 +1,100 @@
+//! What a user does: the commands of the manual, as they are written there, and those of `doctor`.
+
+use std::time::Duration;
+
+use ipam_tests::repo;
+use ipam_tests::terminal::{Ended, command_lines};
+
+use crate::cluster::{Cluster, until};
+
+/// The leak grace period of the scenarios.
+pub const GRACE: Duration = Duration::from_secs(10);
+/// The name of the Helm release, and of its namespace, Deployment, ConfigMap and Lease.
+pub const OPERATOR: &str = "ipam-operator";
+
+/// Returns the first block of shell commands on a page of the manual that contains a text.
+pub fn block(page: &str, text: &str) -> String {
+    let page = std::fs::read_to_string(repo(page)).expect("a page");
+    let starts = page.split("\n```sh\n").skip(1);
+    let mut blocks = starts.filter_map(|rest| Some(rest.split_once("\n```")?.0));
+    let found = blocks.find(|block| block.contains(text));
+    found
+        .unwrap_or_else(|| panic!("no block has {text}"))
+        .into()
+}
+
+/// Returns the path of the chart, which is absolute or relative to the repository.
+fn chart() -> String {
+    std::env::var("IPAM_CHART").unwrap_or_else(|_| "charts/ipam-operator".into())
+}
+
+/// Returns the README's command that begins with `helm VERB`, with further options.
+pub fn readme_helm(verb: &str, options: &str) -> String {
+    let start = format!("helm {verb} ");
+    let block = block("README.md", &start);
+    let line = block.lines().find(|line| line.starts_with(&start));
+    let line = line
+        .expect("a command")
+        .replace("REGISTRY", "images.invalid")
+        .replace("charts/ipam-operator", &chart());
+    format!("cd '{}' && {line} {options}", repo("").display())
+}
+
+impl Cluster {
+    /// Installs the operator as the README says, with a short grace period and further options of
+    /// Helm, and waits until it is in enforce mode.
+    pub async fn install(&self, options: &str) {
+        let grace = format!("config.gc.leakGracePeriod={}s", GRACE.as_secs());
+        let options = format!("--set {grace} {options}");
+        self.terminal.run(&readme_helm("install", &options)).await;
+        self.enforce().await;
+    }
+
+    /// Runs the README's second command, and waits until it has taken effect.
+    pub async fn enforce(&self) {
+        self.terminal.run(&readme_helm("upgrade", "")).await;
+        self.until_in_mode("enforce").await;
+    }
+
+    /// Waits until the leader has read a configuration with this mode.
+    pub async fn until_in_mode(&self, mode: &str) {
+        let row = format!("leader {mode}");
+        let has_read = async || self.terminal.shell("ipamctl status").await.says(&row);
+        until(&format!("the leader is in {mode} mode"), has_read).await;
+    }
+
+    /// Changes a value with the function of the manual.
+    pub async fn set_chart_value(&self, value: &str) {
+        let function = block("docs/operations.md", "set_chart_value()");
+        let script = format!("{function}\nset_chart_value {value}");
+        self.terminal.run(&script).await;
+    }
+
+    /// Waits until all pods of the operator are of its latest revision, and ready.
+    pub async fn until_rolled_out(&self) {
+        let command =
+            format!("kubectl -n {OPERATOR} rollout status deploy/{OPERATOR} --timeout=5m");
+        self.terminal.run(&command).await;
+    }
+
+    /// Returns the holder of the operator's Lease; empty if nobody has it.
+    pub async fn leader(&self) -> String {
+        let path = format!("/apis/coordination.k8s.io/v1/namespaces/{OPERATOR}/leases/{OPERATOR}");
+        let lease = self.get(&path).await;
+        let holder = lease["spec"]["holderIdentity"].as_str();
+        holder.unwrap_or_default().into()
+    }
+
+    /// Runs the commands of a screen from top to bottom.
+    pub async fn follow(&self, screen: &Ended) {
+        for command in command_lines(&screen.output) {
+            self.terminal.run(&command).await;
+        }
+    }
+
+    /// Runs `doctor`, which must find the cluster healthy.
+    pub async fn expect_healthy(&self, when: &str) {
+        let doctor = self.terminal.run("ipamctl doctor").await;
+        self.expect(doctor.status == 0, &format!("doctor sees a problem {when}"));
+    }
+}
