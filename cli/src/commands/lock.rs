@@ -163,22 +163,14 @@ fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange,
     }
 }
 
-/// Returns the name of the user who runs the program.
-pub(crate) fn user_name() -> String {
-    local_user().unwrap_or_else(|| "an unknown user".into())
-}
-
-fn local_user() -> Option<String> {
+/// Returns the name of the user who runs the program. A pod often has none in its environment, so
+/// the API server is asked then.
+pub(crate) fn user_name(cluster: &ClusterClient) -> String {
     let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());
-    names.find(|name| !name.is_empty())
-}
-
-/// Does the same as [`user_name`], and asks the API server if the environment has no name, as in a
-/// pod.
-fn user_on(cluster: &ClusterClient) -> String {
-    let of_server = || cluster.wait(authenticated_user(cluster.store.connection()));
-    local_user().or_else(of_server).unwrap_or_else(user_name)
+    let local = names.find(|name| !name.is_empty());
+    let name = local.or_else(|| cluster.wait(authenticated_user(cluster.store.connection())));
+    name.unwrap_or_else(|| "an unknown user".into())
 }
 
 /// Runs the command `lock`.
@@ -188,7 +180,7 @@ fn user_on(cluster: &ClusterClient) -> String {
 pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
     cluster.require_group_to_lock(&args.cluster)?;
-    let origin_of_lock = format!("{}: {}", user_on(&cluster), args.reason);
+    let origin_of_lock = format!("{}: {}", user_name(&cluster), args.reason);
     let LockChange { changed, before } = set_lock(&cluster, Some(&origin_of_lock))?;
     let text = if changed {
         "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \

@@ -28,6 +28,8 @@ const LONGEST_USER: usize = 64;
 pub(super) struct Events {
     about_nodes: usize,
     has_failed: bool,
+    /// Who releases, once that is known.
+    user: Option<String>,
 }
 
 impl Events {
@@ -38,7 +40,8 @@ impl Events {
             if self.has_failed {
                 return;
             }
-            let text = summary(&user_name(), &released);
+            let user = self.user.get_or_insert_with(|| user_name(cluster));
+            let text = summary(user, &released);
             if let Some(why) = failure_to_send(cluster, node, &text) {
                 note(format_args!(
                     "note: the release is not recorded in an Event: {why}"
