@@ -177,15 +177,32 @@ struct NodeAddress {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct ContainerStatus {
     #[serde(default)]
     state: Option<ContainerState>,
+    #[serde(default)]
+    last_state: Option<LastState>,
 }
 
 #[derive(Debug, Deserialize)]
 struct ContainerState {
     #[serde(default)]
     running: Option<IgnoredAny>,
+    #[serde(default)]
+    terminated: Option<Terminated>,
+}
+
+#[derive(Debug, Deserialize)]
+struct LastState {
+    #[serde(default)]
+    terminated: Option<Terminated>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Terminated {
+    #[serde(default, rename = "finishedAt")]
+    finished_at: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -376,18 +393,20 @@ impl CoreObject {
 
     /// Returns whether any container of the pod is running according to its status.
     fn runs(&self) -> bool {
-        let Some(status) = &self.status else {
-            return false;
-        };
-        let all = [
-            &status.container_statuses,
-            &status.init_container_statuses,
-            &status.ephemeral_container_statuses,
-        ];
-        all.into_iter()
-            .flatten()
-            .flatten()
-            .any(|c| c.state.as_ref().is_some_and(|s| s.running.is_some()))
+        let mut states = self.containers().filter_map(|c| c.state.as_ref());
+        states.any(|state| state.running.is_some())
+    }
+
+    /// Returns the statuses of all containers of a pod.
+    fn containers(&self) -> impl Iterator<Item = &ContainerStatus> {
+        let lists = self.status.iter().flat_map(|status| {
+            [
+                &status.container_statuses,
+                &status.init_container_statuses,
+                &status.ephemeral_container_statuses,
+            ]
+        });
+        lists.flatten().flatten()
     }
 
     /// Adds the addresses of secondary interfaces, which Multus reports in an annotation.

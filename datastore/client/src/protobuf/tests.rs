@@ -33,8 +33,9 @@ const NUMBERS: &str = "
     containerStatuses: name=1 state=2 lastState=3
     initContainerStatuses: name=1 state=2 lastState=3
     ephemeralContainerStatuses: name=1 state=2 lastState=3
-    state: waiting=1 running=2
-    lastState: running=2
+    state: waiting=1 running=2 terminated=3
+    lastState: terminated=3
+    terminated: exitCode=1 startedAt=5 finishedAt=6
     running: startedAt=1
     Status: message=3 reason=4 code=6";
 
@@ -79,7 +80,7 @@ fn encoded(parent: &str, object: &Value) -> Vec<u8> {
 fn encoded_field(name: &str, number: u64, value: &Value) -> Vec<u8> {
     let integer = |number: u64, value: u64| [varint(number << 3), varint(value)].concat();
     match value {
-        Value::String(time) if name.ends_with("Timestamp") || name == "startedAt" => {
+        Value::String(time) if name.ends_with("Timestamp") || name.ends_with("At") => {
             let time = chrono::DateTime::parse_from_rfc3339(time).expect("a time");
             field(number, &integer(1, time.timestamp() as u64))
         }
@@ -141,8 +142,11 @@ fn examples() -> [(Schema, &'static str, Value); 2] {
         "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "e", "controller": true},
             {"kind": "TEXT"}]});
     let running = json!({"running": {"startedAt": "2026-11-01T00:00:00Z"}});
+    let ended = json!({"terminated": {"exitCode": 137, "startedAt": "2026-11-01T00:00:00Z",
+        "finishedAt": "2026-11-01T00:00:07Z"}});
     let containers = json!([{"name": "f", "state": running},
-        {"state": {"waiting": {}}, "lastState": running}, {"state": {"running": {}}}]);
+        {"state": {"waiting": {}}, "lastState": ended}, {"state": {"running": {}}},
+        {"state": ended}]);
     let pod = json!({"metadata": metadata,
         "spec": {"containers": [{"name": "f", "image": "TEXT"}], "nodeName": "n",
             "hostNetwork": true, "hostPID": true},

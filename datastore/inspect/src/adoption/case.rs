@@ -216,8 +216,6 @@ impl User {
         user.is_annotated = pod.status.contains(&ip) && pod.annotated.contains(&ip);
         if pod.status.contains(&ip) && pod.of_other_plugins.contains(&ip) {
             user.refuse_as_foreign(Obstacle::OtherPlugin);
-        } else if pod.has_left(ip) {
-            user.obstacle = Some(Obstacle::StaleStatus);
         }
         if let UserKind::Pod(known) = &mut user.kind {
             known.uid.clone_from(&pod.uid);

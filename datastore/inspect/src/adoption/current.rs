@@ -10,7 +10,7 @@ use ipam::store::Freshness;
 use ipam::{StoreError, Table};
 use ipam_accounting::set::Ranges;
 
-use super::case::{Case, Holder, User};
+use super::case::{Case, Holder, Obstacle, User};
 use super::survey::Survey;
 use super::users::Found;
 
@@ -28,7 +28,16 @@ impl CurrentUsers {
         survey: &Survey,
         found: &Found,
     ) -> Result<Self, StoreError> {
-        let users = found.users();
+        let mut users = found.users();
+        for (ip, users) in &mut users {
+            for user in users {
+                if let Some((name, pod)) = found.pod_of(user)
+                    && pod.has_left(*ip, survey.handles.time_of_annotated(name, pod))
+                {
+                    user.obstacle = Some(Obstacle::StaleStatus);
+                }
+            }
+        }
         let has_other_plugin = (found.pods.values()).any(|pod| !pod.of_other_plugins.is_empty());
         let mut reserved = Ranges::default();
         if has_other_plugin || survey.cases.iter().any(Case::needs_only_reservation) {

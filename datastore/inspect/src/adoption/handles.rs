@@ -10,7 +10,7 @@ use ipam::store::Scanned;
 use ipam::{BlockCidr, StoreError, Table};
 use ipam_accounting::facts::{Lookup, OwnerClass, container_of_handle};
 use ipam_accounting::inventory::{CachedBlock, Slot};
-use ipam_accounting::{Evidence as _, Inventory};
+use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_client::object::Name;
 use ipam_objects::facts::PodNetwork;
 
@@ -31,6 +31,8 @@ fn network_of(handle: &str) -> Option<&str> {
 pub(super) struct KnownHandles {
     /// The plugin's handles of the primary addresses that a pod still has.
     of_pods: BTreeMap<Name, BTreeSet<String>>,
+    /// When each of these addresses was allocated, as far as that is recorded.
+    times: BTreeMap<Name, BTreeMap<IpAddr, Time>>,
     /// The networks of the allocations on a node.
     of_nodes: BTreeMap<String, BTreeSet<String>>,
     /// The stored handles of a container, each with the blocks that it counts.
@@ -52,11 +54,15 @@ impl KnownHandles {
             let is_primary =
                 |(block, slot): &(&CachedBlock, &Slot)| primary.contains(&block.ip(slot));
             let own = cache.pod_allocations(id).iter();
-            let own = own.filter_map(|at| cache.slot(*at)).filter(is_primary);
-            let own = own.filter_map(|(_, slot)| handle(slot));
+            let own = Vec::from_iter(own.filter_map(|at| cache.slot(*at)).filter(is_primary));
+            let times = own
+                .iter()
+                .filter_map(|(block, slot)| Some((block.ip(slot), slot.recorded()?)));
+            let own = own.iter().filter_map(|(_, slot)| handle(slot));
             let own = own.filter(|handle| network_of(handle).is_some());
             let (namespace, name) = cache.pod_name(id);
-            let name = (namespace.into(), name.into());
+            let name: Name = (namespace.into(), name.into());
+            self.times.insert(name.clone(), times.collect());
             self.of_pods.insert(name, own.map(Into::into).collect());
             if let Some(node) = facts.node
                 && !self.of_nodes.contains_key(&user.node)
@@ -68,6 +74,12 @@ impl KnownHandles {
                 self.of_nodes.insert(user.node.clone(), networks);
             }
         }
+    }
+
+    /// Returns when an address in Calico's annotations of a pod was allocated to that pod.
+    pub fn time_of_annotated(&self, name: &Name, pod: &PodNetwork) -> Option<Time> {
+        let times = self.times.get(name)?;
+        pod.annotated.iter().find_map(|ip| times.get(ip).copied())
     }
 
     /// Reads all handles, and keeps those of these containers.

@@ -1,6 +1,7 @@
 //! Alarms and findings decide about an address as an adoption does.
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
+use ipam_objects::facts::pruned;
 
 use super::*;
 
@@ -75,4 +76,54 @@ fn only_a_pod_that_is_seen_without_a_sandbox_disproves_its_finding() {
         corrected(&doubled, &twice, &doubled.objects),
         ["used-unallocated: as audited", "used-twice: as audited"]
     );
+}
+
+/// From Kubernetes 1.36, the kubelet calls the new sandbox ready while the status still has the old
+/// address. After a restore, the annotations and their allocation are the older ones instead.
+#[test]
+fn a_status_is_stale_if_the_annotated_address_is_not_older_than_the_end_of_the_containers() {
+    let ended =
+        |second: u32| json!({"terminated": {"finishedAt": format!("2026-01-01T10:00:{second}Z")}});
+    let waiting = |last: Value| json!({"state": {"waiting": {}}, "lastState": last});
+    let running = json!({"state": {"running": {}}, "lastState": ended(10)});
+    for (owner, containers, want) in [
+        ("web", json!([{"state": ended(29)}]), "stale-status"),
+        ("web", json!([waiting(ended(30))]), "stale-status"),
+        ("web", json!([{"state": ended(31)}]), "not-running"),
+        (
+            "web",
+            json!([{"state": ended(10)}, waiting(ended(31))]),
+            "not-running",
+        ),
+        ("web", json!([waiting(json!({}))]), "not-running"),
+        ("web", json!([running]), "none"),
+        ("other", json!([{"state": ended(29)}]), "not-running"),
+    ] {
+        let mut web = with_sandbox(pod("web", &[IP]), "10.0.0.2/32", 'b');
+        web["status"]["containerStatuses"] = containers.clone();
+        web["status"]["conditions"] =
+            json!([{"type": "PodReadyToStartContainers", "status": "True"}]);
+        // A dump keeps what decides this.
+        for web in [pruned(&web), web] {
+            let cluster = Cluster::new([web]);
+            let attributes = [
+                ("namespace", "ns"),
+                ("pod", owner),
+                ("node", "a"),
+                ("timestamp", "2026-01-01 10:00:30.4 +0000 UTC"),
+            ];
+            let attributes = Attrs::from(attributes.map(|(key, value)| (key.into(), value.into())));
+            let request = AssignIp::new(ip("10.0.0.2"), "a")
+                .handle("h")
+                .attrs(attributes);
+            block_on(cluster.lab.ipam.assign_ip(&request)).expect("assigned");
+
+            let users = decoded(&cluster.objects);
+            let alarm = block_on(confirm(&cluster.lab.store, &users, cluster.survey()));
+            let alarm = alarm.expect("readable").cases;
+            assert_eq!(obstacles(&alarm[..1]), [want], "{containers}");
+            let left = corrected(&cluster, &[FindingKind::UsedUnallocated], &cluster.objects);
+            assert_eq!(left.is_empty(), want == "stale-status", "{containers}");
+        }
+    }
 }

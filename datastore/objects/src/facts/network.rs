@@ -33,6 +33,8 @@ pub struct PodNetwork {
     pub runs: bool,
     /// Whether the kubelet found no running sandbox when it wrote the status.
     pub was_sandbox_down: bool,
+    /// When the last container ended, if one has.
+    last_end: Option<DateTime<Utc>>,
     /// Whether the annotations say that the plugin has removed the network.
     pub lacks_network: bool,
     /// Whether the pod is being deleted.
@@ -74,6 +76,7 @@ impl PodNetwork {
             container: pod.annotation(CONTAINER_ID).map(Into::into),
             runs: pod.runs() || status.is_some_and(has_only_a_running_phase),
             was_sandbox_down: status.is_some_and(has_no_ready_sandbox),
+            last_end: last_end(pod),
             lacks_network: lacks_network(pod),
             is_deleted: pod.is_deleted(),
             is_of_vm: pod.is_owned_by("VirtualMachineInstance"),
@@ -91,11 +94,17 @@ impl PodNetwork {
     /// Returns whether the status has an address only from a sandbox that was replaced. The kubelet
     /// writes the status before it creates a sandbox, and again only after it has pulled the images.
     ///
-    /// Without the kubelet's word, the status could be the newer one: a restore of etcd rolls back the
-    /// annotations, and the containers of a running sandbox may have crashed.
-    pub fn has_left(&self, ip: IpAddr) -> bool {
+    /// The status could also be the newer one: a restore of etcd rolls back the annotations, and the
+    /// containers of a running sandbox may have crashed. So the kubelet must say that it found no
+    /// sandbox, which from Kubernetes 1.36 it takes back before it pulls. Or the annotated address
+    /// must have been `allocated` to the pod since its last container ended; one that a restore has
+    /// brought back is older.
+    pub fn has_left(&self, ip: IpAddr, allocated: Option<DateTime<Utc>>) -> bool {
         let has_moved = !self.annotated.is_empty() && !self.annotated.contains(&ip);
-        self.was_sandbox_down && !self.runs && self.status.contains(&ip) && has_moved
+        // Both times are those of the node, in whole seconds.
+        let is_sandbox_new = (allocated.zip(self.last_end)).is_some_and(|(at, end)| at >= end);
+        let is_status_older = self.was_sandbox_down || is_sandbox_new;
+        is_status_older && !self.runs && self.status.contains(&ip) && has_moved
     }
 
     /// Returns the container id of the sandbox that the status describes, if the annotations are of
@@ -114,6 +123,15 @@ impl PodNetwork {
 /// kubelet always lists them.
 fn has_only_a_running_phase(status: &Status) -> bool {
     status.container_statuses.is_none() && status.phase.as_deref() == Some("Running")
+}
+
+fn last_end(pod: &CoreObject) -> Option<DateTime<Utc>> {
+    let ends = pod.containers().flat_map(|container| {
+        let current = container.state.iter().flat_map(|s| &s.terminated);
+        current.chain(container.last_state.iter().flat_map(|s| &s.terminated))
+    });
+    let times = ends.filter_map(|end| non_empty(&end.finished_at)?.parse().ok());
+    times.max()
 }
 
 fn has_no_ready_sandbox(status: &Status) -> bool {

@@ -144,6 +144,9 @@ struct PodIp {
 struct ContainerStatus {
     #[prost(message, required, tag = "2")]
     state: ContainerState,
+    #[prost(message, required, tag = "3")]
+    #[serde(skip_serializing_if = "LastState::is_empty", rename = "lastState")]
+    last_state: LastState,
 }
 
 #[derive(Message, Serialize)]
@@ -151,6 +154,28 @@ struct ContainerState {
     #[prost(message, optional, tag = "2")]
     #[serde(skip_serializing_if = "Option::is_none")]
     running: Option<Running>,
+    #[prost(message, optional, tag = "3")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    terminated: Option<Terminated>,
+}
+
+#[derive(Message, Serialize)]
+struct LastState {
+    #[prost(message, optional, tag = "3")]
+    terminated: Option<Terminated>,
+}
+
+impl LastState {
+    fn is_empty(&self) -> bool {
+        self.terminated.is_none()
+    }
+}
+
+#[derive(Message, Serialize)]
+struct Terminated {
+    #[prost(message, required, tag = "6")]
+    #[serde(skip_serializing_if = "Time::is_unset", rename = "finishedAt")]
+    finished_at: Time,
 }
 
 #[derive(Message, Serialize)]

@@ -122,7 +122,10 @@ fn add_pod_fields(object: &Value, out: &mut Map<String, Value>) {
         "ephemeralContainerStatuses",
     ] {
         if let Some(containers) = object["status"][field].as_array() {
-            status.insert(field.into(), containers.iter().map(running).collect());
+            status.insert(
+                field.into(),
+                containers.iter().map(container_state).collect(),
+            );
         }
     }
     let mut conditions = object["status"]["conditions"]
@@ -163,13 +166,19 @@ fn add_node_fields(object: &Value, out: &mut Map<String, Value>) {
     out.insert("status".into(), status);
 }
 
-/// Returns whether a container runs, in the form of its status.
-fn running(container: &Value) -> Value {
-    if container["state"]["running"].is_null() {
-        json!({ "state": {} })
-    } else {
-        json!({ "state": { "running": {} } })
+/// Returns whether a container runs, and otherwise when it has ended, in the form of its status.
+fn container_state(container: &Value) -> Value {
+    if !container["state"]["running"].is_null() {
+        return json!({ "state": { "running": {} } });
     }
+    let mut kept = json!({ "state": {} });
+    for state in ["state", "lastState"] {
+        let end = &container[state]["terminated"]["finishedAt"];
+        if !end.is_null() {
+            kept[state] = json!({ "terminated": { "finishedAt": end } });
+        }
+    }
+    kept
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     Condition, ContainerStatus, Entry, Metadata, Node, NodeAddress, OwnerReference, Pod, PodIp,
-    Resource, Taint,
+    Resource, Taint, Terminated,
 };
 use crate::facts::{self, CoreObject};
 
@@ -96,8 +96,24 @@ impl From<PodIp> for facts::PodIp {
 impl From<ContainerStatus> for facts::ContainerStatus {
     fn from(status: ContainerStatus) -> Self {
         let running = status.state.running.map(|_| IgnoredAny);
+        let terminated = status.state.terminated.map(Into::into);
+        let last_state = status.last_state.terminated.map(|end| facts::LastState {
+            terminated: Some(end.into()),
+        });
         Self {
-            state: Some(facts::ContainerState { running }),
+            state: Some(facts::ContainerState {
+                running,
+                terminated,
+            }),
+            last_state,
+        }
+    }
+}
+
+impl From<Terminated> for facts::Terminated {
+    fn from(end: Terminated) -> Self {
+        Self {
+            finished_at: end.finished_at.to_text(),
         }
     }
 }
