@@ -160,6 +160,11 @@ pub struct SandboxFacts {
     pub bypasses_ipam: bool,
 }
 
+/// Seconds for which a pod without an address counts as just starting.
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+pub const STARTING_SECONDS: u32 = 60;
+
 impl<N> PodFacts<N> {
     /// Converts the reference to the node and keeps all other facts.
     pub fn map_node<M>(self, f: impl FnOnce(N) -> M) -> PodFacts<M> {
@@ -205,6 +210,15 @@ impl<N> PodFacts<N> {
     /// finished and does not use the host network, whose addresses belong to the node.
     pub fn vouches(&self) -> bool {
         self.finished.is_none() && !self.host_network
+    }
+
+    /// Returns whether the pod is so new that it may just be starting. A pod without an address
+    /// hangs otherwise, also if its age is unknown.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn is_young(&self, now: Time) -> bool {
+        let times = self.created.zip(UnixSeconds::of(now));
+        times.is_some_and(|(created, now)| now.since(created) < STARTING_SECONDS)
     }
 }
 

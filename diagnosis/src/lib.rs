@@ -50,7 +50,7 @@ use self::room::Shortages;
 pub use self::room::{WaitingByNode, room_steps};
 pub use self::step::{Command, Step, Target};
 pub use self::unprotected::steps_for as steps_for_unprotected;
-pub use self::waiting::{Group, STUCK_AFTER_SECONDS, Waiting, WaitingPod};
+pub use self::waiting::{Group, Waiting, WaitingPod};
 
 /// Diagnoses a cluster. `survey` counts the room of its nodes; without one, it is made from the
 /// requests of `facts`, or else the room is not checked.

@@ -26,10 +26,6 @@ use crate::room::{Key, Lack, Shortages, Wish};
 use crate::symptoms::nodes_without_tunnel;
 use crate::{Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step};
 
-/// Seconds for which a pod may be without an address before it counts as stuck, unless an event
-/// reports a failure earlier.
-pub const STUCK_AFTER_SECONDS: u32 = 60;
-
 /// A pod that waits for an address.
 #[derive(Clone, Debug)]
 pub struct WaitingPod {

@@ -9,7 +9,8 @@ use ipam::pools::{Family, PoolRequest, Use, enabled, qualify_borrowed};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::{BlockOwner, Trust};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Operator, STUCK_AFTER_SECONDS, Step, Target, Waiting, WaitingPod};
+use ipam_accounting::facts::STARTING_SECONDS;
+use ipam_diagnosis::{Operator, Step, Target, Waiting, WaitingPod};
 use ipam_inspect::Kinds;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::sandboxes::SandboxFailure;
@@ -228,7 +229,7 @@ impl Listing<'_> {
         let total = match (self.stuck.len(), self.young.len(), unseen.sentence()) {
             (0, 0, None) => "No pod waits for an address.".into(),
             (0, 0, Some(_)) => "No pod that was read waits for an address.".into(),
-            (0, ..) => format!("No pod has waited for {STUCK_AFTER_SECONDS} s yet."),
+            (0, ..) => format!("No pod has waited for {STARTING_SECONDS} s yet."),
             (pods, ..) => format!(
                 "{} for an address, with {}.",
                 quantity(pods, "pod waits", "pods wait"),

@@ -7,7 +7,7 @@ use ipam::audit::IpamScope;
 use ipam::capacity::Capacity;
 use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
 use ipam::store::Kind as _;
-use ipam_accounting::facts::{Lookup, NodeId, UnixSeconds};
+use ipam_accounting::facts::{Lookup, NodeId, PodFacts};
 use ipam_accounting::{Evidence as _, Time};
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
@@ -17,22 +17,18 @@ use super::{ClusterClient, Loaded};
 use crate::Error;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 
-/// Seconds for which a pod without an address counts as just starting.
-const STARTING_SECONDS: u32 = 60;
-
 /// A pod that has no address yet.
 pub(crate) struct WaitingPod<'a> {
     pub namespace: &'a str,
     pub name: &'a str,
     pub node: NodeId,
-    created: Option<UnixSeconds>,
+    facts: &'a PodFacts,
 }
 
 impl WaitingPod<'_> {
     /// Returns whether the pod has waited for longer than a start takes, or its age is unknown.
     pub fn hangs(&self, now: Time) -> bool {
-        let times = self.created.zip(UnixSeconds::of(now));
-        times.is_none_or(|(created, now)| now.since(created) >= STARTING_SECONDS)
+        !self.facts.is_young(now)
     }
 }
 
@@ -67,7 +63,7 @@ impl Loaded {
                     namespace,
                     name,
                     node: pod.node?,
-                    created: pod.created,
+                    facts: pod,
                 })
             })
     }

@@ -1,12 +1,11 @@
 //! Which pods wait for an address.
 
 use ipam_accounting::facts::{Lookup, NodeId, PodFacts, PodId, UnixSeconds};
-use ipam_accounting::{Evidence as _, Inventory, Time};
+use ipam_accounting::{Evidence as _, Inventory};
 use ipam_dump::Dump;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
 
-use super::STUCK_AFTER_SECONDS;
 use crate::{Facts, Requests};
 
 /// A pod for which the kubelet tries to set up a sandbox.
@@ -39,12 +38,6 @@ impl Pod<'_> {
     pub fn failure(&self) -> Option<&str> {
         self.event.map(|event| event.message.as_str())
     }
-}
-
-/// Returns whether a pod is so new that it may just be starting.
-fn is_young(pod: &PodFacts, now: Time) -> bool {
-    let times = pod.created.zip(UnixSeconds::of(now));
-    times.is_some_and(|(created, now)| now.since(created) < STUCK_AFTER_SECONDS)
 }
 
 /// Returns the pods that need a sandbox, so far without their age and their events.
@@ -80,7 +73,7 @@ pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec
             times.is_none_or(|(last, created)| last >= created)
         };
         pod.event = found.ok().map(|at| &events[at]).filter(is_of_this_pod);
-        pod.is_young = is_young(pod.facts, facts.now);
+        pod.is_young = pod.facts.is_young(facts.now);
     }
     pods
 }
@@ -94,7 +87,7 @@ pub(super) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
         let is_stuck = pod.vouches()
             && pod.ips.is_empty()
             && pod.finished_from.is_none()
-            && !is_young(pod, facts.now)
+            && !pod.is_young(facts.now)
             && facts.scope.of_node(node).is_none();
         is_stuck.then(|| {
             let (namespace, name) = cache.pod_name(id);

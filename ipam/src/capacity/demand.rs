@@ -5,7 +5,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use ipam_accounting::Inventory;
-use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, UnixSeconds};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts};
 use ipnet::IpNet;
 
 use super::{NodeRoom, Survey, pod_request};
@@ -20,8 +20,6 @@ use crate::selector::Labels;
 use crate::store::Row;
 
 const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
-/// Age in seconds from which a pod without an address no longer counts as just starting.
-const STARTING_SECONDS: u32 = 60;
 /// The kubelet's default limit, assumed to be free on a node that reports none.
 const DEFAULT_MAX_PODS: u32 = 110;
 
@@ -101,17 +99,7 @@ struct NodePods<'a> {
 #[derive(Debug)]
 struct WaitingPod<'a> {
     namespace: &'a str,
-    created: Option<UnixSeconds>,
-}
-
-impl WaitingPod<'_> {
-    /// Returns whether the pod has waited longer than a start takes, or its age is unknown.
-    fn is_stuck(&self, now: Time) -> bool {
-        match (self.created, UnixSeconds::of(now)) {
-            (Some(created), Some(now)) => now.since(created) >= STARTING_SECONDS,
-            _ => true,
-        }
-    }
+    facts: &'a PodFacts,
 }
 
 #[derive(Debug)]
@@ -154,7 +142,7 @@ impl<'a> Demand<'a> {
                 let (namespace, _) = cluster.pod_name(id);
                 pods.waiting.push(WaitingPod {
                     namespace,
-                    created: pod.created,
+                    facts: pod,
                 });
             }
         }
@@ -357,6 +345,6 @@ impl<'a> Demand<'a> {
         };
         pods.waiting
             .iter()
-            .any(|pod| namespace.is_none_or(|name| name == pod.namespace) && pod.is_stuck(now))
+            .any(|pod| namespace.is_none_or(|name| name == pod.namespace) && !pod.facts.is_young(now))
     }
 }

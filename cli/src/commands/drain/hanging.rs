@@ -4,15 +4,12 @@
 use ipam::Time;
 use ipam::pools::Use;
 use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::{Lookup, UnixSeconds};
+use ipam_accounting::facts::Lookup;
 use ipam_objects::requests::PodRequest;
 
 use super::pool::Drained;
 use super::residents::is_not_ready;
 use crate::snapshot::Loaded;
-
-/// Seconds for which a pod may be without an address before it counts as hanging.
-const HANGS_AFTER: u32 = 60;
 
 /// Returns the pods that hang, as `namespace/name`.
 pub(super) fn hanging_pods<'a>(loaded: &'a Loaded, pool: &Drained, now: Time) -> Vec<&'a str> {
@@ -28,7 +25,6 @@ pub(super) fn hanging_pods<'a>(loaded: &'a Loaded, pool: &Drained, now: Time) ->
             return None;
         };
         let node = pod.node?;
-        let is_old = UnixSeconds::of(now)?.since(pod.created?) > HANGS_AFTER;
         let has_address = !pod.ips.is_empty() && !cache.pod_allocations(id).is_empty();
         let can_start = cache.node_facts(node).is_some()
             && !is_not_ready(cache, node)
@@ -41,7 +37,7 @@ pub(super) fn hanging_pods<'a>(loaded: &'a Loaded, pool: &Drained, now: Time) ->
             }
             PodRequest::Fixed(_) | PodRequest::Unallocated(_) => false,
         };
-        (is_old && !has_address && can_start && is_servable).then(|| cache.pod_text(id))
+        (!pod.is_young(now) && !has_address && can_start && is_servable).then(|| cache.pod_text(id))
     });
     hanging.collect()
 }
