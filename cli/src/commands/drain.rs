@@ -12,7 +12,6 @@
 //!   or would assign the addresses of nodes or Services, or while pods hang for an unknown reason.
 //! * No step relies on a rollout that a node which is not ready keeps from ending.
 
-mod commands;
 mod doubts;
 mod hanging;
 mod pool;
@@ -30,6 +29,7 @@ use ipam::error::chain;
 use ipam_accounting::plural::quantity;
 use ipam_client::networks::networks;
 use ipam_client::templates::templates;
+use ipam_diagnosis::{Command, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::networks::{Networks, networks_in_files};
 use ipam_objects::workloads::POD_TEMPLATE;
@@ -40,7 +40,7 @@ use self::pool::Drained;
 pub use self::residents::{Remedy, Resident};
 use self::residents::{Residents, Templates};
 pub use self::room::RoomElsewhere;
-pub use self::steps::Step;
+use self::steps::Stage;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::opt_outs::OptOutArgs;
@@ -131,6 +131,45 @@ pub struct DrainSummary {
     pub room: Option<RoomElsewhere>,
     /// What to do, in order.
     pub steps: Vec<Step>,
+}
+
+/// One step of a drain.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Step {
+    /// What to do, and why.
+    pub description: String,
+    /// Commands for a POSIX shell; none if the step needs a decision.
+    pub commands: Vec<String>,
+    /// Commands that open the pool again, only for the case that the description names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub way_back: Vec<String>,
+    /// The same, with commands that can be folded.
+    #[serde(skip)]
+    stage: Stage,
+}
+
+impl Step {
+    fn new(stage: Stage, target: &Target) -> Self {
+        let lines = |commands: &[Command]| commands.iter().map(|c| c.line(target)).collect();
+        Self {
+            description: stage.description.clone(),
+            commands: lines(&stage.commands),
+            way_back: lines(&stage.way_back),
+            stage,
+        }
+    }
+}
+
+impl DrainArgs {
+    /// Returns the options of the printed commands. All are for the cluster, because a dump never
+    /// shows what an earlier step has changed.
+    fn target(&self) -> Target {
+        Target {
+            files: Vec::new(),
+            ..self.opt_outs.target(&self.source)
+        }
+    }
 }
 
 /// Returns the templates that request pools or addresses.
@@ -247,7 +286,11 @@ fn assess(
         verdict,
         reasons,
         room,
-        steps,
+        steps: Vec::from_iter(
+            steps
+                .into_iter()
+                .map(|stage| Step::new(stage, &args.target())),
+        ),
     };
     Ok((residents.all, summary))
 }
@@ -291,7 +334,7 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
             let mut second = Loaded::read(Source::connected(cluster), read)?;
             (residents, summary) = look(&mut second)?;
         }
-        let text = |screen: &_| text::text(&residents, &summary, is_live, screen);
+        let text = |screen: &_| text::text(&residents, &summary, is_live, &args.target(), screen);
         Ok(CommandResult {
             text: args.output.render_with(&residents, Some(&summary), text)?,
             problems: summary.verdict != DrainVerdict::Safe,

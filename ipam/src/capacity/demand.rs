@@ -343,8 +343,8 @@ impl<'a> Demand<'a> {
         let Some(pods) = self.pods_on(node) else {
             return false;
         };
-        pods.waiting
-            .iter()
-            .any(|pod| namespace.is_none_or(|name| name == pod.namespace) && !pod.facts.is_young(now))
+        pods.waiting.iter().any(|pod| {
+            namespace.is_none_or(|name| name == pod.namespace) && !pod.facts.is_young(now)
+        })
     }
 }

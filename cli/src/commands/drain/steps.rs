@@ -9,35 +9,29 @@ mod unready;
 
 use std::collections::BTreeSet;
 
+use ipam_diagnosis::Command;
 use ipam_objects::ApiGroup;
 use ipam_objects::networks::Networks;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::DrainArgs;
-use super::commands::Command;
 use super::pool::Drained;
 use super::residents::{Remedy, Resident, Residents};
 use super::room::RoomElsewhere;
 use crate::snapshot::Loaded;
 
-/// One step of a drain.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Step {
+/// One step of a drain, which may take several commands.
+#[derive(Clone, Debug)]
+pub struct Stage {
     /// What to do, and why.
     pub description: String,
-    /// Commands for a POSIX shell; none if the step needs a decision.
-    #[schemars(with = "Vec<String>")]
-    pub(super) commands: Vec<Command>,
+    /// None if the step needs a decision.
+    pub commands: Vec<Command>,
     /// Commands that open the pool again, only for the case that the description names.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(with = "Vec<String>")]
-    pub(super) way_back: Vec<Command>,
+    pub way_back: Vec<Command>,
 }
 
-fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Command>) -> Step {
-    Step {
+fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Command>) -> Stage {
+    Stage {
         description: description.into(),
         commands: commands.into_iter().collect(),
         way_back: Vec::new(),
@@ -56,21 +50,6 @@ pub(super) struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn kubectl(&self) -> Command {
-        Command::new("kubectl", &self.args.source.cluster)
-    }
-
-    fn ipamctl(&self, command: &str) -> Command {
-        let cluster = &self.args.source.cluster;
-        let command = Command::new(&format!("ipamctl {command}"), cluster);
-        match cluster.api_group {
-            Some(group) if cluster.names_group() => {
-                command.option("--api-group", group.api_version())
-            }
-            _ => command,
-        }
-    }
-
     /// Returns the pool for kubectl. Both API groups may be served, so the name has the group.
     fn pool_object(&self) -> String {
         let version = self.loaded.dump.group.unwrap_or(ApiGroup::V1).api_version();
@@ -79,12 +58,11 @@ impl<'a> Plan<'a> {
     }
 
     fn edit_installation(&self) -> Command {
-        self.kubectl()
-            .words("edit installation.operator.tigera.io/default")
+        Command::kubectl("edit installation.operator.tigera.io/default")
     }
 
     /// Returns a command for the DaemonSet that runs calico-node.
-    fn for_calico_node(&self, verb: &str) -> Command {
+    fn for_calico_node(&self, verb: &'static str) -> Command {
         let calico = self.loaded.capabilities();
         let namespace = if calico.is_operator_managed() {
             "calico-system"
@@ -96,8 +74,8 @@ impl<'a> Plan<'a> {
         } else {
             "calico-node"
         };
-        let command = self.kubectl().option("-n", namespace);
-        command.words(&format!("{verb} daemonset/{name}"))
+        let command = Command::kubectl("-n").value(namespace);
+        command.words(verb).value(format!("daemonset/{name}"))
     }
 
     fn residents_with(&self, remedy: Remedy) -> impl Iterator<Item = &'a Resident> + use<'a> {
@@ -105,11 +83,10 @@ impl<'a> Plan<'a> {
         all.filter(move |resident| resident.remedy == remedy)
     }
 
-    fn check_again(&self) -> Step {
-        let mut command = self.ipamctl("drain").name(&self.pool.name);
+    fn check_again(&self) -> Stage {
+        let mut command = Command::ipamctl("drain").value(&self.pool.name);
         if let Some(target) = &self.pool.target {
-            let target = &target.name;
-            command = command.option("--to", target);
+            command = command.words("--to").value(&target.name);
         }
         if self.args.skip_templates {
             command = command.words("--skip-templates");
@@ -121,7 +98,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the steps for a pool that is enabled or in use.
-    pub fn drain(&self, room: Option<&RoomElsewhere>) -> Vec<Step> {
+    pub fn drain(&self, room: Option<&RoomElsewhere>) -> Vec<Stage> {
         let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
         if steps.is_empty() {
             steps.extend(room.and_then(|room| self.warn_of_differences(room)));
@@ -143,7 +120,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the steps that disable the pool or replace pods, which need new pods to start.
-    fn close_and_move(&self) -> Vec<Step> {
+    fn close_and_move(&self) -> Vec<Stage> {
         let templates = self.remedy_step(Remedy::TemplateAnnotation);
         let mut steps = Vec::new();
         if self.pool.is_closed {
@@ -165,7 +142,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the steps for some of the remedies, in their order.
-    fn remedy_steps(&self, is_wanted: impl Fn(Remedy) -> bool) -> Vec<Step> {
+    fn remedy_steps(&self, is_wanted: impl Fn(Remedy) -> bool) -> Vec<Stage> {
         let mut remedies = BTreeSet::from_iter(self.residents.all.iter().map(|r| r.remedy));
         // Pods whose template was changed may need a restart, too.
         remedies.insert(Remedy::Restart);

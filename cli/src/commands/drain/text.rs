@@ -1,6 +1,7 @@
 //! The result of `drain` for people.
 
 use ipam_accounting::plural::quantity;
+use ipam_diagnosis::{Command, Target};
 
 use super::room::RoomElsewhere;
 use super::{DrainSummary, DrainVerdict, Remedy, Resident, Step};
@@ -80,20 +81,27 @@ fn item(mark: &str, text: &str, screen: &Screen) -> String {
     format!("{mark}{}", screen.fold(text, mark.len()).trim_start())
 }
 
-fn steps(steps: &[Step], screen: &Screen) -> String {
+fn steps(steps: &[Step], target: &Target, screen: &Screen) -> String {
     let mut out = String::new();
-    for (number, step) in (1..).zip(steps) {
+    for (number, Step { stage, .. }) in (1..).zip(steps) {
         let mark = format!("{number}. ");
-        out += &item(&mark, &step.description, screen);
-        for command in &step.commands {
-            out += &command.lines(mark.len() + 2, screen.width);
-        }
-        if !step.way_back.is_empty() {
+        out += &item(&mark, &stage.description, screen);
+        out += &commands(&stage.commands, target, mark.len() + 2, screen);
+        if !stage.way_back.is_empty() {
             out += &screen.fold("The way back, only in that case:", mark.len());
         }
-        for command in &step.way_back {
-            out += &command.lines(mark.len() + 2, screen.width);
-        }
+        out += &commands(&stage.way_back, target, mark.len() + 2, screen);
+    }
+    out
+}
+
+fn commands(commands: &[Command], target: &Target, indent: usize, screen: &Screen) -> String {
+    let width = screen
+        .width
+        .map_or(usize::MAX, |w| w.saturating_sub(indent));
+    let mut out = String::new();
+    for line in commands.iter().flat_map(|c| c.lines(target, width)) {
+        out += &format!("{}{line}\n", " ".repeat(indent));
     }
     out
 }
@@ -116,6 +124,7 @@ pub(super) fn text(
     residents: &[Resident],
     summary: &DrainSummary,
     is_live: bool,
+    target: &Target,
     screen: &Screen,
 ) -> String {
     let pool = &summary.pool;
@@ -125,7 +134,7 @@ pub(super) fn text(
         Some(screen.fold(&format!("Pool {pool} ({cidr}) is {state}."), 0)),
         (!residents.is_empty()).then(|| table(residents, screen)),
         summary.room.as_ref().map(|found| room(found, screen)),
-        (!summary.steps.is_empty()).then(|| steps(&summary.steps, screen)),
+        (!summary.steps.is_empty()).then(|| steps(&summary.steps, target, screen)),
         Some(verdict(summary, is_live, screen)),
     ];
     Vec::from_iter(parts.into_iter().flatten()).join("\n")

@@ -2,13 +2,13 @@
 
 use ipam::pools::{PoolState, Use};
 use ipam_accounting::plural::quantity;
+use ipam_diagnosis::Command;
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::requests::POOLS;
 use serde_json::json;
 
-use super::super::commands::Command;
 use super::super::pool::NO_NODE;
-use super::{Plan, Step, step};
+use super::{Plan, Stage, step};
 
 /// Name of the pod that shows whether new pods start.
 const PROBE: &str = "ipamctl-probe";
@@ -18,8 +18,8 @@ const PROBE_IMAGE: &str = "registry.k8s.io/pause:3.10";
 impl Plan<'_> {
     fn patch_disabled(&self, is_disabled: bool) -> Command {
         let patch = json!({"spec": {"disabled": is_disabled}}).to_string();
-        let command = self.kubectl().words("patch").name(&self.pool_object());
-        command.words("--type merge -p").json(&patch)
+        let command = Command::kubectl("patch").value(self.pool_object());
+        command.words("--type merge -p").value(patch)
     }
 
     /// Returns the command that undoes [`Self::disable`]. A deletion cannot be undone.
@@ -34,7 +34,7 @@ impl Plan<'_> {
     }
 
     /// Returns a warning, unless the CNI configurations that the cluster stores were read.
-    pub(super) fn warn_of_unseen_configurations(&self) -> Option<Step> {
+    pub(super) fn warn_of_unseen_configurations(&self) -> Option<Stage> {
         let configs = &self.networks.configs;
         let are_seen = self.networks.unread.is_empty()
             && configs.iter().any(|config| config.kind == CONFIG_MAP)
@@ -47,7 +47,7 @@ impl Plan<'_> {
 
     /// Returns a warning if the cluster has calico-config, because the nodes may have an earlier
     /// state of it.
-    pub(super) fn warn_of_unfinished_rollout(&self) -> Option<Step> {
+    pub(super) fn warn_of_unfinished_rollout(&self) -> Option<Stage> {
         let mut configs = self.networks.configs.iter();
         if !configs.any(|config| config.kind == CONFIG_MAP) {
             return None;
@@ -62,7 +62,7 @@ impl Plan<'_> {
         Some(step(description, []))
     }
 
-    pub(super) fn disable(&self) -> Step {
+    pub(super) fn disable(&self) -> Stage {
         if !self.pool.is_managed {
             let description = "Disable the pool. Running pods keep their addresses.";
             return step(description, [self.patch_disabled(true)]);
@@ -83,8 +83,8 @@ impl Plan<'_> {
              server for that.",
             self.pool.cidr
         );
-        let wait = self.kubectl().words("wait").name(&self.pool_object());
-        let wait = wait.json(&format!("--for=jsonpath={result}"));
+        let wait = Command::kubectl("wait").value(self.pool_object());
+        let wait = wait.words("--for").value(format!("jsonpath={result}"));
         step(description, [self.edit_installation(), wait])
     }
 
@@ -108,27 +108,32 @@ impl Plan<'_> {
     }
 
     /// Returns the step that starts one pod, if the pool is one for pods.
-    pub(super) fn prove_that_pods_start(&self) -> Option<Step> {
+    pub(super) fn prove_that_pods_start(&self) -> Option<Stage> {
         if !self.pool.allows(Use::Workload) {
             return None;
         }
-        let kubectl = || self.kubectl().option("-n", self.probe_namespace());
-        let run = kubectl().words(&format!("run {PROBE} --restart Never"));
-        let run = run.option("--image", PROBE_IMAGE);
-        let wait = kubectl().words(&format!(
-            "wait pod/{PROBE} --for condition=Ready --timeout 2m"
-        ));
-        let delete = kubectl().words(&format!("delete pod/{PROBE} --now --ignore-not-found"));
+        let kubectl = |verb| {
+            Command::kubectl("-n")
+                .value(self.probe_namespace())
+                .words(verb)
+        };
+        let pod = format!("pod/{PROBE}");
+        let run = kubectl("run").value(PROBE).words("--restart Never --image");
+        let run = run.value(PROBE_IMAGE);
+        let wait = kubectl("wait").value(&pod);
+        let wait = wait.words("--for condition=Ready --timeout 2m");
+        let delete = kubectl("delete").value(&pod);
+        let delete = delete.words("--now --ignore-not-found");
         let description = "Prove that a new pod starts; any image and settings that your cluster \
              accepts will do. If it gets no address, restart nothing and take the way back.";
-        Some(Step {
+        Some(Stage {
             way_back: self.reopen().into_iter().chain([delete.clone()]).collect(),
             ..step(description, [run, wait, delete])
         })
     }
 
     /// Returns a step if pods hang. `prohibition` is a sentence about what has to wait for them.
-    pub(super) fn investigate_hanging_pods(&self, prohibition: &str) -> Option<Step> {
+    pub(super) fn investigate_hanging_pods(&self, prohibition: &str) -> Option<Stage> {
         let first = self.hanging.first()?;
         let which = match self.hanging.len() - 1 {
             0 => format!("Pod {first} has"),
@@ -144,9 +149,9 @@ impl Plan<'_> {
                  correct it, or take the way back.";
             way_back.extend(self.reopen());
         }
-        Some(Step {
+        Some(Stage {
             way_back,
-            ..step(description, [self.ipamctl("stuck")])
+            ..step(description, [Command::ipamctl("stuck")])
         })
     }
 }

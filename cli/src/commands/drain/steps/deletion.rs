@@ -3,13 +3,14 @@
 use ipam::pools::{Enabled, PoolState, Use, enabled};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
+use ipam_diagnosis::Command;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
 use super::super::pool::allows;
 use super::unready::REPAIR;
-use super::{Plan, Step, step};
+use super::{Plan, Stage, step};
 
 /// Where the Tigera operator has its list of pools.
 const POOL_LIST: &str =
@@ -31,14 +32,14 @@ const KEEP_THE_ENTRY: &str = "Never remove the entry: before Calico v3.28, new p
 enum Preparation {
     Unnecessary,
     /// The deletion follows this step.
-    Possible(Step),
+    Possible(Stage),
     /// The plan ends with this step.
-    Blocked(Step),
+    Blocked(Stage),
 }
 
 impl Plan<'_> {
     /// Returns the steps for a pool that can be deleted.
-    pub fn deletion(&self) -> Vec<Step> {
+    pub fn deletion(&self) -> Vec<Stage> {
         if self.pool.state == PoolState::Deleting {
             return Vec::new();
         }
@@ -71,7 +72,7 @@ impl Plan<'_> {
             }
         }
         let description = format!("Delete the pool.{}", self.blocks_left_behind());
-        let delete = self.kubectl().words("delete").name(&self.pool_object());
+        let delete = Command::kubectl("delete").value(self.pool_object());
         steps.push(step(description, [delete]));
         steps
     }

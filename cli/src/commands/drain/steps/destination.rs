@@ -3,11 +3,11 @@
 use ipam_accounting::plural::quantity;
 
 use super::super::room::RoomElsewhere;
-use super::{Plan, Step, step};
+use super::{Plan, Stage, step};
 
 impl Plan<'_> {
     /// Returns the steps that must precede all others, if pods would get no address or a wrong one.
-    pub(super) fn prepare_destination(&self, room: &RoomElsewhere) -> Vec<Step> {
+    pub(super) fn prepare_destination(&self, room: &RoomElsewhere) -> Vec<Stage> {
         let mut steps = Vec::new();
         for finding in &room.findings {
             let description = format!(
@@ -24,7 +24,7 @@ impl Plan<'_> {
         steps
     }
 
-    fn make_room(&self) -> Step {
+    fn make_room(&self) -> Stage {
         let place = if self.pool.is_managed {
             " to spec.calicoNetwork.ipPools of the Installation"
         } else {
@@ -39,7 +39,7 @@ impl Plan<'_> {
     }
 
     /// Returns a step if pods would move to another pool than the one that the user has named.
-    fn redirect_to_target(&self, room: &RoomElsewhere) -> Option<Step> {
+    fn redirect_to_target(&self, room: &RoomElsewhere) -> Option<Stage> {
         let target = &self.pool.target.as_ref()?.name;
         let others = room.pods.iter().filter(|(name, _)| *name != target);
         let count: usize = others.clone().map(|(_, n)| n).sum();
@@ -54,7 +54,7 @@ impl Plan<'_> {
     }
 
     /// Returns a warning if pods would move to a pool that treats their traffic differently.
-    pub(super) fn warn_of_differences(&self, room: &RoomElsewhere) -> Option<Step> {
+    pub(super) fn warn_of_differences(&self, room: &RoomElsewhere) -> Option<Stage> {
         let differs = |name: &String| {
             let settings = self.pool.differences(name).join(" and ");
             (!settings.is_empty()).then(|| format!("{name} has another {settings}"))

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use ipam_diagnosis::Command;
 use ipam_objects::networks::CONFIG_MAP;
+use ipam_objects::text::escape_json;
 use ipam_objects::workloads::Workload;
 use serde_json::{Value, json};
 
-use super::super::commands::Command;
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
-use super::{Plan, Step, step};
+use super::{Plan, Stage, step};
 
 /// Maximum number of addresses in one command.
 const ADDRESSES_PER_COMMAND: usize = 500;
@@ -31,15 +32,15 @@ impl Resident {
 }
 
 impl<'a> Plan<'a> {
-    fn for_workload(&self, verb: &str, name: WorkloadName<'_>) -> Command {
+    fn for_workload(&self, verb: &'static str, name: WorkloadName<'_>) -> Command {
         let Workload { kind, group, .. } = name.workload;
         let kind = kind.to_lowercase();
         let object = match group.as_str() {
             "" | "apps" | "batch" => format!("{kind}/{}", name.workload.name),
             group => format!("{kind}.{group}/{}", name.workload.name),
         };
-        let command = self.kubectl().option("-n", name.namespace);
-        command.words(verb).name(&object)
+        let command = Command::kubectl("-n").value(name.namespace);
+        command.words(verb).value(object)
     }
 
     /// Returns the workloads whose pods must not be replaced.
@@ -65,12 +66,14 @@ impl<'a> Plan<'a> {
     fn edit_configurations(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         for config in self.residents_with(Remedy::CniConfiguration) {
-            let edit = self.kubectl().option("-n", &config.namespace).words("edit");
+            let edit = Command::kubectl("-n")
+                .value(&config.namespace)
+                .words("edit");
             if !config.is_calico_config() {
                 let kind = "network-attachment-definitions.k8s.cni.cncf.io";
-                commands.push(edit.name(&format!("{kind}/{}", config.name)));
+                commands.push(edit.value(format!("{kind}/{}", config.name)));
             } else if self.nodes_that_stall_calico().is_none() {
-                commands.push(edit.name(&format!("configmap/{}", config.name)));
+                commands.push(edit.value(format!("configmap/{}", config.name)));
                 commands.push(self.for_calico_node("rollout restart"));
                 commands.push(self.for_calico_node("rollout status"));
             }
@@ -79,11 +82,11 @@ impl<'a> Plan<'a> {
     }
 
     fn annotate_namespace(&self, namespace: &Resident) -> Command {
-        let command = self.kubectl().words("annotate --overwrite");
-        let command = command.name(&format!("namespace/{}", namespace.name));
+        let command = Command::kubectl("annotate --overwrite");
+        let command = command.value(format!("namespace/{}", namespace.name));
         (namespace.edits.iter()).fold(command, |command, (key, value)| match value {
-            Some(value) => command.json(&format!("{key}={value}")),
-            None => command.words(&format!("{key}-")),
+            Some(value) => command.value(format!("{key}={}", escape_json(value))),
+            None => command.value(format!("{key}-")),
         })
     }
 
@@ -96,7 +99,7 @@ impl<'a> Plan<'a> {
             let path = name.workload.template_path().iter().rev();
             let patch = path.fold(template, |inner, key| json!({ *key: inner }));
             let command = self.for_workload("patch", name).words("--type merge -p");
-            commands.push(command.json(&patch.to_string()));
+            commands.push(command.value(escape_json(&patch.to_string())));
             if self.can_roll_out(name) {
                 commands.push(self.for_workload("rollout status", name));
             }
@@ -144,22 +147,19 @@ impl<'a> Plan<'a> {
                 vec![self.for_calico_node("rollout restart")]
             }
             Remedy::Leaked => (Vec::from_iter(addresses()).chunks(ADDRESSES_PER_COMMAND))
-                .map(|ips| {
-                    ips.iter()
-                        .fold(self.ipamctl("release"), |c, ip| c.words(ip))
-                })
+                .map(|ips| Command::ipamctl("release").values(ips))
                 .collect(),
             Remedy::Kept | Remedy::Unknown => Vec::from_iter(
                 addresses()
                     .next()
-                    .map(|ip| self.ipamctl("explain").words(&ip)),
+                    .map(|ip| Command::ipamctl("explain").value(ip)),
             ),
             _ => Vec::new(),
         }
     }
 
     /// Returns the step for a remedy, if anything needs it.
-    pub(super) fn remedy_step(&self, remedy: Remedy) -> Option<Step> {
+    pub(super) fn remedy_step(&self, remedy: Remedy) -> Option<Stage> {
         let commands = self.remedy_commands(remedy);
         // Without a command, the step would advise a restart or an edit that has to wait.
         let needs_command = matches!(remedy, Remedy::Restart | Remedy::CniConfiguration);

@@ -6,7 +6,7 @@ use std::fmt;
 use ipam_accounting::plural::quantity;
 
 use super::super::residents::{Remedy, WorkloadName, rolls};
-use super::{Plan, Step, step};
+use super::{Plan, Stage, step};
 
 /// Number of nodes that a step names.
 const NAMED: usize = 5;
@@ -49,7 +49,7 @@ impl<'a> Plan<'a> {
 
     /// Returns the step that ends the plan if calico-config names the pool, and a change would not
     /// reach the nodes. It has no edit, which would hide the old configuration from the next check.
-    pub(super) fn postpone_calico_config(&self) -> Option<Step> {
+    pub(super) fn postpone_calico_config(&self) -> Option<Stage> {
         let mut configs = self.residents_with(Remedy::CniConfiguration);
         if !configs.any(|config| config.is_calico_config()) {
             return None;
@@ -67,14 +67,14 @@ impl<'a> Plan<'a> {
         } else {
             description += " Keep the pool enabled, or no new pod starts.";
         }
-        Some(Step {
+        Some(Stage {
             way_back,
             ..step(description, [])
         })
     }
 
     /// Returns a step for each workload whose pods a rollout would have to replace, but cannot.
-    pub(super) fn stalled_workloads(&self) -> Vec<Step> {
+    pub(super) fn stalled_workloads(&self) -> Vec<Stage> {
         let needs_rollout = self.residents.all.iter().filter(|resident| {
             let is_cured_by_rollout = matches!(
                 resident.remedy,
@@ -93,7 +93,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn stalled_workload(name: WorkloadName<'_>, nodes: &UnreadyNodes<'_>, is_held: bool) -> Step {
+fn stalled_workload(name: WorkloadName<'_>, nodes: &UnreadyNodes<'_>, is_held: bool) -> Stage {
     let mut description = format!(
         "A rollout of {} {}/{} cannot end while {nodes}, because it has a pod there. {REPAIR}.",
         name.workload.kind, name.namespace, name.workload.name
