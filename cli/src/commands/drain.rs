@@ -1,51 +1,39 @@
 //! The command `drain`: shows what still uses a pool, how to move it, and whether the pool can be
 //! deleted. Nothing is written to the cluster.
 //!
-//! # Guarantees
-//!
-//! * The verdict is safe only if the pool is disabled, nothing holds, reports or requests one of its
-//!   addresses, and everything that could show the opposite was read and decoded.
-//! * On a cluster, that takes two reads. The second begins after the pool was seen disabled, so it
-//!   cannot miss an address that was assigned between two lists of the first. If a pod waits for
-//!   an address, it begins only after an assignment that saw the pool enabled has had time to end.
-//! * No command that disables the pool or restarts a pod is printed while other pools lack room
-//!   or would assign the addresses of nodes or Services, or while pods hang for an unknown reason.
-//! * No step relies on a rollout that a node which is not ready keeps from ending.
+//! On a cluster, the verdict "safe" takes two reads. The second begins after the pool was seen
+//! disabled, so it cannot miss an address that was assigned between two lists of the first. If a pod
+//! waits for an address, it begins only after an assignment that saw the pool enabled has had time
+//! to end.
 
-mod doubts;
-mod hanging;
-mod pool;
-mod residents;
-mod room;
-mod steps;
 mod text;
-mod texts;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
 use ipam::Time;
 use ipam::error::chain;
-use ipam_accounting::plural::quantity;
 use ipam_client::networks::networks;
 use ipam_client::templates::templates;
-use ipam_diagnosis::{Command, Target};
+pub use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
+use ipam_diagnosis::drain::{Drain, DrainInput, Stage, Templates};
+use ipam_diagnosis::placement::Shortfall;
+use ipam_diagnosis::{Command, Operator, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::networks::{Networks, networks_in_files};
+use ipam_objects::text::pool_or_cidr;
 use ipam_objects::workloads::POD_TEMPLATE;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use self::pool::Drained;
-pub use self::residents::{Remedy, Resident};
-use self::residents::{Residents, Templates};
-pub use self::room::RoomElsewhere;
-use self::steps::Stage;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::commands::check::Problem;
+use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, OutputArgs};
-use crate::placement::pool_or_cidr;
+use crate::output::{CommandResult, Item, OutputArgs};
+use crate::progress::Progress;
 use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 use crate::watch::{WatchArgs, pause, watched_until_solved};
 
@@ -96,16 +84,32 @@ pub struct DrainArgs {
     pub watch: WatchArgs,
 }
 
-/// Whether a pool can be deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum DrainVerdict {
-    /// The pool can be deleted.
-    Safe,
-    /// The pool is enabled, or something uses or requests it.
-    Unsafe,
-    /// Nothing is known to use the pool, but objects are missing or cannot be decoded.
-    Unknown,
+impl Item for Resident {
+    const KIND: &'static str = "Resident";
+
+    fn name(&self) -> String {
+        let kind = self.kind.to_lowercase();
+        let name = &self.name;
+        match self.namespace.as_str() {
+            _ if name.is_empty() => String::new(),
+            "" => format!("{kind}/{name}"),
+            namespace => format!("{kind}/{namespace}/{name}"),
+        }
+    }
+}
+
+/// Whether the other pools have room, if every pod stays on its node.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RoomElsewhere {
+    /// Number of pods that would move to each pool.
+    pub pods: BTreeMap<String, usize>,
+    /// The addresses that are missing. A node on which nothing moves is listed with one, if it has
+    /// no other pool for its next pod.
+    pub shortfalls: Vec<Shortfall>,
+    /// What `check` would find about the pools that take over.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Problem>,
 }
 
 /// How far a pool is drained, and what is left to do.
@@ -215,84 +219,43 @@ fn read_networks(loaded: &Loaded) -> Result<Networks, Error> {
     })
 }
 
-/// Returns why a pool is known not to be ready for its deletion.
-fn reasons(pool: &Drained, residents: &Residents) -> Vec<String> {
-    let mut reasons = Vec::from_iter((!pool.is_closed).then(|| "it is not disabled".to_owned()));
-    if residents.addresses > 0 {
-        let n = quantity(residents.addresses, "address is", "addresses are");
-        reasons.push(format!("{n} allocated or in use"));
-    }
-    let requests = residents.all.iter().filter(|r| r.addresses.is_empty());
-    let (services, others): (Vec<&Resident>, Vec<&Resident>) =
-        requests.partition(|r| r.remedy == Remedy::ServiceAnnotation);
-    if !others.is_empty() {
-        let n = quantity(others.len(), "object requests", "objects request");
-        reasons.push(format!("{n} it for future pods"));
-    }
-    if !services.is_empty() {
-        let n = quantity(services.len(), "Service requests", "Services request");
-        reasons.push(format!("{n} it or one of its addresses"));
-    }
-    reasons
-}
-
 fn assess(
     args: &DrainArgs,
     loaded: &Loaded,
     now: Time,
 ) -> Result<(Vec<Resident>, DrainSummary), Error> {
-    let pool = Drained::find(args, loaded)?;
-    let templates = read_templates(args, loaded);
-    let networks = read_networks(loaded)?;
-    let residents = Residents::find(loaded, &pool, &templates, &networks);
-    let doubts = doubts::doubts(loaded, &pool);
-    let mut unseen = doubts::unseen_requests(loaded, &pool, &networks);
-    unseen.extend(templates.doubt.clone());
-    let mut reasons = reasons(&pool, &residents);
-    let verdict = if !reasons.is_empty() {
-        DrainVerdict::Unsafe
-    } else if doubts.is_empty() && unseen.is_empty() {
-        DrainVerdict::Safe
-    } else {
-        DrainVerdict::Unknown
-    };
-    let room = if doubts.is_empty() {
-        room::elsewhere(loaded, &pool, &residents.moves, now)?
-    } else {
-        None
-    };
-    let plan = steps::Plan {
-        args,
-        loaded,
-        pool: &pool,
-        residents: &residents,
-        networks: &networks,
-        hanging: &hanging::hanging_pods(loaded, &pool, now),
-    };
-    let steps = match verdict {
-        DrainVerdict::Safe => plan.deletion(),
-        // Commands that rest on a part of the facts could do harm.
-        _ if !doubts.is_empty() => Vec::new(),
-        DrainVerdict::Unknown => Vec::new(),
-        DrainVerdict::Unsafe => plan.drain(room.as_ref()),
-    };
-    reasons.extend(doubts.into_iter().chain(unseen));
+    let _progress = Progress::new("trying the move");
+    let operator = Operator::Unknown("it was not looked for".into());
+    let known = Known::of(loaded, now, operator).with_requests(None)?;
+    let facts = known.facts();
+    let drain = Drain::plan(&DrainInput {
+        facts,
+        dump: &loaded.dump,
+        is_live: loaded.cluster.is_some(),
+        pool: &args.pool,
+        to: args.to.as_deref(),
+        templates: &read_templates(args, loaded),
+        skip_templates: args.skip_templates,
+        networks: &read_networks(loaded)?,
+    })?;
+    let target = args.target();
+    let steps = drain.stages.into_iter().map(|stage| Step::new(stage, &target));
     let summary = DrainSummary {
-        pool: pool.name.clone(),
-        cidr: pool.cidr.to_string(),
-        state: pool.state.as_str(),
-        tigera_operator: pool.is_managed,
-        addresses: residents.addresses,
-        verdict,
-        reasons,
-        room,
-        steps: Vec::from_iter(
-            steps
-                .into_iter()
-                .map(|stage| Step::new(stage, &args.target())),
-        ),
+        pool: drain.pool,
+        cidr: drain.cidr.to_string(),
+        state: drain.state.as_str(),
+        tigera_operator: drain.is_managed,
+        addresses: drain.addresses,
+        verdict: drain.verdict,
+        reasons: drain.reasons,
+        room: drain.room.map(|room| RoomElsewhere {
+            findings: Problem::of_planned(&facts, &room.findings),
+            pods: room.pods,
+            shortfalls: room.shortfalls,
+        }),
+        steps: steps.collect(),
     };
-    Ok((residents.all, summary))
+    Ok((drain.residents, summary))
 }
 
 /// Runs the command.

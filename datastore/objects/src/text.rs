@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use ipnet::{IpNet, Ipv4Net};
 
-pub use self::kinds::{ObjectKind, namespace_name, node_name, pool_name};
+pub use self::kinds::{ObjectKind, namespace_name, node_name, pool_name, pool_or_cidr};
 pub use self::moment::{Moment, MomentError, moment};
 pub use self::shown::{escape_json, is_unprintable, one_line, quoted};
 pub use self::typed::{

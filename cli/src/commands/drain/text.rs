@@ -3,8 +3,7 @@
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Command, Target};
 
-use super::room::RoomElsewhere;
-use super::{DrainSummary, DrainVerdict, Remedy, Resident, Step};
+use super::{DrainSummary, DrainVerdict, Remedy, Resident, RoomElsewhere, Step};
 use crate::output::{Screen, TextTable, WIDE, number, text as column};
 
 /// Number of shortfalls that are described, unless the format is `wide`.
@@ -38,7 +37,7 @@ fn table(residents: &[Resident], screen: &Screen) -> String {
                 .unwrap_or_else(|| "-".into()),
             object,
             resident.addresses.len().to_string(),
-            resident.remedy.text().name.into(),
+            resident.remedy.name().into(),
             members.join(","),
         ]);
     }

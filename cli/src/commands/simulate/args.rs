@@ -5,14 +5,13 @@ use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::model::Config;
 use ipam::pools::Family;
 use ipam::selector::Selector;
-use ipam_objects::text::{boolean, cidr, integer, ip, namespace_name};
+use ipam_objects::text::{boolean, cidr, integer, ip, namespace_name, pool_or_cidr};
 use ipnet::IpNet;
 
 use super::refused;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
 use crate::output::OutputArgs;
-use crate::placement::pool_or_cidr;
 use crate::snapshot::has_configuration;
 
 /// Limits of a simulation, well above the largest clusters. It needs about 3 kB for each block.

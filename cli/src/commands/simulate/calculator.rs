@@ -10,6 +10,7 @@ use ipam_accounting::plural::readable;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
+use ipam_diagnosis::placement::Shortfall;
 
 use super::args::{SimulateArgs, check_block_size, check_size};
 use super::changes::{new_pool, reserve};
@@ -18,7 +19,6 @@ use super::plan::{Plan, preference, remark};
 use super::planned_pool::{POOL, PlannedPool};
 use crate::Error;
 use crate::output::{CommandResult, Item, Screen, TextTable, number, text as column};
-use crate::placement::Shortfall;
 
 /// What a planned cluster looks like with one block size.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

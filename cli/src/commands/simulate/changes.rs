@@ -14,11 +14,11 @@ use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
+use ipam_diagnosis::placement::{Host, Placement, find_pool};
 
 use super::args::{SimulateArgs, check_block_size, family_of};
 use super::refused;
 use crate::Error;
-use crate::placement::{Host, Placement, find_pool};
 use crate::releasable::UnitStates;
 use crate::snapshot::Loaded;
 

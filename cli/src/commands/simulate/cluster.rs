@@ -16,6 +16,7 @@ use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::requests::RequestAnnotations;
 use schemars::JsonSchema;
 use serde::Serialize;
+use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
 
 use super::args::{SimulateArgs, check_size, share};
 use super::changes::Changed;
@@ -25,7 +26,7 @@ use super::refused;
 use crate::Error;
 use crate::commands::check::Problem;
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, note, number, text as column};
-use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
+use crate::progress::Progress;
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source};
 
 /// A pool before and after the changes.
@@ -384,7 +385,9 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     check_size(nodes, added, host_bits, &args.config(loaded.config())?)?;
 
     let allocations = changed.free(args, &loaded, now);
-    let mut placement = Placement::new(changed.capacity, changed.tunnels, now);
+    let progress = Progress::new("addresses assigned");
+    let mut placement = Placement::new(changed.capacity, changed.tunnels, now)
+        .with_progress(move |assigned| progress.set(assigned));
     allocations.place(&loaded, &mut placement);
     all.place(args, &mut placement)?;
     let placed = placement.finish();

@@ -86,6 +86,19 @@ pub fn pool_name(text: &str) -> Result<String, String> {
     ObjectKind::Pool.name(text, "pool", "default-ipv4-ippool")
 }
 
+/// Parses the name or the CIDR of a pool.
+///
+/// # Errors
+/// The text is neither.
+pub fn pool_or_cidr(text: &str) -> Result<String, String> {
+    let is_ipv4 = text.contains('/') && text.trim().starts_with(|c: char| c.is_ascii_digit());
+    if is_ipv4 || text.contains(':') {
+        super::cidr(text).map(|cidr| cidr.to_string())
+    } else {
+        pool_name(text)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

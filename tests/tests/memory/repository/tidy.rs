@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use ipam_tests::{files, is_test, repo};
 
-const CRATES: [&str; 8] = [
+const CRATES: [&str; 9] = [
     "accounting",
     "ipam",
     "datastore",
+    "diagnosis",
     "metrics",
     "controller",
     "cli",

@@ -4,10 +4,10 @@ use futures::executor::block_on;
 use ipam::audit::TunnelPools;
 use ipam::model::Config;
 use ipam::{MemStore, Owner, Time};
+use ipam_diagnosis::placement::{Placement, PlacementResult};
 
 use super::super::changes::new_pool;
 use super::*;
-use crate::placement::{Placement, PlacementResult};
 
 /// Really assigns the addresses of the nodes, one after the other.
 fn place(pool: &PlannedPool<'_>) -> BlockSizePlan {

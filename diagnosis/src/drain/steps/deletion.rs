@@ -3,11 +3,11 @@
 use ipam::pools::{Enabled, PoolState, Use, enabled};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_diagnosis::Command;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
+use crate::Command;
 use super::super::pool::allows;
 use super::unready::REPAIR;
 use super::{Plan, Stage, step};
@@ -58,7 +58,7 @@ impl Plan<'_> {
             steps.push(step(description, [self.edit_installation()]));
             return steps;
         }
-        let preparation = if self.loaded.capabilities().is_operator_managed() {
+        let preparation = if self.input.facts.calico.is_operator_managed() {
             self.change_entry_in_installation()
         } else {
             self.switch_off_default_pools()
@@ -82,7 +82,7 @@ impl Plan<'_> {
     fn change_entry_in_installation(&self) -> Preparation {
         let cidr = self.pool.cidr;
         // An unknown version counts as old: its advice cannot stop new pods on any version.
-        let is_old = self.loaded.capabilities().release() < CalicoRelease::parse("v3.28");
+        let is_old = self.input.facts.calico.release() < CalicoRelease::parse("v3.28");
         let description = if !is_old {
             format!(
                 "If {cidr} is in {POOL_LIST}, remove the entry first: otherwise the pool is \
@@ -108,14 +108,14 @@ impl Plan<'_> {
     /// Returns the CIDR of the pool that serves the pods of the family from now on: the one that
     /// the user has named, or else the only one with the most addresses of pods.
     fn successor(&self) -> Option<IpNet> {
-        let mut candidates = enabled(&self.loaded.pools(), self.pool.family());
+        let mut candidates = enabled(self.input.facts.pools, self.pool.family());
         candidates.retain(|other| match &self.pool.target {
             Some(target) => other.cidr == target.cidr,
             None => !other.pool.manual,
         });
         candidates.retain(|other| self.can_serve_pods(other));
         let pod_addresses = |other: &Enabled| {
-            let reported = self.loaded.cache.reported();
+            let reported = self.input.facts.cache.reported();
             reported.filter(|(ip, _)| other.cidr.contains(ip)).count()
         };
         let most = candidates.iter().map(pod_addresses).max()?;
@@ -131,7 +131,7 @@ impl Plan<'_> {
         let Ok(selector) = &other.node_selector else {
             return false;
         };
-        let cache = &self.loaded.cache;
+        let cache = self.input.facts.cache;
         let mut nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
         allows(&other.pool, Use::Workload)
             && nodes.any(|node| selector.matches(&node.host.labels()))
@@ -140,7 +140,7 @@ impl Plan<'_> {
     /// Returns a step if the pool is the last of its family. A disabled pool counts, too.
     fn switch_off_default_pools(&self) -> Preparation {
         let is_ipv4 = self.pool.cidr.addr().is_ipv4();
-        let has_sibling = self.loaded.pools().iter().any(|row| {
+        let has_sibling = self.input.facts.pools.iter().any(|row| {
             let cidr = row.value.cidr.as_ref();
             row.key != self.pool.name
                 && !row.value.deleting
@@ -173,14 +173,14 @@ impl Plan<'_> {
 
     /// Returns a sentence about the blocks that outlast a disabled pool.
     fn blocks_left_behind(&self) -> String {
-        let blocks = self.loaded.cache.blocks();
+        let blocks = self.input.facts.cache.blocks();
         let count = blocks
             .filter(|(_, b)| overlap(b.cidr, self.pool.cidr))
             .count();
         if count == 0 {
             return String::new();
         }
-        let alternative = if self.loaded.dump.group == Some(ApiGroup::V3) {
+        let alternative = if self.input.dump.group == Some(ApiGroup::V3) {
             ""
         } else {
             "; `calicoctl delete ippool` leaves none"

@@ -12,9 +12,9 @@ use ipam_objects::requests::PodGroup;
 use ipam_objects::workloads::Workload;
 
 use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, is_not_ready, rolls};
-use crate::commands::drain::pool::{Drained, Edits};
-use crate::releasable::UnitStates;
-use crate::snapshot::Loaded;
+use crate::drain::pool::{Drained, Edits};
+use crate::Forecast;
+use crate::drain::DrainInput;
 
 /// What tells residents with the same remedy apart. They are listed in the order of the fields.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +59,7 @@ impl Object {
 }
 
 struct Search<'a> {
-    loaded: &'a Loaded,
+    input: &'a DrainInput<'a>,
     pool: &'a Drained,
     templates: &'a Templates,
     /// Whether the objects name the controllers of pods. Every cluster has some, so a dump without
@@ -70,31 +70,30 @@ struct Search<'a> {
     used: BTreeSet<IpAddr>,
     addresses_by_pod: BTreeMap<PodId, BTreeSet<IpAddr>>,
     moves: Moves<'a>,
-    units: UnitStates,
+    forecast: &'a Forecast<'a>,
     stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
 }
 
 impl<'a> Residents<'a> {
     pub fn find(
-        loaded: &'a Loaded,
+        input: &'a DrainInput<'a>,
         pool: &'a Drained,
-        templates: &'a Templates,
-        networks: &Networks,
+        forecast: &'a Forecast<'a>,
     ) -> Self {
-        let mut groups = loaded.dump.requests.groups();
+        let mut groups = input.dump.requests.groups();
         let mut search = Search {
-            has_controllers: loaded.cluster.is_some() || groups.any(|(g, _)| g.workload.is_some()),
-            loaded,
+            has_controllers: input.is_live || groups.any(|(g, _)| g.workload.is_some()),
+            input,
             pool,
-            templates,
+            templates: input.templates,
             found: BTreeMap::new(),
             used: BTreeSet::new(),
             addresses_by_pod: BTreeMap::new(),
             moves: Moves::default(),
-            units: UnitStates::default(),
+            forecast,
             stalled: BTreeMap::new(),
         };
-        let blocks = loaded.cache.blocks().map(|(_, block)| block);
+        let blocks = input.facts.cache.blocks().map(|(_, block)| block);
         for block in blocks.filter(|block| overlap(block.cidr, pool.cidr)) {
             for slot in &block.slots {
                 if pool.contains(block.ip(slot)) {
@@ -105,8 +104,8 @@ impl<'a> Residents<'a> {
         search.add_reported_addresses();
         search.add_requests_of_future_pods();
         search.add_requests_of_services();
-        search.add_requests_of_networks(networks);
-        for (group, names) in loaded.dump.requests.groups() {
+        search.add_requests_of_networks(input.networks);
+        for (group, names) in input.dump.requests.groups() {
             search.add_pods(group, names);
         }
         // Whatever the steps above have missed still counts.
@@ -171,8 +170,8 @@ impl<'a> Search<'a> {
     }
 
     fn add_node_address(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
-        let name = self.loaded.cache.node_text(node).to_owned();
-        let remedy = if is_not_ready(&self.loaded.cache, node) {
+        let name = self.input.facts.cache.node_text(node).to_owned();
+        let remedy = if is_not_ready(self.input.facts.cache, node) {
             Remedy::NodeNotReady
         } else {
             remedy
@@ -191,8 +190,15 @@ impl<'a> Search<'a> {
         entry.addresses.insert(ip);
     }
 
+    /// Returns whether something keeps a leaked allocation of an address.
+    fn is_kept(&self, ip: IpAddr) -> bool {
+        let allocations = self.input.facts.cache.allocations_at(ip);
+        let mut leaks = allocations.filter_map(|(at, ..)| self.forecast.leak(at));
+        leaks.any(|leak| leak.obstacle.is_some())
+    }
+
     fn add_allocation(&mut self, block: &CachedBlock, slot: &Slot) {
-        let cache = &self.loaded.cache;
+        let cache = self.input.facts.cache;
         let ip = block.ip(slot);
         let is_leaked = judge(&cache.allocation(block, slot), cache)
             .leak()
@@ -203,7 +209,7 @@ impl<'a> Search<'a> {
             }
             // The reservation ends with its node.
             (OwnerClass::Windows, _) => return,
-            _ if is_leaked && self.loaded.keeps(&mut self.units, ip) => {
+            _ if is_leaked && self.is_kept(ip) => {
                 self.entry(Remedy::Kept, Object::nobody())
                     .addresses
                     .insert(ip);
@@ -242,7 +248,7 @@ impl<'a> Search<'a> {
 
     /// Adds the addresses that pods, nodes and Services report, with or without an allocation.
     fn add_reported_addresses(&mut self) {
-        let cache = &self.loaded.cache;
+        let cache = self.input.facts.cache;
         let pool = self.pool;
         for (ip, _) in cache.reported().filter(|(ip, _)| pool.contains(*ip)) {
             self.used.insert(ip);
@@ -276,7 +282,7 @@ impl<'a> Search<'a> {
     /// Adds the load balancers whose annotations request the pool or one of its addresses.
     fn add_requests_of_services(&mut self) {
         let pool = self.pool;
-        for (service, facts) in self.loaded.cache.services().iter() {
+        for (service, facts) in self.input.facts.cache.services().iter() {
             let names_pool = facts.annotated_pools.iter().any(|p| pool.is_named_by(p));
             let names_address = facts.annotated_addresses.iter().any(|a| pool.contains(*a));
             if facts.is_load_balancer && (names_pool || names_address) {
@@ -304,7 +310,7 @@ impl<'a> Search<'a> {
     fn add_requests_of_future_pods(&mut self) {
         let pool = self.pool;
         let templates = self.templates;
-        for (name, annotations) in self.loaded.dump.requests.namespaces() {
+        for (name, annotations) in self.input.dump.requests.namespaces() {
             let edits = pool.edits(annotations);
             if !edits.is_empty() {
                 self.entry(
@@ -373,7 +379,7 @@ impl<'a> Search<'a> {
 
     /// Adds the pods of a group that have an address of the pool, or request one.
     fn add_pods(&mut self, group: &'a PodGroup, names: impl Iterator<Item = &'a str>) {
-        let cache = &self.loaded.cache;
+        let cache = self.input.facts.cache;
         let namespace = group.namespace.as_str();
         let vm = group
             .workload
@@ -384,7 +390,7 @@ impl<'a> Search<'a> {
         } else {
             self.remedy_of_annotations(group)
         };
-        let inherited = self.loaded.dump.requests.namespaces().get(namespace);
+        let inherited = self.input.dump.requests.namespaces().get(namespace);
         let next_request = self.pool.next_request(&group.annotations, inherited);
         let hangs = next_request.is_none();
         for name in names {

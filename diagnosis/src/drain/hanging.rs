@@ -1,7 +1,6 @@
 //! Pods that get no address although nothing that is known of them explains it. They are the only
 //! sign of a CNI configuration on a node that names a disabled pool.
 
-use ipam::Time;
 use ipam::pools::Use;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::Lookup;
@@ -9,16 +8,16 @@ use ipam_objects::requests::PodRequest;
 
 use super::pool::Drained;
 use super::residents::is_not_ready;
-use crate::snapshot::Loaded;
+use crate::drain::DrainInput;
 
 /// Returns the pods that hang, as `namespace/name`.
-pub(super) fn hanging_pods<'a>(loaded: &'a Loaded, pool: &Drained, now: Time) -> Vec<&'a str> {
+pub(super) fn hanging_pods<'a>(input: &'a DrainInput<'a>, pool: &Drained) -> Vec<&'a str> {
     if !pool.allows(Use::Workload) {
         return Vec::new();
     }
-    let cache = &loaded.cache;
-    let requests = &loaded.dump.requests;
-    let scope = loaded.scope();
+    let cache = input.facts.cache;
+    let requests = &input.dump.requests;
+    let scope = input.facts.scope;
     let hanging = requests.waiting().filter_map(|(namespace, name)| {
         let id = cache.pod_id(namespace, name)?;
         let Lookup::Seen(pod) = cache.pod(id) else {
@@ -37,7 +36,7 @@ pub(super) fn hanging_pods<'a>(loaded: &'a Loaded, pool: &Drained, now: Time) ->
             }
             PodRequest::Fixed(_) | PodRequest::Unallocated(_) => false,
         };
-        (!pod.is_young(now) && !has_address && can_start && is_servable).then(|| cache.pod_text(id))
+        (!pod.is_young(input.facts.now) && !has_address && can_start && is_servable).then(|| cache.pod_text(id))
     });
     hanging.collect()
 }

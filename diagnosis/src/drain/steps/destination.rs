@@ -2,17 +2,20 @@
 
 use ipam_accounting::plural::quantity;
 
-use super::super::room::RoomElsewhere;
+use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
+use crate::Remedies;
 
 impl Plan<'_> {
     /// Returns the steps that must precede all others, if pods would get no address or a wrong one.
-    pub(super) fn prepare_destination(&self, room: &RoomElsewhere) -> Vec<Stage> {
+    pub(super) fn prepare_destination(&self, room: &Elsewhere) -> Vec<Stage> {
         let mut steps = Vec::new();
+        let remedies = Remedies::new(&self.input.facts);
         for finding in &room.findings {
+            let advice = Vec::from_iter(remedies.steps_for(finding).into_iter().map(|s| s.text));
             let description = format!(
                 "Pool {} {} ({}). First {}.",
-                finding.object.name, finding.message, finding.kind, finding.advice
+                finding.object.name, finding.message, finding.kind.name(), advice.join("; ")
             );
             steps.push(step(description, []));
         }
@@ -39,7 +42,7 @@ impl Plan<'_> {
     }
 
     /// Returns a step if pods would move to another pool than the one that the user has named.
-    fn redirect_to_target(&self, room: &RoomElsewhere) -> Option<Stage> {
+    fn redirect_to_target(&self, room: &Elsewhere) -> Option<Stage> {
         let target = &self.pool.target.as_ref()?.name;
         let others = room.pods.iter().filter(|(name, _)| *name != target);
         let count: usize = others.clone().map(|(_, n)| n).sum();
@@ -54,7 +57,7 @@ impl Plan<'_> {
     }
 
     /// Returns a warning if pods would move to a pool that treats their traffic differently.
-    pub(super) fn warn_of_differences(&self, room: &RoomElsewhere) -> Option<Stage> {
+    pub(super) fn warn_of_differences(&self, room: &Elsewhere) -> Option<Stage> {
         let differs = |name: &String| {
             let settings = self.pool.differences(name).join(" and ");
             (!settings.is_empty()).then(|| format!("{name} has another {settings}"))

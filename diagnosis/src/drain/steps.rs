@@ -9,15 +9,13 @@ mod unready;
 
 use std::collections::BTreeSet;
 
-use ipam_diagnosis::Command;
 use ipam_objects::ApiGroup;
-use ipam_objects::networks::Networks;
 
-use super::DrainArgs;
+use crate::Command;
 use super::pool::Drained;
 use super::residents::{Remedy, Resident, Residents};
-use super::room::RoomElsewhere;
-use crate::snapshot::Loaded;
+use super::room::Elsewhere;
+use crate::drain::DrainInput;
 
 /// One step of a drain, which may take several commands.
 #[derive(Clone, Debug)]
@@ -40,11 +38,9 @@ fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Comma
 
 /// Finds the steps for a pool.
 pub(super) struct Plan<'a> {
-    pub args: &'a DrainArgs,
-    pub loaded: &'a Loaded,
+    pub input: &'a DrainInput<'a>,
     pub pool: &'a Drained,
     pub residents: &'a Residents<'a>,
-    pub networks: &'a Networks,
     /// Pods that get no address for an unknown reason, as `namespace/name`.
     pub hanging: &'a [&'a str],
 }
@@ -52,7 +48,7 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Returns the pool for kubectl. Both API groups may be served, so the name has the group.
     fn pool_object(&self) -> String {
-        let version = self.loaded.dump.group.unwrap_or(ApiGroup::V1).api_version();
+        let version = self.input.dump.group.unwrap_or(ApiGroup::V1).api_version();
         let (group, _) = version.split_once('/').unwrap_or_default();
         format!("ippools.{group}/{}", self.pool.name)
     }
@@ -63,7 +59,7 @@ impl<'a> Plan<'a> {
 
     /// Returns a command for the DaemonSet that runs calico-node.
     fn for_calico_node(&self, verb: &'static str) -> Command {
-        let calico = self.loaded.capabilities();
+        let calico = self.input.facts.calico;
         let namespace = if calico.is_operator_managed() {
             "calico-system"
         } else {
@@ -88,7 +84,7 @@ impl<'a> Plan<'a> {
         if let Some(target) = &self.pool.target {
             command = command.words("--to").value(&target.name);
         }
-        if self.args.skip_templates {
+        if self.input.skip_templates {
             command = command.words("--skip-templates");
         }
         step(
@@ -98,7 +94,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the steps for a pool that is enabled or in use.
-    pub fn drain(&self, room: Option<&RoomElsewhere>) -> Vec<Stage> {
+    pub fn drain(&self, room: Option<&Elsewhere>) -> Vec<Stage> {
         let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
         if steps.is_empty() {
             steps.extend(room.and_then(|room| self.warn_of_differences(room)));

@@ -16,10 +16,8 @@ use ipam_objects::wire::PoolControllers;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use super::DrainArgs;
-use crate::Error;
-use crate::placement::{FAMILIES, find_pool};
-use crate::snapshot::Loaded;
+use crate::placement::{FAMILIES, UnfitPool, find_pool};
+use crate::drain::DrainInput;
 
 /// Selector by which a pool is closed where it cannot be disabled.
 pub(super) const NO_NODE: &str = "!all()";
@@ -41,24 +39,24 @@ pub(super) struct Drained {
     /// Whether it assigns no more addresses.
     pub is_closed: bool,
     /// Name and CIDR of the pool to which the pods are to move.
-    pub target: Option<Target>,
+    pub target: Option<Destination>,
     /// All pools of the cluster, and the CIDRs of the enabled ones.
     pools: Vec<Row<PoolKind>>,
     enabled: Vec<IpNet>,
 }
 
 impl Drained {
-    pub fn find(args: &DrainArgs, loaded: &Loaded) -> Result<Self, Error> {
-        let pools = loaded.pools();
-        let mut bad = loaded.dump.bad.iter();
-        if let Some(object) = bad.find(|b| b.kind == "IPPool" && b.name == args.pool) {
+    pub fn find(input: &DrainInput<'_>) -> Result<Self, UnfitPool> {
+        let pools = input.facts.pools.to_vec();
+        let mut bad = input.dump.bad.iter();
+        if let Some(object) = bad.find(|b| b.kind == "IPPool" && b.name == input.pool) {
             let why = format!("{object} cannot be decoded: {}", object.message);
-            return Err(Error::Refused(why));
+            return Err(UnfitPool(why));
         }
-        let (row, cidr) = find_pool(&pools, &args.pool)?;
-        let target = args.to.as_deref().map(|to| find_target(&pools, cidr, to));
+        let (row, cidr) = find_pool(&pools, input.pool)?;
+        let target = input.to.map(|to| find_target(&pools, cidr, to));
         let is_managed = PoolControllers::of(&row).tigera_operator;
-        let release = loaded.capabilities().release();
+        let release = input.facts.calico.release();
         let is_old = release.is_some() && release < CalicoRelease::parse("v3.29");
         let can_be_disabled = !(is_managed && is_old);
         let is_closed = if can_be_disabled {
@@ -192,26 +190,26 @@ pub(super) fn allows(pool: &Pool, purpose: Use) -> bool {
 }
 
 /// The pool to which the users move.
-pub(super) struct Target {
+pub(super) struct Destination {
     pub name: String,
     pub cidr: IpNet,
 }
 
 /// Returns the pool `to`, if pods of the pool `from` can move there.
-fn find_target(pools: &[Row<PoolKind>], from: IpNet, to: &str) -> Result<Target, Error> {
+fn find_target(pools: &[Row<PoolKind>], from: IpNet, to: &str) -> Result<Destination, UnfitPool> {
     let (row, cidr) = find_pool(pools, to)?;
     let why = match PoolState::of(pools, &row.key) {
         _ if Family::of(cidr) != Family::of(from) => "is of the other address family".into(),
         _ if overlap(cidr, from) => "has the addresses that are to be drained".into(),
         PoolState::Enabled => {
-            return Ok(Target {
+            return Ok(Destination {
                 name: row.key,
                 cidr,
             });
         }
         state => format!("is {}", state.as_str()),
     };
-    Err(Error::Refused(format!(
+    Err(UnfitPool(format!(
         "--to names pool {}, which {why}",
         row.key
     )))

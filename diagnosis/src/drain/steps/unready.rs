@@ -36,7 +36,7 @@ impl<'a> Plan<'a> {
     /// Returns the nodes that stall a rollout of calico-node. Their pods count as unavailable, so
     /// even those of healthy nodes are not replaced.
     pub(super) fn nodes_that_stall_calico(&self) -> Option<UnreadyNodes<'a>> {
-        let cache = &self.loaded.cache;
+        let cache = self.input.facts.cache;
         let stalling = cache.live_nodes().filter(|node| {
             cache.node_facts(*node).is_some_and(|facts| {
                 let runs_calico_node = !facts.host.windows && !facts.host.is_virtual;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ipam_diagnosis::Command;
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::text::escape_json;
 use ipam_objects::workloads::Workload;
 use serde_json::{Value, json};
 
+use crate::Command;
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
 

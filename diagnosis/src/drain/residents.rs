@@ -11,7 +11,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::pool::Edits;
-use crate::output::Item;
 
 mod search;
 
@@ -114,22 +113,9 @@ pub struct Resident {
     pub(super) edits: Edits,
 }
 
-impl Item for Resident {
-    const KIND: &'static str = "Resident";
-
-    fn name(&self) -> String {
-        let kind = self.kind.to_lowercase();
-        let name = &self.name;
-        match self.namespace.as_str() {
-            _ if name.is_empty() => String::new(),
-            "" => format!("{kind}/{name}"),
-            namespace => format!("{kind}/{namespace}/{name}"),
-        }
-    }
-}
-
 /// The templates of workloads that request pools or addresses.
-pub(super) struct Templates {
+pub struct Templates {
+    /// Those that were read.
     pub known: Vec<Template>,
     /// Whether there are no others.
     pub are_all: bool,

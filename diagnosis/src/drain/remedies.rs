@@ -11,6 +11,11 @@ pub(super) struct RemedyText {
 }
 
 impl Remedy {
+    /// Returns the name in outputs.
+    pub fn name(self) -> &'static str {
+        self.text().name
+    }
+
     pub(super) fn text(self) -> RemedyText {
         match self {
             Self::CniConfiguration => requests::CNI_CONFIGURATION,

@@ -5,26 +5,25 @@ use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_diagnosis::Target;
 use ipam_objects::networks::Networks;
 
+use crate::{Lock, Target};
 use super::pool::Drained;
-use crate::commands::lock::{locked_by, may_unlock};
-use crate::snapshot::Loaded;
+use crate::drain::DrainInput;
 
 /// Returns the doubts, each as a clause with its remedy.
-pub(super) fn doubts(loaded: &Loaded, pool: &Drained) -> Vec<String> {
+pub(super) fn doubts(input: &DrainInput<'_>, pool: &Drained) -> Vec<String> {
     let mut doubts = Vec::new();
-    doubts.extend(missing(loaded, pool));
-    doubts.extend(undecodable(loaded, pool));
+    doubts.extend(missing(input, pool));
+    doubts.extend(undecodable(input, pool));
     // The objects may be those that Calico's migration has left behind.
-    doubts.extend(locked_by(loaded).map(|origin| {
-        format!(
+    if let Lock::Locked { origin, unlock } = input.facts.lock {
+        doubts.push(format!(
             "the datastore is locked ({origin}), so no pod can move: {}",
-            may_unlock(loaded).step().clause(&Target::default())
-        )
-    }));
-    for other in loaded.pools().iter().filter(|row| row.key != pool.name) {
+            unlock.step().clause(&Target::default())
+        ));
+    }
+    for other in input.facts.pools.iter().filter(|row| row.key != pool.name) {
         if !other.value.disabled
             && other
                 .value
@@ -39,16 +38,16 @@ pub(super) fn doubts(loaded: &Loaded, pool: &Drained) -> Vec<String> {
             ));
         }
     }
-    doubts.extend(other_ipam(loaded, pool));
+    doubts.extend(other_ipam(input, pool));
     doubts
 }
 
 /// Returns the doubts about what Services and CNI configurations request. They allow the steps that
 /// empty the pool, but not its deletion.
-pub(super) fn unseen_requests(loaded: &Loaded, pool: &Drained, networks: &Networks) -> Vec<String> {
+pub(super) fn unseen_requests(input: &DrainInput<'_>, pool: &Drained, networks: &Networks) -> Vec<String> {
     let mut doubts = Vec::new();
     let mut unread = Vec::from_iter(networks.unread.iter().map(String::as_str));
-    if loaded.cluster.is_some() && !loaded.dump.is_complete("Service") {
+    if input.is_live && !input.dump.is_complete("Service") {
         unread.push("Service");
     }
     if !unread.is_empty() {
@@ -58,7 +57,7 @@ pub(super) fn unseen_requests(loaded: &Loaded, pool: &Drained, networks: &Networ
             unread.join(", ")
         ));
     }
-    if pool.allows(Use::LoadBalancer) && !unread.contains(&"Service") && lacks_services(loaded) {
+    if pool.allows(Use::LoadBalancer) && !unread.contains(&"Service") && lacks_services(input) {
         doubts.push(
             "the pool is for load balancers, and the dump may lack Services or their annotations: \
              use the cluster, or a new dump of `ipamctl collect FILE`"
@@ -77,16 +76,17 @@ pub(super) fn unseen_requests(loaded: &Loaded, pool: &Drained, networks: &Networ
 
 /// Returns whether a dump may lack Services, or what they request. Every load balancer has a cluster
 /// IP, except in the dumps of earlier releases, which have no annotations either.
-fn lacks_services(loaded: &Loaded) -> bool {
-    let services = loaded.cache.services();
+fn lacks_services(input: &DrainInput<'_>) -> bool {
+    let services = input.facts.cache.services();
     let mut all = services.iter();
     services.trust != Trust::Full
         || all.any(|(_, facts)| facts.is_load_balancer && facts.cluster_ips.is_empty())
 }
 
 /// Returns which objects seem to be missing.
-fn missing(loaded: &Loaded, pool: &Drained) -> Option<String> {
-    let Loaded { dump, cache, .. } = loaded;
+fn missing(input: &DrainInput<'_>, pool: &Drained) -> Option<String> {
+    let dump = input.dump;
+    let cache = input.facts.cache;
     let groups = || dump.requests.groups().map(|(group, _)| group);
     let mut kinds = dump.gaps();
     // In a kind that is known to be complete, a missing object was created or deleted meanwhile.
@@ -118,9 +118,10 @@ fn missing(loaded: &Loaded, pool: &Drained) -> Option<String> {
     );
     kinds.sort_unstable();
     kinds.dedup();
-    let remedy = match loaded.cluster {
-        Some(_) => "check what the API server lists",
-        None => "use the cluster, or a whole dump of `ipamctl collect FILE`",
+    let remedy = if input.is_live {
+        "check what the API server lists"
+    } else {
+        "use the cluster, or a whole dump of `ipamctl collect FILE`"
     };
     if !kinds.is_empty() {
         return Some(format!(
@@ -137,8 +138,8 @@ fn missing(loaded: &Loaded, pool: &Drained) -> Option<String> {
 }
 
 /// Returns the objects that cannot be decoded, and may use or request the pool.
-fn undecodable(loaded: &Loaded, pool: &Drained) -> Option<String> {
-    let cache = &loaded.cache;
+fn undecodable(input: &DrainInput<'_>, pool: &Drained) -> Option<String> {
+    let cache = input.facts.cache;
     let matters = |object: &&ipam::UndecodableObject| match object.kind.as_str() {
         "IPAMHandle" | "BlockAffinity" => false,
         "IPAMBlock" => object
@@ -146,7 +147,7 @@ fn undecodable(loaded: &Loaded, pool: &Drained) -> Option<String> {
             .is_none_or(|block| overlap(block.net(), pool.cidr)),
         _ => true,
     };
-    let bad = loaded.dump.bad.iter().filter(matters);
+    let bad = input.dump.bad.iter().filter(matters);
     let pods = cache
         .live_pods()
         .filter(|(_, pod)| pod.unclear && pod.vouches());
@@ -156,7 +157,7 @@ fn undecodable(loaded: &Loaded, pool: &Drained) -> Option<String> {
         .chain(pods.map(|(pod, _)| format!("Pod/{}", cache.pod_text(pod))))
         .chain(nodes.map(|node| format!("Node/{}", cache.node_text(node))))
         .collect();
-    if loaded.dump.requests.has_undecodable_namespace() {
+    if input.dump.requests.has_undecodable_namespace() {
         names.push("a namespace".into());
     }
     names.sort_unstable();
@@ -174,9 +175,9 @@ fn undecodable(loaded: &Loaded, pool: &Drained) -> Option<String> {
 }
 
 /// Returns why a pool matters although Calico's IPAM does not assign its addresses.
-fn other_ipam(loaded: &Loaded, pool: &Drained) -> Option<String> {
-    let cache = &loaded.cache;
-    let other = loaded.scope().of_cluster()?;
+fn other_ipam(input: &DrainInput<'_>, pool: &Drained) -> Option<String> {
+    let cache = input.facts.cache;
+    let other = input.facts.scope.of_cluster()?;
     let nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
     let mut ranges = nodes.flat_map(|facts| &facts.host.pod_cidrs);
     let is_used = ranges.any(|range| overlap(*range, pool.cidr))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::audit::{AnyFindingKind, FindingKind, audit_pools};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::{Capacity, Demand, Survey};
 use ipam::model::{Pool, PoolKind};
 use ipam::pools::{Enabled, Family, Use, enabled};
@@ -12,38 +12,31 @@ use ipam_accounting::facts::NodeId;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::pool::{Drained, allows};
 use super::residents::Moves;
-use crate::Error;
-use crate::commands::check::Problem;
 use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
-use crate::snapshot::Loaded;
+use crate::drain::DrainInput;
 
 /// Whether the other pools have room, if every pod stays on its node.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct RoomElsewhere {
+#[derive(Clone, Debug, Default)]
+pub struct Elsewhere {
     /// Number of pods that would move to each pool.
     pub pods: BTreeMap<String, usize>,
     /// The addresses that are missing. A node on which nothing moves is listed with one, if it has
     /// no other pool for its next pod.
     pub shortfalls: Vec<Shortfall>,
-    /// What `check` would find about the pools that take over.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub findings: Vec<Problem>,
+    /// What an audit would find about the pools that take over.
+    pub findings: Vec<AnyFinding>,
 }
 
 /// Returns the numbers of pods by node and by what they request once their annotations are changed.
 /// Pods that would not start anyway are left out: no command replaces them.
-fn requests(loaded: &Loaded, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(NodeId, Pods), usize> {
-    let dump = &loaded.dump;
+fn requests(input: &DrainInput<'_>, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(NodeId, Pods), usize> {
+    let dump = input.dump;
     let mut counts = BTreeMap::new();
     // Without such a selector, the pods of all namespaces can be assigned together.
-    let selects = loaded
-        .pools()
+    let selects = input.facts.pools
         .iter()
         .any(|row| !row.value.namespace_selector.is_empty());
     for ((node, group), count) in &moves.pods {
@@ -89,15 +82,15 @@ fn other_family(
 
 /// Returns the nodes that have room for a pod only as long as the pool is enabled.
 fn dependent_nodes(
-    loaded: &Loaded,
+    input: &DrainInput<'_>,
     family: Family,
     before: &Capacity,
     after: &Capacity,
     now: Time,
 ) -> Vec<Shortfall> {
-    let cache = &loaded.cache;
-    let scope = loaded.scope();
-    let demand = Demand::of(cache, &scope, before.pool_rows());
+    let cache = input.facts.cache;
+    let scope = input.facts.scope;
+    let demand = Demand::of(cache, scope, before.pool_rows());
     if !demand.families().contains(&family) {
         return Vec::new();
     }
@@ -119,13 +112,13 @@ fn dependent_nodes(
 /// pods move, or all of the family if no pod does, and those to which a tunnel or a load balancer
 /// can move. `for_tunnels` has the pools that calico-node would ask for the tunnels.
 fn harmful_pools(
-    loaded: &Loaded,
+    input: &DrainInput<'_>,
     pool: &Drained,
     moves: &Moves<'_>,
     for_tunnels: &BTreeSet<IpNet>,
-    room: &RoomElsewhere,
+    room: &Elsewhere,
     after: &Capacity,
-) -> Vec<Problem> {
+) -> Vec<AnyFinding> {
     let takes_over = |other: &Enabled| {
         let is_target = pool.target.as_ref().is_some_and(|to| to.name == other.name);
         let takes_pods = room.pods.is_empty() || room.pods.contains_key(&other.name);
@@ -135,50 +128,50 @@ fn harmful_pools(
     };
     let mut successors = enabled(after.pool_rows(), pool.family());
     successors.retain(takes_over);
-    let mut findings = audit_pools(after, &loaded.cache, &loaded.scope());
+    let mut findings = audit_pools(after, input.facts.cache, input.facts.scope);
     // A pool that cannot assign addresses does no harm, and shows as a lack of room.
     findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
     findings.retain(|f| successors.iter().any(|p| p.name == f.object.name));
-    Problem::of_planned(loaded, &findings)
+    findings
 }
 
 /// Moves everything in a copy of the IPAM objects. Returns `None` if the pool is disabled, and
 /// nothing has to move.
 pub(super) fn elsewhere(
-    loaded: &Loaded,
+    input: &DrainInput<'_>,
     pool: &Drained,
     moves: &Moves<'_>,
     now: Time,
-) -> Result<Option<RoomElsewhere>, Error> {
+) -> Option<Elsewhere> {
     if pool.is_closed
         && moves.pods.is_empty()
         && moves.tunnels.is_empty()
         && moves.load_balancers == 0
     {
-        return Ok(None);
+        return None;
     }
-    let cache = &loaded.cache;
+    let cache = input.facts.cache;
     let family = pool.family();
-    let before = loaded.capacity()?;
+    let before = input.facts.requests?.capacity.clone();
     let mut after = before.clone();
     let disabled = Pool {
         disabled: true,
         ..pool.row.value.clone()
     };
     after.put_pool(&pool.name, disabled);
-    let mut dependent = dependent_nodes(loaded, family, &before, &after, now);
+    let mut dependent = dependent_nodes(input, family, &before, &after, now);
     let tunnels = tunnel_pools(before.pool_rows()).unwrap_or_default();
     let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
     let mut placement = Placement::new(after, tunnels, now);
 
-    let for_tunnels = move_tunnels(loaded, pool, moves, is_encapsulated, &mut placement);
-    let mut room = RoomElsewhere::default();
+    let for_tunnels = move_tunnels(input, pool, moves, is_encapsulated, &mut placement);
+    let mut room = Elsewhere::default();
     let rows = before.pool_rows().iter().filter(|row| !row.value.disabled);
     let others: Vec<_> = rows
         .filter_map(|row| Some((&row.key, row.value.cidr.clone().ok()?)))
         .collect();
     let mut survey = before.survey(now);
-    for ((node, mut pods), count) in requests(loaded, pool, moves) {
+    for ((node, mut pods), count) in requests(input, pool, moves) {
         // A pod of a departed node is replaced somewhere else, or not at all.
         let Some(host) = Host::from_node(cache, node) else {
             continue;
@@ -207,15 +200,15 @@ pub(super) fn elsewhere(
     );
 
     let placed = placement.finish();
-    room.findings = harmful_pools(loaded, pool, moves, &for_tunnels, &room, &placed.capacity);
+    room.findings = harmful_pools(input, pool, moves, &for_tunnels, &room, &placed.capacity);
     room.shortfalls = merge_shortfalls(placed.shortfalls, dependent);
-    Ok(Some(room))
+    Some(room)
 }
 
 /// Gives each tunnel of the pool another address. Returns the pools from which they may come.
 /// `is_encapsulated` says whether the traffic of the pool's pods needs a tunnel.
 fn move_tunnels(
-    loaded: &Loaded,
+    input: &DrainInput<'_>,
     pool: &Drained,
     moves: &Moves<'_>,
     is_encapsulated: bool,
@@ -223,7 +216,7 @@ fn move_tunnels(
 ) -> BTreeSet<IpNet> {
     let mut for_tunnels = BTreeSet::new();
     for (node, tunnel) in &moves.tunnels {
-        let Some(host) = Host::from_node(&loaded.cache, *node) else {
+        let Some(host) = Host::from_node(input.facts.cache, *node) else {
             continue;
         };
         let asked = placement.tunnel_pools(&host, *tunnel);

@@ -15,22 +15,22 @@ use ipam_accounting::facts::{NodeId, TUNNEL_TYPES};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::requests::PodRequest;
-use ipam_objects::text::{cidr, pool_name};
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::Error;
-use crate::progress::Progress;
 
 /// Both families, in the order of all arrays with an entry for each.
-pub(crate) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
+pub const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
 /// A node, existing or planned.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Host {
+pub struct Host {
+    /// Its name.
     pub name: String,
+    /// Its labels.
     pub labels: Labels,
+    /// Whether it runs Windows.
     pub windows: bool,
     /// Whether the node runs WireGuard for IPv4, and for IPv6.
     pub wireguard: [bool; 2],
@@ -67,7 +67,7 @@ impl Host {
 
 /// What decides from which pools pods get their addresses, apart from their node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Pods {
+pub struct Pods {
     /// Labels of their namespace.
     pub namespace: Labels,
     /// Names or CIDRs of the pools that their annotations name, for IPv4 and for IPv6.
@@ -113,7 +113,8 @@ pub struct Shortfall {
 }
 
 impl Shortfall {
-    pub(crate) fn new(host: &Host, purpose: Use, family: Family, n: usize, reason: String) -> Self {
+    /// Records that a node gets none of `n` addresses.
+    pub fn new(host: &Host, purpose: Use, family: Family, n: usize, reason: String) -> Self {
         Self {
             node: host.name.clone(),
             family: if family == Family::V4 { "IPv4" } else { "IPv6" },
@@ -125,12 +126,12 @@ impl Shortfall {
     }
 
     /// Returns whether pods lack the addresses.
-    pub(crate) fn is_of_pods(&self) -> bool {
+    pub fn is_of_pods(&self) -> bool {
         self.purpose == Use::Workload.as_str()
     }
 
     /// Returns a sentence, without a capital and a full stop.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let node = &self.node;
         let family = self.family;
         let reason = &self.reason;
@@ -154,20 +155,21 @@ impl Shortfall {
 }
 
 /// Assigns addresses by the rules of the cluster, and records which are missing.
-pub(crate) struct Placement {
+pub struct Placement {
     simulation: Simulation,
     pools: Vec<Row<PoolKind>>,
     enabled: Vec<Enabled>,
     tunnels: TunnelPools,
     /// In the order of the requests.
     pub shortfalls: Vec<Shortfall>,
+    /// Is told how many addresses were assigned so far.
+    progress: Box<dyn Fn(u64)>,
     assigned: u64,
-    progress: Progress,
 }
 
 impl Placement {
+    /// Begins the assignments in a copy. `tunnels` says which pools have an encapsulation.
     pub fn new(capacity: Capacity, tunnels: TunnelPools, now: Time) -> Self {
-        let progress = Progress::new("addresses assigned");
         let pools = capacity.pool_rows();
         Self {
             enabled: FAMILIES.map(|family| enabled(pools, family)).concat(),
@@ -176,14 +178,21 @@ impl Placement {
             tunnels,
             shortfalls: Vec::new(),
             assigned: 0,
-            progress,
+            progress: Box::new(|_| {}),
         }
+    }
+
+    /// Reports the number of assigned addresses whenever it grows.
+    #[must_use]
+    pub fn with_progress(mut self, progress: impl Fn(u64) + 'static) -> Self {
+        self.progress = Box::new(progress);
+        self
     }
 
     fn assign(&mut self, host: &Host, request: &AutoAssign, family: Family, n: usize) -> Placed {
         let placed = block_on(self.simulation.assign(request, family, &host.labels, n));
         self.assigned += placed.ips.len() as u64;
-        self.progress.set(self.assigned);
+        (self.progress)(self.assigned);
         placed
     }
 
@@ -298,31 +307,26 @@ impl Placement {
 }
 
 /// What a [`Placement`] leaves behind.
-pub(crate) struct PlacementResult {
+pub struct PlacementResult {
     /// The objects after all assignments.
     pub capacity: Capacity,
     /// What is missing, in the order of the requests.
     pub shortfalls: Vec<Shortfall>,
 }
 
-/// Parses the name or the CIDR of a pool.
-pub(crate) fn pool_or_cidr(text: &str) -> Result<String, String> {
-    let is_ipv4 = text.contains('/') && text.trim().starts_with(|c: char| c.is_ascii_digit());
-    if is_ipv4 || text.contains(':') {
-        cidr(text).map(|cidr| cidr.to_string())
-    } else {
-        pool_name(text)
-    }
-}
+/// Why a pool that the user has named cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UnfitPool(pub(crate) String);
 
 /// Returns the pool with a name or CIDR, and its CIDR.
 ///
 /// # Errors
 /// There is no such pool, several have the CIDR, or the CIDR of the pool is invalid.
-pub(crate) fn find_pool(
+pub fn find_pool(
     pools: &[Row<PoolKind>],
     text: &str,
-) -> Result<(Row<PoolKind>, IpNet), Error> {
+) -> Result<(Row<PoolKind>, IpNet), UnfitPool> {
     let cidr = text.parse::<IpNet>().ok().map(|cidr| cidr.trunc());
     let is_meant = |row: &&Row<PoolKind>| {
         row.key == text || cidr.is_some_and(|cidr| row.value.cidr == Ok(cidr))
@@ -346,5 +350,5 @@ pub(crate) fn find_pool(
             first.key, second.key
         ),
     };
-    Err(Error::Refused(why))
+    Err(UnfitPool(why))
 }

@@ -2,11 +2,11 @@
 
 use ipam::pools::{PoolState, Use};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::Command;
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::requests::POOLS;
 use serde_json::json;
 
+use crate::Command;
 use super::super::pool::NO_NODE;
 use super::{Plan, Stage, step};
 
@@ -35,8 +35,8 @@ impl Plan<'_> {
 
     /// Returns a warning, unless the CNI configurations that the cluster stores were read.
     pub(super) fn warn_of_unseen_configurations(&self) -> Option<Stage> {
-        let configs = &self.networks.configs;
-        let are_seen = self.networks.unread.is_empty()
+        let configs = &self.input.networks.configs;
+        let are_seen = self.input.networks.unread.is_empty()
             && configs.iter().any(|config| config.kind == CONFIG_MAP)
             && configs.iter().all(|config| config.pools.is_some());
         let description = "Check that no CNI configuration names the pool in ipv4_pools or \
@@ -48,7 +48,7 @@ impl Plan<'_> {
     /// Returns a warning if the cluster has calico-config, because the nodes may have an earlier
     /// state of it.
     pub(super) fn warn_of_unfinished_rollout(&self) -> Option<Stage> {
-        let mut configs = self.networks.configs.iter();
+        let mut configs = self.input.networks.configs.iter();
         if !configs.any(|config| config.kind == CONFIG_MAP) {
             return None;
         }
@@ -91,7 +91,7 @@ impl Plan<'_> {
     /// Returns a namespace that names no pool, because an annotation overrides the CNI
     /// configuration. One whose pods move is preferred, because pools may select namespaces.
     fn probe_namespace(&self) -> &str {
-        let namespaces = self.loaded.dump.requests.namespaces();
+        let namespaces = self.input.dump.requests.namespaces();
         let names_no_pool = |name: &&str| {
             let annotations = namespaces.get(*name);
             annotations.is_some_and(|own| POOLS.iter().all(|key| own.list(key).is_empty()))

@@ -1,0 +1,165 @@
+//! What still uses a pool, how to move it, and whether the pool can be deleted.
+//!
+//! # Guarantees
+//!
+//! * The verdict is safe only if the pool is disabled, nothing holds, reports or requests one of its
+//!   addresses, and everything that could show the opposite was read and decoded.
+//! * No command that disables the pool or restarts a pod is printed while other pools lack room
+//!   or would assign the addresses of nodes or Services, or while pods hang for an unknown reason.
+//! * No step relies on a rollout that a node which is not ready keeps from ending.
+
+mod doubts;
+mod hanging;
+mod pool;
+mod remedies;
+mod residents;
+mod room;
+mod steps;
+
+use ipam::pools::PoolState;
+use ipam_accounting::plural::quantity;
+use ipam_dump::Dump;
+use ipam_objects::networks::Networks;
+use ipnet::IpNet;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use self::pool::Drained;
+use self::residents::Residents;
+pub use self::residents::{Remedy, Resident, Templates};
+pub use self::room::Elsewhere;
+pub use self::steps::Stage;
+use crate::Facts;
+use crate::placement::UnfitPool;
+
+/// The pool that is to be drained, and what is known of its cluster.
+pub struct DrainInput<'a> {
+    /// The cluster, with the requests of its pods.
+    pub facts: Facts<'a>,
+    /// The objects that were read.
+    pub dump: &'a Dump,
+    /// Whether they were read from a cluster, and not from files.
+    pub is_live: bool,
+    /// Name or CIDR of the pool.
+    pub pool: &'a str,
+    /// Name or CIDR of the pool to which the pods are to move.
+    pub to: Option<&'a str>,
+    /// The templates of workloads.
+    pub templates: &'a Templates,
+    /// Whether the user has stated that no template names the pool.
+    pub skip_templates: bool,
+    /// The CNI configurations that the cluster stores.
+    pub networks: &'a Networks,
+}
+
+/// Whether a pool can be deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DrainVerdict {
+    /// The pool can be deleted.
+    Safe,
+    /// The pool is enabled, or something uses or requests it.
+    Unsafe,
+    /// Nothing is known to use the pool, but objects are missing or cannot be decoded.
+    Unknown,
+}
+
+/// How far a pool is drained, and what is left to do.
+#[derive(Clone, Debug)]
+pub struct Drain {
+    /// Name of the pool.
+    pub pool: String,
+    /// Its CIDR.
+    pub cidr: IpNet,
+    /// Its state.
+    pub state: PoolState,
+    /// Whether the Tigera operator manages it.
+    pub is_managed: bool,
+    /// What holds, reports or requests its addresses.
+    pub residents: Vec<Resident>,
+    /// Number of its addresses that are allocated or in use.
+    pub addresses: usize,
+    /// Whether it can be deleted.
+    pub verdict: DrainVerdict,
+    /// Why it cannot.
+    pub reasons: Vec<String>,
+    /// Whether the other pools have room; `None` if nothing has to move, or if that is unknown.
+    pub room: Option<Elsewhere>,
+    /// What to do, in order.
+    pub stages: Vec<Stage>,
+}
+
+impl Drain {
+    /// Plans the drain of a pool.
+    ///
+    /// # Errors
+    /// A pool does not exist, or cannot be the target.
+    pub fn plan(input: &DrainInput<'_>) -> Result<Self, UnfitPool> {
+        let pool = Drained::find(input)?;
+        let forecast = input.facts.forecast();
+        let residents = Residents::find(input, &pool, &forecast);
+        let doubts = doubts::doubts(input, &pool);
+        let mut unseen = doubts::unseen_requests(input, &pool, input.networks);
+        unseen.extend(input.templates.doubt.clone());
+        let mut reasons = reasons(&pool, &residents);
+        let verdict = if !reasons.is_empty() {
+            DrainVerdict::Unsafe
+        } else if doubts.is_empty() && unseen.is_empty() {
+            DrainVerdict::Safe
+        } else {
+            DrainVerdict::Unknown
+        };
+        let room = if doubts.is_empty() {
+            room::elsewhere(input, &pool, &residents.moves, input.facts.now)
+        } else {
+            None
+        };
+        let plan = steps::Plan {
+            input,
+            pool: &pool,
+            residents: &residents,
+            hanging: &hanging::hanging_pods(input, &pool),
+        };
+        let stages = match verdict {
+            DrainVerdict::Safe => plan.deletion(),
+            // Commands that rest on a part of the facts could do harm.
+            _ if !doubts.is_empty() => Vec::new(),
+            DrainVerdict::Unknown => Vec::new(),
+            DrainVerdict::Unsafe => plan.drain(room.as_ref()),
+        };
+        reasons.extend(doubts.into_iter().chain(unseen));
+        Ok(Self {
+            pool: pool.name.clone(),
+            cidr: pool.cidr,
+            state: pool.state,
+            is_managed: pool.is_managed,
+            addresses: residents.addresses,
+            residents: residents.all,
+            verdict,
+            reasons,
+            room,
+            stages,
+        })
+    }
+}
+
+/// Returns why a pool is known not to be ready for its deletion.
+fn reasons(pool: &Drained, residents: &Residents) -> Vec<String> {
+    let mut reasons = Vec::from_iter((!pool.is_closed).then(|| "it is not disabled".to_owned()));
+    if residents.addresses > 0 {
+        let n = quantity(residents.addresses, "address is", "addresses are");
+        reasons.push(format!("{n} allocated or in use"));
+    }
+    let requests = residents.all.iter().filter(|r| r.addresses.is_empty());
+    let (services, others): (Vec<&Resident>, Vec<&Resident>) =
+        requests.partition(|r| r.remedy == Remedy::ServiceAnnotation);
+    if !others.is_empty() {
+        let n = quantity(others.len(), "object requests", "objects request");
+        reasons.push(format!("{n} it for future pods"));
+    }
+    if !services.is_empty() {
+        let n = quantity(services.len(), "Service requests", "Services request");
+        reasons.push(format!("{n} it or one of its addresses"));
+    }
+    reasons
+}
