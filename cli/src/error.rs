@@ -63,6 +63,9 @@ pub enum Error {
     /// A request is invalid, or a condition for it does not hold. Nothing was written.
     #[error("{0}")]
     Refused(String),
+    /// A pool that the user has named cannot be used.
+    #[error(transparent)]
+    Pool(#[from] ipam_diagnosis::placement::UnfitPool),
     /// Standard input is not a terminal, so a question cannot be answered.
     #[error("standard input is not a terminal: confirm the command with --yes")]
     Unconfirmed,

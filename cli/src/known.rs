@@ -74,9 +74,9 @@ impl<'a> Known<'a> {
             lock: &self.lock,
             operator: &self.operator,
             findings: None,
-            requests: self.capacity.as_ref().map(|capacity| Requests {
+            capacity: self.capacity.as_ref(),
+            requests: self.capacity.as_ref().map(|_| Requests {
                 dump: &loaded.dump,
-                capacity,
                 events: self.events.as_deref(),
             }),
             gaps: &[],

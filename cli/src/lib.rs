@@ -29,7 +29,6 @@
 //! | `user` | the name of the user, and confirmations |
 //! | [`output`] | tables, JSON and YAML |
 //! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
-//! | `placement` | addresses for many nodes, assigned in a copy of the IPAM objects |
 //! | [`schema`] | the JSON schema of all results |
 //! | `compat` | arguments and JSON of earlier versions |
 
@@ -48,7 +47,6 @@ mod leading;
 pub mod operator_state;
 pub mod opt_outs;
 pub mod output;
-mod placement;
 pub mod progress;
 mod releasable;
 pub mod schema;

@@ -1,7 +1,5 @@
 //! What every command asks before it releases an address, or advises its release.
 
-use std::net::IpAddr;
-
 use chrono::TimeDelta;
 use ipam::model::ConfigKind;
 use ipam::store::Kind as _;
@@ -73,12 +71,6 @@ impl Loaded {
             }
         };
         units.obstacles.get_or_find(&self.cache, at, decide)
-    }
-
-    /// Returns whether something keeps a leaked allocation of an address.
-    pub(crate) fn keeps(&self, units: &mut UnitStates, ip: IpAddr) -> bool {
-        let mut allocations = self.cache.allocations_at(ip);
-        allocations.any(|(at, ..)| self.obstacle(units, at).is_some())
     }
 
     /// Returns whether the IPAM configuration is invalid or cannot be decoded. The operator then

@@ -1,9 +1,11 @@
-//! Problems and their steps as text.
+//! Problems and their steps as text, and steps as JSON.
 
 use std::cell::RefCell;
 
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Command, Problem, Step, Target, with_short_ids};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::output::Screen;
 
@@ -13,6 +15,35 @@ const STEPS: usize = 4;
 const EVIDENCE: usize = 220;
 /// Indentation of commands.
 const COMMANDS_AT: usize = 6;
+
+/// One thing to do.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DiagnosedStep {
+    /// What to do, and what it achieves.
+    pub text: String,
+    /// What a person must make sure of first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub make_sure: Option<String>,
+    /// The command for a POSIX shell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// Words of the command that a person must replace, such as `CIDR`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub placeholders: Vec<String>,
+}
+
+impl DiagnosedStep {
+    pub(crate) fn new(step: &Step, target: &Target) -> Self {
+        let command = step.command.as_ref();
+        Self {
+            text: step.text.clone(),
+            make_sure: step.first.clone(),
+            command: command.map(|command| command.line(target)),
+            placeholders: command.map(|c| c.placeholders.clone()).unwrap_or_default(),
+        }
+    }
+}
 
 /// Formats the steps of several remedies, and each command only once:
 /// a second `kubectl create` would fail.

@@ -5,7 +5,7 @@
 //! * The verdict is safe only if the pool is disabled, nothing holds, reports or requests one of its
 //!   addresses, and everything that could show the opposite was read and decoded.
 //! * No command that disables the pool or restarts a pod is printed while other pools lack room
-//!   or would assign the addresses of nodes or Services, or while pods hang for an unknown reason.
+//!   or would assign addresses that are in use, or while pods hang for an unknown reason.
 //! * No step relies on a rollout that a node which is not ready keeps from ending.
 
 mod doubts;
@@ -31,6 +31,7 @@ pub use self::room::Elsewhere;
 pub use self::steps::Stage;
 use crate::Facts;
 use crate::placement::UnfitPool;
+use crate::trial::Trial;
 
 /// The pool that is to be drained, and what is known of its cluster.
 pub struct DrainInput<'a> {
@@ -109,8 +110,17 @@ impl Drain {
         } else {
             DrainVerdict::Unknown
         };
+        let no_copy = || UnfitPool("the blocks were not read, so no step can be tried".into());
+        let trial = Trial::new(&input.facts).ok_or_else(no_copy)?;
+        let mut closed = trial.clone();
+        let disabling = if pool.is_closed {
+            Ok(Vec::new())
+        } else {
+            closed.take(pool.disabling())
+        };
         let room = if doubts.is_empty() {
-            room::elsewhere(input, &pool, &residents.moves, input.facts.now)
+            let refusal = disabling.as_ref().err();
+            room::elsewhere(input, &pool, &residents.moves, &trial, refusal)
         } else {
             None
         };
@@ -118,6 +128,9 @@ impl Drain {
             input,
             pool: &pool,
             residents: &residents,
+            forecast: &forecast,
+            disabling,
+            closed,
             hanging: &hanging::hanging_pods(input, &pool),
         };
         let stages = match verdict {

@@ -39,7 +39,10 @@ pub struct Facts<'a> {
     pub operator: &'a Operator,
     /// The findings of an audit.
     pub findings: Option<&'a [AnyFinding]>,
-    /// What pods request, and what a trial of their requests needs.
+    /// A copy of the objects that assignments read. Without it, no step changes pools, reservations
+    /// or settings.
+    pub capacity: Option<&'a Capacity>,
+    /// What pods request.
     pub requests: Option<Requests<'a>>,
     /// What else the caller could not read.
     pub gaps: &'a [Gap],
@@ -51,6 +54,12 @@ impl<'a> Facts<'a> {
         let cooldown = self.config.map(Config::cooldown).unwrap_or_default();
         let rules = ReleaseRules::new(self.cache, self.opt_outs, cooldown);
         Forecast::new(self.cache, rules, self.operator, self.now)
+    }
+
+    /// Returns whether the pods can be placed in the copy. The operator knows no requests, and its
+    /// copy only counts the room.
+    pub(crate) fn can_simulate(&self) -> bool {
+        self.requests.is_some()
     }
 
     /// Returns all that cannot be checked with these facts.
@@ -87,13 +96,11 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// What the waiting pods are tried on.
+/// What pods request, and what has become of their requests.
 #[derive(Clone, Copy)]
 pub struct Requests<'a> {
     /// The requests of pods, the labels of namespaces and nodes, and what was not read.
     pub dump: &'a Dump,
-    /// A copy of the objects that assignments read.
-    pub capacity: &'a Capacity,
     /// The last failure of each pod's sandbox, sorted by namespace and name; `None` if the Events
     /// were not read.
     pub events: Option<&'a [SandboxFailure]>,

@@ -2,11 +2,13 @@
 //! objects.
 
 mod cause;
+mod reservations;
 mod restarts;
 mod room;
 mod steps;
 mod wording;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
@@ -15,7 +17,8 @@ use ipam::pools::Family;
 use self::cause::Cause;
 pub(crate) use self::restarts::restart_calico;
 use self::room::RoomRemedies;
-pub use self::room::end_borrowing;
+use crate::room::RoomAdvice;
+use crate::trial::Trial;
 use crate::{Affected, Facts, Problem, Step};
 
 /// Maximum number of findings that a problem quotes.
@@ -49,7 +52,10 @@ pub struct Remedies<'a> {
     is_service_hit: bool,
     /// Whether a new pod may get no address.
     lacks_room: bool,
-    room: RoomRemedies<'a>,
+    /// The cluster as it is; `None` if the facts lack the objects for a trial.
+    trial: Option<Trial<'a>>,
+    advice: OnceCell<Option<RoomAdvice<'a>>>,
+    room: OnceCell<RoomRemedies<'a>>,
 }
 
 impl<'a> Remedies<'a> {
@@ -65,7 +71,9 @@ impl<'a> Remedies<'a> {
             is_node_hit: false,
             is_service_hit: false,
             lacks_room: false,
-            room: RoomRemedies::default(),
+            trial: Trial::new(facts),
+            advice: OnceCell::new(),
+            room: OnceCell::new(),
         };
         for finding in facts.findings.unwrap_or_default() {
             let name = finding.object.name.as_str();
@@ -106,8 +114,13 @@ impl<'a> Remedies<'a> {
 
     /// Returns what to do about one finding.
     pub fn steps_for(&self, finding: &AnyFinding) -> Vec<Step> {
-        let of_namespace = self.room.of_namespace(finding);
-        of_namespace.unwrap_or_else(|| self.steps(&self.cause(finding), &[finding]))
+        let cause = self.cause(finding);
+        if let Cause::Room(Some(_)) = cause
+            && let Some(steps) = self.room().of_namespace(finding)
+        {
+            return steps;
+        }
+        self.steps(&cause, &[finding])
     }
 
     fn by_cause<'f>(&self, findings: &'f [AnyFinding]) -> BTreeMap<Cause, Vec<&'f AnyFinding>> {
@@ -160,6 +173,8 @@ fn is_problem(finding: &AnyFinding) -> bool {
 /// report with more knowledge.
 pub(crate) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
     let remedies = Remedies::new(facts);
+    // The diagnosis has its own problems for a lack of room.
+    remedies.room.get_or_init(RoomRemedies::default);
     let groups = remedies.by_cause(facts.findings.unwrap_or_default());
     let groups = groups.iter();
     groups

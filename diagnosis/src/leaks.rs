@@ -288,7 +288,11 @@ impl<'a> Forecast<'a> {
     /// Returns what a user should do about some leaks with this fate; nothing if the operator does
     /// it.
     pub fn steps_for(&self, fate: Fate, leaks: &[&Leak]) -> Vec<Step> {
-        let release = |text| vec![self.release_of(text, leaks, Self::release_all())];
+        let them = if leaks.len() == 1 { "it" } else { "them" };
+        let release = |alternative: &str| {
+            let text = format!("release {them}{alternative}");
+            vec![self.release_of(text, leaks, Self::release_all())]
+        };
         match fate {
             Fate::Released => Vec::new(),
             Fate::NodeNotReady => unready::steps(&self.unready_nodes(leaks)),
@@ -303,16 +307,16 @@ impl<'a> Forecast<'a> {
                 )
                 .after_checking("the machines are gone, and not only their Node objects"),
             ],
-            Fate::Breaker => release(
-                "release them, or permit the operator to with the Helm command that `status` prints",
-            ),
+            Fate::Breaker => {
+                release(", or permit the operator to with the Helm command that `status` prints")
+            }
             Fate::UnknownOperatorBreaker => {
-                release("release them, or permit the operator to with `brake.allow`")
+                release(", or permit the operator to with `brake.allow`")
             }
             Fate::Audit if self.breaker.is_none() => {
-                release("release them, or set the operator's `mode` to `enforce`")
+                release(", or set the operator's `mode` to `enforce`")
             }
-            _ => release("release them"),
+            _ => release(""),
         }
     }
 
@@ -331,11 +335,24 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Returns one problem for each fate. `are_released` says that a step of another problem
-    /// releases all leaks that it can.
-    pub(crate) fn problems(&self, are_released: bool) -> Vec<Problem> {
+    /// Returns one problem for each fate, without the leaks that a step of the `others` releases.
+    /// Such a problem then counts on the line of the leaks.
+    pub(crate) fn problems(&self, others: &mut [Problem]) -> Vec<Problem> {
+        let mut are_released = false;
+        let mut named = BTreeSet::new();
+        for problem in others {
+            let commands = problem.steps.iter().flat_map(|step| &step.command);
+            let ips = Vec::from_iter(commands.clone().filter_map(released_address));
+            let releases_all = commands.clone().any(|c| *c == Self::release_all());
+            if releases_all || !ips.is_empty() {
+                problem.also.push(Area::Leaks);
+            }
+            are_released |= releases_all;
+            named.extend(ips);
+        }
         let mut by_fate = BTreeMap::<Fate, Vec<&Leak>>::new();
-        let is_left = |leak: &&Leak| !(are_released && leak.can_be_released());
+        let is_left =
+            |leak: &&Leak| !(named.contains(&leak.ip) || are_released && leak.can_be_released());
         for leak in self.leaks.iter().filter(is_left) {
             by_fate.entry(leak.fate).or_default().push(leak);
         }
@@ -371,6 +388,15 @@ impl<'a> Forecast<'a> {
             steps: self.steps_for(fate, leaks),
             ..Problem::new("leaks", Area::Leaks, Severity::Leak, cause)
         }
+    }
+}
+
+/// Returns the address if a command releases a single one.
+fn released_address(command: &Command) -> Option<IpAddr> {
+    let release = Command::ipamctl("release").argv;
+    match command.argv.strip_prefix(&release[..])? {
+        [address] => address.parse().ok(),
+        _ => None,
     }
 }
 

@@ -12,66 +12,66 @@
 //! | `unprotected` | addresses that are in use without an allocation |
 //! | `restarts` | the steps that give pods and tunnels new addresses |
 //! | `waiting` | [`Waiting`]: why pods have no address |
-//! | `room`, `naming`, `new_pool` | who lacks room, and which remedy helps in a trial |
+//! | `need`, `naming`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
+//! | `trial` | the check of every step that changes pools, reservations or settings |
+//! | `room` | who lacks room, and which remedy helps |
+//! | [`drain`] | how to move everything out of a pool |
 //! | `symptoms` | which findings and waiting pods have the same cause |
 
+pub mod drain;
 mod facts;
 mod figures;
 mod findings;
 mod leaks;
 mod lock;
 mod naming;
-mod new_pool;
+mod need;
 mod operator;
+pub mod placement;
 mod problem;
 mod restarts;
 mod room;
 mod step;
 mod symptoms;
+mod trial;
 mod unprotected;
 mod waiting;
 
 use std::borrow::Cow;
 
-use ipam::capacity::Survey;
 pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
 
 pub use self::facts::{Facts, Gap, Requests};
 use self::figures::Figures;
-pub use self::findings::{FindingGroup, Remedies, end_borrowing};
+pub use self::findings::{FindingGroup, Remedies};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
+pub use self::need::{Need, PodNeeds};
 pub use self::operator::Operator;
 pub use self::problem::{
     Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict, with_short_ids,
 };
-pub use self::restarts::restart_steps;
+pub use self::restarts::{CalicoNodes, restart_steps};
+pub use self::room::RoomAdvice;
 use self::room::Shortages;
-pub use self::room::{WaitingByNode, room_steps};
 pub use self::step::{Command, Step, Target};
+pub use self::trial::{Refusal, creation_steps, default_pool, model_of};
 pub use self::unprotected::steps_for as steps_for_unprotected;
 pub use self::waiting::{Group, Waiting, WaitingPod};
 
-/// Diagnoses a cluster. `survey` counts the room of its nodes; without one, it is made from the
-/// requests of `facts`, or else the room is not checked.
-pub fn diagnose(facts: &Facts<'_>, survey: Option<Survey>) -> Diagnosis {
-    diagnose_with(facts, &facts.forecast(), survey)
+/// Diagnoses a cluster.
+pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
+    diagnose_with(facts, &facts.forecast())
 }
 
 /// Does the same for a caller that has the forecast of `facts`, which takes a full scan.
-pub fn diagnose_with(
-    facts: &Facts<'_>,
-    forecast: &Forecast<'_>,
-    survey: Option<Survey>,
-) -> Diagnosis {
+pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     let mut gaps = facts.all_gaps(forecast);
     let mut figures = Figures::new(facts, forecast);
     let mut findings = Cow::from(facts.findings.unwrap_or_default());
-    let survey = survey.or_else(|| Some(facts.requests?.capacity.survey(facts.now)));
     let mut problems = Vec::new();
     let mut waiting = Waiting::default();
-    if let Some(survey) = survey {
-        let mut shortages = Shortages::survey(facts, survey);
+    if let Some(mut shortages) = Shortages::survey(facts) {
         waiting = Waiting::all(facts, forecast, &mut shortages);
         figures.count(&waiting, &shortages);
         gaps.extend(waiting.gap(facts));
@@ -83,8 +83,8 @@ pub fn diagnose_with(
         gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
         problems.extend(facts.lock.problem());
     }
-    let are_leaks_released = problems.iter().any(|p| p.concerns(Area::Leaks));
-    problems.extend(forecast.problems(are_leaks_released));
+    let of_leaks = forecast.problems(&mut problems);
+    problems.extend(of_leaks);
     problems.extend(unprotected::problems(facts));
     problems.extend(findings::problems(&Facts {
         findings: Some(&findings),

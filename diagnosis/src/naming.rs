@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipam::Row;
+use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolState, Use};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
@@ -10,6 +12,7 @@ use ipam_objects::workloads::Workload;
 use ipnet::IpNet;
 use serde_json::json;
 
+use crate::restarts::CalicoNodes;
 use crate::{Affected, Command, Facts, Step};
 
 /// Maximum number of objects that one command names.
@@ -75,59 +78,69 @@ impl Naming {
         let by = NamedBy::CniConfig;
         (!entries.is_empty()).then_some(Self { by, entries })
     }
+}
 
-    /// Returns the CIDRs of the pools. The plugin does that for both families, whichever it assigns.
-    pub fn cidrs(&self, facts: &Facts<'_>, family: Family) -> Result<Vec<IpNet>, Unusable> {
-        let cidrs = cidrs_of_pools(facts.pools, &self.entries)
-            .map_err(|entry| Unusable::new(entry, "does not exist"))?;
-        let mut all = self.entries.iter().zip(&cidrs);
-        match all.find(|(_, cidr)| Family::of(**cidr) != family) {
-            Some((entry, _)) => {
-                let why = format!("is not an IPv{} pool", family.number());
-                Err(Unusable::new(entry, why))
-            }
-            None => Ok(cidrs),
+/// Returns the CIDRs of named pools. The plugin does that for both families, whichever it assigns.
+pub(crate) fn cidrs_of_entries(
+    pools: &[Row<PoolKind>],
+    entries: &[String],
+    family: Family,
+) -> Result<Vec<IpNet>, Unusable> {
+    let cidrs =
+        cidrs_of_pools(pools, entries).map_err(|entry| Unusable::new(entry, "does not exist"))?;
+    let mut all = entries.iter().zip(&cidrs);
+    match all.find(|(_, cidr)| Family::of(**cidr) != family) {
+        Some((entry, _)) => {
+            let why = format!("is not an IPv{} pool", family.number());
+            Err(Unusable::new(entry, why))
         }
-    }
-
-    /// Returns the CIDRs of the pools, if a pod can get an address from them.
-    pub fn usable(&self, facts: &Facts<'_>, family: Family) -> Result<Vec<IpNet>, Unusable> {
-        let cidrs = self.cidrs(facts, family)?;
-        let mut serves_pods = false;
-        for (entry, cidr) in self.entries.iter().zip(&cidrs) {
-            let has_cidr = |net: &IpNet| net.trunc() == cidr.trunc();
-            let rows = facts.pools.iter();
-            let rows = rows.filter(|row| row.value.cidr.as_ref().is_ok_and(has_cidr));
-            let states = rows.map(|row| (row, PoolState::of(facts.pools, &row.key)));
-            match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
-                None => return Err(Unusable::new(entry, "is not the CIDR of any pool")),
-                Some((row, PoolState::Enabled)) => {
-                    let uses = &row.value.allowed_uses;
-                    serves_pods |= uses.iter().any(|name| name == Use::Workload.as_str());
-                }
-                Some((_, state)) => {
-                    return Err(Unusable::new(entry, format!("is {}", state.as_str())));
-                }
-            }
-        }
-        match self.entries.first() {
-            Some(entry) if !serves_pods => Err(Unusable::new(
-                entry,
-                "does not allow the required use Workload",
-            )),
-            _ => Ok(cidrs),
-        }
+        None => Ok(cidrs),
     }
 }
 
+/// Returns the named pool that keeps a pod from getting an address. `cidrs` are those of `entries`.
+pub(crate) fn first_unusable(
+    pools: &[Row<PoolKind>],
+    entries: &[String],
+    cidrs: &[IpNet],
+) -> Option<Unusable> {
+    let mut serves_pods = false;
+    for (entry, cidr) in entries.iter().zip(cidrs) {
+        let has_cidr = |net: &IpNet| net.trunc() == cidr.trunc();
+        let rows = pools
+            .iter()
+            .filter(|row| row.value.cidr.as_ref().is_ok_and(has_cidr));
+        let states = rows.map(|row| (row, PoolState::of(pools, &row.key)));
+        match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
+            None => return Some(Unusable::new(entry, "is not the CIDR of any pool")),
+            Some((row, PoolState::Enabled)) => {
+                let uses = &row.value.allowed_uses;
+                serves_pods |= uses.iter().any(|name| name == Use::Workload.as_str());
+            }
+            Some((_, state)) => {
+                return Some(Unusable::new(entry, format!("is {}", state.as_str())));
+            }
+        }
+    }
+    let first = entries.first().filter(|_| !serves_pods)?;
+    Some(Unusable::new(
+        first,
+        "does not allow the required use Workload",
+    ))
+}
+
 /// The lists of pools that have to change together, each with the waiting pods that it applies to.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Namings(BTreeMap<Naming, Vec<String>>);
 
 impl Namings {
     pub fn add(&mut self, naming: &Naming, pod: Option<&str>) {
         let pods = self.0.entry(naming.clone()).or_default();
         pods.extend(pod.map(str::to_owned));
+    }
+
+    pub fn has(&self, naming: &Naming) -> bool {
+        self.0.contains_key(naming)
     }
 
     /// Returns the namespaces whose annotations name the pools.
@@ -171,7 +184,12 @@ impl Namings {
     }
 
     /// Returns the steps that replace each list by what `new` makes of it.
-    pub fn steps(&self, family: Family, new: impl Fn(&[String]) -> Vec<String>) -> Vec<Step> {
+    pub fn steps(
+        &self,
+        calico: CalicoNodes<'_>,
+        family: Family,
+        new: impl Fn(&[String]) -> Vec<String>,
+    ) -> Vec<Step> {
         let key = POOLS[usize::from(family == Family::V6)];
         let mut namespaces = BTreeMap::<String, Vec<&str>>::new();
         let mut steps = Vec::new();
@@ -179,7 +197,7 @@ impl Namings {
             let list = json!(new(&naming.entries)).to_string();
             match &naming.by {
                 NamedBy::Namespace(name) => namespaces.entry(list).or_default().push(name),
-                NamedBy::CniConfig => steps.extend(in_cni_config(family, &list)),
+                NamedBy::CniConfig => steps.extend(in_cni_config(calico, family, &list)),
                 NamedBy::Pod {
                     namespace,
                     workload,
@@ -207,7 +225,7 @@ pub(crate) fn namespaces_of(step: &Step) -> &[String] {
     }
 }
 
-fn in_cni_config(family: Family, list: &str) -> [Step; 2] {
+fn in_cni_config(calico: CalicoNodes<'_>, family: Family, list: &str) -> [Step; 2] {
     let version = family.number();
     [
         Step::run(
@@ -216,7 +234,7 @@ fn in_cni_config(family: Family, list: &str) -> [Step; 2] {
         ),
         Step::run(
             "restart calico-node, which installs that configuration on each node",
-            Command::kubectl("rollout restart -n kube-system daemonset/calico-node"),
+            calico.daemon_set("rollout restart"),
         ),
     ]
 }

@@ -1,4 +1,4 @@
-//! Addresses for the pods and tunnels of many nodes, assigned in a copy of the IPAM objects.
+//! Addresses for pods and tunnels, assigned in a copy of the IPAM objects by the real allocator.
 
 use std::net::IpAddr;
 
@@ -13,12 +13,12 @@ use ipam::{Row, Time};
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, TUNNEL_TYPES};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::named_pools::cidrs_of_pools;
-use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::naming::Unusable;
+use crate::need::Need;
 
 /// Both families, in the order of all arrays with an entry for each.
 pub const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
@@ -48,6 +48,14 @@ impl Host {
         })
     }
 
+    /// Does the same, and knows only the name of any other node.
+    pub fn of(cache: &Inventory, node: NodeId) -> Self {
+        Self::from_node(cache, node).unwrap_or_else(|| Self {
+            name: cache.node_text(node).into(),
+            ..Self::default()
+        })
+    }
+
     /// Returns the owner of the blocks of load balancers.
     pub fn of_load_balancers() -> Self {
         Self {
@@ -62,35 +70,6 @@ impl Host {
             Use::Workload => pod_request(&self.name, self.windows),
             other => AutoAssign::new(&self.name, other),
         }
-    }
-}
-
-/// What decides from which pools pods get their addresses, apart from their node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Pods {
-    /// Labels of their namespace.
-    pub namespace: Labels,
-    /// Names or CIDRs of the pools that their annotations name, for IPv4 and for IPv6.
-    pub pools: [Vec<String>; 2],
-    pub families: Vec<Family>,
-}
-
-impl Pods {
-    /// Returns pods with a request, which get the `usual` families unless it chooses. Returns `None`
-    /// if they request fixed addresses.
-    pub fn from_request(request: PodRequest, namespace: Labels, usual: &[Family]) -> Option<Self> {
-        let PodRequest::Any { pools, families } = request else {
-            return None;
-        };
-        let is_needed = |(at, family): &(usize, Family)| {
-            families.map_or(usual.contains(family), |chosen| chosen[*at])
-        };
-        let needed = FAMILIES.into_iter().enumerate().filter(is_needed);
-        Some(Self {
-            namespace,
-            pools,
-            families: needed.map(|(_, family)| family).collect(),
-        })
     }
 }
 
@@ -125,6 +104,11 @@ impl Shortfall {
         }
     }
 
+    /// Records that the next pod of a node gets no address.
+    pub(crate) fn of_pod(host: &Host, family: Family, reason: String) -> Self {
+        Self::new(host, Use::Workload, family, 1, reason)
+    }
+
     /// Returns whether pods lack the addresses.
     pub fn is_of_pods(&self) -> bool {
         self.purpose == Use::Workload.as_str()
@@ -157,7 +141,6 @@ impl Shortfall {
 /// Assigns addresses by the rules of the cluster, and records which are missing.
 pub struct Placement {
     simulation: Simulation,
-    pools: Vec<Row<PoolKind>>,
     enabled: Vec<Enabled>,
     tunnels: TunnelPools,
     /// In the order of the requests.
@@ -173,7 +156,6 @@ impl Placement {
         let pools = capacity.pool_rows();
         Self {
             enabled: FAMILIES.map(|family| enabled(pools, family)).concat(),
-            pools: pools.to_vec(),
             simulation: capacity.simulation(now),
             tunnels,
             shortfalls: Vec::new(),
@@ -226,43 +208,39 @@ impl Placement {
         self.record_shortage(host, purpose, family, n, &placed);
     }
 
-    /// Assigns the addresses of `n` pods, and returns them.
-    pub fn pods(&mut self, host: &Host, pods: &Pods, mut n: usize) -> Vec<IpAddr> {
-        let mut ips = Vec::new();
-        for &family in &pods.families {
-            let got = self.assign_to_pods(host, pods, family, n);
-            // A pod without its first address asks for no second, and one without the second gives
-            // the first back.
-            n = got.len();
-            self.simulation.free(&ips.split_off(n.min(ips.len())));
-            ips.extend(got);
+    /// Assigns the addresses of `n` pods with these needs. As with the plugin, a pod without its
+    /// first address asks for no second, and one without the second gives the first back.
+    pub fn pods(&mut self, host: &Host, needs: &[Need], n: usize) -> Started {
+        let mut started = Started {
+            count: n,
+            ..Started::default()
+        };
+        for (at, need) in needs.iter().enumerate() {
+            let got = self.assign_to_pods(host, need, started.count);
+            if got.ips.len() < started.count {
+                started.refusal = Some((at, got.shortage));
+            }
+            started.count = got.ips.len();
+            let returned = started.ips.split_off(started.count.min(started.ips.len()));
+            self.simulation.free(&returned);
+            started.ips.extend(got.ips);
         }
-        ips
+        started
     }
 
-    fn assign_to_pods(
-        &mut self,
-        host: &Host,
-        pods: &Pods,
-        family: Family,
-        n: usize,
-    ) -> Vec<IpAddr> {
-        let names = &pods.pools[usize::from(family == Family::V6)];
-        let named = match cidrs_of_pools(&self.pools, names) {
-            Ok(named) => named,
-            Err(name) => {
-                let why = format!("an annotation names pool {name}, which does not exist");
-                let shortfall = Shortfall::new(host, Use::Workload, family, n, why);
-                if n > 0 {
-                    self.shortfalls.push(shortfall);
-                }
-                return Vec::new();
-            }
-        };
-        let request = host.request(Use::Workload).pools(family, &named);
-        let placed = self.assign(host, &request.namespace(pods.namespace.clone()), family, n);
-        self.record_shortage(host, Use::Workload, family, n, &placed);
-        placed.ips
+    fn assign_to_pods(&mut self, host: &Host, need: &Need, n: usize) -> Placed {
+        if n == 0 {
+            return Placed::default();
+        }
+        if let Some(Unusable { entry, why }) = need.mistake() {
+            let why = format!("an annotation names pool {entry}, which {why}");
+            let shortfall = Shortfall::new(host, Use::Workload, need.family, n, why);
+            self.shortfalls.push(shortfall);
+            return Placed::default();
+        }
+        let placed = self.assign(host, &need.request(host), need.family, n);
+        self.record_shortage(host, Use::Workload, need.family, n, &placed);
+        placed
     }
 
     /// Returns the enabled pools for which a node needs a tunnel.
@@ -306,6 +284,17 @@ impl Placement {
     }
 }
 
+/// The pods that have got all of their addresses.
+#[derive(Debug, Default)]
+pub struct Started {
+    /// Their number.
+    pub count: usize,
+    /// Their addresses.
+    pub ips: Vec<IpAddr>,
+    /// The index of the need that the others could not meet, and what IPAM has answered.
+    pub(crate) refusal: Option<(usize, Option<Shortage>)>,
+}
+
 /// What a [`Placement`] leaves behind.
 pub struct PlacementResult {
     /// The objects after all assignments.
@@ -323,10 +312,7 @@ pub struct UnfitPool(pub(crate) String);
 ///
 /// # Errors
 /// There is no such pool, several have the CIDR, or the CIDR of the pool is invalid.
-pub fn find_pool(
-    pools: &[Row<PoolKind>],
-    text: &str,
-) -> Result<(Row<PoolKind>, IpNet), UnfitPool> {
+pub fn find_pool(pools: &[Row<PoolKind>], text: &str) -> Result<(Row<PoolKind>, IpNet), UnfitPool> {
     let cidr = text.parse::<IpNet>().ok().map(|cidr| cidr.trunc());
     let is_meant = |row: &&Row<PoolKind>| {
         row.key == text || cidr.is_some_and(|cidr| row.value.cidr == Ok(cidr))

@@ -4,12 +4,15 @@ mod cases;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam_accounting::facts::NamespacedName;
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::{NamespacedName, PodFacts};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::adoption::LAUNCHER;
+use ipam_objects::capabilities::Capabilities;
 use ipam_objects::workloads::Workload;
 
 pub use self::cases::restart_steps;
-use crate::{Affected, Command, Step};
+use crate::{Affected, Command, Facts, Step};
 
 /// Maximum number of names in one command or sentence.
 pub(crate) const MOST_NAMES: usize = 10;
@@ -27,6 +30,31 @@ pub(crate) enum PodKind<'a> {
     Static,
     /// The pod runs a virtual machine.
     OfVm,
+}
+
+impl PodKind<'_> {
+    /// Returns the kind of a pod of the cache, which knows no controllers.
+    pub(crate) fn of(name: &str, pod: &PodFacts) -> Self {
+        if pod.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam) {
+            Self::Fixed
+        } else if pod.mirror {
+            Self::Static
+        } else if name.starts_with(LAUNCHER) {
+            Self::OfVm
+        } else {
+            Self::Plain
+        }
+    }
+}
+
+/// Returns the step that ends a pod: its deletion, which `text` describes, if that is the way.
+pub(crate) fn end_pod((namespace, name): NamespacedName<'_>, pod: &PodFacts, text: &str) -> Step {
+    let mut restarts = PodRestarts::default();
+    if let kind @ (PodKind::Static | PodKind::OfVm) = PodKind::of(name, pod) {
+        restarts.add((namespace, name), kind);
+    }
+    let other_way = restarts.without_commands().pop();
+    other_way.unwrap_or_else(|| Step::run(text, deletion(namespace).value(name)))
 }
 
 /// Pods that are restarted in the same way.
@@ -131,9 +159,60 @@ fn deletion(namespace: &str) -> Command {
     Command::kubectl("delete pod -n").value(namespace)
 }
 
-/// Returns the step that restarts calico-node on a node. `purpose` follows the name of the node.
-pub(crate) fn restart_calico_node(node: &str, purpose: &str) -> Step {
-    let command = Command::kubectl("delete pod -A -l k8s-app=calico-node --field-selector")
-        .value(format!("spec.nodeName={node}"));
-    Step::run(format!("restart calico-node on {node}, {purpose}"), command)
+/// The pods of calico-node, whose names depend on how Calico was installed.
+#[derive(Clone, Copy)]
+pub struct CalicoNodes<'a> {
+    cache: &'a Inventory,
+    namespace: &'static str,
+    name: &'static str,
+}
+
+impl<'a> CalicoNodes<'a> {
+    /// Finds them in a cluster with this Calico.
+    pub fn new(cache: &'a Inventory, calico: &Capabilities) -> Self {
+        let namespace = if calico.is_operator_managed() {
+            "calico-system"
+        } else {
+            "kube-system"
+        };
+        let name = if calico.is_canal() {
+            "canal"
+        } else {
+            "calico-node"
+        };
+        Self {
+            cache,
+            namespace,
+            name,
+        }
+    }
+
+    pub(crate) fn of(facts: &Facts<'a>) -> Self {
+        Self::new(facts.cache, facts.calico)
+    }
+
+    /// Returns a command for the DaemonSet of the Linux nodes.
+    pub(crate) fn daemon_set(self, verb: &'static str) -> Command {
+        let command = Command::kubectl("-n").value(self.namespace).words(verb);
+        command.value(format!("daemonset/{}", self.name))
+    }
+
+    /// Returns the step that restarts the pod on a node. `purpose` follows the name of the node.
+    pub(crate) fn restart(self, node: &str, purpose: &str) -> Step {
+        let facts = self
+            .cache
+            .node_id(node)
+            .and_then(|id| self.cache.node_facts(id));
+        let is_windows = facts.is_some_and(|facts| facts.host.windows);
+        let name = if is_windows {
+            "calico-node-windows"
+        } else {
+            self.name
+        };
+        let command = Command::kubectl("delete pod -A -l")
+            .value(format!("k8s-app={name}"))
+            .words("--field-selector")
+            .value(format!("spec.nodeName={node}"));
+        Step::run(format!("restart {name} on {node}, {purpose}"), command)
+    }
 }

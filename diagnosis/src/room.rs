@@ -1,108 +1,46 @@
 //! Pods, nodes and namespaces that get no address from their pools, or soon will not. All that lack
 //! room in the same pools for the same reason are one problem.
 
-mod bench;
+mod advice;
+mod outcome;
 mod remedy;
 mod shortage;
-mod steps;
 
-use std::cmp::Reverse;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::assign::AutoAssign;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
-use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey, pod_request};
+use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey};
 use ipam::pools::Family;
 use ipam::selector::Labels;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
+use ipam_inspect::named_pools::{NamedPools, PoolUsers, cidrs_of_pools};
 use ipnet::IpNet;
 
+pub use self::advice::RoomAdvice;
+pub(crate) use self::advice::Tight;
+pub(crate) use self::remedy::require_strict_affinity;
+use self::remedy::{DesertedBlocks, Plan, Side};
 use self::shortage::Usage;
 pub(crate) use self::shortage::{Key, Lack, Shortage};
-pub(crate) use self::steps::steps_for;
-pub use self::steps::{WaitingByNode, room_steps};
-use crate::naming::{NamedBy, Naming, Unusable};
+use crate::naming::{NamedBy, Naming};
+use crate::need::{Need, PodNeeds, index_of};
+use crate::placement::{FAMILIES, Host};
 use crate::symptoms::add_tunnels;
+use crate::trial::Trial;
 use crate::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
-use ipam_inspect::named_pools::{NamedPools, PoolUsers};
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
-/// Maximum number of shortages whose remedies are tried. Each trial copies the blocks of its pools.
-const TRIED: usize = 10;
-
-/// What a pod asks of the pools of one family.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Need {
-    pub node: NodeId,
-    pub family: Family,
-    /// Labels of its namespace.
-    pub namespace: Labels,
-    /// The pools that it names.
-    pub named: Vec<IpNet>,
-}
-
-impl Need {
-    fn is_windows(&self, facts: &Facts<'_>) -> bool {
-        let node = facts.cache.node_facts(self.node);
-        node.is_some_and(|node| node.host.windows)
-    }
-
-    /// Returns the request of the CNI plugin, without the numbers of addresses.
-    pub fn request(&self, facts: &Facts<'_>) -> AutoAssign {
-        pod_request(facts.cache.node_text(self.node), self.is_windows(facts))
-            .namespace(self.namespace.clone())
-            .pools(self.family, &self.named)
-    }
-
-    /// Returns the labels of the node.
-    pub fn labels(&self, facts: &Facts<'_>) -> Labels {
-        let node = facts.cache.node_facts(self.node);
-        node.map(|node| node.host.labels()).unwrap_or_default()
-    }
-}
-
-/// A need, and the list from which its named pools come.
-#[derive(Clone, Debug)]
-pub(crate) struct Wish {
-    pub need: Need,
-    pub naming: Option<Naming>,
-    /// The named pool for which the plugin refuses the pod.
-    pub unusable: Option<Unusable>,
-}
-
-impl Wish {
-    pub fn new(
-        facts: &Facts<'_>,
-        node: NodeId,
-        family: Family,
-        namespace: Labels,
-        naming: Option<Naming>,
-    ) -> Self {
-        let named = naming.as_ref().map(|naming| naming.usable(facts, family));
-        let (named, unusable) = match named.unwrap_or(Ok(Vec::new())) {
-            Ok(named) => (named, None),
-            Err(unusable) => (Vec::new(), Some(unusable)),
-        };
-        let need = Need {
-            node,
-            family,
-            namespace,
-            named,
-        };
-        Self {
-            need,
-            naming,
-            unusable,
-        }
-    }
-}
 
 /// The shortages of a cluster, while they are collected.
 pub(crate) struct Shortages<'a> {
     facts: Facts<'a>,
     survey: Survey,
+    /// The cluster as it is, from which each remedy starts.
+    trial: Trial<'a>,
+    deserted: OnceCell<DesertedBlocks>,
     pub all: BTreeMap<Key, Shortage>,
     /// By the names of the pools.
     usages: BTreeMap<Vec<String>, Usage>,
@@ -112,10 +50,13 @@ pub(crate) struct Shortages<'a> {
 
 impl<'a> Shortages<'a> {
     /// Asks for the next pod of each node, and of each namespace that has pools of its own.
-    pub fn survey(facts: &Facts<'a>, survey: Survey) -> Self {
+    /// Returns `None` if the facts lack the objects for that.
+    pub fn survey(facts: &Facts<'a>) -> Option<Self> {
         let mut shortages = Self {
             facts: *facts,
-            survey,
+            survey: facts.capacity?.survey(facts.now),
+            trial: Trial::new(facts)?,
+            deserted: OnceCell::new(),
             all: BTreeMap::new(),
             usages: BTreeMap::new(),
             low: Vec::new(),
@@ -127,7 +68,7 @@ impl<'a> Shortages<'a> {
             shortages.survey_namespaces(naming);
             shortages.survey_families();
         }
-        shortages
+        Some(shortages)
     }
 
     fn survey_nodes(&mut self, namespaces: &[NamingNamespace]) {
@@ -138,34 +79,39 @@ impl<'a> Shortages<'a> {
             let named = namespaces.iter().flat_map(|asked| &asked.pools);
             of_namespaces.extend(named.cloned());
         }
-        let of_config = [Family::V4, Family::V6].map(|f| Naming::of_cni_config(&facts, f));
+        let of_config = FAMILIES.map(|f| Naming::of_cni_config(&facts, f));
         for node in facts.cache.live_nodes() {
             for (family, room) in demand.rooms(&mut self.survey, node, &NamespaceRequest::default())
             {
-                let naming = of_config[usize::from(family == Family::V6)].clone();
-                let wish = Wish::new(&facts, node, family, Labels::new(), naming);
-                let room = match wish.naming {
-                    Some(_) => self.room(&wish.need),
+                let naming = of_config[index_of(family)].clone();
+                let mut need = Need::named_in(facts.pools, family, Labels::new(), naming);
+                let room = match need.naming {
+                    Some(_) => self.room(node, &need),
                     None => room,
                 };
                 // An unknown configuration may have the strict affinity that Windows needs.
-                if facts.config.is_none() && wish.need.is_windows(&facts) {
+                let is_windows = facts.cache.node_facts(node).is_some_and(|n| n.host.windows);
+                if facts.config.is_none() && is_windows {
                     continue;
                 }
                 // If no pool serves a plain pod, the room is a guess from the pools that are in use.
-                // The namespaces know better: they may have a further pool by now.
+                let are_pools_known = room.pools.iter().all(|pool| of_namespaces.contains(pool));
                 if room.refusal.is_none()
-                    && room.pools.iter().all(|pool| of_namespaces.contains(pool))
-                    && self.room(&wish.need).refusal.is_some()
+                    && (are_pools_known || facts.requests.is_none())
+                    && self.room(node, &need).refusal.is_some()
                 {
-                    continue;
+                    // The namespaces know better: they may have a further pool by now.
+                    if are_pools_known {
+                        continue;
+                    }
+                    need.named = cidrs_of_pools(facts.pools, &room.pools).unwrap_or_default();
                 }
                 let runs_out = demand.runs_out(node, &room);
                 if runs_out && (1..LOW_ROOM).contains(&room.total()) {
                     self.low.push((node, room.clone()));
                 }
-                let is_full = wish.unusable.is_some() || room.total() == 0 && runs_out;
-                self.add_next_pod(&wish, &room, is_full);
+                let is_full = need.unusable.is_some() || room.total() == 0 && runs_out;
+                self.add_next_pod(node, &need, &room, is_full);
             }
         }
     }
@@ -184,13 +130,13 @@ impl<'a> Shortages<'a> {
         if selecting.is_empty() {
             return pools;
         }
-        for wish in sample_wishes(&facts, naming) {
-            let room = self.room(&wish.need);
+        for (node, need) in sample_needs(&facts, naming) {
+            let room = self.room(node, &need);
             let is_selected = room.pools.iter().any(|p| selecting.contains(p.as_str()));
             if is_selected && room.refusal.is_none() {
                 pools.extend(room.pools.iter().cloned());
-                let is_full = room.total() == 0 && demand.runs_out(wish.need.node, &room);
-                self.add_next_pod(&wish, &room, is_full);
+                let is_full = room.total() == 0 && demand.runs_out(node, &room);
+                self.add_next_pod(node, &need, &room, is_full);
             }
         }
         pools
@@ -214,15 +160,11 @@ impl<'a> Shortages<'a> {
                 // Any node shows whether the pools are nearly full.
                 nodes.extend(facts.cache.live_nodes().next());
             }
-            let Some(&first) = nodes.first() else {
-                continue;
-            };
-            let mut wish = Wish::new(&facts, first, asked.family, Labels::new(), Some(naming));
+            let need = Need::named_in(facts.pools, asked.family, Labels::new(), Some(naming));
             for node in nodes {
-                wish.need.node = node;
-                let room = self.room(&wish.need);
-                let is_full = was_full && (wish.unusable.is_some() || room.total() == 0);
-                self.add_next_pod(&wish, &room, is_full);
+                let room = self.room(node, &need);
+                let is_full = was_full && (need.unusable.is_some() || room.total() == 0);
+                self.add_next_pod(node, &need, &room, is_full);
             }
         }
     }
@@ -236,10 +178,10 @@ impl<'a> Shortages<'a> {
             let family = finding.family.unwrap_or(Family::V4);
             let nodes = facts.cache.live_nodes();
             for node in nodes.filter(|node| facts.scope.of_node(*node).is_none()) {
-                let wish = Wish::new(&facts, node, family, Labels::new(), None);
-                let room = self.room(&wish.need);
+                let need = Need::new(facts.pools, family, Labels::new(), &[]);
+                let room = self.room(node, &need);
                 let is_full = room.refusal.is_some();
-                self.add_next_pod(&wish, &room, is_full);
+                self.add_next_pod(node, &need, &room, is_full);
             }
         }
     }
@@ -271,10 +213,8 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns the room for a need, before any waiting pod has got an address.
-    pub fn room(&mut self, need: &Need) -> NodeRoom {
-        let request = need.request(&self.facts);
-        let labels = need.labels(&self.facts);
-        self.survey.node(&request, need.family, labels)
+    pub fn room(&mut self, node: NodeId, need: &Need) -> NodeRoom {
+        need.room(&mut self.survey, &Host::of(self.facts.cache, node))
     }
 
     fn usage(&mut self, key: &Key) -> Usage {
@@ -289,38 +229,75 @@ impl<'a> Shortages<'a> {
     }
 
     /// Records that the next pod gets no address, or that its pools are nearly full.
-    fn add_next_pod(&mut self, wish: &Wish, room: &NodeRoom, is_full: bool) {
-        let mut key = Key::of(&self.facts, wish, room);
+    fn add_next_pod(&mut self, node: NodeId, need: &Need, room: &NodeRoom, is_full: bool) {
+        let mut key = Key::of(&self.facts, node, need, room);
         if !is_full {
             key.lack = Lack::Full;
-            if wish.unusable.is_some() || !self.usage(&key).is_nearly_full() {
+            if need.unusable.is_some() || !self.usage(&key).is_nearly_full() {
                 return;
             }
         }
         let shortage = self.entry(key, room);
-        shortage.add(wish, 0, None);
+        shortage.add(need.family, node, std::slice::from_ref(need), 0, None);
         if is_full {
-            shortage.full_nodes.insert(wish.need.node);
+            shortage.full_nodes.insert(node);
             shortage.note_room(room);
         }
     }
 
-    /// Returns the shortage that a wish meets once the room is used up.
-    pub fn key(&mut self, wish: &Wish) -> Key {
-        let room = self.room(&wish.need);
-        Key::of(&self.facts, wish, &room)
+    /// Returns the shortage that a need meets once the room is used up.
+    pub fn key(&mut self, node: NodeId, need: &Need) -> Key {
+        let room = self.room(node, need);
+        Key::of(&self.facts, node, need, &room)
     }
 
-    /// Records a waiting pod, as `namespace/name`, and returns its shortage.
-    pub fn add_pod(&mut self, wish: &Wish, pod: &str, is_stuck: bool) -> Key {
-        let room = self.room(&wish.need);
-        let key = Key::of(&self.facts, wish, &room);
-        let shortage = self.entry(key.clone(), &room);
-        shortage.note_room(&room);
-        shortage.add(wish, 1, pod.split_once('/').map(|(_, name)| name));
-        shortage.pods.push(pod.into());
-        shortage.has_stuck_pod |= is_stuck;
+    /// Records a waiting pod, as `namespace/name`, that cannot meet the need with the index `at`.
+    /// Returns its shortage.
+    pub fn add_pod(
+        &mut self,
+        node: NodeId,
+        needs: &[Need],
+        at: usize,
+        pod: &str,
+        is_stuck: bool,
+    ) -> Key {
+        let join = |shortage: &mut Shortage, family: Family, room: &NodeRoom| {
+            shortage.note_room(room);
+            shortage.add(
+                family,
+                node,
+                needs,
+                1,
+                pod.split_once('/').map(|(_, name)| name),
+            );
+            shortage.pods.push(pod.into());
+            shortage.has_stuck_pod |= is_stuck;
+        };
+        let room = self.room(node, &needs[at]);
+        let key = Key::of(&self.facts, node, &needs[at], &room);
+        join(self.entry(key.clone(), &room), key.family, &room);
+        for need in needs.iter().filter(|need| need.family != key.family) {
+            let room = self.room(node, need);
+            let other_key = Key::of(&self.facts, node, need, &room);
+            if !self.all[&key].others.contains_key(&other_key) {
+                let other = self.without_pods(&other_key, &room);
+                self.entry(key.clone(), &room)
+                    .others
+                    .insert(other_key.clone(), other);
+            }
+            if let Some(other) = self.entry(key.clone(), &room).others.get_mut(&other_key) {
+                join(other, need.family, &room);
+            }
+        }
         key
+    }
+
+    /// Returns a shortage with the next pods that meet it, unless pods wait for it.
+    fn without_pods(&mut self, key: &Key, room: &NodeRoom) -> Shortage {
+        let known = self.all.get(key).filter(|known| known.pods.is_empty());
+        known
+            .cloned()
+            .unwrap_or_else(|| Shortage::new(room.clone(), self.usage(key)))
     }
 
     /// Records a pod whose request is unknown, if the next pod of its node gets no address, and
@@ -328,13 +305,11 @@ impl<'a> Shortages<'a> {
     pub fn add_pod_on(&mut self, node: NodeId, pod: &str) -> Option<Key> {
         let mut all = self.all.iter_mut();
         let (key, shortage) = all.find(|(_, shortage)| shortage.full_nodes.contains(&node))?;
-        let least = Need {
-            node,
-            family: Family::V4,
-            namespace: Labels::new(),
-            named: Vec::new(),
-        };
-        let (_, count) = shortage.needs.range_mut(least..).next()?;
+        let needs = Vec::new();
+        let (_, count) = shortage
+            .needs
+            .range_mut(PodNeeds { node, needs }..)
+            .next()?;
         *count += 1;
         shortage.pods.push(pod.into());
         shortage.has_stuck_pod = true;
@@ -356,37 +331,67 @@ impl<'a> Shortages<'a> {
                 .needs
                 .keys()
                 .next()
-                .is_some_and(|need| need.named.is_empty())
+                .is_some_and(|pods| pods.needs.iter().all(|need| need.named.is_empty()))
             && node().is_some_and(|node| shortage.full_nodes.contains(&node))
     }
 
-    /// Returns the problem of each shortage. Pools that are only nearly full have none if they have
-    /// another one, whose remedy covers that.
+    fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {
+        let deserted = self
+            .deserted
+            .get_or_init(|| DesertedBlocks::of(&self.facts, forecast));
+        remedy::plan(&self.facts, forecast, &self.trial, deserted, side)
+    }
+
+    /// Returns the steps that [`Self::problems`] has for a shortage.
+    fn steps(&self, forecast: &Forecast<'_>, wanted: &Key) -> Vec<Step> {
+        let Some((key, shortage)) = self.all.get_key_value(wanted) else {
+            return Vec::new();
+        };
+        if shortage.pods.is_empty() {
+            for (key, shortage) in self
+                .all
+                .iter()
+                .filter(|(_, s)| s.others.contains_key(wanted))
+            {
+                let plan = self.plan(forecast, Side { key, shortage });
+                if plan.covers.contains(wanted) {
+                    return plan.steps;
+                }
+            }
+        }
+        self.plan(forecast, Side { key, shortage }).steps
+    }
+
+    /// Returns the problem of each shortage. One for which no pod waits has none if the remedy of
+    /// another covers it.
     pub fn problems(&self, forecast: &Forecast<'_>) -> BTreeMap<&Key, Problem> {
         let is_acute =
             |shortage: &Shortage| !(shortage.pods.is_empty() && shortage.full_nodes.is_empty());
         let acute = self.all.iter().filter(|(_, shortage)| is_acute(shortage));
         let acute = BTreeSet::from_iter(acute.map(|(key, _)| &key.pools));
-        let all = self.all.iter();
-        let mut all =
-            Vec::from_iter(all.filter(|(key, s)| is_acute(s) || !acute.contains(&key.pools)));
-        all.sort_by_key(|(_, shortage)| Reverse(shortage.pods.len()));
-        let untried = Facts {
-            requests: None,
-            ..self.facts
-        };
+        let mut plans = BTreeMap::new();
+        for (key, shortage) in &self.all {
+            if is_acute(shortage) || !acute.contains(&key.pools) {
+                plans.insert(key, self.plan(forecast, Side { key, shortage }));
+            }
+        }
+        let covered = BTreeSet::from_iter(plans.values().flat_map(|plan| plan.covers.clone()));
+        plans.retain(|key, _| !(covered.contains(*key) && self.all[*key].pods.is_empty()));
         let users = PoolUsers::new(self.facts.cache);
         let findings = self.facts.findings.unwrap_or_default().iter();
         let is_of_tunnel = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::TunnelWithoutRoom);
         let of_tunnels = Vec::from_iter(findings.filter(is_of_tunnel));
-        let problems = all.into_iter().enumerate().map(|(rank, (key, shortage))| {
-            let facts = if rank < TRIED { &self.facts } else { &untried };
-            let mut problem = shortage.problem(facts, forecast, key, &users);
-            let tunnels = of_tunnels
-                .iter()
-                .filter(|finding| self.is_tunnel_of(key, shortage, finding));
+        let problems = plans.into_iter().map(|(key, plan)| {
+            let shortage = &self.all[key];
+            let ended = plan.covers.iter().chain([key]);
+            let ended = Vec::from_iter(ended.filter_map(|key| self.all.get_key_value(key)));
+            let mut problem = shortage.problem(&self.facts, key, plan, &users);
+            let tunnels = of_tunnels.iter().filter(|finding| {
+                let mut ended = ended.iter();
+                ended.any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
+            });
             let nodes = BTreeSet::from_iter(tunnels.map(|finding| finding.object.name.as_str()));
-            add_tunnels(&mut problem, &Vec::from_iter(nodes));
+            add_tunnels(&self.facts, &mut problem, &Vec::from_iter(nodes));
             (key, problem)
         });
         problems.collect()
@@ -436,17 +441,17 @@ struct NamingNamespace {
     full_nodes: Vec<String>,
 }
 
-/// Returns the wishes of one pod of each namespace and of each node, where no pools are named.
-fn sample_wishes(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<Wish> {
+/// Returns the needs of one pod of each namespace and of each node, where no pools are named.
+fn sample_needs(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<(NodeId, Need)> {
     let Some(requests) = facts.requests else {
         return Vec::new();
     };
     let cache = facts.cache;
     let named = BTreeSet::from_iter(naming.iter().map(|n| (n.namespace.as_str(), n.family)));
-    let of_config = [Family::V4, Family::V6].map(|f| Naming::of_cni_config(facts, f));
+    let of_config = FAMILIES.map(|f| Naming::of_cni_config(facts, f));
     let mut namespaces = BTreeSet::new();
     let mut nodes = BTreeSet::new();
-    let mut wishes = Vec::new();
+    let mut needs = Vec::new();
     for (id, pod) in cache.live_pods().filter(|(_, pod)| pod.vouches()) {
         let (namespace, _) = cache.pod_name(id);
         let (Some(node), Some(labels)) = (pod.node, requests.dump.namespaces.get(namespace)) else {
@@ -456,19 +461,17 @@ fn sample_wishes(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<Wish> {
             continue;
         }
         for family in pod.ips.iter().copied().map(Family::of_ip) {
-            if named.contains(&(namespace, family))
-                || of_config[usize::from(family == Family::V6)].is_some()
-            {
+            if named.contains(&(namespace, family)) || of_config[index_of(family)].is_some() {
                 continue;
             }
             let is_new_namespace = namespaces.insert((namespace, family));
             let is_new_node = nodes.insert((node, family));
             if is_new_namespace || is_new_node {
-                wishes.push(Wish::new(facts, node, family, labels.clone(), None));
+                needs.push((node, Need::new(facts.pools, family, labels.clone(), &[])));
             }
         }
     }
-    wishes
+    needs
 }
 
 /// Returns the name of the pool with a CIDR, or else the CIDR.

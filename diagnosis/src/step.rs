@@ -41,6 +41,14 @@ impl Step {
         self
     }
 
+    /// Adds to the last of some steps what they achieve, as a clause that follows "which".
+    pub(crate) fn achieving(mut steps: Vec<Self>, achieves: &str) -> Vec<Self> {
+        if let Some(last) = steps.last_mut() {
+            last.text += &format!(", which {achieves}");
+        }
+        steps
+    }
+
     /// Returns the text with its precondition, without the command.
     pub fn instruction(&self) -> String {
         match &self.first {
@@ -86,10 +94,13 @@ pub struct Command {
     /// Text for its standard input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input: Option<String>,
-    /// Parts of the arguments or the input that a person must replace, such as `CIDR`.
+    /// Parts of the arguments that a person must replace, such as `CIDR`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub placeholders: Vec<String>,
 }
+
+/// What a person replaces by a range of addresses.
+const RANGE: &str = "CIDR";
 
 /// The commands of `ipamctl` that also work on a dump.
 const READERS: [&str; 10] = [
@@ -151,11 +162,20 @@ impl Command {
         self
     }
 
-    /// Declares a part of the arguments or the input, such as `CIDR`, as one to be replaced.
-    #[must_use]
-    pub fn with_placeholder(mut self, placeholder: &str) -> Self {
-        self.placeholders.push(placeholder.into());
-        self
+    /// Returns the command that tries a new pool, whose range a person must supply.
+    pub(crate) fn simulate_pool(name: &str) -> Self {
+        Self::ipamctl("simulate --add-pool").with_range(&format!("{name}="))
+    }
+
+    /// Returns the command that tries a reservation, whose range a person must supply.
+    pub(crate) fn simulate_reservation() -> Self {
+        Self::ipamctl("simulate --reserve").with_range("")
+    }
+
+    /// Only `simulate` gets a placeholder, so none can reach a server.
+    fn with_range(mut self, before: &str) -> Self {
+        self.placeholders.push(RANGE.into());
+        self.value(format!("{before}{RANGE}"))
     }
 
     /// Returns whether the command acts on a cluster, even if the diagnosis is that of a dump.

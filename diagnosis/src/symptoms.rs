@@ -52,7 +52,7 @@ pub(crate) fn unexplained<'a>(
 }
 
 /// Adds to the problem of a shortage that these nodes get no address for a tunnel either.
-pub(crate) fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
+pub(crate) fn add_tunnels(facts: &Facts<'_>, problem: &mut Problem, nodes: &[&str]) {
     if nodes.is_empty() {
         return;
     }
@@ -62,7 +62,11 @@ pub(crate) fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
     problem
         .evidence
         .insert(0, format!("{count} no address for a tunnel either"));
-    let restarts = restart_calico(nodes.iter().copied(), "which then takes its tunnel address");
+    let restarts = restart_calico(
+        facts,
+        nodes.iter().copied(),
+        "which then takes its tunnel address",
+    );
     problem.steps.extend(restarts);
 }
 

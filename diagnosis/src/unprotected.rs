@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::{Case, UserKind, case_of, case_of_finding};
+use ipam_inspect::adoption::{Case, UserKind, case_of_finding};
 
-use crate::restart_steps;
+use crate::restarts::{CalicoNodes, restart_steps};
 use crate::{Affected, Area, Command, Facts, Problem, Severity, Step};
 
 /// Kind of the problem, which comes before all others: every restart that these advise may hand out
@@ -49,7 +49,7 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
     Some(Problem {
         affected: Affected::of(users),
         evidence,
-        steps: steps_for(&cases),
+        steps: steps_for(CalicoNodes::of(facts), &cases),
         ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause)
     })
 }
@@ -57,19 +57,7 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
 /// Returns what to do about findings of such addresses, or of what is left of their lost blocks.
 pub(crate) fn steps(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
     let ips = findings.iter().filter_map(|finding| address(finding));
-    steps_for(&cases(facts, ips))
-}
-
-/// Returns the step that must precede the enabling of a pool, if it would assign addresses in use.
-/// These are no findings while the pool is disabled.
-pub(crate) fn before_enabling(facts: &Facts<'_>, pool: &str) -> Option<Step> {
-    let of_pods = facts.cache.reported().map(|(ip, _)| ip);
-    let of_nodes = facts.cache.reported_by_nodes().map(|(ip, _)| ip);
-    let ips = of_pods.chain(of_nodes);
-    let mut cases = ips.filter_map(|ip| case_of(facts.cache, facts.scope, ip));
-    let is_needed = cases.any(|case| case.is_unprotected() && case.pool.as_deref() == Some(pool));
-    let text = format!("allocate the addresses of pool {pool} that are in use, but count as free");
-    is_needed.then(|| Step::run(text, Command::ipamctl("adopt")))
+    steps_for(CalicoNodes::of(facts), &cases(facts, ips))
 }
 
 /// Returns whether the findings show an address that can be adopted.
@@ -127,13 +115,13 @@ fn add_workloads(facts: &Facts<'_>, cases: &mut [Case]) {
 }
 
 /// Returns the steps that protect these addresses.
-pub fn steps_for(cases: &[Case]) -> Vec<Step> {
+pub fn steps_for(calico: CalicoNodes<'_>, cases: &[Case]) -> Vec<Step> {
     let mut steps = Vec::new();
     if cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none()) {
         let text = "allocate the addresses to their users again, before any pod is restarted";
         steps.push(Step::run(text, Command::ipamctl("adopt")));
     }
-    let restarts = restart_steps(cases);
+    let restarts = restart_steps(calico, cases);
     if restarts.len() <= MOST_RESTARTS {
         steps.extend(restarts);
     } else {

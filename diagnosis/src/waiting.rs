@@ -3,11 +3,11 @@
 //! The cause is found by assigning an address to each pod in a copy of the IPAM objects, by the same
 //! rules as in a cluster, and by comparing the result with the events of the pod.
 
+mod attempts;
 mod cause;
 mod fixed;
 mod pods;
 mod reason;
-mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,11 +18,13 @@ use ipam_accounting::plural::quantity;
 use ipam_dump::Dump;
 use ipam_objects::requests::PodRequest;
 
+use self::attempts::{Attempts, Tried};
 use self::cause::Cause;
 pub(crate) use self::cause::WAITS_FOR_CALICO_NODE;
 use self::pods::{Pod, pods_of, stuck_by_cache, waiting_pods};
-use self::trial::{Trial, Tried};
-use crate::room::{Key, Lack, Shortages, Wish};
+use crate::need::Need;
+use crate::placement::Host;
+use crate::room::{Key, Lack, Shortages};
 use crate::symptoms::nodes_without_tunnel;
 use crate::{Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step};
 
@@ -90,15 +92,27 @@ impl Waiting {
         facts: &Facts<'_>,
         select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
     ) -> Self {
-        let Some(requests) = facts.requests else {
+        let (Some(requests), Some(mut shortages)) = (facts.requests, Shortages::survey(facts))
+        else {
             return Self::default();
         };
         let mut pods = waiting_pods(facts, requests);
         pods.retain(|pod| pod.is_selected(facts.cache, &select));
-        let mut shortages = Shortages::survey(facts, requests.capacity.survey(facts.now));
         let forecast = facts.forecast();
         let explained = try_all(facts, &forecast, requests, &mut shortages, &pods);
         Self::group(facts, &forecast, &shortages, &pods, explained)
+    }
+
+    /// Adds the waiting pods that lack room to the shortages.
+    pub(crate) fn add_to(
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        shortages: &mut Shortages<'_>,
+    ) {
+        if let Some(requests) = facts.requests {
+            let pods = waiting_pods(facts, requests);
+            try_all(facts, forecast, requests, shortages, &pods);
+        }
     }
 
     /// Finds all waiting pods, and adds those that lack room to the shortages.
@@ -310,11 +324,11 @@ fn try_all(
     shortages: &mut Shortages<'_>,
     pods: &[Pod<'_>],
 ) -> Vec<Explanation> {
-    if pods.is_empty() {
+    let (Some(capacity), [_, ..]) = (facts.capacity, pods) else {
         return Vec::new();
-    }
+    };
     let without_tunnel = nodes_without_tunnel(facts);
-    let mut trial = Trial::new(facts, forecast, requests);
+    let mut attempts = Attempts::new(facts, forecast, requests, capacity);
     let lock = facts.lock.problem();
     let mut explained = Vec::new();
     let mut served = Vec::new();
@@ -327,19 +341,32 @@ fn try_all(
             explained.push(Explanation::of_group(GroupKey::Lock, lock.cause.clone()));
             continue;
         }
-        explained.push(match trial.run(pod) {
+        explained.push(match attempts.run(pod) {
             Tried::Other(cause) => Explanation::own(pod, cause),
             Tried::Served(_) if without_tunnel.contains(facts.cache.node_text(pod.node)) => {
                 Explanation::own(pod, Cause::without_calico_node(pod))
             }
-            Tried::Served(wishes) => {
-                served.push((at, wishes));
+            Tried::Served(needs) => {
+                served.push((at, needs));
                 Explanation::own(pod, despite_room(facts, requests, pod))
             }
-            Tried::Short(wish, shortage) => {
-                let key = shortages.add_pod(&wish, facts.cache.pod_text(pod.id), pod.is_stuck());
-                let reason = reason::of_shortage(facts, &mut trial, &wish, &key, shortage.as_ref());
-                refused.insert(Rivals::of(key.clone(), &wish));
+            Tried::Short {
+                needs,
+                at,
+                shortage,
+            } => {
+                let name = facts.cache.pod_text(pod.id);
+                let key = shortages.add_pod(pod.node, &needs, at, name, pod.is_stuck());
+                let host = Host::of(facts.cache, pod.node);
+                let reason = reason::of_shortage(
+                    facts,
+                    &mut attempts,
+                    &host,
+                    &needs[at],
+                    &key,
+                    shortage.as_ref(),
+                );
+                refused.insert(Rivals::of(key.clone(), pod.node));
                 Explanation::of_group(GroupKey::Room(key), reason)
             }
         });
@@ -348,11 +375,13 @@ fn try_all(
         return explained;
     }
     // The order of the trial decides which pods get the last addresses, so all have one problem.
-    for (at, wishes) in served {
-        let competes = |wish: &&Wish| refused.contains(&Rivals::of(shortages.key(wish), wish));
-        if let Some(wish) = wishes.iter().find(competes) {
-            let pod = &pods[at];
-            let key = shortages.add_pod(wish, facts.cache.pod_text(pod.id), pod.is_stuck());
+    for (at, needs) in served {
+        let pod = &pods[at];
+        let competes =
+            |need: &Need| refused.contains(&Rivals::of(shortages.key(pod.node, need), pod.node));
+        if let Some(lacking) = needs.iter().position(competes) {
+            let name = facts.cache.pod_text(pod.id);
+            let key = shortages.add_pod(pod.node, &needs, lacking, name, pod.is_stuck());
             let reason = "IPAM has free addresses for the pod, but not for all pods that wait";
             explained[at] = Explanation::of_group(GroupKey::Room(key), reason.into());
             explained[at].cause.is_shortage = false;
@@ -370,8 +399,8 @@ struct Rivals {
 }
 
 impl Rivals {
-    fn of(key: Key, wish: &Wish) -> Self {
-        let node = (key.lack != Lack::Full).then_some(wish.need.node);
+    fn of(key: Key, node: NodeId) -> Self {
+        let node = (key.lack != Lack::Full).then_some(node);
         Self { key, node }
     }
 }

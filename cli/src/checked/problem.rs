@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use ipam::Clock as _;
 use ipam::audit::{AnyFinding, ObjectName, Severity};
 use ipam_accounting::VerdictKind;
-use ipam_diagnosis::{Operator, Remedies};
+use ipam_diagnosis::{Facts, Remedies};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::CheckedAllocation;
-use crate::known::Known;
 use crate::output::{Item, as_text, name_of};
-use crate::snapshot::Loaded;
 
 /// A problem that `check` found, or an address without one.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -63,10 +60,8 @@ impl Problem {
     }
 
     /// Describes findings about pools that are only planned, so their advice has no commands.
-    pub(crate) fn of_planned(loaded: &Loaded, findings: &[AnyFinding]) -> Vec<Self> {
-        let operator = Operator::Unknown("it was not looked for".into());
-        let known = Known::of(loaded, loaded.clock().now(), operator);
-        let remedies = Remedies::new(&known.facts());
+    pub(crate) fn of_planned(facts: &Facts<'_>, findings: &[AnyFinding]) -> Vec<Self> {
+        let remedies = Remedies::new(facts);
         let problem = |finding| {
             let steps = remedies.steps_for(finding).into_iter();
             Self::of_finding(

@@ -11,6 +11,7 @@ use clap::Args;
 use futures::executor::block_on;
 use ipam::Ipam;
 use ipam_accounting::plural::quantity;
+use ipam_diagnosis::CalicoNodes;
 use ipam_inspect::Kinds;
 use ipam_inspect::adoption::{self, Case, Outcome, SETTLED, Survey};
 
@@ -94,7 +95,12 @@ pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     let results = match &loaded.cluster {
         None => {
             let plan = block_on(adoption::plan(&loaded.rows(), &loaded.dump, survey))?;
-            Results::of_plan(&plan, is_selected, AdoptionStatus::WouldAdopt)
+            Results::of_plan(
+                calico_nodes(&loaded),
+                &plan,
+                is_selected,
+                AdoptionStatus::WouldAdopt,
+            )
         }
         Some(cluster) => match on_cluster(args, &loaded, cluster, survey, is_selected)? {
             Some(results) => results,
@@ -103,6 +109,10 @@ pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     };
     let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
     results.render(args, not_judged)
+}
+
+fn calico_nodes(loaded: &Loaded) -> CalicoNodes<'_> {
+    CalicoNodes::new(&loaded.cache, &loaded.dump.capabilities())
 }
 
 /// Plans or makes the adoption. Returns `None` if the user does not agree.
@@ -126,7 +136,7 @@ fn on_cluster(
         } else {
             AdoptionStatus::Unallocated
         };
-        let planned = Results::of_plan(&plan, &is_selected, status);
+        let planned = Results::of_plan(calico_nodes(loaded), &plan, &is_selected, status);
         if args.write.dry_run || !planned.has_writes() {
             return Ok(Some(planned));
         }
@@ -152,7 +162,7 @@ fn on_cluster(
     report
         .addresses
         .retain(|row| row.outcome != Outcome::Changed || shown.contains(&row.case.ip));
-    Ok(Some(Results::of_report(report)))
+    Ok(Some(Results::of_report(calico_nodes(loaded), report)))
 }
 
 /// Shows what is to be adopted, and returns whether the user agrees.

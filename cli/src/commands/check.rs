@@ -13,7 +13,7 @@ use ipam::model::BlockKind;
 use ipam::{Clock as _, Row};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
-use ipam_diagnosis::{Facts, Lock, Operator, Remedies};
+use ipam_diagnosis::{Facts, Lock, Operator};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
 use serde::Serialize;
@@ -215,7 +215,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     summary.not_judged.clone_from(&not_judged.0);
 
     let mut known = Known::of(&loaded, now, operator(args, &loaded, &summary, &selected));
-    if !selected.is_empty() && findings.iter().any(Remedies::needs_survey) {
+    if !selected.is_empty() {
         known = known.with_requests(None)?;
     }
     let facts = Facts {

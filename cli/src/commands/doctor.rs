@@ -107,8 +107,5 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     };
     let connection = loaded.cluster.as_ref().map(|c| c.store.connection());
     let name = connection.map(|connection| connection.endpoint().context.clone());
-    Ok((
-        name.unwrap_or_default(),
-        diagnose_with(&facts, &forecast, None),
-    ))
+    Ok((name.unwrap_or_default(), diagnose_with(&facts, &forecast)))
 }

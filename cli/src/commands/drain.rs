@@ -16,8 +16,8 @@ use ipam::Time;
 use ipam::error::chain;
 use ipam_client::networks::networks;
 use ipam_client::templates::templates;
-pub use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
 use ipam_diagnosis::drain::{Drain, DrainInput, Stage, Templates};
+pub use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
 use ipam_diagnosis::placement::Shortfall;
 use ipam_diagnosis::{Command, Operator, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
@@ -29,7 +29,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
-use crate::commands::check::Problem;
+use crate::checked::Problem;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs};
@@ -239,7 +239,10 @@ fn assess(
         networks: &read_networks(loaded)?,
     })?;
     let target = args.target();
-    let steps = drain.stages.into_iter().map(|stage| Step::new(stage, &target));
+    let steps = drain
+        .stages
+        .into_iter()
+        .map(|stage| Step::new(stage, &target));
     let summary = DrainSummary {
         pool: drain.pool,
         cidr: drain.cidr.to_string(),

@@ -352,7 +352,7 @@ fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms
             .filter_map(NamespaceRoom::into_finding),
     );
     if !full.is_empty() {
-        remedies.extend(remedies::for_namespaces(&facts, &full, survey));
+        remedies.extend(remedies::for_namespaces(&facts, &full));
     }
     Ok(Rooms {
         rows: counted.into_iter().map(|counted| counted.row).collect(),

@@ -8,6 +8,7 @@ mod args;
 mod calculator;
 mod changes;
 mod cluster;
+mod creation;
 mod figures;
 mod plan;
 mod planned_pool;

@@ -9,7 +9,9 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Affected, Command, Operator, Remedies, Step, Target, steps_for_unprotected};
+use ipam_diagnosis::{
+    Affected, CalicoNodes, Command, Facts, Operator, Remedies, Step, Target, steps_for_unprotected,
+};
 use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User};
 
 use super::Loaded;
@@ -106,10 +108,17 @@ impl Loaded {
             return BTreeMap::new();
         }
         let known = Known::of(self, now, Operator::Unknown("it was not looked for".into()));
-        let remedies = Remedies::new(&known.facts());
+        // Without a copy, the step is to ask `doctor`.
+        let capacity = self.capacity().ok();
+        let facts = Facts {
+            capacity: capacity.as_ref(),
+            ..known.facts()
+        };
+        let remedies = Remedies::new(&facts);
+        let calico = CalicoNodes::new(facts.cache, facts.calico);
         let steps = |case: &Case| match case.finding_kind() {
             FindingKind::UsedUnreserved => remedies.steps_for(&finding_of(case)),
-            _ => steps_for_unprotected(std::slice::from_ref(case)),
+            _ => steps_for_unprotected(calico, std::slice::from_ref(case)),
         };
         cases.iter().map(|case| (case.ip, steps(case))).collect()
     }

@@ -254,7 +254,7 @@ fn a_disabled_pool_in_the_cni_configuration_is_the_cause() {
     cluster.waits(2, "calico-config names pool 10.1.0.0/24, which is disabled");
     let found = doctor(&cluster);
     found.needs(&["pool-named-wrongly"]).says("ipv4_pools");
-    let restart = "kubectl rollout restart -n kube-system daemonset/calico-node";
+    let restart = "kubectl -n kube-system rollout restart daemonset/calico-node";
     assert_eq!(found.commands().last(), Some(&restart));
 }
 

@@ -1,12 +1,11 @@
 //! The remedies of `doctor` for a lack of room. Each is applied to the dump, which must then be
 //! without a shortage.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, annotated, text};
 use crate::doctor::{Diagnosed, full, roomy};
+use crate::tried_steps::{Simulated, created};
 
 const RELEASE: &str = "ipamctl release --all-leaked";
 
@@ -15,7 +14,7 @@ fn doctor(cluster: &Cluster) -> Diagnosed {
 }
 
 /// Returns the pool that a command would create, with the smallest range that its step permits.
-fn pool_of(found: &Diagnosed) -> Value {
+fn pool_of(cluster: &Cluster, found: &Diagnosed) -> Value {
     let steps = found.item["problems"][0]["steps"]
         .as_array()
         .expect("a list");
@@ -26,14 +25,13 @@ fn pool_of(found: &Diagnosed) -> Value {
         .expect("a prefix")
         .1;
     let cidr = format!("10.9.0.0/{}", prefix.split(' ').next().expect("a number"));
-    let command = text(&step["command"]).replace("CIDR", &cidr);
-    let script = command.replace("kubectl create -f -", "cat");
-    let output = Command::new("sh").args(["-c", &script]).output();
-    serde_json::from_slice(&output.expect("runs").stdout).expect("JSON")
+    created(&Simulated::of(cluster, text(&step["command"]), &cidr).commands[0])
 }
 
-fn with_object(mut cluster: Cluster, object: Value) -> Cluster {
-    cluster.0.push(object);
+/// Adds the pool of [`pool_of`].
+fn with_pool(mut cluster: Cluster, found: &Diagnosed) -> Cluster {
+    let pool = pool_of(&cluster, found);
+    cluster.0.push(pool);
     cluster
 }
 
@@ -65,11 +63,11 @@ fn a_pool_is_added_if_the_leaks_are_too_few() {
         .needs(&["pool-full"])
         .says("add a pool, which starts all 30 pods");
     assert_eq!(found.commands().len(), 1);
-    assert_cured(&with_object(cluster, pool_of(&found)));
+    assert_cured(&with_pool(cluster, &found));
 
     let found = doctor(&full(2).with_waiting(3, "a"));
     found.needs(&["pool-full"]).says("starts 2 of the 3 pods");
-    assert!(matches!(found.commands()[..], [RELEASE, pool] if pool.contains("IPPool")));
+    assert!(matches!(found.commands()[..], [RELEASE, pool] if pool.contains("--add-pool")));
     // The pods would start, and leave no address for the next one.
     assert_eq!(doctor(&full(3).with_waiting(3, "a")).commands().len(), 2);
 }
@@ -78,7 +76,8 @@ fn a_pool_is_added_if_the_leaks_are_too_few() {
 fn a_new_pool_has_the_settings_of_the_full_one() {
     let settings = json!({"spec": {"vxlanMode": "Never", "natOutgoing": true,
         "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true}});
-    let pool = pool_of(&doctor(&full(0).change("IPPool", settings)));
+    let cluster = full(0).change("IPPool", settings);
+    let pool = pool_of(&cluster, &doctor(&cluster));
     let want = json!({"cidr": "10.9.0.0/28", "blockSize": 29, "natOutgoing": true,
         "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true});
     assert_eq!(pool["spec"], want);
@@ -104,7 +103,7 @@ fn a_pool_needs_a_person_from_nine_tenths() {
     doctor(&with_free(2)).needs(&[]);
     let found = doctor(&with_free(1));
     found.needs(&["pool-nearly-full"]);
-    assert_cured(&with_object(with_free(1), pool_of(&found)));
+    assert_cured(&with_pool(with_free(1), &found));
 }
 
 #[test]
@@ -141,10 +140,7 @@ fn a_node_at_its_limit_in_a_full_pool_needs_both_measures() {
     let found = doctor(&cluster);
     let raise = "ipamctl configure --max-blocks-per-host 2";
     assert_eq!(found.commands().get(1), Some(&raise), "{:#}", found.item);
-    assert_cured(&with_object(
-        cluster.change("IPAMConfig", limit(2)),
-        pool_of(&found),
-    ));
+    assert_cured(&with_pool(cluster.change("IPAMConfig", limit(2)), &found));
 }
 
 /// Node `b` has claimed its three blocks before the limit was set.
@@ -164,15 +160,14 @@ fn the_limit_is_raised_above_the_blocks_that_any_node_has() {
             ["ipamctl configure --max-blocks-per-host 4"]
         );
         if is_full {
-            cluster = with_object(cluster, pool_of(&found));
+            cluster = with_pool(cluster, &found);
         }
         assert_cured(&cluster.change("IPAMConfig", limit(4)));
     }
 }
 
-/// The remedies of only ten shortages are tried.
 #[test]
-fn a_remedy_that_is_not_tried_also_raises_the_limit() {
+fn each_of_many_remedies_also_raises_the_limit() {
     let limit = json!({"spec": {"maxBlocksPerHost": 1}});
     let mut cluster = Cluster::new("v3.31.0").strict().change("IPAMConfig", limit);
     for n in 0..11 {
@@ -225,7 +220,7 @@ fn under_strict_affinity_the_leaks_of_other_nodes_are_no_remedy() {
         .needs(&["strict-affinity", "leaks"])
         .says("strict affinity off");
     assert!(!found.commands().contains(&RELEASE));
-    assert_cured(&with_object(cluster, pool_of(&found)));
+    assert_cured(&with_pool(cluster, &found));
 }
 
 #[test]
@@ -243,7 +238,7 @@ fn a_new_pool_is_also_named_in_each_namespace_that_names_the_full_one() {
     assert_eq!(found.needs(&["pool-full"]).commands()[1], annotate);
     let both = || names(r#"["p","p-2"]"#);
     let cluster = cluster.with(both()).change("Namespace", both());
-    assert_cured(&with_object(cluster, pool_of(&found)));
+    assert_cured(&with_pool(cluster, &found));
 }
 
 #[test]
@@ -268,7 +263,8 @@ fn a_misspelt_pool_is_corrected_where_it_is_named() {
         [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-1", "controller": true}]}});
     doctor(&of_pod.clone().with(owner)).says("kubectl patch -n ns deployment/web");
     let unlike = doctor(&of_pod.with(annotated("ipv4pools", r#"["payments"]"#)));
-    unlike.says(r#""placeholders":["POOL"]"#).says("(default)");
+    unlike.says("the pods should use pool default");
+    assert!(unlike.commands()[0].ends_with(right));
 }
 
 #[test]
@@ -288,7 +284,7 @@ fn without_an_enabled_pool_one_is_enabled_or_added() {
     found
         .says("no-pool")
         .says("the deleted pool, which contained 10.0.0.0/29");
-    assert!(found.commands()[0].contains(r#""blockSize": 29"#));
+    assert!(found.commands()[0].contains("--block-size ipv4-1=29"));
 }
 
 #[test]
@@ -321,7 +317,7 @@ fn a_full_pool_that_selects_a_namespace_is_a_problem_until_one_is_added() {
         found
             .needs(&["pool-full"])
             .says("add a pool, which makes room");
-        assert_cured(&with_object(cluster, pool_of(&found)));
+        assert_cured(&with_pool(cluster, &found));
     }
 }
 
@@ -333,7 +329,7 @@ fn a_further_named_pool_helps_before_a_pod_has_used_it() {
     let found = doctor(&cluster);
     found.needs(&["pool-full"]);
     let cluster = cluster.change("Namespace", annotated("ipv4pools", r#"["p","p-2"]"#));
-    assert_cured(&with_object(cluster, pool_of(&found)));
+    assert_cured(&with_pool(cluster, &found));
 }
 
 #[test]

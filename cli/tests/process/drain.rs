@@ -18,7 +18,7 @@ pub fn drained() -> Cluster {
         .used("10.1.0.0/29", "a", 1)
         .core("Namespace", "other");
     let cluster = cluster
-        .waiting("elsewhere", "a")
+        .starting("elsewhere", "a")
         .with(owned("apps/v1", "DaemonSet", "agent"));
     cluster.with(json!({"metadata": {"namespace": "other"}}))
 }
@@ -41,6 +41,12 @@ impl Cluster {
     pub fn resident(self) -> Self {
         let cluster = self.block("10.0.0.0/29", "a", &[owner("x")]);
         cluster.pod("x", "a", "10.0.0.0")
+    }
+
+    /// Adds a pod that is just starting, and so does not hang.
+    pub fn starting(self, name: &str, node: &str) -> Self {
+        self.waiting(name, node)
+            .with(json!({"metadata": {"creationTimestamp": NOW}}))
     }
 
     /// Adds a workload without pods.
@@ -71,6 +77,17 @@ pub fn commands(list: &Value) -> Vec<&str> {
     let mut all = commands_with_probe(list);
     all.retain(|command| !command.contains("ipamctl-probe"));
     all
+}
+
+/// Asserts that the plan only reserves an address, and then its network.
+#[track_caller]
+pub fn only_reserves(list: &Value, ip: &str) {
+    let [known, network] = commands_with_probe(list)[..] else {
+        panic!("{list:#}");
+    };
+    let reserved = &crate::tried_steps::created(known)["spec"]["reservedCIDRs"];
+    assert_eq!(*reserved, json!([format!("{ip}/32")]));
+    assert_eq!(network, "ipamctl simulate --reserve CIDR");
 }
 
 /// Asserts that the pool must not be deleted because of exactly one resident, given as `remedy
@@ -191,7 +208,7 @@ fn an_address_counts_with_or_without_an_allocation() {
     );
     let held = |owner: Value| drained().block("10.0.0.0/29", "a", &[owner]);
     is_kept_by(
-        &held(owner("x")).waiting("x", "a"),
+        &held(owner("x")).starting("x", "a"),
         "no-controller Pod/x",
         &[],
     );
@@ -307,7 +324,8 @@ fn an_incomplete_or_damaged_dump_proves_nothing() {
 fn nothing_is_disabled_or_restarted_while_other_pools_lack_room() {
     let shortfall = |cluster: &Cluster, command: &str| {
         let (list, code) = listed(Some(&enabled(cluster.clone())), command);
-        assert_eq!((commands(&list), code), (vec![], 2), "{list:#}");
+        let add = "ipamctl simulate --add-pool old-2=CIDR";
+        assert_eq!((commands(&list), code), (vec![add], 2), "{list:#}");
         let first = &list["summary"]["room"]["shortfalls"][0];
         format!(
             "{} {} {}",
@@ -368,7 +386,7 @@ fn no_pod_is_replaced_that_would_get_no_address_of_the_other_family() {
     let shortfall = &list["summary"]["room"]["shortfalls"][0];
     assert_eq!(
         (text(&shortfall["family"]), commands(&list)),
-        ("IPv6", vec![])
+        ("IPv6", vec!["ipamctl doctor"])
     );
 
     let served = |cluster: Cluster| closed(cluster).pool("new6", "fd01::/120");

@@ -222,7 +222,7 @@ fn a_pool_for_load_balancers_needs_all_services_with_their_annotations() {
 fn an_address_that_is_requested_on_a_secondary_network_keeps_the_pool() {
     let networks = r#"[{"name": "side", "ips": ["10.0.0.9/27"]}]"#;
     let request = json!({"metadata": {"annotations": {"k8s.v1.cni.cncf.io/networks": networks}}});
-    let pod = drained().waiting("x", "a").with(request.clone());
+    let pod = drained().starting("x", "a").with(request.clone());
     is_kept_by(&pod, "fixed-address Pod/x", &[]);
     let idle = drained().workload("apps/v1", "StatefulSet", "s", request);
     is_kept_by(&idle, "fixed-address StatefulSet/s", &[]);

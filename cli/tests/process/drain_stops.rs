@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, annotated, text};
-use crate::drain::{DRAIN, advice, commands, commands_with_probe, drained, enabled, items, owned};
+use crate::drain::{
+    DRAIN, advice, commands, commands_with_probe, drained, enabled, items, only_reserves, owned,
+};
 use crate::drain_hazards::{assert_order, last_of_its_family, plan, ready, way_back, web};
 use crate::simulate::listed;
 
@@ -96,7 +98,7 @@ fn a_workload_whose_rollout_cannot_end_has_a_step() {
         ("StatefulSet", "Do not delete its other pods"),
     ] {
         let owner = || owned("apps/v1", kind, "db");
-        let stalled = |running: Cluster| running.dead_node().waiting("y", "dead").with(owner());
+        let stalled = |running: Cluster| running.dead_node().starting("y", "dead").with(owner());
         let running = drained().resident().with(owner());
         let says = [&format!("{kind} ns/db"), NOT_READY, "Repair", way_on];
 
@@ -132,7 +134,7 @@ fn the_pools_to_which_tunnels_and_load_balancers_move_are_audited() {
         let findings = items(&list["summary"]["room"]["findings"]);
         let kinds = Vec::from_iter(findings.map(|finding| text(&finding["kind"])));
         assert_eq!(kinds, ["pool-contains-nodes"], "{list:#}");
-        assert_eq!(commands_with_probe(&list), [""; 0], "{list:#}");
+        only_reserves(&list, "192.0.2.11");
         assert_order(&plan(&cluster.reserve("192.0.2.8/29")), &[DISABLE]);
     }
 }

@@ -56,6 +56,7 @@ mod situations;
 mod slow_link;
 mod status;
 mod suggestions;
+mod tried_steps;
 mod unallocated_advice;
 mod unready_nodes;
 mod values;

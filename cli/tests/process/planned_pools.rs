@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, text};
-use crate::drain::{DRAIN, advice, commands, commands_with_probe, enabled, items};
+use crate::drain::{DRAIN, advice, commands, enabled, items, only_reserves};
 use crate::drain_hazards::web;
 use crate::simulate::listed;
 
@@ -50,7 +50,7 @@ fn drain_moves_no_pod_to_a_pool_that_could_give_it_the_address_of_another() {
         (web().service("dns", "10.1.0.12"), "pool-contains-services"),
     ] {
         let (list, _) = listed(Some(&enabled(cluster.clone())), DRAIN);
-        assert_eq!(commands_with_probe(&list), [""; 0], "{list:#}");
+        only_reserves(&list, "10.1.0.12");
         assert_eq!(kinds(&list["summary"]["room"]["findings"]), [kind]);
         assert!(advice(&list)[0].contains("IPReservation"), "{list:#}");
 

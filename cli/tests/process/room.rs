@@ -207,6 +207,7 @@ fn the_example_of_the_manual_is_up_to_date() {
     let file = dump(&cluster.0);
     let mut command = ipamctl(&["room", "--complete", "Pod", "--from", name(&file)]);
     let (text, ..) = result(&command.env("COLUMNS", "80").output().expect("runs"));
+    let text = crate::shell::without_files(&text);
     let example = format!("```console\n$ ipamctl room\n{text}```\n");
     golden_tables("docs/capacity.md", &[("an example of room", example)]);
 }

@@ -63,7 +63,11 @@ pub fn session(commands: &[&str], further: &[&str], columns: Option<&str>) -> St
         out.extend(stderr.lines().map(|line| format!("[stderr] {line}\n")));
         out += &format!("[exit status {}]\n\n", code.expect("not killed"));
     }
-    out
+    // The name of a temporary dump differs in each run.
+    match further.iter().skip_while(|word| **word != "--from").nth(1) {
+        Some(file) if file.contains("/.tmp") => out.replace(file, "DUMP"),
+        _ => out,
+    }
 }
 
 /// Returns a text without the files that its suggested commands name.

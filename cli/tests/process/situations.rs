@@ -223,7 +223,7 @@ fn a_family_in_use_without_a_pool_is_a_problem_that_no_restart_mends() {
     let (items, _, status) = deleted.run(&["check", "--kind", "no-pool"]);
     assert_eq!((text(&items[0]["object"]), status), ("IPFamily/IPv4", 2));
     let advice = says(&deleted, &["check"]);
-    assert!(advice.contains("\"kind\": \"IPPool\""), "{advice}");
+    assert!(advice.contains("simulate --add-pool"), "{advice}");
     assert!(!advice.contains("delete pod"), "{advice}");
     deleted
         .pool("again", "10.0.0.0/24")
@@ -330,7 +330,7 @@ fn the_advised_pool_is_large_enough_for_the_waiting_pods_and_is_given_once() {
             text.contains("/26 or larger") && text.contains("starts all 20 pods"),
             "{text}"
         );
-        assert_eq!(text.matches("kubectl create").count(), 1, "{text}");
+        assert_eq!(text.matches("--add-pool").count(), 1, "{text}");
     }
 }
 

@@ -60,7 +60,7 @@ async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone
     let hanging = format!("{FULL}pod ns/late on a created 5m");
     let conflict = format!("{roomy}pod ns/twin on a ips 10.0.0.0");
     for (script, pod, remedy) in [
-        (hanging, "ns/late", "kubectl create"),
+        (hanging, "ns/late", "ipamctl simulate --add-pool"),
         (conflict, "ns/twin", "kubectl delete pod"),
     ] {
         let (text, code) = status_after(&script).await;

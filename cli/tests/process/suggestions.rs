@@ -88,9 +88,12 @@ fn parse(words: &[String]) -> Result<(), clap::Error> {
         return results.into_iter().reduce(Result::or).expect("samples");
     }
     let filled = words.iter().map(|word| {
-        let bare = word.trim_end_matches("...");
+        // The placeholder may follow the name of a pool.
+        let bare = word
+            .trim_end_matches("...")
+            .replace("=CIDR", "=10.0.0.0/24");
         let known = PLACEHOLDERS.iter().find(|(name, _)| *name == bare);
-        known.map_or(word.as_str(), |(_, example)| example)
+        known.map_or(bare, |(_, example)| example.to_string())
     });
     match Cli::try_parse_from(filled) {
         Err(e) if e.use_stderr() => Err(e),

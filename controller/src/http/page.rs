@@ -219,12 +219,7 @@ struct FindingRow {
 fn findings(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) -> Markup {
     let known = Known::of(state, report);
     let facts = known.facts();
-    let mut remedies = Remedies::new(&facts);
-    if state.index_repair.findings().any(Remedies::needs_survey)
-        && let Some(survey) = state.view.survey(facts.now)
-    {
-        remedies = remedies.with_survey(survey);
-    }
+    let remedies = Remedies::new(&facts);
     let target = report.cluster.target();
     let mut rows: Vec<FindingRow> = state
         .index_repair

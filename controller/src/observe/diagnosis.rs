@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use ipam::Row;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
+use ipam::capacity::{Capacity, Survey};
 use ipam::model::{Config, PoolKind};
 use ipam_accounting::inventory::Trust;
 use ipam_diagnosis::{
@@ -31,6 +32,8 @@ pub(crate) struct Known<'a> {
     /// `None` while nothing was checked.
     findings: Option<Vec<AnyFinding>>,
     gaps: Vec<Gap>,
+    /// Counts the room, but cannot assign addresses.
+    capacity: Option<Capacity>,
 }
 
 /// What becomes of the leaks if the operator writes.
@@ -56,6 +59,7 @@ impl<'a> Known<'a> {
             operator: Operator::Present(operator_state(state, report)),
             findings: findings(state),
             gaps: gaps(view),
+            capacity: view.survey(state.now.wall).map(Survey::into_capacity),
         }
     }
 
@@ -76,6 +80,7 @@ impl<'a> Known<'a> {
             lock: &self.lock,
             operator: &self.operator,
             findings: self.findings.as_deref(),
+            capacity: self.capacity.as_ref(),
             requests: None,
             gaps: &self.gaps,
         }
@@ -97,8 +102,7 @@ impl<'a> Known<'a> {
         let view = self.state.view;
         view.at(Gate::ApiGroupStable)?;
         view.at(Gate::Synced)?;
-        let facts = self.facts();
-        Ok(diagnose_with(&facts, forecast, view.survey(facts.now)))
+        Ok(diagnose_with(&self.facts(), forecast))
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{IpamScope, MissingKinds};
 use ipam::capacity::{
-    Contest, Demand, Limit, NamespaceRequest, NodeRoom, PoolRoom, Survey, contests, pod_request,
+    Contest, Demand, NamespaceRequest, NodeRoom, PoolRoom, Survey, contests, pod_request,
 };
 use ipam::pools::Family;
 use ipam_accounting::facts::NodeId;
@@ -36,6 +36,9 @@ struct Tight<'a> {
     contest: Option<Contest>,
 }
 
+/// The end of each event. Only a trial shows which remedy helps and does no harm.
+const REMEDY: &str = "Remedy: run `ipamctl room`";
+
 impl Tight<'_> {
     /// Returns the text of its event.
     fn message(&self) -> String {
@@ -45,8 +48,7 @@ impl Tight<'_> {
             let own = quantity(room.own, "address", "addresses");
             return format!(
                 "The node has {own} free in its IPv{version} blocks and cannot borrow: {nodes} such \
-                 nodes are about to need a block, and their pools have {blocks} left. Remedy: {}",
-                Limit::NoFreeBlock.remedy()
+                 nodes are about to need a block, and their pools have {blocks} left. {REMEDY}"
             );
         }
         let state = match room.total() {
@@ -56,7 +58,7 @@ impl Tight<'_> {
                 format!("Only {pods} an IPv{version} address")
             }
         };
-        format!("{state}: {}. Remedy: {}", room.reason(), room.remedy())
+        format!("{state}: {}. {REMEDY}", room.reason())
     }
 }
 

@@ -93,6 +93,15 @@ async fn serves_blocks(
     }
 }
 
+/// Returns whether Calico's API server answers for `projectcalico.org/v3`. It validates objects
+/// before it stores them in the other group.
+pub async fn validates_in_v3(connection: &Connection) -> bool {
+    let is_listed = groups(connection)
+        .await
+        .is_ok_and(|all| all.contains(&ApiGroup::V3));
+    is_listed && serves_blocks(connection, ApiGroup::V3).await == Ok(ServesBlocks::No)
+}
+
 /// Reads the cluster information of a group. The operator may only list it, and a user of `ipamctl
 /// lock` may only get it.
 async fn readiness(connection: &Connection, group: ApiGroup) -> Result<Readiness, StoreError> {

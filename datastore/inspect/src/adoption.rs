@@ -36,7 +36,9 @@ pub use self::case::{Case, LAUNCHER, Obstacle, PodUser, User, UserKind};
 pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
 pub use self::review::{FindingReview, review};
 pub use self::second_read::{confirm, plan};
-pub use self::survey::{Survey, case_of, case_of_finding, needs_rows, survey, survey_of};
+pub use self::survey::{
+    Survey, case_in_any_pool, case_of, case_of_finding, needs_rows, survey, survey_of,
+};
 pub use self::users::{Found, Users, Wanted};
 
 /// Time within which the kubelet usually reports the end of a sandbox.

@@ -7,9 +7,9 @@ use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
 use ipam_objects::networks::Networks;
 
-use crate::{Lock, Target};
 use super::pool::Drained;
 use crate::drain::DrainInput;
+use crate::{Lock, Target};
 
 /// Returns the doubts, each as a clause with its remedy.
 pub(super) fn doubts(input: &DrainInput<'_>, pool: &Drained) -> Vec<String> {
@@ -44,7 +44,11 @@ pub(super) fn doubts(input: &DrainInput<'_>, pool: &Drained) -> Vec<String> {
 
 /// Returns the doubts about what Services and CNI configurations request. They allow the steps that
 /// empty the pool, but not its deletion.
-pub(super) fn unseen_requests(input: &DrainInput<'_>, pool: &Drained, networks: &Networks) -> Vec<String> {
+pub(super) fn unseen_requests(
+    input: &DrainInput<'_>,
+    pool: &Drained,
+    networks: &Networks,
+) -> Vec<String> {
     let mut doubts = Vec::new();
     let mut unread = Vec::from_iter(networks.unread.iter().map(String::as_str));
     if input.is_live && !input.dump.is_complete("Service") {

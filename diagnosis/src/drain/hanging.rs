@@ -36,7 +36,8 @@ pub(super) fn hanging_pods<'a>(input: &'a DrainInput<'a>, pool: &Drained) -> Vec
             }
             PodRequest::Fixed(_) | PodRequest::Unallocated(_) => false,
         };
-        (!pod.is_young(input.facts.now) && !has_address && can_start && is_servable).then(|| cache.pod_text(id))
+        (!pod.is_young(input.facts.now) && !has_address && can_start && is_servable)
+            .then(|| cache.pod_text(id))
     });
     hanging.collect()
 }

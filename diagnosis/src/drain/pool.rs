@@ -8,19 +8,15 @@ use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
-use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::networks::secondary_addresses;
 use ipam_objects::requests::{ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations};
 use ipam_objects::text::address;
-use ipam_objects::wire::PoolControllers;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use crate::placement::{FAMILIES, UnfitPool, find_pool};
 use crate::drain::DrainInput;
-
-/// Selector by which a pool is closed where it cannot be disabled.
-pub(super) const NO_NODE: &str = "!all()";
+use crate::placement::{FAMILIES, UnfitPool, find_pool};
+use crate::trial::Change;
 
 /// New values of annotations; `None` removes one.
 pub(super) type Edits = Vec<(&'static str, Option<String>)>;
@@ -33,9 +29,6 @@ pub(super) struct Drained {
     pub state: PoolState,
     /// Whether the Tigera operator manages the pool.
     pub is_managed: bool,
-    /// Whether the pool can be disabled. Before Calico v3.29, the Tigera operator has no field for
-    /// that, and enables its pools again.
-    pub can_be_disabled: bool,
     /// Whether it assigns no more addresses.
     pub is_closed: bool,
     /// Name and CIDR of the pool to which the pods are to move.
@@ -55,32 +48,30 @@ impl Drained {
         }
         let (row, cidr) = find_pool(&pools, input.pool)?;
         let target = input.to.map(|to| find_target(&pools, cidr, to));
-        let is_managed = PoolControllers::of(&row).tigera_operator;
-        let release = input.facts.calico.release();
-        let is_old = release.is_some() && release < CalicoRelease::parse("v3.29");
-        let can_be_disabled = !(is_managed && is_old);
-        let is_closed = if can_be_disabled {
-            row.value.disabled
-        } else {
-            row.value.node_selector.trim() == NO_NODE
-        };
         let open = FAMILIES.into_iter().flat_map(|f| enabled(&pools, f));
         Ok(Self {
             enabled: open.map(|pool| pool.cidr).collect(),
             name: row.key.clone(),
             state: PoolState::of(&pools, &row.key),
-            is_closed: is_closed || row.value.deleting,
+            is_managed: input.facts.is_managed(&row.key),
+            is_closed: input.facts.is_closed(&row.key) || row.value.deleting,
             target: target.transpose()?,
             cidr,
             row,
-            is_managed,
-            can_be_disabled,
             pools,
         })
     }
 
     pub fn family(&self) -> Family {
         Family::of(self.cidr)
+    }
+
+    /// Returns the change that ends the assignments of the pool.
+    pub fn disabling(&self) -> Change {
+        Change::Disable {
+            pool: self.name.clone(),
+            successor: self.target.as_ref().map(|target| target.cidr),
+        }
     }
 
     pub fn contains(&self, ip: IpAddr) -> bool {

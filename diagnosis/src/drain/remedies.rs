@@ -194,7 +194,7 @@ mod addresses {
 
     pub const LEAKED: RemedyText = RemedyText {
         name: "leaked",
-        instruction: "Release the leaked addresses, or wait for the operator",
+        instruction: "release the leaked addresses, or wait for the operator",
     };
 
     pub const KEPT: RemedyText = RemedyText {

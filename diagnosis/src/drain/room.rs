@@ -1,22 +1,22 @@
 //! Whether the other pools have room for what moves, on each node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, audit_pools};
-use ipam::capacity::{Capacity, Demand, Survey};
-use ipam::model::{Pool, PoolKind};
+use ipam::capacity::{Capacity, Survey};
 use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Labels;
-use ipam::{Row, Time};
-use ipam_accounting::facts::NodeId;
-use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
+use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
 use super::pool::{Drained, allows};
 use super::residents::Moves;
-use crate::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
 use crate::drain::DrainInput;
+use crate::need::{Need, PodNeeds, index_of};
+use crate::placement::{FAMILIES, Host, Placement, Shortfall};
+use crate::trial::{Harm, Refusal, Trial};
 
 /// Whether the other pools have room, if every pod stays on its node.
 #[derive(Clone, Debug, Default)]
@@ -28,15 +28,24 @@ pub struct Elsewhere {
     pub shortfalls: Vec<Shortfall>,
     /// What an audit would find about the pools that take over.
     pub findings: Vec<AnyFinding>,
+    /// Addresses of these pools that are in use, and that a pod which moves could get.
+    pub(super) unprotected: Vec<IpAddr>,
 }
 
 /// Returns the numbers of pods by node and by what they request once their annotations are changed.
+/// The need of the drained family comes first.
 /// Pods that would not start anyway are left out: no command replaces them.
-fn requests(input: &DrainInput<'_>, pool: &Drained, moves: &Moves<'_>) -> BTreeMap<(NodeId, Pods), usize> {
+fn requests(
+    input: &DrainInput<'_>,
+    pool: &Drained,
+    moves: &Moves<'_>,
+) -> BTreeMap<PodNeeds, usize> {
     let dump = input.dump;
     let mut counts = BTreeMap::new();
     // Without such a selector, the pods of all namespaces can be assigned together.
-    let selects = input.facts.pools
+    let selects = input
+        .facts
+        .pools
         .iter()
         .any(|row| !row.value.namespace_selector.is_empty());
     for ((node, group), count) in &moves.pods {
@@ -53,72 +62,38 @@ fn requests(input: &DrainInput<'_>, pool: &Drained, moves: &Moves<'_>) -> BTreeM
         } else {
             &[]
         };
-        // A pod with a fixed address needs one of any other pool.
-        let pods = Pods::from_request(request, labels.clone(), usual).unwrap_or(Pods {
-            namespace: labels,
-            ..Pods::default()
-        });
-        *counts.entry((*node, pods)).or_default() += count;
+        let pools = input.facts.pools;
+        let family = pool.family();
+        let entries = match &request {
+            PodRequest::Any { pools, .. } => &pools[index_of(family)][..],
+            // A pod with a fixed address needs one of any other pool.
+            PodRequest::Fixed(_) | PodRequest::Unallocated(_) => &[],
+        };
+        let mut needs = Need::of_request(pools, &request, &labels, usual);
+        needs.retain(|need| need.family != family);
+        needs.insert(0, Need::new(pools, family, labels, entries));
+        *counts.entry(PodNeeds { node: *node, needs }).or_default() += count;
     }
     counts
 }
 
 /// Returns why a new pod would get no address of a family other than that of the drained pool. One
 /// is enough, because the old pod gives its own back.
-fn other_family(
-    survey: &mut Survey,
-    pools: &[Row<PoolKind>],
-    host: &Host,
-    pods: &Pods,
-    drained: Family,
-) -> Option<Shortfall> {
-    let family = *pods.families.iter().find(|family| **family != drained)?;
-    let named = cidrs_of_pools(pools, &pods.pools[usize::from(family == Family::V6)]).ok()?;
-    let request = host.request(Use::Workload).pools(family, &named);
-    let request = request.namespace(pods.namespace.clone());
-    let room = survey.node(&request, family, host.labels.clone());
-    (room.total() == 0).then(|| Shortfall::new(host, Use::Workload, family, 1, room.reason()))
+fn other_family(survey: &mut Survey, host: &Host, need: &Need) -> Option<Shortfall> {
+    let room = need.room(survey, host);
+    (room.total() == 0).then(|| Shortfall::of_pod(host, need.family, room.reason()))
 }
 
-/// Returns the nodes that have room for a pod only as long as the pool is enabled.
-fn dependent_nodes(
-    input: &DrainInput<'_>,
-    family: Family,
-    before: &Capacity,
-    after: &Capacity,
-    now: Time,
-) -> Vec<Shortfall> {
-    let cache = input.facts.cache;
-    let scope = input.facts.scope;
-    let demand = Demand::of(cache, scope, before.pool_rows());
-    if !demand.families().contains(&family) {
-        return Vec::new();
-    }
-    let mut before = before.clone().for_any_namespace().survey(now);
-    let mut after = after.clone().for_any_namespace().survey(now);
-    let nodes = cache.live_nodes().filter(|n| scope.of_node(*n).is_none());
-    let lost = nodes.filter_map(|node| {
-        let host = Host::from_node(cache, node)?;
-        let request = host.request(Use::Workload);
-        let room = after.node(&request, family, host.labels.clone());
-        let is_lost =
-            room.total() == 0 && before.node(&request, family, host.labels.clone()).total() > 0;
-        is_lost.then(|| Shortfall::new(&host, Use::Workload, family, 1, room.reason()))
-    });
-    lost.collect()
-}
-
-/// Audits the pools that take over, in the state `after` the drain. Those are the pools to which
+/// Returns the pools that take over, in the state `after` the drain. Those are the pools to which
 /// pods move, or all of the family if no pod does, and those to which a tunnel or a load balancer
 /// can move. `for_tunnels` has the pools that calico-node would ask for the tunnels.
-fn harmful_pools(
-    input: &DrainInput<'_>,
+fn successors(
     pool: &Drained,
     moves: &Moves<'_>,
     for_tunnels: &BTreeSet<IpNet>,
     room: &Elsewhere,
     after: &Capacity,
-) -> Vec<AnyFinding> {
+) -> Vec<Enabled> {
     let takes_over = |other: &Enabled| {
         let is_target = pool.target.as_ref().is_some_and(|to| to.name == other.name);
         let takes_pods = room.pods.is_empty() || room.pods.contains_key(&other.name);
@@ -128,6 +103,15 @@ fn harmful_pools(
     };
     let mut successors = enabled(after.pool_rows(), pool.family());
     successors.retain(takes_over);
+    successors
+}
+
+/// Audits the pools that take over.
+fn harmful_pools(
+    input: &DrainInput<'_>,
+    successors: &[Enabled],
+    after: &Capacity,
+) -> Vec<AnyFinding> {
     let mut findings = audit_pools(after, input.facts.cache, input.facts.scope);
     // A pool that cannot assign addresses does no harm, and shows as a lack of room.
     findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
@@ -136,12 +120,13 @@ fn harmful_pools(
 }
 
 /// Moves everything in a copy of the IPAM objects. Returns `None` if the pool is disabled, and
-/// nothing has to move.
+/// nothing has to move. `refusal` is why the pool must not be disabled.
 pub(super) fn elsewhere(
     input: &DrainInput<'_>,
     pool: &Drained,
     moves: &Moves<'_>,
-    now: Time,
+    trial: &Trial<'_>,
+    refusal: Option<&Refusal>,
 ) -> Option<Elsewhere> {
     if pool.is_closed
         && moves.pods.is_empty()
@@ -152,17 +137,16 @@ pub(super) fn elsewhere(
     }
     let cache = input.facts.cache;
     let family = pool.family();
-    let before = input.facts.requests?.capacity.clone();
-    let mut after = before.clone();
-    let disabled = Pool {
-        disabled: true,
-        ..pool.row.value.clone()
-    };
-    after.put_pool(&pool.name, disabled);
-    let mut dependent = dependent_nodes(input, family, &before, &after, now);
+    let now = input.facts.now;
+    let before = input.facts.capacity?;
+    let disabled = trial.after(pool.disabling());
+    let mut dependent = Vec::new();
+    if let Some(Harm::LastRoom(losers)) = refusal.map(|refusal| &refusal.harm) {
+        dependent.extend(losers.iter().map(|loser| loser.shortfall.clone()));
+    }
     let tunnels = tunnel_pools(before.pool_rows()).unwrap_or_default();
     let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
-    let mut placement = Placement::new(after, tunnels, now);
+    let mut placement = Placement::new(disabled.copy(), tunnels, now);
 
     let for_tunnels = move_tunnels(input, pool, moves, is_encapsulated, &mut placement);
     let mut room = Elsewhere::default();
@@ -171,20 +155,18 @@ pub(super) fn elsewhere(
         .filter_map(|row| Some((&row.key, row.value.cidr.clone().ok()?)))
         .collect();
     let mut survey = before.survey(now);
-    for ((node, mut pods), count) in requests(input, pool, moves) {
+    for (PodNeeds { node, needs }, count) in requests(input, pool, moves) {
         // A pod of a departed node is replaced somewhere else, or not at all.
         let Some(host) = Host::from_node(cache, node) else {
             continue;
         };
-        dependent.extend(other_family(
-            &mut survey,
-            before.pool_rows(),
-            &host,
-            &pods,
-            family,
-        ));
-        pods.families = vec![family];
-        for ip in placement.pods(&host, &pods, count) {
+        let (moving, staying) = needs.split_at(1);
+        dependent.extend(
+            staying
+                .iter()
+                .find_map(|need| other_family(&mut survey, &host, need)),
+        );
+        for ip in placement.pods(&host, moving, count).ips {
             if let Some((name, _)) = others.iter().find(|(_, cidr)| cidr.contains(&ip)) {
                 *room.pods.entry((*name).clone()).or_default() += 1;
             }
@@ -200,7 +182,10 @@ pub(super) fn elsewhere(
     );
 
     let placed = placement.finish();
-    room.findings = harmful_pools(input, pool, moves, &for_tunnels, &room, &placed.capacity);
+    let successors = successors(pool, moves, &for_tunnels, &room, &placed.capacity);
+    room.findings = harmful_pools(input, &successors, &placed.capacity);
+    let ranges = Vec::from_iter(successors.iter().map(|pool| pool.cidr));
+    room.unprotected = disabled.unprotected_in(&ranges);
     room.shortfalls = merge_shortfalls(placed.shortfalls, dependent);
     Some(room)
 }

@@ -9,13 +9,13 @@ mod unready;
 
 use std::collections::BTreeSet;
 
-use ipam_objects::ApiGroup;
-
-use crate::Command;
 use super::pool::Drained;
 use super::residents::{Remedy, Resident, Residents};
 use super::room::Elsewhere;
 use crate::drain::DrainInput;
+use crate::restarts::CalicoNodes;
+use crate::trial::{Refusal, Trial};
+use crate::{Command, Forecast, Step};
 
 /// One step of a drain, which may take several commands.
 #[derive(Clone, Debug)]
@@ -36,42 +36,49 @@ fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Comma
     }
 }
 
+impl Stage {
+    /// Joins steps that every command words alike, between two sentences of the drain.
+    fn of(before: &str, steps: &[Step], after: &str) -> Self {
+        let sentences = steps.iter().map(|step| sentence(&step.instruction()));
+        let mut parts = Vec::from_iter(sentences);
+        parts.insert(0, before.into());
+        parts.push(after.into());
+        let commands = steps.iter().filter_map(|step| step.command.clone());
+        step(parts.join(" ").trim(), commands)
+    }
+
+    /// Returns what is said in place of a step that would do harm.
+    fn refused(refusal: &Refusal) -> Self {
+        step(sentence(&refusal.to_string()), [])
+    }
+}
+
+fn sentence(clause: &str) -> String {
+    let mut sentence = format!("{clause}.");
+    if let Some(first) = sentence.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    sentence
+}
+
 /// Finds the steps for a pool.
 pub(super) struct Plan<'a> {
     pub input: &'a DrainInput<'a>,
     pub pool: &'a Drained,
     pub residents: &'a Residents<'a>,
+    pub forecast: &'a Forecast<'a>,
+    /// The steps that disable the pool; none if it is closed.
+    pub disabling: Result<Vec<Step>, Refusal>,
+    /// The cluster after these steps.
+    pub closed: Trial<'a>,
     /// Pods that get no address for an unknown reason, as `namespace/name`.
     pub hanging: &'a [&'a str],
 }
 
 impl<'a> Plan<'a> {
-    /// Returns the pool for kubectl. Both API groups may be served, so the name has the group.
-    fn pool_object(&self) -> String {
-        let version = self.input.dump.group.unwrap_or(ApiGroup::V1).api_version();
-        let (group, _) = version.split_once('/').unwrap_or_default();
-        format!("ippools.{group}/{}", self.pool.name)
-    }
-
-    fn edit_installation(&self) -> Command {
-        Command::kubectl("edit installation.operator.tigera.io/default")
-    }
-
     /// Returns a command for the DaemonSet that runs calico-node.
     fn for_calico_node(&self, verb: &'static str) -> Command {
-        let calico = self.input.facts.calico;
-        let namespace = if calico.is_operator_managed() {
-            "calico-system"
-        } else {
-            "kube-system"
-        };
-        let name = if calico.is_canal() {
-            "canal"
-        } else {
-            "calico-node"
-        };
-        let command = Command::kubectl("-n").value(namespace);
-        command.words(verb).value(format!("daemonset/{name}"))
+        CalicoNodes::of(&self.input.facts).daemon_set(verb)
     }
 
     fn residents_with(&self, remedy: Remedy) -> impl Iterator<Item = &'a Resident> + use<'a> {
@@ -96,6 +103,9 @@ impl<'a> Plan<'a> {
     /// Returns the steps for a pool that is enabled or in use.
     pub fn drain(&self, room: Option<&Elsewhere>) -> Vec<Stage> {
         let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
+        if steps.is_empty() {
+            steps.extend(self.disabling.as_ref().err().map(Stage::refused));
+        }
         if steps.is_empty() {
             steps.extend(room.and_then(|room| self.warn_of_differences(room)));
             let mut obstacles = Vec::from_iter(self.postpone_calico_config());
@@ -129,7 +139,7 @@ impl<'a> Plan<'a> {
             steps.extend(templates);
             steps.extend(self.warn_of_unseen_configurations());
             steps.extend(self.warn_of_unfinished_rollout());
-            steps.push(self.disable());
+            steps.extend(self.disable());
             steps.extend(self.prove_that_pods_start());
         }
         steps.extend(self.remedy_steps(|remedy| remedy > Remedy::TemplateAnnotation));

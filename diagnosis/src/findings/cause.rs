@@ -100,7 +100,7 @@ impl Remedies<'_> {
             PoolContainsServices => Cause::ServiceNetwork {
                 is_hit: self.is_service_hit,
             },
-            NoPool | NamespaceWithoutRoom => Cause::Room(self.room.of_finding(finding)),
+            NoPool | NamespaceWithoutRoom => Cause::Room(self.room().of_finding(finding)),
             TunnelMissing if finding.nodes.is_empty() => Cause::TunnelMissing,
             TunnelMissing => Cause::NodeAddressTaken,
             OtherPlugin => Cause::OtherPlugin,
@@ -150,10 +150,10 @@ impl Remedies<'_> {
                 is_hit: self.is_node_hit,
             },
             PoolUnusable => Cause::PoolUnusable,
-            NodeWithoutRoom => Cause::Room(self.room.of_finding(finding)),
+            NodeWithoutRoom => Cause::Room(self.room().of_finding(finding)),
             StrictAffinityRequired => Cause::StrictAffinityRequired,
             TunnelWithoutRoom => {
-                Cause::TunnelWithoutRoom(family(finding), self.room.of_finding(finding))
+                Cause::TunnelWithoutRoom(family(finding), self.room().of_finding(finding))
             }
             ServiceGone => Cause::ServiceGone,
         }
@@ -186,7 +186,7 @@ impl Remedies<'_> {
         };
         let family = Family::of(ip.into());
         if self.families_without_pool.contains(&family) {
-            return Cause::Room(self.room.of_family(family));
+            return Cause::Room(self.room().of_family(family));
         }
         let mut pools = self.facts.pools.iter();
         if let Some(pool) = pools.find(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip))) {

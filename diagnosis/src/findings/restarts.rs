@@ -11,8 +11,8 @@ use ipam_objects::facts::TUNNELS;
 use super::Remedies;
 use super::cause::address;
 pub(super) use crate::restarts::MOST_NAMES;
-use crate::restarts::{PodKind, PodRestarts, restart_calico_node};
-use crate::{Command, Step};
+use crate::restarts::{CalicoNodes, PodKind, PodRestarts};
+use crate::{Command, Facts, Step};
 use ipam_inspect::adoption::LAUNCHER;
 
 /// Maximum number of commands of one sort.
@@ -30,11 +30,12 @@ pub(super) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
 
 /// Returns the steps that restart calico-node on nodes. `purpose` follows the name of the node.
 pub(crate) fn restart_calico<'n>(
+    facts: &Facts<'_>,
     nodes: impl IntoIterator<Item = &'n str>,
     purpose: &str,
 ) -> Vec<Step> {
     let nodes = BTreeSet::from_iter(nodes).into_iter();
-    first_steps(nodes.map(|node| restart_calico_node(node, purpose)))
+    first_steps(nodes.map(|node| CalicoNodes::of(facts).restart(node, purpose)))
 }
 
 impl Remedies<'_> {
@@ -55,14 +56,8 @@ impl Remedies<'_> {
             let Lookup::Seen(facts) = cache.pod(pod) else {
                 continue;
             };
-            let kind = if facts.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam) {
-                PodKind::Fixed
-            } else if facts.mirror {
-                PodKind::Static
-            } else {
-                PodKind::Plain
-            };
-            restarts.add(cache.pod_name(pod), kind);
+            let (namespace, name) = cache.pod_name(pod);
+            restarts.add((namespace, name), PodKind::of(name, facts));
         }
         let also_check = self.lacks_room.then_some("new pods get addresses again");
         let mut steps = first_steps(restarts.of_plain_pods(which, also_check));
@@ -88,6 +83,7 @@ impl Remedies<'_> {
                      address that is still in use";
         let mut steps = self.restart_pods(pods, which);
         steps.extend(restart_calico(
+            &self.facts,
             nodes,
             "which then takes a tunnel address of its own",
         ));
@@ -129,7 +125,11 @@ impl Remedies<'_> {
             Step::run(text, command.value(format!("{key}-")))
         })));
         let nodes = tunnels.iter().map(|(node, _)| *node);
-        steps.extend(restart_calico(nodes, "which then takes another one"));
+        steps.extend(restart_calico(
+            &self.facts,
+            nodes,
+            "which then takes another one",
+        ));
         steps
     }
 

@@ -4,17 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
-use ipam::capacity::{NodeRoom, Survey};
+use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled};
 use ipam::selector::Labels;
 
 use super::Remedies;
-use super::cause::is_lack_of_room;
 use super::restarts::restart_calico;
 use crate::naming::{NamedBy, Naming, namespaces_of};
-use crate::new_pool::add_pool;
-use crate::room::{Key, WaitingByNode, Wish, steps_for};
-use crate::{Command, Facts, Step};
+use crate::need::Need;
+use crate::placement::Host;
+use crate::room::{Key, RoomAdvice, Tight};
+use crate::trial::Trial;
+use crate::{Facts, Step};
 
 /// The remedies for the shortages of a cluster. Each serves all who meet its shortage.
 #[derive(Debug, Default)]
@@ -32,32 +33,27 @@ pub(super) struct RoomRemedies<'a> {
 #[derive(Default)]
 struct Shortage<'a> {
     findings: Vec<&'a AnyFinding>,
-    wishes: Vec<(Wish, NodeRoom)>,
+    needs: Vec<Tight>,
 }
 
 impl<'a> RoomRemedies<'a> {
-    pub fn new(facts: &Facts<'a>, survey: &mut Survey) -> Self {
+    fn new(facts: &Facts<'a>, advice: &RoomAdvice<'_>, mut survey: Survey) -> Self {
         let mut shortages = BTreeMap::<Key, Shortage<'a>>::new();
         for finding in facts.findings.unwrap_or_default() {
-            let wishes = wishes(facts, finding).into_iter().map(|wish| {
-                let request = wish.need.request(facts);
-                let room = survey.node(&request, wish.need.family, wish.need.labels(facts));
-                (wish, room)
-            });
-            let mut wishes = Vec::from_iter(wishes);
-            wishes.retain(|(wish, room)| wish.unusable.is_some() || room.total() == 0);
-            if let Some((wish, room)) = wishes.first() {
-                let shortage = shortages.entry(Key::of(facts, wish, room)).or_default();
+            let mut needs = failing_needs(facts, &mut survey, finding);
+            needs.retain(|tight| tight.need.unusable.is_some() || tight.room.total() == 0);
+            if let Some(Tight { node, need, room }) = needs.first() {
+                let shortage = shortages
+                    .entry(Key::of(facts, *node, need, room))
+                    .or_default();
                 shortage.findings.push(finding);
-                shortage.wishes.extend(wishes);
+                shortage.needs.extend(needs);
             }
         }
-        let forecast = facts.forecast();
-        let waiting = WaitingByNode::of(facts);
         let mut remedies = Self::default();
-        for Shortage { findings, wishes } in shortages.into_values() {
+        for Shortage { findings, needs } in shortages.into_values() {
             let index = remedies.steps.len();
-            let steps = steps_for(facts, &forecast, &waiting, &wishes);
+            let steps = advice.steps(&needs);
             remedies
                 .of_namespaces
                 .extend(by_namespace(&findings, &steps));
@@ -89,13 +85,7 @@ impl<'a> RoomRemedies<'a> {
     /// Returns the steps of a shortage, or without an index the way to find them.
     pub fn steps(&self, index: Option<usize>) -> Vec<Step> {
         let known = index.and_then(|index| self.steps.get(index)).cloned();
-        let ask = || {
-            vec![Step::run(
-                "find out what makes room",
-                Command::ipamctl("doctor"),
-            )]
-        };
-        known.unwrap_or_else(ask)
+        known.unwrap_or_else(Trial::ask_doctor)
     }
 }
 
@@ -129,7 +119,7 @@ fn by_namespace<'a>(
 }
 
 /// Returns the requests of which a finding says that they fail.
-fn wishes(facts: &Facts<'_>, finding: &AnyFinding) -> Vec<Wish> {
+fn failing_needs(facts: &Facts<'_>, survey: &mut Survey, finding: &AnyFinding) -> Vec<Tight> {
     let Some(family) = finding.family else {
         return Vec::new();
     };
@@ -150,33 +140,36 @@ fn wishes(facts: &Facts<'_>, finding: &AnyFinding) -> Vec<Wish> {
         }
         _ => return Vec::new(),
     };
-    let wish = |node| Wish::new(facts, node, family, Labels::new(), naming.clone());
-    nodes.into_iter().map(wish).collect()
+    let need = Need::named_in(facts.pools, family, Labels::new(), naming);
+    let tight = |node| Tight {
+        room: need.room(survey, &Host::of(cache, node)),
+        need: need.clone(),
+        node,
+    };
+    nodes.into_iter().map(tight).collect()
 }
 
-/// Returns the step that ends the borrowing of so many nodes that use these pools.
-pub fn end_borrowing(facts: &Facts<'_>, family: Family, pools: &[String], nodes: usize) -> Step {
-    let achieves = "gives such a node a block for its further pods: each borrowed address needs a \
-                    route of its own";
-    add_pool(facts, family, pools, nodes as u128, achieves)
-}
-
-impl Remedies<'_> {
-    /// Returns whether a finding is about a lack of room, for which [`Self::with_survey`] gives a
-    /// better remedy.
-    pub fn needs_survey(finding: &AnyFinding) -> bool {
-        let tunnel = AnyFindingKind::Basic(FindingKind::TunnelWithoutRoom);
-        is_lack_of_room(finding.kind) || finding.kind == tunnel
+impl<'a> Remedies<'a> {
+    fn advice(&self) -> Option<&RoomAdvice<'a>> {
+        let advice = self.advice.get_or_init(|| RoomAdvice::new(&self.facts));
+        advice.as_ref()
     }
 
-    /// Finds the remedies for a lack of room. They are tried if the facts have requests.
-    #[must_use]
-    pub fn with_survey(mut self, mut survey: Survey) -> Self {
-        self.room = RoomRemedies::new(&self.facts, &mut survey);
-        self
+    /// Returns the remedies for a lack of room, which are tried when the first is needed.
+    pub(super) fn room(&self) -> &RoomRemedies<'a> {
+        self.room
+            .get_or_init(|| match (self.advice(), self.facts.capacity) {
+                (Some(advice), Some(capacity)) => {
+                    RoomRemedies::new(&self.facts, advice, capacity.survey(self.facts.now))
+                }
+                _ => RoomRemedies::default(),
+            })
     }
 
-    pub(super) fn end_borrowing(&self, family: Family, findings: &[&AnyFinding]) -> Step {
+    pub(super) fn end_borrowing(&self, family: Family, findings: &[&AnyFinding]) -> Vec<Step> {
+        let Some(advice) = self.advice() else {
+            return Trial::ask_doctor();
+        };
         let cache = self.facts.cache;
         let nodes = findings
             .iter()
@@ -186,7 +179,7 @@ impl Remedies<'_> {
             .filter(|(_, block, slot)| slot.tunnel().is_none() && Family::of(block.cidr) == family);
         let pools = BTreeSet::from_iter(blocks.map(|(_, block, _)| cache.pool_text(block.cidr)));
         let pools = Vec::from_iter(pools.into_iter().map(String::from));
-        end_borrowing(&self.facts, family, &pools, findings.len())
+        advice.end_borrowing(family, &pools, findings.len())
     }
 
     /// Returns the steps for tunnels without room. `shortage` is that of the pods of their nodes.
@@ -196,9 +189,10 @@ impl Remedies<'_> {
         shortage: Option<usize>,
         findings: &[&AnyFinding],
     ) -> Vec<Step> {
-        let mut steps = match shortage {
-            Some(_) => self.room.steps(shortage),
-            None => {
+        let mut steps = match (shortage, self.advice()) {
+            (Some(_), _) => self.room().steps(shortage),
+            (None, None) => Trial::ask_doctor(),
+            (None, Some(advice)) => {
                 let mut pools = enabled(self.facts.pools, family);
                 pools.retain(|p| {
                     p.pool
@@ -207,18 +201,15 @@ impl Remedies<'_> {
                         .any(|u| u == Use::Tunnel.as_str())
                 });
                 let like = Vec::from_iter(pools.into_iter().map(|pool| pool.name));
-                let blocks = findings.len() as u128;
-                vec![add_pool(
-                    &self.facts,
-                    family,
-                    &like,
-                    blocks,
-                    "has room for the tunnels",
-                )]
+                advice.add_pool(family, &like, findings.len(), "has room for the tunnels")
             }
         };
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
-        steps.extend(restart_calico(nodes, "which then takes its tunnel address"));
+        steps.extend(restart_calico(
+            &self.facts,
+            nodes,
+            "which then takes its tunnel address",
+        ));
         steps
     }
 }

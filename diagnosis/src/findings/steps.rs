@@ -8,7 +8,9 @@ use ipam_objects::wire::stored_kinds;
 use super::Remedies;
 use super::cause::{Cause, address};
 use super::restarts::{MOST_NAMES, first_steps, restart_calico};
-use crate::{Affected, Command, Lock, Operator, Step};
+use crate::room::require_strict_affinity;
+use crate::trial::{Trial, edit_pool};
+use crate::{Affected, Command, Facts, Lock, Operator, Step};
 
 /// Returns the names of the objects that findings are about, each once.
 fn names<'f>(findings: &[&'f AnyFinding]) -> BTreeSet<&'f str> {
@@ -41,25 +43,22 @@ impl Remedies<'_> {
         match cause {
             Cause::SharedAddress => self.restart_strangers(findings),
             Cause::Unallocated => crate::unprotected::steps(&self.facts, findings),
-            Cause::Unreserved => vec![self.reserve_addresses(findings)],
-            Cause::NodeNetwork { .. } => {
-                self.reserve_network("nodes", "the network of the nodes", findings)
-            }
-            Cause::ServiceNetwork { .. } => {
-                self.reserve_network("services", "the Service CIDR of the cluster", findings)
-            }
+            Cause::Unreserved => self.reserve_addresses(findings),
+            Cause::NodeNetwork { .. } => self.reserve_network_of_nodes(findings),
+            Cause::ServiceNetwork { .. } => self.reserve_network_of_services(findings),
             Cause::BlocksOverlap => self.empty_inner_blocks(findings),
-            Cause::Room(shortage) => self.room.steps(*shortage),
+            Cause::Room(shortage) => self.room().steps(*shortage),
             Cause::TunnelWithoutRoom(family, shortage) => {
                 self.make_room_for_tunnels(*family, *shortage, findings)
             }
-            Cause::Borrowing(family) => vec![self.end_borrowing(*family, findings)],
-            Cause::StrictAffinityRequired => vec![Step::run(
-                "switch on strict affinity",
-                Command::ipamctl("configure --strictaffinity=true"),
-            )],
-            Cause::NodeAddressTaken => free_node_addresses(findings),
+            Cause::Borrowing(family) => self.end_borrowing(*family, findings),
+            Cause::StrictAffinityRequired => self
+                .trial
+                .clone()
+                .map_or_else(Trial::ask_doctor, require_strict_affinity),
+            Cause::NodeAddressTaken => free_node_addresses(&self.facts, findings),
             Cause::TunnelMissing => restart_calico(
+                &self.facts,
                 names(findings),
                 "which assigns the address when it starts; if it does not start, its log says why",
             ),
@@ -72,10 +71,9 @@ impl Remedies<'_> {
                 self.restart_pods(self.pods_of(findings), "for an address of an enabled pool")
             }
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
-                let edit = Command::kubectl("edit").value(self.facts.resource("ippools"));
                 let text = "correct the selector; a CIDR or block size cannot change, so then \
-                            disable the pool, and create another";
-                Step::run(text, edit.value(pool))
+                            replace the pool with the command `drain`";
+                edit_pool(&self.facts, pool, text)
             })),
             Cause::BadObject => first_steps(findings.iter().map(|finding| self.edit(finding))),
             Cause::SandboxesLeft => {
@@ -95,6 +93,7 @@ impl Remedies<'_> {
                  or an address of their block is in use",
             )],
             Cause::TunnelLeft => restart_calico(
+                &self.facts,
                 self.holders(findings),
                 "which releases the tunnel addresses that it does not use",
             ),
@@ -130,36 +129,8 @@ impl Remedies<'_> {
             ),
             _ => text.into(),
         };
+        let text = format!("{text}; the command waits 15 minutes for its second read");
         Step::run(text, Command::ipamctl("repair"))
-    }
-
-    /// Returns the command that creates an IPReservation. Its name is generated, so that it never
-    /// replaces another one.
-    fn reservation(&self, prefix: &str, cidrs: &[String]) -> Command {
-        let version = self.facts.group.api_version();
-        let cidrs = cidrs.join("\", \"");
-        Command::kubectl("create -f -").with_input(format!(
-            "{{\"apiVersion\": \"{version}\", \"kind\": \"IPReservation\", \"metadata\": \
-             {{\"generateName\": \"{prefix}-\"}}, \"spec\": {{\"reservedCIDRs\": [\"{cidrs}\"]}}}}"
-        ))
-    }
-
-    fn reserve_addresses(&self, findings: &[&AnyFinding]) -> Step {
-        let ips = findings.iter().copied().filter_map(address);
-        let cidrs: Vec<String> = ips.map(|ip| ipam::IpNet::from(ip).to_string()).collect();
-        Step::run(
-            "create an IPReservation, or other pods may get these addresses; a restart does not help",
-            self.reservation("fixed", &cidrs),
-        )
-    }
-
-    fn reserve_network(&self, prefix: &str, network: &str, findings: &[&AnyFinding]) -> Vec<Step> {
-        let command = self.reservation(prefix, &["CIDR".into()]);
-        let text = format!("add {network} to an IPReservation");
-        let reserve = Step::run(text, command.with_placeholder("CIDR"));
-        let mut steps = vec![reserve.after_checking(format!("CIDR is {network}"))];
-        steps.extend(self.vacate(findings));
-        steps
     }
 
     fn empty_inner_blocks(&self, findings: &[&AnyFinding]) -> Vec<Step> {
@@ -229,12 +200,12 @@ fn delete_nodes(nodes: BTreeSet<&str>, purpose: &str) -> Vec<Step> {
     }))
 }
 
-fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
+fn free_node_addresses(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
     let stuck = of_kind(findings, AnyFindingKind::TunnelMissing);
     let mut dead = names(&of_kind(findings, AnyFindingKind::NodeNotReady));
     dead.extend(stuck.iter().flat_map(|f| &f.nodes).map(String::as_str));
     let mut steps = delete_nodes(dead, "whose address another node has now");
-    steps.extend(restart_calico(names(&stuck), "which can then start"));
+    steps.extend(restart_calico(facts, names(&stuck), "which can then start"));
     steps
 }
 

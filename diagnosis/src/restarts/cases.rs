@@ -1,10 +1,13 @@
 //! The steps that end the cases which cannot be adopted.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use ipam_inspect::adoption::{Case, Obstacle, PodUser};
+use ipnet::IpNet;
 
-use crate::restarts::{PodKind, PodRestarts, restart_calico_node};
+use crate::restarts::{CalicoNodes, PodKind, PodRestarts};
+use crate::trial::check_reservation;
 use crate::{Affected, Command, Step};
 
 /// Number of addresses in the text of a step.
@@ -22,9 +25,19 @@ fn kind_of(pod: &PodUser) -> PodKind<'_> {
     }
 }
 
+fn reserve(ips: Vec<IpAddr>, why: &str) -> Step {
+    let nets = IpNet::aggregate(&ips.iter().copied().map(IpNet::from).collect());
+    let mut step = check_reservation(&Affected::of(ips).phrase(NAMED), &nets);
+    step.text += &format!("; {why}");
+    step
+}
+
 /// Returns what ends the cases that cannot be adopted, with one step for each workload. The others
 /// must be adopted first, or a new pod may get one of their addresses.
-pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step> {
+pub fn restart_steps<'a>(
+    calico: CalicoNodes<'_>,
+    cases: impl IntoIterator<Item = &'a Case>,
+) -> Vec<Step> {
     let mut pods = PodRestarts::default();
     let mut nodes = BTreeSet::new();
     let mut bypassing = Vec::new();
@@ -52,18 +65,16 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
     }
     let mut steps = Vec::new();
     if !bypassing.is_empty() {
-        let addresses = Affected::of(bypassing).phrase(NAMED);
-        steps.push(Step::say(format!(
-            "add {addresses} to an IPReservation, because a restart does not change the annotation \
-             ipAddrsNoIpam"
-        )));
+        steps.push(reserve(
+            bypassing,
+            "a restart does not change the annotation ipAddrsNoIpam",
+        ));
     }
     if !foreign.is_empty() {
-        let addresses = Affected::of(foreign).phrase(NAMED);
-        steps.push(Step::say(format!(
-            "add {addresses} to an IPReservation for as long as the other plugin serves pods; \
-             reserve its range only if the pool has enough room outside of that"
-        )));
+        steps.push(reserve(
+            foreign,
+            "it is needed for as long as the other plugin serves pods",
+        ));
     }
     if !left.is_empty() {
         let addresses = Affected::of(left).phrase(NAMED);
@@ -76,10 +87,7 @@ pub fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step>
     steps.extend(pods.of_plain_pods("for another address", None));
     steps.extend(pods.without_commands());
     for node in nodes {
-        steps.push(restart_calico_node(
-            node,
-            "which gets another tunnel address",
-        ));
+        steps.push(calico.restart(node, "which gets another tunnel address"));
     }
     if has_remaining_tunnel {
         let text = "record the tunnel addresses that these pods have left";

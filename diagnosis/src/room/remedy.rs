@@ -1,444 +1,349 @@
-//! Chooses the remedy for a shortage. One that does not help in a trial is not given.
+//! Chooses the remedy for a shortage: the least intrusive measures that are enough in a trial.
+//!
+//! A pod starts only with an address of each family, so the remedy also ends the shortages that the
+//! same pods meet in the other family.
 
 mod fixed;
+mod measure;
+mod unused;
 
-use std::collections::BTreeSet;
-
-use ipam::capacity::Capacity;
-use ipam::model::{Allocatable, Config, ConfigKind, Pool};
-use ipam::pools::{Family, PoolState};
-use ipam_accounting::inventory::BlockOwner;
 use ipam_accounting::plural::quantity;
-use ipam_objects::wire::Wire as _;
-use ipnet::IpNet;
+use ipam_objects::text::one_line;
 
-use super::bench::{Changes, Outcome, excerpt, try_out};
+pub(crate) use self::fixed::require_strict_affinity;
+use self::measure::{Draft, Measure, Stage};
+pub(super) use self::unused::DesertedBlocks;
+use self::unused::{Unused, may_be_leaked};
+use super::outcome::Outcome;
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
-use crate::new_pool::NewPool;
-use crate::unprotected::before_enabling;
-use crate::{Command, Facts, Fate, Forecast, Leak, Step};
+use crate::trial::{Change, Setting, Trial};
+use crate::{Command, Facts, Fate, Forecast, Step};
 
 /// What to do about a shortage.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Plan {
     pub steps: Vec<Step>,
     pub evidence: Vec<String>,
-    /// Whether a step releases all leaks.
-    pub releases: bool,
     /// Whether no pod suffers until the operator or the end of a cooldown has made room.
     pub ends_by_itself: bool,
+    /// Whether pods use addresses of a deleted pool that have no allocation.
+    pub has_unprotected: bool,
+    /// The shortages of the other family that the steps end as well.
+    pub covers: Vec<Key>,
 }
 
-/// A change of the pools or the configuration.
-#[derive(Clone, Debug)]
-enum Measure {
-    RaiseBlockLimit(u32),
-    PermitNewBlocks,
-    Enable(String),
-    AddPool,
+/// A shortage in one family.
+#[derive(Clone, Copy)]
+pub(super) struct Side<'a> {
+    pub key: &'a Key,
+    pub shortage: &'a Shortage,
 }
 
 struct Planner<'a> {
     facts: &'a Facts<'a>,
     forecast: &'a Forecast<'a>,
-    key: &'a Key,
-    shortage: &'a Shortage,
-    config: Config,
-    new_pool: NewPool<'a>,
-    /// The objects on which remedies are tried; `None` if they are only estimated.
-    capacity: Option<Capacity>,
-    /// The leaks in the pools that a user can release.
-    leaks: Vec<&'a Leak>,
+    own: Side<'a>,
+    /// What can be released in the pools of all sides.
+    unused: Unused<'a>,
+    /// The cluster after the steps so far.
+    draft: Draft<'a>,
+    /// Number of the waiting pods that start by then; `None` once no trial can tell.
+    started: Option<usize>,
+    plan: Plan,
 }
 
 /// Returns what to do about a shortage.
 pub(super) fn plan<'a>(
     facts: &'a Facts<'a>,
     forecast: &'a Forecast<'a>,
-    key: &'a Key,
-    shortage: &'a Shortage,
+    trial: &Trial<'a>,
+    deserted: &'a DesertedBlocks,
+    own: Side<'a>,
 ) -> Plan {
-    if let Some(steps) = fixed::for_refusal(facts, key, shortage) {
+    let draft = Draft::new(trial.clone());
+    if let Some(steps) = fixed::for_refusal(facts, &draft, own) {
         return Plan {
             steps,
             ..Plan::default()
         };
     }
-    let new_pool = new_pool(facts, key, shortage);
-    let planned = new_pool.for_trial().map(|(cidr, _)| cidr);
-    let capacity = facts.requests.map(|requests| match key.lack {
-        // Whether a pool can be enabled depends on the others.
-        Lack::NoPool => requests.capacity.clone(),
-        _ => excerpt(facts, requests.capacity, shortage, planned),
-    });
-    let planner = Planner {
+    let mut planner = Planner {
         facts,
         forecast,
-        key,
-        shortage,
-        config: facts.config.cloned().unwrap_or_default(),
-        new_pool,
-        capacity,
-        leaks: forecast.releasable_in(facts.cache, &key.pools),
+        own,
+        unused: Unused::default(),
+        started: Some(draft.outcome(facts, own, None).started),
+        draft,
+        plan: Plan::default(),
     };
-    planner.plan()
+    let mut sides = vec![own];
+    for (key, shortage) in &own.shortage.others {
+        let other = Side { key, shortage };
+        if !planner.judge(&planner.draft, &[other]).is_enough {
+            sides.push(other);
+        }
+    }
+    let pools = Vec::from_iter(sides.iter().flat_map(|side| side.key.pools.clone()));
+    planner.unused = Unused::in_pools(facts, forecast, deserted, &pools);
+    planner.plan(&sides, &pools);
+    planner.plan
 }
 
-/// Returns a pool with room for the waiting pods, a block for each node, and a quarter more
-/// addresses if the present ones are nearly used up.
-fn new_pool<'a>(facts: &Facts<'a>, key: &Key, shortage: &Shortage) -> NewPool<'a> {
-    let pool = NewPool::new(facts, key.family, &key.pools);
-    let per_block = pool.block_addresses();
-    // Windows keeps four addresses of its block, and a tunnel takes one.
-    let blocks_for = |pods: &usize| (*pods as u128 + 5).div_ceil(per_block);
-    let for_nodes = shortage.needs.values().map(blocks_for).sum::<u128>();
-    let usage = shortage.usage;
-    let for_growth = if usage.is_nearly_full() {
-        (usage.usable / 4 + shortage.pods.len() as u128).div_ceil(per_block)
-    } else {
-        0
-    };
-    pool.with_blocks(for_nodes.max(for_growth))
+/// What a draft achieves for some sides, each in its own family.
+#[derive(Clone, Copy)]
+struct Judgement {
+    outcome: Outcome,
+    /// Whether all pods start, and there is room for the next ones.
+    is_best: bool,
+    /// Whether, beyond that, no pool is left nearly full.
+    is_enough: bool,
 }
 
-impl Planner<'_> {
-    fn plan(&self) -> Plan {
-        let mut plan = Plan::default();
-        let mut changes = Changes::default();
-        let mut outcome = self.outcome(&changes);
-        if self.cooldown_suffices(outcome) {
-            let seconds = self.config.cooldown_seconds;
+impl<'a> Planner<'a> {
+    fn plan(&mut self, sides: &[Side<'a>], pools: &[String]) {
+        for Side { key, shortage } in &sides[1..] {
+            let summary = shortage.summary(self.facts, key);
+            let version = key.family.number();
+            let evidence = format!("the same pods need IPv{version} as well: {summary}");
+            self.plan.evidence.push(evidence);
+            self.plan.covers.push((*key).clone());
+        }
+        if self.cooldown_suffices(sides) {
+            let seconds = self.draft.trial.config().cooldown_seconds;
             let text = format!("wait up to {seconds} s: released addresses are in their cooldown");
-            plan.steps.push(Step::say(text));
-            plan.ends_by_itself = true;
-            return plan;
+            self.plan.steps.push(Step::say(text));
+            self.plan.ends_by_itself = true;
+            return;
         }
-        if let Some((released, after)) = self.try_release(outcome) {
-            plan.steps.push(self.release(outcome, after));
-            plan.releases = true;
-            changes = released;
-            outcome = after;
+        if self.reclaim(sides) || self.asks_for_whole_dump(sides, pools) {
+            return;
         }
-        plan.evidence.extend(self.about_leaks(plan.releases));
-        if plan.releases && self.is_enough(&changes, outcome) {
-            let by_operator = self.leaks.iter().all(|leak| leak.fate == Fate::Released);
-            plan.ends_by_itself = by_operator && !self.shortage.has_stuck_pod;
-            return plan;
-        }
-        match self.best_measures(&changes, outcome) {
-            Some((measures, after)) => {
-                let achieves = self.achievement(outcome, after);
-                let last = measures.len() - 1;
-                for (at, measure) in measures.iter().enumerate() {
-                    let achieves = if at == last {
-                        &achieves
-                    } else {
-                        "the next step needs"
-                    };
-                    plan.steps.extend(self.steps(measure, achieves));
-                }
-                plan.evidence.extend(self.about_borrowing(&changes));
+        for side in sides {
+            let is_untouched = self.plan.steps.is_empty();
+            if is_untouched || !self.judge(&self.draft, &[*side]).is_enough {
+                self.add_room(*side);
             }
-            None => plan
-                .steps
-                .push(fixed::last_resort(self.facts, self.key, self.shortage)),
         }
-        plan
     }
 
-    fn cooldown_suffices(&self, before: Outcome) -> bool {
-        let cooled = Changes {
-            has_cooled: true,
-            ..Changes::default()
+    fn judge(&self, draft: &Draft<'_>, sides: &[Side<'_>]) -> Judgement {
+        let mut all = Judgement {
+            outcome: Outcome::default(),
+            is_best: true,
+            is_enough: true,
         };
-        let best = Outcome::best(self.shortage);
-        self.config.cooldown_seconds > 0 && before < best && self.outcome(&cooled) == best
+        for side in sides {
+            let family = side.key.family;
+            let outcome = draft.outcome(self.facts, *side, Some(family));
+            all.outcome.started += outcome.started;
+            all.outcome.with_room += outcome.with_room;
+            all.is_best &= outcome == Outcome::best(&side.shortage.queue(Some(family), &[]));
+            all.is_enough &= all.is_best && self.has_reserve(draft, *side);
+        }
+        all
     }
 
-    /// Returns the release of the leaks and its outcome, if that helps.
-    fn try_release(&self, before: Outcome) -> Option<(Changes, Outcome)> {
-        if self.leaks.is_empty() {
-            return None;
+    fn has_reserve(&self, draft: &Draft<'_>, side: Side<'_>) -> bool {
+        let mut free = side.shortage.usage.free;
+        if draft.has_released {
+            let leaks = self
+                .forecast
+                .releasable_in(self.facts.cache, &side.key.pools);
+            free = free.saturating_add(leaks.len() as u128);
         }
-        let changes = Changes {
-            released: self.leaks.iter().map(|leak| leak.ip).collect(),
-            ..Changes::default()
-        };
-        let after = self.outcome(&changes);
-        let helps = if self.shortage.pods.is_empty() {
-            after > before
-        } else {
-            after.started > before.started
-        };
-        (helps || self.is_enough(&changes, after)).then_some((changes, after))
-    }
-
-    fn outcome(&self, changes: &Changes) -> Outcome {
-        match &self.capacity {
-            Some(capacity) => try_out(self.facts, capacity, self.shortage, changes),
-            None => self.estimate(changes),
-        }
-    }
-
-    /// Counts what changes achieve, for a caller that has no copy for a trial.
-    fn estimate(&self, changes: &Changes) -> Outcome {
-        let best = Outcome::best(self.shortage);
-        let limit = changes.config.as_ref().map_or(0, |c| c.max_blocks_per_host);
-        let held = self.shortage.blocks_at_limit;
-        let may_claim = held == 0 || limit as usize > held;
-        if may_claim && (changes.config.is_some() || changes.pool.is_some()) {
-            return best;
-        }
-        let nodes = BTreeSet::from_iter(self.shortage.needs.keys().map(|need| need.node));
-        let is_within_reach = |leak: &&&Leak| {
-            let owner = self.facts.cache.block(leak.at.block).map(|b| b.owner);
-            self.key.lack == Lack::Full
-                || matches!(owner, Some(BlockOwner::Host(node)) if nodes.contains(&node))
-        };
-        let mut free = usize::try_from(self.shortage.room.total()).unwrap_or(usize::MAX);
-        if !changes.released.is_empty() {
-            free = free.saturating_add(self.leaks.iter().filter(is_within_reach).count());
-        }
-        Outcome {
-            started: free.min(best.started),
-            with_room: if free > best.started {
-                best.with_room
-            } else {
-                0
-            },
-        }
-    }
-
-    /// Returns whether all pods start, and nothing is left that needs a person.
-    fn is_enough(&self, changes: &Changes, outcome: Outcome) -> bool {
-        let usage = self.shortage.usage;
-        let free = usage.free.saturating_add(changes.released.len() as u128);
         let after = Usage {
-            free: free.saturating_sub(self.shortage.pods.len() as u128),
-            ..usage
+            free: free.saturating_sub(side.shortage.pods.len() as u128),
+            ..side.shortage.usage
         };
-        let has_reserve = changes.pool.is_some() || !after.is_nearly_full();
-        outcome == Outcome::best(self.shortage) && has_reserve
+        draft.with_further_pool.contains(&side.key.family) || !after.is_nearly_full()
     }
 
-    /// Returns the combinations of measures that may help, the least intrusive first.
-    fn candidates(&self) -> Vec<Vec<Measure>> {
-        let alone_or_with_pool =
-            |measure: Measure| vec![vec![measure.clone()], vec![Measure::AddPool, measure]];
-        match self.key.lack {
-            Lack::BlockLimit => alone_or_with_pool(Measure::RaiseBlockLimit(self.higher_limit())),
-            Lack::NoNewBlocks => alone_or_with_pool(Measure::PermitNewBlocks),
-            Lack::NoPool => {
-                let disabled = self.disabled_pools().take(3);
-                let enable = disabled.map(|name| vec![Measure::Enable(name.into())]);
-                enable.chain([vec![Measure::AddPool]]).collect()
+    fn cooldown_suffices(&self, sides: &[Side<'_>]) -> bool {
+        self.draft.trial.config().cooldown_seconds > 0
+            && !self.judge(&self.draft, sides).is_best
+            && self.judge(&self.draft.after(Change::Cool), sides).is_best
+    }
+
+    /// Releases what nobody uses, if that helps. Returns whether it is enough.
+    fn reclaim(&mut self, sides: &[Side<'a>]) -> bool {
+        let candidates = self.unused.candidates();
+        let mut is_enough = false;
+        let mut frees_blocks = false;
+        if !candidates.is_empty() {
+            let mut to_beat = self.judge(&self.draft, sides).outcome;
+            // While pods wait, room for others is no help.
+            if !self.own.shortage.pods.is_empty() {
+                to_beat.with_room = usize::MAX;
             }
-            // A node that has used up its pools may be at its limit of blocks as well.
-            Lack::Full | Lack::StrictAffinity => vec![
-                vec![Measure::AddPool],
-                vec![
-                    Measure::AddPool,
-                    Measure::RaiseBlockLimit(self.higher_limit()),
-                ],
-            ],
-            _ => Vec::new(),
+            if let Some((stages, judgement)) = self.choose(candidates, sides, to_beat) {
+                is_enough = judgement.is_enough;
+                frees_blocks = stages.iter().any(Stage::frees_blocks);
+                self.commit(stages);
+            }
         }
+        let releases = self.draft.has_released;
+        let evidence = self.unused.evidence(releases, frees_blocks);
+        self.plan.evidence.extend(evidence);
+        let leaks = &self.unused.leaks;
+        let operator = self.facts.operator.state();
+        let by_operator = (!releases || leaks.iter().all(|l| l.fate == Fate::Released))
+            && (!frees_blocks || operator.is_some_and(|state| state.writes()));
+        self.plan.ends_by_itself = is_enough && by_operator && !self.own.shortage.has_stuck_pod;
+        is_enough
     }
 
-    /// Returns a limit of blocks that is at least twice as high, and has room for the waiting pods
-    /// beside the blocks that their nodes have.
-    fn higher_limit(&self) -> u32 {
-        let limit = self.shortage.room.block_limit;
-        let blocks =
-            (self.shortage.pods.len() as u128 + 1).div_ceil(self.new_pool.block_addresses());
-        let held = (self.shortage.blocks_at_limit as u128).max(limit.into());
-        let needed = u32::try_from(held + blocks).unwrap_or(u32::MAX);
-        needed.max(limit.saturating_mul(2))
+    /// Ends the plan if a dump cannot show whether leaks take the room that a new pool would add.
+    fn asks_for_whole_dump(&mut self, sides: &[Side<'_>], pools: &[String]) -> bool {
+        let ips = may_be_leaked(self.facts, self.forecast, pools);
+        let addresses = quantity(ips.len(), "address", "addresses");
+        if ips.is_empty() {
+            return false;
+        }
+        let now = self.judge(&self.draft, sides);
+        let hoped = self.judge(&self.draft.after(Change::Release(ips)), sides);
+        if hoped.outcome <= now.outcome && self.own.key.lack != Lack::Full {
+            return false;
+        }
+        let text = format!("find out whether the {addresses} without a pod in the dump are leaked");
+        let step = Step::run(text, Command::ipamctl("doctor --complete Pod"));
+        let that = "the dump has all pods of the cluster, or else examine the cluster itself";
+        self.plan.steps.push(step.after_checking(that));
+        true
     }
 
-    fn disabled_pools(&self) -> impl Iterator<Item = &str> {
-        let pools = self.facts.pools;
-        let of_family = |cidr: &IpNet| Family::of(*cidr) == self.key.family;
-        pools
-            .iter()
-            .filter(move |row| row.value.cidr.as_ref().is_ok_and(of_family))
-            .filter(|row| PoolState::of(pools, &row.key) == PoolState::Disabled)
-            .map(|row| row.key.as_str())
+    /// Changes the pools or the configuration for one side.
+    fn add_room(&mut self, side: Side<'a>) {
+        if let Some(steps) = fixed::for_refusal(self.facts, &self.draft, side) {
+            self.plan.steps.extend(steps);
+            return;
+        }
+        let before = self.judge(&self.draft, &[side]).outcome;
+        let candidates = self.draft.candidates(self.facts, side);
+        let Some((stages, _)) = self.choose(candidates, &[side], before) else {
+            self.plan.steps.push(fixed::last_resort(self.facts, side));
+            return;
+        };
+        if stages.iter().any(Stage::recreates_pool) {
+            self.note_unprotected(side);
+        }
+        self.plan.evidence.extend(self.about_borrowing(side));
+        self.commit(stages);
     }
 
-    /// Returns the first measures that are enough, or else those that help most.
-    fn best_measures(&self, base: &Changes, before: Outcome) -> Option<(Vec<Measure>, Outcome)> {
+    /// Returns the first measures that are enough, or else those that help most. Notes the refusals.
+    fn choose(
+        &mut self,
+        candidates: Vec<Vec<Measure>>,
+        sides: &[Side<'a>],
+        mut to_beat: Outcome,
+    ) -> Option<(Vec<Stage<'a>>, Judgement)> {
         let mut best = None;
-        let mut to_beat = before;
-        for measures in self.candidates() {
-            let changes = measures
-                .iter()
-                .fold(base.clone(), |all, m| self.apply(all, m));
-            let after = self.outcome(&changes);
-            if self.is_enough(&changes, after) {
-                return Some((measures, after));
+        for measures in candidates {
+            let stages = match self.draft.attempt(self.facts, sides[0], measures) {
+                Ok(stages) => stages,
+                Err(refusal) => {
+                    let why = one_line(&refusal.to_string()).into_owned();
+                    if !self.plan.evidence.contains(&why) {
+                        self.plan.evidence.push(why);
+                    }
+                    continue;
+                }
+            };
+            let judgement = self.judge(&stages.last()?.draft, sides);
+            if judgement.is_enough {
+                return Some((stages, judgement));
             }
-            if after > to_beat {
-                to_beat = after;
-                best = Some((measures, after));
+            if judgement.outcome > to_beat {
+                to_beat = judgement.outcome;
+                best = Some((stages, judgement));
             }
         }
         best
     }
 
-    fn apply(&self, mut changes: Changes, measure: &Measure) -> Changes {
-        let config = self.config.clone();
-        match measure {
-            Measure::RaiseBlockLimit(limit) => {
-                changes.config = Some(Config {
-                    strict_affinity: true,
-                    max_blocks_per_host: *limit,
-                    ..config
-                });
+    /// Adds the steps of measures to the plan, each with what it has achieved in the trial.
+    fn commit(&mut self, stages: Vec<Stage<'a>>) {
+        let count = stages.len();
+        for (number, stage) in (1..).zip(stages) {
+            if stage.recreates_pool() {
+                self.started = None;
             }
-            Measure::PermitNewBlocks => {
-                changes.config = Some(Config {
-                    auto_allocate_blocks: true,
-                    ..config
-                });
-            }
-            Measure::Enable(name) => {
-                let row = self.facts.pools.iter().find(|row| row.key == *name);
-                let enabled = row.map(|row| Pool {
-                    disabled: false,
-                    allocatable: Allocatable::Unstated,
-                    ..row.value.clone()
-                });
-                changes.pool = enabled.map(|pool| (name.clone(), pool));
-            }
-            Measure::AddPool => {
-                if let Some((cidr, pool)) = self.new_pool.for_trial() {
-                    changes.pool = Some((self.new_pool.name.clone(), pool));
-                    changes.also_named = Some(cidr);
-                }
-            }
+            let achieves = self.achievement(&stage.draft, number == count);
+            let steps = match &stage.measure {
+                Measure::Release(_) => vec![self.release(&achieves)],
+                _ => stage.steps(&achieves),
+            };
+            self.plan.steps.extend(steps);
+            self.draft = stage.draft;
         }
-        changes
     }
 
-    /// Returns what a remedy achieves, as a clause that follows "which".
-    fn achievement(&self, before: Outcome, after: Outcome) -> String {
-        let waiting = self.shortage.pods.len();
-        let is_tried = self.facts.requests.is_some();
-        let starts = if is_tried { "starts" } else { "should start" };
-        if waiting == 0 || after.started == before.started {
-            return format!(
-                "{} room for further pods",
-                if is_tried { "makes" } else { "should make" }
-            );
+    /// Returns what the latest measure of a draft achieves, as a clause that follows "which".
+    fn achievement(&mut self, draft: &Draft<'_>, is_last: bool) -> String {
+        let Some(before) = self.started else {
+            return "new pods need".into();
+        };
+        let outcome = draft.outcome(self.facts, self.own, None);
+        self.started = Some(outcome.started);
+        let best = Outcome::best(&self.own.shortage.queue(None, &[]));
+        let is_sure = self.facts.can_simulate();
+        let waiting = self.own.shortage.pods.len();
+        if waiting == 0 || outcome.started <= before {
+            let makes = if is_sure { "makes" } else { "should make" };
+            return match outcome {
+                _ if outcome == best => format!("{makes} room for further pods"),
+                _ if !is_last => "the next step needs".into(),
+                _ => "is not enough by itself".into(),
+            };
         }
-        match (waiting, waiting.saturating_sub(after.started)) {
+        let starts = if is_sure { "starts" } else { "should start" };
+        match (waiting, waiting.saturating_sub(outcome.started)) {
             (1, _) => format!("{starts} the pod"),
             (2, 0) => format!("{starts} both pods"),
             (_, 0) => format!("{starts} all {waiting} pods"),
-            _ => format!("{starts} {} of the {waiting} pods", after.started),
+            _ => format!("{starts} {} of the {waiting} pods", outcome.started),
         }
     }
 
-    fn release(&self, before: Outcome, after: Outcome) -> Step {
-        let leaks = match self.leaks.len() {
+    fn release(&self, achieves: &str) -> Step {
+        let leaks = match self.unused.leaks.len() {
             1 => "leak".into(),
             count => format!("{count} leaks"),
         };
-        let mut text = format!(
-            "release the {leaks}, which {}",
-            self.achievement(before, after)
-        );
-        if self.config.cooldown_seconds > 0 {
-            text += &format!(" after a cooldown of {} s", self.config.cooldown_seconds);
+        let mut text = format!("release the {leaks}, which {achieves}");
+        if let seconds @ 1.. = self.draft.trial.config().cooldown_seconds {
+            text += &format!(" after a cooldown of {seconds} s");
         }
         self.forecast.release(text, Forecast::release_all())
     }
 
-    fn about_leaks(&self, releases: bool) -> Option<String> {
-        let leaked = quantity(self.leaks.len(), "address is", "addresses are");
-        let fate = self.leaks.iter().map(|leak| leak.fate).max();
-        match fate {
-            Some(fate) if releases => Some(format!("{leaked} leaked: {}", fate.reason())),
-            Some(_) => Some(format!(
-                "{leaked} leaked, but a release would not be enough"
-            )),
-            None => None,
-        }
+    /// Warns of the addresses that a deleted pool would hand out again if it came back enabled.
+    fn note_unprotected(&mut self, side: Side<'_>) {
+        let ips = self.draft.trial.unallocated_outside_pools(side.key.family);
+        let Some(first) = ips.first() else {
+            return;
+        };
+        let are = quantity(ips.len(), "address is", "addresses are");
+        self.plan.has_unprotected = true;
+        let evidence = format!(
+            "{are} in use without an allocation, such as {first}, so the pool must stay disabled \
+             until an adoption has protected them"
+        );
+        self.plan.evidence.insert(0, evidence);
     }
 
     /// Names the alternative to a further pool, if it works.
-    fn about_borrowing(&self, base: &Changes) -> Option<String> {
-        let cache = self.facts.cache;
-        let mut nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
-        if self.key.lack != Lack::StrictAffinity || nodes.any(|node| node.host.windows) {
+    fn about_borrowing(&self, side: Side<'_>) -> Option<String> {
+        let lax = Setting::StrictAffinity(false);
+        if side.key.lack != Lack::StrictAffinity {
             return None;
         }
-        let lax = Config {
-            strict_affinity: false,
-            ..self.config.clone()
-        };
-        lax.validate().ok()?;
-        let changes = Changes {
-            config: Some(lax),
-            ..base.clone()
-        };
-        self.is_enough(&changes, self.outcome(&changes))
+        lax.applied_to(self.draft.trial.config()).validate().ok()?;
+        let mut draft = self.draft.clone();
+        draft.trial.take(Change::Configure(lax)).ok()?;
+        self.judge(&draft, &[side])
+            .is_enough
             .then(|| "switching strict affinity off would do as well, if nothing needs it".into())
     }
-
-    fn steps(&self, measure: &Measure, achieves: &str) -> Vec<Step> {
-        let facts = self.facts;
-        match measure {
-            Measure::RaiseBlockLimit(limit) => {
-                let text = format!("raise the limit, which {achieves}");
-                let command = Command::ipamctl("configure --max-blocks-per-host").value(limit);
-                if self.config.strict_affinity {
-                    return vec![Step::run(text, command)];
-                }
-                let step = Step::run(text, command.words("--strict-affinity true"));
-                vec![step.after_checking(
-                    "no node needs to borrow addresses: a limit requires strict affinity",
-                )]
-            }
-            Measure::PermitNewBlocks => {
-                let object = format!(
-                    "{}/default",
-                    facts.resource(ConfigKind::plural(facts.group))
-                );
-                let command = patch(&object, r#"{"spec":{"autoAllocateBlocks":true}}"#);
-                vec![Step::run(
-                    format!("permit new blocks, which {achieves}"),
-                    command,
-                )]
-            }
-            Measure::Enable(name) => {
-                let object = format!("{}/{name}", facts.resource("ippools"));
-                let command = patch(&object, r#"{"spec":{"disabled":false}}"#);
-                let step = Step::run(format!("enable it, which {achieves}"), command);
-                let mut steps = Vec::from_iter(before_enabling(facts, name));
-                steps.push(step.after_checking(format!(
-                    "pool {name} is not being drained, or else add another pool"
-                )));
-                steps
-            }
-            Measure::AddPool => {
-                let name = std::slice::from_ref(&self.new_pool.name);
-                let namings = &self.shortage.namings;
-                let mut named = namings.steps(self.key.family, |old| [old, name].concat());
-                let Some(last) = named.last_mut() else {
-                    return vec![self.new_pool.step(facts, achieves)];
-                };
-                last.text += &format!("; that {achieves}");
-                let add = self.new_pool.step(facts, "has no effect until it is named");
-                [vec![add], named].concat()
-            }
-        }
-    }
-}
-
-fn patch(object: &str, patch: &str) -> Command {
-    let command = Command::kubectl("patch").value(object);
-    command.words("--type merge -p").value(patch)
 }

@@ -4,14 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::Error;
 use ipam::capacity::{Limit, NodeRoom};
+use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolError};
+use ipam::store::Kind as _;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::PoolUsers;
+use ipnet::IpNet;
 
-use super::{Need, Wish, pool_name, remedy};
+use super::outcome::Queue;
+use super::pool_name;
+use super::remedy::Plan;
 use crate::naming::{Namings, Unusable};
-use crate::{Affected, Area, Facts, Forecast, Problem, Severity};
+use crate::need::{Need, PodNeeds};
+use crate::{Affected, Area, Facts, Problem, Severity};
 
 /// Why there is no room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,18 +68,23 @@ impl Usage {
 }
 
 impl Key {
-    pub fn of(facts: &Facts<'_>, wish: &Wish, room: &NodeRoom) -> Self {
-        let has_single_block = wish.need.is_windows(facts)
-            && room.block_limit == 1
-            && room.blocks as u128 + room.new_blocks > 0;
-        let lack = match (&wish.unusable, &room.refusal, room.limit) {
+    pub fn of(facts: &Facts<'_>, node: NodeId, need: &Need, room: &NodeRoom) -> Self {
+        let is_windows = facts.cache.node_facts(node).is_some_and(|n| n.host.windows);
+        let has_single_block =
+            is_windows && room.block_limit == 1 && room.blocks as u128 + room.new_blocks > 0;
+        let lack = match (&need.unusable, &room.refusal, room.limit) {
             (Some(unusable), ..) => Lack::Unusable(unusable.clone()),
             (_, Some(Error::Pool(PoolError::Unknown(cidr))), _) => Lack::Unusable(Unusable {
                 entry: pool_name(facts, *cidr),
                 why: "has blocks that are too small for a Windows node".into(),
             }),
             (_, Some(Error::Pool(PoolError::NoneForNode(_))), _) => Lack::Unselected,
-            (_, Some(Error::Pool(PoolError::NoQualifiedPool(_))), _) => Lack::NoPool,
+            (_, Some(Error::Pool(PoolError::NoQualifiedPool(_))), _) => {
+                match undecodable_pool(facts) {
+                    Some(pool) => Lack::Refused(format!("pool {pool} cannot be decoded")),
+                    None => Lack::NoPool,
+                }
+            }
             (_, Some(Error::StrictAffinityRequired), _) => Lack::NeedsStrictAffinity,
             (_, Some(_), _) | (.., Limit::Undecodable) => Lack::Refused(room.reason()),
             _ if has_single_block => Lack::SingleBlock,
@@ -87,7 +98,7 @@ impl Key {
             _ => room.pools.clone(),
         };
         Self {
-            family: wish.need.family,
+            family: need.family,
             pools,
             lack,
         }
@@ -134,15 +145,24 @@ impl Key {
     }
 }
 
+/// Returns the name of a pool that may be the one which seems to be missing.
+fn undecodable_pool<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+    let mut bad = facts.requests?.dump.bad.iter();
+    Some(&bad.find(|object| object.kind == PoolKind::NAME)?.name)
+}
+
 /// All who meet one lack of room.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Shortage {
     /// The room of the first of them.
     pub room: NodeRoom,
     /// The addresses of their pools.
     pub usage: Usage,
     /// Their needs, each with the number of pods that wait with it.
-    pub needs: BTreeMap<Need, usize>,
+    pub needs: Queue,
+    /// What the waiting pods meet in the other family, which need not be a shortage.
+    pub others: BTreeMap<Key, Shortage>,
+    /// The lists that name pools of its family.
     pub namings: Namings,
     /// The waiting pods, as `namespace/name`.
     pub pods: Vec<String>,
@@ -161,6 +181,7 @@ impl Shortage {
             room,
             usage,
             needs: BTreeMap::new(),
+            others: BTreeMap::new(),
             namings: Namings::default(),
             pods: Vec::new(),
             has_stuck_pod: false,
@@ -176,19 +197,52 @@ impl Shortage {
         }
     }
 
-    /// Adds so many pods with a wish. `pod` is the name of one within its namespace.
-    pub fn add(&mut self, wish: &Wish, pods: usize, pod: Option<&str>) {
-        *self.needs.entry(wish.need.clone()).or_default() += pods;
-        if let Some(naming) = &wish.naming {
-            self.namings.add(naming, pod);
+    /// Adds so many pods. `family` is that of the shortage, and `pod` the name of one of them within
+    /// its namespace.
+    pub fn add(
+        &mut self,
+        family: Family,
+        node: NodeId,
+        needs: &[Need],
+        count: usize,
+        pod: Option<&str>,
+    ) {
+        let mut needs = needs.to_vec();
+        for need in &mut needs {
+            // Pods are tried together wherever their pools are named.
+            if let Some(naming) = need.naming.take()
+                && need.family == family
+            {
+                self.namings.add(&naming, pod);
+            }
         }
+        *self.needs.entry(PodNeeds { node, needs }).or_default() += count;
+    }
+
+    /// Returns its pods with their needs of one family, or of all. Those that name pools also name
+    /// the `further` ones.
+    pub fn queue(&self, family: Option<Family>, further: &[IpNet]) -> Queue {
+        let mut queue = Queue::new();
+        for (pods, count) in &self.needs {
+            let mut pods = pods.clone();
+            pods.needs
+                .retain(|need| family.is_none_or(|family| family == need.family));
+            for need in pods.needs.iter_mut().filter(|need| !need.named.is_empty()) {
+                let of_family = further
+                    .iter()
+                    .filter(|cidr| Family::of(**cidr) == need.family);
+                need.named.extend(of_family);
+            }
+            *queue.entry(pods).or_default() += count;
+        }
+        queue
     }
 
     fn node_names(&self, facts: &Facts<'_>) -> Affected {
         let nodes = self
             .needs
             .keys()
-            .map(|need| facts.cache.node_text(need.node));
+            .map(|pods| facts.cache.node_text(pods.node));
         Affected::of(BTreeSet::from_iter(nodes))
     }
 
@@ -229,16 +283,15 @@ impl Shortage {
         }
     }
 
-    /// Returns the problem. Its remedies are tried if `facts` has requests.
-    pub fn problem(
+    /// Returns the problem, with the plan that ends it.
+    pub(super) fn problem(
         &self,
         facts: &Facts<'_>,
-        forecast: &Forecast<'_>,
         key: &Key,
+        plan: Plan,
         users: &PoolUsers<'_>,
     ) -> Problem {
         let summary = self.summary(facts, key);
-        let plan = remedy::plan(facts, forecast, key, self);
         let area = match key.lack {
             Lack::BlockLimit | Lack::SingleBlock | Lack::Unselected | Lack::NeedsStrictAffinity => {
                 Area::Nodes
@@ -264,8 +317,8 @@ impl Shortage {
         if self.leaves_nodes_without_room(key) {
             problem.also.push(Area::Nodes);
         }
-        if plan.releases {
-            problem.also.push(Area::Leaks);
+        if plan.has_unprotected {
+            problem.also.push(Area::Conflicts);
         }
         let is_tight = !self.full_nodes.is_empty() || self.usage.is_nearly_full();
         problem.needs_person = !plan.ends_by_itself && (self.has_stuck_pod || is_tight);

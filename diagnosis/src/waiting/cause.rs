@@ -8,6 +8,7 @@ use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
+use crate::restarts::end_pod;
 use crate::{Command, Facts, Forecast, Step};
 
 /// What a diagnosis cannot see, although it decides whether a pod gets an address.
@@ -127,8 +128,7 @@ impl Cause {
 
     pub fn missing_node(pod: &Pod<'_>, node: &str) -> Self {
         let text = "delete the pod, so that it is scheduled again";
-        let command = Command::kubectl("delete pod -n").value(pod.namespace);
-        let step = Step::run(text, command.value(pod.name));
+        let step = end_pod((pod.namespace, pod.name), pod.facts, text);
         let step = step.after_checking(format!("the machine of node {node} is gone"));
         Self::refusal(
             "node-missing",
@@ -198,10 +198,10 @@ impl Cause {
                 to_rfc3339(from)
             );
         }
-        let delete = Command::kubectl("delete pod -n").value(pod.namespace);
+        let delete = end_pod((pod.namespace, pod.name), pod.facts, "delete the pod");
         let release = Forecast::release_all().words("-n").value(pod.namespace);
         let steps = vec![
-            Step::run("delete the pod", delete.value(pod.name)).after_checking(first),
+            delete.after_checking(first),
             Step::run(
                 "release the address, which is leaked then",
                 release.words("--node").value(node),

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use futures::executor::block_on;
 use ipam::assign::AssignIp;
 use ipam::block::BlockError;
-use ipam::capacity::TrialClock;
+use ipam::capacity::{Capacity, TrialClock};
 use ipam::error::chain;
 use ipam::pools::PoolError;
 use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore};
@@ -23,25 +23,32 @@ pub(super) struct FixedAddresses<'a> {
     facts: &'a Facts<'a>,
     forecast: &'a Forecast<'a>,
     requests: Requests<'a>,
+    capacity: &'a Capacity,
     ipam: OnceCell<Ipam<MemStore, TrialClock>>,
 }
 
 impl<'a> FixedAddresses<'a> {
-    pub fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>, requests: Requests<'a>) -> Self {
+    pub fn new(
+        facts: &'a Facts<'a>,
+        forecast: &'a Forecast<'a>,
+        requests: Requests<'a>,
+        capacity: &'a Capacity,
+    ) -> Self {
         Self {
             facts,
             forecast,
             requests,
+            capacity,
             ipam: OnceCell::new(),
         }
     }
 
     /// Assigns the address that a pod requests. Returns why that fails.
     pub fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
-        let Requests { dump, capacity, .. } = self.requests;
+        let dump = self.requests.dump;
         let ipam = self
             .ipam
-            .get_or_init(|| capacity.trial(dump.store.rows(), self.facts.now));
+            .get_or_init(|| self.capacity.trial(dump.store.rows(), self.facts.now));
         let cache = self.facts.cache;
         let node = cache.node_text(pod.node);
         let error = block_on(ipam.assign_ip(&AssignIp::new(ip, node))).err()?;

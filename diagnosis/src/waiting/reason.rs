@@ -1,29 +1,32 @@
 //! Why one pod gets no address from its pools, in words.
 
 use ipam::capacity::{Capacity, Shortage};
-use ipam::pools::{Enabled, Family, PoolRequest, Use, qualify_borrowed};
+use ipam::pools::{Enabled, PoolRequest, Use, qualify_borrowed};
 use ipam_objects::capabilities::Feature;
 
+use super::attempts::Attempts;
 use super::fixed::block_with_owner;
-use super::trial::Trial;
 use crate::Facts;
 use crate::naming::NamedBy;
-use crate::room::{Key, Lack, Need, Wish};
+use crate::need::{Need, index_of};
+use crate::placement::Host;
+use crate::room::{Key, Lack};
 
 /// Maximum number of empty blocks, and of unused pools, that are named.
 const NAMED: usize = 3;
 
-/// Returns what the assignment for a wish reports.
+/// Returns what the assignment for a need reports.
 pub(super) fn of_shortage(
     facts: &Facts<'_>,
-    trial: &mut Trial<'_>,
-    wish: &Wish,
+    attempts: &mut Attempts<'_>,
+    host: &Host,
+    need: &Need,
     key: &Key,
     shortage: Option<&Shortage>,
 ) -> String {
     match (&key.lack, shortage) {
         (Lack::Unusable(unusable), _) => {
-            let subject = match wish.naming.as_ref().map(|naming| &naming.by) {
+            let subject = match need.naming.as_ref().map(|naming| &naming.by) {
                 Some(NamedBy::CniConfig) => "the CNI configuration in calico-config names",
                 _ => "the pod requests",
             };
@@ -36,26 +39,26 @@ pub(super) fn of_shortage(
         (_, Some(why @ Shortage::StrictAffinity)) => {
             format!(
                 "{why}{}",
-                empty_blocks(facts, &mut trial.before, &wish.need)
+                empty_blocks(facts, &mut attempts.before, host, need)
             )
         }
         (_, Some(Shortage::Exhausted) | None) => format!(
             "no IPv{} address is free in {}{}",
             key.family.number(),
             key.pools_phrase(),
-            unused_pools(facts, trial, &wish.need, &key.pools)
+            unused_pools(facts, attempts, host, need, &key.pools)
         ),
         (_, Some(why)) => why.to_string(),
     }
 }
 
 /// Names the empty blocks that a later version of Calico would take over.
-fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, need: &Need) -> String {
+fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, host: &Host, need: &Need) -> String {
     let Some(needs) = facts.calico.requirement(Feature::EmptyBlockTakeOver) else {
         return String::new();
     };
-    let request = need.request(facts);
-    let empty = before.withheld(&request, need.family, need.labels(facts), NAMED, facts.now);
+    let request = need.request(host);
+    let empty = before.withheld(&request, need.family, host.labels.clone(), NAMED, facts.now);
     let empty = Vec::from_iter(
         empty
             .into_iter()
@@ -80,17 +83,23 @@ fn sample(enabled: &[Enabled], used: &[String]) -> Vec<Enabled> {
 }
 
 /// Says why pools other than the `used` ones were not used.
-fn unused_pools(facts: &Facts<'_>, trial: &Trial<'_>, need: &Need, used: &[String]) -> String {
+fn unused_pools(
+    facts: &Facts<'_>,
+    attempts: &Attempts<'_>,
+    host: &Host,
+    need: &Need,
+    used: &[String],
+) -> String {
     let request = PoolRequest {
         family: need.family,
         intended_use: Use::Workload.as_str(),
         named: &need.named,
-        host: facts.cache.node_text(need.node),
-        node: &need.labels(facts),
+        host: &host.name,
+        node: &host.labels,
         namespace: Some(&need.namespace),
         reserve: None,
     };
-    let enabled = &trial.enabled[usize::from(need.family == Family::V6)];
+    let enabled = &attempts.enabled[index_of(need.family)];
     // Otherwise, all selectors would be matched again for each pod.
     let few = need.named.is_empty().then(|| sample(enabled, used));
     let enabled = few.as_ref().unwrap_or(enabled);

@@ -65,6 +65,30 @@ impl Capacity {
         cache.tracker
     }
 
+    /// Returns whether an IPReservation has an address.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn is_reserved(&self, ip: IpAddr) -> bool {
+        self.reserved().contains(ip)
+    }
+
+    /// Returns whether some request can get an address, now or after its cooldown.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn can_assign(&self, ip: IpAddr) -> bool {
+        if self.is_reserved(ip) || !self.pools.enabled().any(|pool| pool.cidr.contains(&ip)) {
+            return false;
+        }
+        let Some(cidr) = self.blocks.containing(ip) else {
+            return self.snapshot.config.auto_allocate_blocks;
+        };
+        let (Some(row), Some(ordinal)) = (self.blocks.get(cidr), cidr.ordinal(ip)) else {
+            return false;
+        };
+        let is_cooling = |entry: &crate::block::Attribute| entry.released_at.is_some();
+        row.value.unallocated.contains(&ordinal) || row.value.entry(ordinal).is_some_and(is_cooling)
+    }
+
     /// Adds a pool, or replaces the one of this name.
     pub fn put_pool(&mut self, name: &str, pool: Pool) {
         let mut rows = self.pool_rows().to_vec();

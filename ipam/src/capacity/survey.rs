@@ -148,6 +148,13 @@ impl Survey {
         }
     }
 
+    /// Returns the objects that it counts.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn into_capacity(self) -> Capacity {
+        self.capacity
+    }
+
     pub(super) fn now(&self) -> Time {
         self.ipam.clock.now()
     }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipam::error::chain;
 use ipam::{BlockCidr, ErrorClass};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Step, Target, restart_steps};
+use ipam_diagnosis::{CalicoNodes, Step, Target, restart_steps};
 use ipam_inspect::adoption::{Adopted, Case, Outcome, Report, Survey};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -201,6 +201,7 @@ pub(super) struct Results {
 impl Results {
     /// Returns what an adoption would do. Adoptable addresses get `status`.
     pub fn of_plan(
+        calico: CalicoNodes<'_>,
         plan: &Survey,
         is_selected: impl Fn(&Case) -> bool,
         status: AdoptionStatus,
@@ -219,12 +220,12 @@ impl Results {
         Self {
             rows: cases.iter().map(row).collect(),
             blocks: blocks.into_iter().map(block).collect(),
-            steps: restart_steps(&cases),
+            steps: restart_steps(calico, &cases),
             left_out: plan.left_out(&cases),
         }
     }
 
-    pub fn of_report(report: Report) -> Self {
+    pub fn of_report(calico: CalicoNodes<'_>, report: Report) -> Self {
         let mut blocks = Vec::new();
         for block in report.blocks {
             blocks.push(RestoredBlock {
@@ -242,7 +243,7 @@ impl Results {
         Self {
             rows: report.addresses.iter().map(AdoptionResult::of).collect(),
             blocks,
-            steps: restart_steps(refused.map(|row| &row.case)),
+            steps: restart_steps(calico, refused.map(|row| &row.case)),
             left_out: report.left_out,
         }
     }

@@ -150,10 +150,7 @@ impl Adviser<'_> {
         findings: &[AnyFinding],
         problems: &mut Vec<Problem>,
     ) -> Vec<FindingRemedy> {
-        let mut remedies = Remedies::new(&self.facts);
-        if let Some(requests) = self.facts.requests {
-            remedies = remedies.with_survey(requests.capacity.survey(self.facts.now));
-        }
+        let remedies = Remedies::new(&self.facts);
         for finding in findings {
             let advice = Step::joined(&remedies.steps_for(finding), self.target);
             problems.push(Problem::of_finding(finding, &advice));

@@ -1,10 +1,11 @@
 //! A diagnosis as JSON, with commands that are ready for a shell.
 
-use ipam_diagnosis::{Diagnosis, Line, Problem, Step, Target};
+use ipam_diagnosis::{Diagnosis, Line, Problem, Target};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::Item;
+use crate::steps::DiagnosedStep;
 
 /// The diagnosis of a cluster or dump.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -56,23 +57,6 @@ pub struct DiagnosedProblem {
     pub evidence: Vec<String>,
     /// What to do, in this order.
     pub steps: Vec<DiagnosedStep>,
-}
-
-/// One thing to do.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct DiagnosedStep {
-    /// What to do, and what it achieves.
-    pub text: String,
-    /// What a person must make sure of first.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub make_sure: Option<String>,
-    /// The command for a POSIX shell.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub command: Option<String>,
-    /// Words of the command that a person must replace, such as `CIDR`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub placeholders: Vec<String>,
 }
 
 impl Item for DiagnosedCluster {
@@ -131,16 +115,10 @@ fn problem(problem: &Problem, target: &Target) -> DiagnosedProblem {
         affected: problem.affected.count,
         examples: problem.affected.names.clone(),
         evidence: problem.evidence.clone(),
-        steps: problem.steps.iter().map(|s| step(s, target)).collect(),
-    }
-}
-
-fn step(step: &Step, target: &Target) -> DiagnosedStep {
-    let command = step.command.as_ref();
-    DiagnosedStep {
-        text: step.text.clone(),
-        make_sure: step.first.clone(),
-        command: command.map(|command| command.line(target)),
-        placeholders: command.map(|c| c.placeholders.clone()).unwrap_or_default(),
+        steps: problem
+            .steps
+            .iter()
+            .map(|s| DiagnosedStep::new(s, target))
+            .collect(),
     }
 }

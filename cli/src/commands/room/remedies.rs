@@ -1,16 +1,18 @@
 //! Asks the diagnosis what gives nodes and namespaces more room.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use ipam::audit::AnyFinding;
-use ipam::capacity::{NamespaceRequest, NodeRoom, Survey};
+use ipam::capacity::{NamespaceRequest, NodeRoom};
 use ipam::pools::Family;
 use ipam_accounting::facts::NodeId;
-use ipam_diagnosis::{
-    Affected, Facts, Forecast, Remedies, Step, Target, WaitingByNode, end_borrowing, room_steps,
-};
+use ipam_diagnosis::{Affected, Facts, Forecast, Remedies, RoomAdvice, Step, Target};
 
 use super::RoomOfNode;
+
+/// The remedy for a node that never meets its limit.
+const NEEDS_NOTHING: &str = "do nothing: the node has room for all pods that its kubelet accepts";
 
 /// A row, and what it was made from.
 pub(super) struct Counted {
@@ -86,32 +88,23 @@ pub(super) fn for_nodes(
     for node in counted {
         groups.entry(node.key()).or_default().push(node);
     }
-    let forecast = facts.forecast();
-    let waiting = WaitingByNode::of(facts);
-    // A trial is not worth its time for nodes that never meet their limit.
-    let untried = Facts {
-        requests: None,
-        ..*facts
-    };
+    let advice = LazyCell::new(|| RoomAdvice::new(facts));
     let mut remedies = Vec::new();
     for (key, members) in groups {
         let nodes = Vec::from_iter(members.iter().map(|member| (member.node, &member.room)));
+        let names_no_pool = namespace.pools.iter().all(Vec::is_empty);
         let steps = match key.standing {
-            Standing::RunsOut => {
-                room_steps(facts, &forecast, &waiting, &nodes, key.family, namespace)
+            Standing::Fine => None,
+            Standing::Borrows if names_no_pool => {
+                let advice = advice.as_ref();
+                advice.map(|advice| advice.end_borrowing(key.family, &key.pools, nodes.len()))
             }
-            Standing::Borrows if namespace.pools.iter().all(Vec::is_empty) => {
-                vec![end_borrowing(facts, key.family, &key.pools, nodes.len())]
+            Standing::RunsOut | Standing::Borrows => {
+                let advice = advice.as_ref();
+                advice.map(|advice| advice.for_nodes(&nodes, key.family, namespace))
             }
-            _ => room_steps(
-                &untried,
-                &forecast,
-                &waiting,
-                &nodes[..1],
-                key.family,
-                namespace,
-            ),
         };
+        let steps = steps.unwrap_or_else(|| vec![Step::say(NEEDS_NOTHING)]);
         let names = Affected::of(members.iter().map(|member| &member.row.node)).phrase(2);
         let cause = match key.standing {
             Standing::RunsOut if members.iter().all(|member| member.row.room == 0) => {
@@ -134,16 +127,12 @@ pub(super) fn for_nodes(
 }
 
 /// Returns the remedies for the findings about namespaces without room.
-pub(super) fn for_namespaces(
-    facts: &Facts<'_>,
-    full: &[AnyFinding],
-    survey: Survey,
-) -> Vec<Remedy> {
+pub(super) fn for_namespaces(facts: &Facts<'_>, full: &[AnyFinding]) -> Vec<Remedy> {
     let facts = Facts {
         findings: Some(full),
         ..*facts
     };
-    let groups = Remedies::new(&facts).with_survey(survey).groups(full);
+    let groups = Remedies::new(&facts).groups(full);
     let remedies = groups.into_iter().filter_map(|group| {
         let first = group.findings.first()?;
         let mut cause = format!("Namespace {} {}", first.object.name, first.message);

@@ -29,8 +29,9 @@ const MAX_BLOCKS: usize = 600_000;
             "namespace", "add_pool", "pool_selector", "disable_pool", "reclaim_leaks"]),
     after_long_help = "\
 Pools, reservations and settings change first. Then the pods that wait for an address get one, the \
-     new nodes join and are filled one after the other, and the further pods start. The exit status \
-     is 2 if a pod or tunnel gets no address, or if `check` would have a new finding about a pool; \
+     new nodes join and are filled one after the other, and the further pods start. The commands \
+     that create new pools and reservations are printed if that is safe. The exit status is 2 if it is \
+     not, if a pod or tunnel gets no address, or if `check` would have a new finding about a pool; \
      for a planned cluster, if addresses are missing with every block size."
 )]
 pub struct SimulateArgs {
@@ -69,8 +70,9 @@ pub struct SimulateArgs {
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
-    /// Add a pool with the encapsulation of the others. Nodes try pools in the order of their
-    /// names. Default name: new-pool, new-pool-2 and so on.
+    /// Add a pool with the encapsulation of the others, or with a name such as POOL-2 with all
+    /// settings of POOL. Nodes try pools in the order of their names. Default name: new-pool,
+    /// new-pool-2 and so on.
     #[arg(long, value_name = "[NAME=]CIDR", group = "changes", value_parser = new_pool)]
     pub add_pool: Vec<(Option<String>, IpNet)>,
 

@@ -7,13 +7,14 @@ use ipam::MemStore;
 use ipam::capacity::Capacity;
 use ipam::pools::Family;
 use ipam_accounting::plural::readable;
+use ipam_diagnosis::default_pool;
+use ipam_diagnosis::placement::Shortfall;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
-use ipam_diagnosis::placement::Shortfall;
 
 use super::args::{SimulateArgs, check_block_size, check_size};
-use super::changes::{new_pool, reserve};
+use super::changes::reserve;
 use super::figures::PoolFigures;
 use super::plan::{Plan, preference, remark};
 use super::planned_pool::{POOL, PlannedPool};
@@ -78,7 +79,7 @@ impl Comparison<'_> {
 
     fn try_block_size(&self, empty: &Capacity, size: u8) -> BlockSizePlan {
         let mut capacity = empty.clone();
-        capacity.put_pool(POOL, new_pool(self.cidr, size));
+        capacity.put_pool(POOL, default_pool(self.cidr, size));
         let pool = PlannedPool {
             plan: &self.plan,
             cidr: self.cidr,

@@ -5,16 +5,17 @@ use std::net::IpAddr;
 
 use ipam::audit::TunnelPools;
 use ipam::capacity::Capacity;
-use ipam::model::{Allocatable, Pool};
+use ipam::model::{Allocatable, Pool, PoolKind};
 use ipam::pools::{Family, Use, enabled};
-use ipam::{Block, Owner};
+use ipam::{Block, Owner, Row};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time};
+use ipam_diagnosis::placement::{Host, Placement, find_pool};
+use ipam_diagnosis::{default_pool, model_of};
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
-use ipam_diagnosis::placement::{Host, Placement, find_pool};
 
 use super::args::{SimulateArgs, check_block_size, family_of};
 use super::refused;
@@ -63,22 +64,6 @@ fn check_new_pool(name: &str, cidr: IpNet) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-/// Returns a pool with Calico's defaults.
-pub(super) fn new_pool(cidr: IpNet, block_size: u8) -> Pool {
-    let uses = [Use::Workload, Use::Tunnel].map(|purpose| purpose.as_str().to_owned());
-    Pool {
-        cidr: Ok(cidr),
-        block_size,
-        node_selector: "all()".into(),
-        namespace_selector: String::new(),
-        allowed_uses: uses.into(),
-        manual: false,
-        disabled: false,
-        deleting: false,
-        allocatable: Allocatable::Unstated,
-    }
 }
 
 /// Adds reservations, each of which must concern one of the pools.
@@ -175,6 +160,17 @@ impl Changed {
         Ok(changed)
     }
 
+    fn is_added(&self, row: &Row<PoolKind>) -> bool {
+        let cidr = row.value.cidr.as_ref();
+        cidr.is_ok_and(|cidr| self.added.contains(cidr))
+    }
+
+    /// Returns the new pools, with all changes.
+    pub fn added_pools(&self) -> Vec<Row<PoolKind>> {
+        let rows = self.capacity.pool_rows().iter();
+        rows.filter(|row| self.is_added(row)).cloned().collect()
+    }
+
     fn add(&mut self, name: Option<&str>, cidr: IpNet) -> Result<(), Error> {
         let rows = self.capacity.pool_rows();
         let name = match (name, self.added.len()) {
@@ -196,15 +192,28 @@ impl Changed {
             ));
         }
         let family = Family::of(cidr);
-        let others = enabled(rows, family);
+        let model = model_of(rows, &name, family).filter(|row| !self.is_added(row));
+        let others = match model {
+            Some(row) => vec![row.key.clone()],
+            None => Vec::from_iter(enabled(rows, family).into_iter().map(|pool| pool.name)),
+        };
+        let pool = match model {
+            Some(row) => Pool {
+                cidr: Ok(cidr),
+                disabled: false,
+                deleting: false,
+                allocatable: Allocatable::Unstated,
+                ..row.value.clone()
+            },
+            // Calico's default for both families is a block of 64 addresses.
+            None => default_pool(cidr, family.bits() - 6),
+        };
         for mode in [&mut self.tunnels.ipip, &mut self.tunnels.vxlan] {
-            if others.iter().any(|pool| mode.contains(&pool.name)) {
+            if others.iter().any(|other| mode.contains(other)) {
                 mode.insert(name.clone());
             }
         }
-        // Calico's default for both families is a block of 64 addresses.
-        self.capacity
-            .put_pool(&name, new_pool(cidr, family.bits() - 6));
+        self.capacity.put_pool(&name, pool);
         self.added.push(cidr);
         Ok(())
     }
@@ -368,16 +377,13 @@ impl Allocations {
                 ..
             } = request;
             // An address in use needs a place, even if its node is unknown.
-            let unknown = |name: &str| Host {
-                name: name.into(),
-                ..Host::default()
-            };
             let host = match node {
-                Some(node) => {
-                    Host::from_node(cache, *node).unwrap_or_else(|| unknown(cache.node_text(*node)))
-                }
+                Some(node) => Host::of(cache, *node),
                 None if *purpose == Use::LoadBalancer => Host::of_load_balancers(),
-                None => unknown("unknown"),
+                None => Host {
+                    name: "unknown".into(),
+                    ..Host::default()
+                },
             };
             placement.addresses(&host, *purpose, Family::of(*pool), &[*pool], *count);
         }

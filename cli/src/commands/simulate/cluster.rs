@@ -1,33 +1,38 @@
 //! Compares a cluster before and after changes.
 
+mod text;
+
 use std::collections::BTreeMap;
 
-use ipam::Time;
 use ipam::audit::{AnyFinding, audit_pools};
 use ipam::capacity::{Capacity, Demand, NamespaceRequest};
-use ipam::model::Config;
-use ipam::pools::{Family, Use, enabled};
+use ipam::model::{Config, PoolKind};
+use ipam::pools::{Family, enabled};
 use ipam::selector::Labels;
+use ipam::{Row, Time};
 use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
-use ipam_accounting::plural::{quantity, readable};
 use ipam_accounting::{Evidence as _, Inventory, judge};
+use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Shortfall};
+use ipam_diagnosis::{Facts, Need, Operator, PodNeeds};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
-use ipam_objects::requests::RequestAnnotations;
+use ipam_objects::requests::{PodRequest, RequestAnnotations};
 use schemars::JsonSchema;
 use serde::Serialize;
-use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Pods, Shortfall};
 
 use super::args::{SimulateArgs, check_size, share};
 use super::changes::Changed;
+use super::creation::Creation;
 use super::figures::{PoolFigures, figures};
 use super::plan::Plan;
 use super::refused;
 use crate::Error;
-use crate::commands::check::Problem;
-use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, note, number, text as column};
+use crate::checked::Problem;
+use crate::known::Known;
+use crate::output::{CommandResult, Item, Screen, note};
 use crate::progress::Progress;
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source};
+use crate::steps::DiagnosedStep;
 
 /// A pool before and after the changes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -85,6 +90,12 @@ pub struct SimulationSummary {
     /// What `check` would find about the pools after the changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Problem>,
+    /// The steps that create the new pools and reservations, without the other changes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<DiagnosedStep>,
+    /// Why they must not be created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 /// The nodes and pods, existing and new.
@@ -97,9 +108,13 @@ struct Population<'a> {
     /// Number of existing pods that have or need an address.
     pods: usize,
     /// Numbers of pods that wait for an address, by node and request.
-    waiting: BTreeMap<(NodeId, Pods), usize>,
-    /// The request of new pods, and how many start on each new node.
-    request: Pods,
+    waiting: BTreeMap<PodNeeds, usize>,
+    /// The request of new pods, and the labels of their namespace.
+    request: PodRequest,
+    namespace: Labels,
+    /// Their needs after the changes.
+    needs: Vec<Need>,
+    /// How many start on each new node.
     pods_per_node: usize,
 }
 
@@ -109,16 +124,14 @@ fn labels_of(loaded: &Loaded, namespace: &str) -> Labels {
 }
 
 /// Returns the request of a new pod.
-fn request(args: &SimulateArgs, loaded: &Loaded, usual: &[Family]) -> Result<Pods, Error> {
+fn request(args: &SimulateArgs, loaded: &Loaded) -> Result<PodRequest, Error> {
     let name = args.namespace.as_deref().unwrap_or_default();
     let annotations = loaded.dump.requests.namespaces().get(name);
     if args.namespace.is_some() && annotations.is_none() {
         return Err(Error::NotFound(format!("namespace {name}")));
     }
     match RequestAnnotations::default().request(annotations) {
-        Ok(request) => {
-            Ok(Pods::from_request(request, labels_of(loaded, name), usual).unwrap_or_default())
-        }
+        Ok(request) => Ok(request),
         Err(e) => refused(format!("no pod in namespace {name} can start: {e}")),
     }
 }
@@ -137,7 +150,11 @@ fn holds_address(cache: &Inventory, pod: PodId) -> bool {
 }
 
 /// Counts the pods that wait for any address. Those that request a fixed one are left to `stuck`.
-fn count_waiting_pods(loaded: &Loaded, usual: &[Family]) -> BTreeMap<(NodeId, Pods), usize> {
+fn count_waiting_pods(
+    loaded: &Loaded,
+    pools: &[Row<PoolKind>],
+    usual: &[Family],
+) -> BTreeMap<PodNeeds, usize> {
     let cache = &loaded.cache;
     let requests = &loaded.dump.requests;
     let mut counts = BTreeMap::new();
@@ -151,11 +168,11 @@ fn count_waiting_pods(loaded: &Loaded, usual: &[Family]) -> BTreeMap<(NodeId, Po
         if holds_address(cache, id) {
             continue;
         }
-        if let Ok(request) = requests.of(namespace, name)
+        if let Ok(request @ PodRequest::Any { .. }) = requests.of(namespace, name)
             && let Some(node) = facts.node
-            && let Some(pods) = Pods::from_request(request, labels_of(loaded, namespace), usual)
         {
-            *counts.entry((node, pods)).or_default() += 1;
+            let needs = Need::of_request(pools, &request, &labels_of(loaded, namespace), usual);
+            *counts.entry(PodNeeds { node, needs }).or_default() += 1;
         }
     }
     counts
@@ -188,7 +205,12 @@ fn new_nodes(args: &SimulateArgs, loaded: &Loaded, old: &[(NodeId, Host)]) -> Ve
 }
 
 impl<'a> Population<'a> {
-    fn new(args: &SimulateArgs, loaded: &'a Loaded, demand: Demand<'a>) -> Result<Self, Error> {
+    fn new(
+        args: &SimulateArgs,
+        loaded: &'a Loaded,
+        demand: Demand<'a>,
+        pools: &[Row<PoolKind>],
+    ) -> Result<Self, Error> {
         let cache = &loaded.cache;
         let scope = loaded.scope();
         let nodes = cache.live_nodes().filter(|n| scope.of_node(*n).is_none());
@@ -201,8 +223,8 @@ impl<'a> Population<'a> {
             .filter_map(|(_, pod)| pod.node)
             .filter(is_there)
             .count();
-        let mut waiting = count_waiting_pods(loaded, demand.families());
-        waiting.retain(|(node, _), _| is_there(node));
+        let mut waiting = count_waiting_pods(loaded, pools, demand.families());
+        waiting.retain(|pods, _| is_there(&pods.node));
         let mut old = Vec::from_iter(nodes);
         old.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let pods_per_node = match args.pods_per_node {
@@ -211,8 +233,12 @@ impl<'a> Population<'a> {
             }
             given => given.unwrap_or(pods.div_ceil(old.len().max(1))),
         };
+        let request = request(args, loaded)?;
+        let namespace = labels_of(loaded, args.namespace.as_deref().unwrap_or_default());
         Ok(Self {
-            request: request(args, loaded, demand.families())?,
+            needs: Need::of_request(pools, &request, &namespace, demand.families()),
+            request,
+            namespace,
             new: new_nodes(args, loaded, &old),
             loaded,
             demand,
@@ -238,9 +264,9 @@ impl<'a> Population<'a> {
                 None => "there is no node for the pods: add --add-nodes",
             });
         }
-        for ((node, pods), count) in &self.waiting {
+        for (PodNeeds { node, needs }, count) in &self.waiting {
             if let Some(host) = Host::from_node(&self.loaded.cache, *node) {
-                placement.pods(&host, pods, *count);
+                placement.pods(&host, needs, *count);
             }
         }
         for host in &self.new {
@@ -250,11 +276,11 @@ impl<'a> Population<'a> {
                     placement.tunnel(host, tunnel);
                 }
             }
-            placement.pods(host, &self.request, self.pods_per_node);
+            placement.pods(host, &self.needs, self.pods_per_node);
         }
         for (index, host) in chosen.iter().enumerate() {
             let count = share(args.add_pods.unwrap_or(0), chosen.len(), index);
-            placement.pods(host, &self.request, count);
+            placement.pods(host, &self.needs, count);
         }
         Ok(())
     }
@@ -271,8 +297,10 @@ impl<'a> Population<'a> {
         let named =
             |names: &Vec<String>| cidrs_of_pools(capacity.pool_rows(), names).unwrap_or_default();
         namespace.name.clone_from(&args.namespace);
-        namespace.labels.clone_from(&self.request.namespace);
-        namespace.pools = self.request.pools.each_ref().map(named);
+        namespace.labels.clone_from(&self.namespace);
+        if let PodRequest::Any { pools, .. } = &self.request {
+            namespace.pools = pools.each_ref().map(named);
+        }
         let mut survey = capacity.survey(now);
         let old = self.old.iter().filter(|(node, _)| {
             let rooms = self.demand.rooms(&mut survey, *node, &namespace);
@@ -280,12 +308,8 @@ impl<'a> Population<'a> {
         });
         let old = old.count();
         let new = new.iter().filter(|host| {
-            self.request.families.iter().any(|family| {
-                let pools = &namespace.pools[usize::from(*family == Family::V6)];
-                let request = host.request(Use::Workload).pools(*family, pools);
-                let request = request.namespace(namespace.labels.clone());
-                survey.node(&request, *family, host.labels.clone()).total() == 0
-            })
+            let mut needs = self.needs.iter();
+            needs.any(|need| need.room(&mut survey, host).total() == 0)
         });
         old + new.count()
     }
@@ -335,9 +359,9 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
 }
 
 /// Tells the user about added pools of a family that new pods do not request.
-fn note_unused_pools(args: &SimulateArgs, request: &Pods) {
+fn note_unused_pools(args: &SimulateArgs, needs: &[Need]) {
     for (_, cidr) in &args.add_pool {
-        if !request.families.contains(&Family::of(*cidr)) {
+        if !needs.iter().any(|need| need.family == Family::of(*cidr)) {
             note(format_args!(
                 "note: the new pods take no address of {cidr}: they get the families that existing \
                  pods have, or that their namespace chooses"
@@ -371,19 +395,24 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let mut loaded = load(args)?;
     let now = args.judging.now();
     loaded.cache.set_time(Some(now));
+    let operator = Operator::Unknown("it was not looked for".into());
+    let cluster = Known::of(&loaded, now, operator).with_requests(None)?;
+    let facts = cluster.facts();
     let before = loaded.capacity()?;
     let scope = loaded.scope();
     let mut changed = Changed::new(args, &loaded, &before)?;
     let demand = Demand::of(&loaded.cache, &scope, changed.capacity.pool_rows());
-    let all = Population::new(args, &loaded, demand)?;
+    let all = Population::new(args, &loaded, demand, changed.capacity.pool_rows())?;
     let nodes = all.old.len() + all.new.len();
     let added = all.new.len() * all.pods_per_node + args.add_pods.unwrap_or(0);
     if added > 0 {
-        note_unused_pools(args, &all.request);
+        note_unused_pools(args, &all.needs);
     }
     let host_bits = smallest_block_bits(&changed.capacity);
     check_size(nodes, added, host_bits, &args.config(loaded.config())?)?;
 
+    let creation = Creation::of(&loaded, facts, &changed.added_pools(), &args.reserve);
+    let target = args.source.target();
     let allocations = changed.free(args, &loaded, now);
     let progress = Progress::new("addresses assigned");
     let mut placement = Placement::new(changed.capacity, changed.tunnels, now)
@@ -397,6 +426,11 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let findings = audit_pools(&after, &loaded.cache, &scope);
     let known = audit_pools(&before, &loaded.cache, &scope);
     let adds_findings = has_new_finding(&findings, &known);
+    let planned = Facts {
+        pools: after.pool_rows(),
+        capacity: Some(&after),
+        ..facts
+    };
 
     let old = figures(&before, &allocations.borrowed_before);
     let new = figures(&after, &allocations.borrowed_after);
@@ -423,15 +457,24 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
         },
         reclaimed: allocations.reclaimed,
         first_failure: shortfalls.into_iter().next(),
-        findings: Problem::of_planned(&loaded, &findings),
+        findings: Problem::of_planned(&planned, &findings),
+        steps: Vec::from_iter(
+            creation
+                .steps
+                .iter()
+                .map(|step| DiagnosedStep::new(step, &target)),
+        ),
+        refusal: creation.refusal.clone(),
     };
     let pools = side_by_side(&after, old, new);
     let text = |screen: &Screen| {
-        text(args, &pools, &summary, screen) + &as_new_cluster(args, all.pods_per_node, screen)
+        text::text(args, &pools, &summary, screen)
+            + &creation.text(&target, screen)
+            + &as_new_cluster(args, all.pods_per_node, screen)
     };
     let result = CommandResult {
         text: args.output.render_with(&pools, Some(&summary), text)?,
-        problems: summary.first_failure.is_some() || adds_findings,
+        problems: summary.first_failure.is_some() || adds_findings || summary.refusal.is_some(),
     };
     Ok(not_judged(args, &loaded).append_to(result, &args.output))
 }
@@ -485,89 +528,4 @@ fn side_by_side(
         }
     };
     after.into_iter().map(pool).collect()
-}
-
-fn pools_text(pools: &[SimulatedPool], screen: &Screen) -> String {
-    let mut table = TextTable::new([
-        column("POOL", 0),
-        column("CIDR", 5),
-        column("STATE", 3),
-        number("BLOCK SIZE", 4),
-        number("FILL", 0),
-        number("FREE", WIDE),
-        number("FREE BLOCKS", 0),
-        number("BORROWED", 1),
-        number("ROUTES", 2),
-    ]);
-    for pool in pools {
-        let both = |cell: &dyn Fn(&PoolFigures) -> String| match (
-            pool.before.as_ref().map(cell),
-            cell(&pool.after),
-        ) {
-            (Some(before), after) if before != after => format!("{before} -> {after}"),
-            (_, after) => after,
-        };
-        table.row([
-            pool.name.clone(),
-            pool.cidr.clone(),
-            if pool.before.is_some() {
-                both(&|f| f.state.into())
-            } else {
-                "new".into()
-            },
-            both(&|f| f.block_size.to_string()),
-            both(&PoolFigures::fill_text),
-            both(&|f| readable(f.free)),
-            both(&|f| readable(f.free_blocks)),
-            both(&|f| f.borrowed.to_string()),
-            both(&|f| f.routes.to_string()),
-        ]);
-    }
-    table.render(screen)
-}
-
-fn text(
-    args: &SimulateArgs,
-    pools: &[SimulatedPool],
-    summary: &SimulationSummary,
-    screen: &Screen,
-) -> String {
-    let mut totals = TextTable::new([
-        column("CLUSTER", 0),
-        number("BEFORE", 0),
-        number("AFTER", 0),
-    ]);
-    let mut row = |name: &str, figure: fn(&ClusterFigures) -> usize| {
-        let before = figure(&summary.before).to_string();
-        let after = figure(&summary.after).to_string();
-        totals.row([name.into(), before, after]);
-    };
-    row("Nodes", |f| f.nodes);
-    row("Nodes without room", |f| f.nodes_without_room);
-    row("Pods", |f| f.pods);
-    row("Pods without an address", |f| f.pods_without_address);
-    row("Borrowed addresses", |f| f.borrowed);
-    row("Routes", |f| f.routes);
-    let mut out = format!("{}\n{}\n", pools_text(pools, screen), totals.render(screen));
-    if args.reclaim_leaks {
-        let n = quantity(
-            summary.reclaimed,
-            "leaked address is",
-            "leaked addresses are",
-        );
-        out += &screen.fold(&format!("{n} reclaimed."), 0);
-    }
-    let result = match (&summary.first_failure, summary.after.nodes_without_room) {
-        (Some(first), _) => format!("First failure: {}.", first.describe()),
-        (None, 0) => "Every pod gets an address.".into(),
-        (None, n) => format!(
-            "Every pod gets an address, but {} no room for another.",
-            quantity(n, "node has", "nodes have")
-        ),
-    };
-    out += &screen.fold(&result, 0);
-    for finding in &summary.findings {
-        out += &finding.finding_text(screen);
-    }
-    out
 }

@@ -10,8 +10,8 @@ use ipam::capacity::{Capacity, Shortage};
 use ipam::order::BlockOrder;
 use ipam::pools::{Family, Use};
 use ipam_accounting::set::{addr_at, number, size};
-use ipnet::IpNet;
 use ipam_diagnosis::placement::{Host, Shortfall};
+use ipnet::IpNet;
 
 use super::args::share;
 use super::calculator::BlockSizePlan;

@@ -57,7 +57,7 @@ impl User {
         (screen, status)
     }
 
-    /// Runs the commands of a screen from top to bottom.
+    /// Runs the commands of a screen from top to bottom, and those that `simulate` prints.
     pub async fn follow(&self, screen: &str) {
         let commands = command_lines(screen);
         assert!(!commands.is_empty(), "no command is printed:\n{screen}");
@@ -69,21 +69,24 @@ impl User {
             let mut words = command.split_whitespace();
             let skips_a_check = words.any(|word| ["--yes", "-y", "--force"].contains(&word));
             assert!(!skips_a_check, "{command}");
-            self.run(&self.completed(&command)).await;
+            let output = self.run(&self.completed(&command)).await;
+            if command.trim().starts_with("ipamctl simulate ") {
+                Box::pin(self.follow(&output.replace('\r', ""))).await;
+            }
         }
     }
 
     /// Replaces the words that stand for what only a person knows.
     fn completed(&self, command: &str) -> String {
         let chart = repo("charts/ipam-operator").display().to_string();
-        let answers = [("CIDR", &*self.cidr), ("POOL", POOL), ("CHART", &chart)];
+        let answers = [("CIDR", &*self.cidr), ("CHART", &chart)];
         let fill = |command: String, (word, answer)| command.replace(word, answer);
         answers.into_iter().fold(command.into(), fill)
     }
 
     /// Runs a command on a terminal, and answers its question with yes. It may report problems, but
-    /// must not fail.
-    pub async fn run(&self, command: &str) {
+    /// must not fail. Returns its screen.
+    pub async fn run(&self, command: &str) -> String {
         let file = self.home.path().join("command");
         std::fs::write(file, format!("{command}\n")).expect("written");
         let on_terminal = "script --quiet --return --command 'bash command' /dev/null < answer";
@@ -91,6 +94,7 @@ impl User {
         say(format!("$ {}\n{output}{errors}", command.trim()));
         let reports = status == 2 && command.trim().starts_with("ipamctl ");
         assert!(status == 0 || reports, "exit status {status}: {command}");
+        output
     }
 
     async fn shell(&self, script: &str) -> (String, String, i32) {

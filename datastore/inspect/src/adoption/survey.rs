@@ -93,24 +93,45 @@ pub fn survey_of(
 
 /// Returns the case of an address, if it has one. The cache must have its block, if there is one.
 pub fn case_of(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
-    let user = |pod| {
-        let mut user = pod_user(cache, scope, ip, pod)?;
-        refuse_on_foreign_node(cache, scope, (ip, pod), &mut user);
-        Some(user)
-    };
-    case_with(cache, scope, ip, user)
+    case_in(cache, scope, ip, || pool_of(cache, ip))
 }
 
 /// Does the same as [`case_of`] for an address that a finding calls unallocated. Its node may look
 /// foreign, but a second read has then shown otherwise.
 pub fn case_of_finding(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
-    case_with(cache, scope, ip, |pod| pod_user(cache, scope, ip, pod))
+    case_with(
+        cache,
+        scope,
+        ip,
+        || pool_of(cache, ip),
+        |pod| pod_user(cache, scope, ip, pod),
+    )
+}
+
+/// Does the same as [`case_of`] as if a pool contained the address, as one that is planned will.
+pub fn case_in_any_pool(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
+    case_in(cache, scope, ip, || Some(String::new()))
+}
+
+fn case_in(
+    cache: &Inventory,
+    scope: &IpamScope,
+    ip: IpAddr,
+    pool: impl FnOnce() -> Option<String>,
+) -> Option<Case> {
+    let user = |pod| {
+        let mut user = pod_user(cache, scope, ip, pod)?;
+        refuse_on_foreign_node(cache, scope, (ip, pod), &mut user);
+        Some(user)
+    };
+    case_with(cache, scope, ip, pool, user)
 }
 
 fn case_with(
     cache: &Inventory,
     scope: &IpamScope,
     ip: IpAddr,
+    pool: impl FnOnce() -> Option<String>,
     pod_user: impl Fn(PodId) -> Option<User>,
 ) -> Option<Case> {
     let slot = cache.allocations_at(ip).next().map(|(_, _, slot)| slot);
@@ -132,7 +153,7 @@ fn case_with(
             .filter_map(|node| node_user(cache, scope, ip, *node)),
     );
     let holder = slot.map(|slot| holder(cache, slot));
-    Case::decide(ip, pool_of(cache, ip), users, holder)
+    Case::decide(ip, pool(), users, holder)
 }
 
 /// Returns whether the subject of a finding is a handle or affinity of a lost block that is still in

@@ -52,8 +52,9 @@ fn a_pod_on_a_node_without_calico_is_refused_until_its_address_is_reserved() {
     assert_eq!(
         Vec::from_iter(steps.iter().map(|step| step.clause(&Target::default()))),
         [
-            "add 10.0.0.17 to an IPReservation for as long as the other plugin serves pods; \
-             reserve its range only if the pool has enough room outside of that"
+            "check that the pools keep room without 10.0.0.17, and run what this \
+             prints to create an IPReservation; it is needed for as long as the other plugin \
+             serves pods: `ipamctl simulate --reserve 10.0.0.17/32`"
         ]
     );
     cluster.lab.reserve("r", &["10.0.0.17"]);

@@ -12,9 +12,9 @@ use ipam_objects::requests::PodGroup;
 use ipam_objects::workloads::Workload;
 
 use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, is_not_ready, rolls};
-use crate::drain::pool::{Drained, Edits};
 use crate::Forecast;
 use crate::drain::DrainInput;
+use crate::drain::pool::{Drained, Edits};
 
 /// What tells residents with the same remedy apart. They are listed in the order of the fields.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,11 +75,7 @@ struct Search<'a> {
 }
 
 impl<'a> Residents<'a> {
-    pub fn find(
-        input: &'a DrainInput<'a>,
-        pool: &'a Drained,
-        forecast: &'a Forecast<'a>,
-    ) -> Self {
+    pub fn find(input: &'a DrainInput<'a>, pool: &'a Drained, forecast: &'a Forecast<'a>) -> Self {
         let mut groups = input.dump.requests.groups();
         let mut search = Search {
             has_controllers: input.is_live || groups.any(|(g, _)| g.workload.is_some()),

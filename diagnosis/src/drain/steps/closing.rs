@@ -4,11 +4,10 @@ use ipam::pools::{PoolState, Use};
 use ipam_accounting::plural::quantity;
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::requests::POOLS;
-use serde_json::json;
 
-use crate::Command;
-use super::super::pool::NO_NODE;
 use super::{Plan, Stage, step};
+use crate::Command;
+use crate::trial::Change;
 
 /// Name of the pod that shows whether new pods start.
 const PROBE: &str = "ipamctl-probe";
@@ -16,21 +15,17 @@ const PROBE: &str = "ipamctl-probe";
 const PROBE_IMAGE: &str = "registry.k8s.io/pause:3.10";
 
 impl Plan<'_> {
-    fn patch_disabled(&self, is_disabled: bool) -> Command {
-        let patch = json!({"spec": {"disabled": is_disabled}}).to_string();
-        let command = Command::kubectl("patch").value(self.pool_object());
-        command.words("--type merge -p").value(patch)
-    }
-
-    /// Returns the command that undoes [`Self::disable`]. A deletion cannot be undone.
-    pub(super) fn reopen(&self) -> Option<Command> {
+    /// Returns the commands that undo [`Self::disable`]; none if that is impossible or would do harm.
+    pub(super) fn reopen(&self) -> Vec<Command> {
         if self.pool.state == PoolState::Deleting {
-            None
-        } else if self.pool.is_managed {
-            Some(self.edit_installation())
-        } else {
-            Some(self.patch_disabled(false))
+            return Vec::new();
         }
+        let steps = self
+            .closed
+            .clone()
+            .take(Change::Reopen(self.pool.name.clone()));
+        let steps = steps.unwrap_or_default().into_iter();
+        steps.filter_map(|step| step.command).collect()
     }
 
     /// Returns a warning, unless the CNI configurations that the cluster stores were read.
@@ -62,30 +57,9 @@ impl Plan<'_> {
         Some(step(description, []))
     }
 
-    pub(super) fn disable(&self) -> Stage {
-        if !self.pool.is_managed {
-            let description = "Disable the pool. Running pods keep their addresses.";
-            return step(description, [self.patch_disabled(true)]);
-        }
-        let setting;
-        let result;
-        if self.pool.can_be_disabled {
-            setting = "disableNewAllocations: true".into();
-            result = "{.spec.disabled}=true".into();
-        } else {
-            setting = format!("nodeSelector: \"{NO_NODE}\"");
-            result = format!("{{.spec.nodeSelector}}={NO_NODE}");
-        }
-        let description = format!(
-            "The Tigera operator manages the pool, and would undo a direct change. Set `{setting}` \
-             for {} in spec.calicoNetwork.ipPools of the Installation, or in the Helm values that \
-             it comes from. Go on only when the pool has changed: the operator needs Calico's API \
-             server for that.",
-            self.pool.cidr
-        );
-        let wait = Command::kubectl("wait").value(self.pool_object());
-        let wait = wait.words("--for").value(format!("jsonpath={result}"));
-        step(description, [self.edit_installation(), wait])
+    pub(super) fn disable(&self) -> Option<Stage> {
+        let steps = self.disabling.as_ref().ok()?;
+        Some(Stage::of("", steps, "Running pods keep their addresses."))
     }
 
     /// Returns a namespace that names no pool, because an annotation overrides the CNI

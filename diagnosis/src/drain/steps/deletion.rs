@@ -7,14 +7,10 @@ use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
-use crate::Command;
 use super::super::pool::allows;
 use super::unready::REPAIR;
 use super::{Plan, Stage, step};
-
-/// Where the Tigera operator has its list of pools.
-const POOL_LIST: &str =
-    "spec.calicoNetwork.ipPools of the Installation, or the Helm values that it comes from";
+use crate::trial::{Change, POOL_LIST, edit_installation};
 
 /// What has to wait while pods hang.
 const KEEP_THE_POOL: &str = "Do not delete the pool until these pods run, are gone, or are known to \
@@ -50,12 +46,16 @@ impl Plan<'_> {
         );
         let mut steps = Vec::from_iter(self.investigate_hanging_pods(KEEP_THE_POOL));
         steps.push(step(check, []));
+        let deletion = match self
+            .closed
+            .clone()
+            .take(Change::Delete(self.pool.name.clone()))
+        {
+            Ok(deletion) => deletion,
+            Err(refusal) => return vec![Stage::refused(&refusal)],
+        };
         if self.pool.is_managed {
-            let description = format!(
-                "Remove {cidr} from {POOL_LIST}. Keep the list, even if it is empty. The Tigera \
-                 operator then deletes the pool."
-            );
-            steps.push(step(description, [self.edit_installation()]));
+            steps.push(Stage::of("", &deletion, ""));
             return steps;
         }
         let preparation = if self.input.facts.calico.is_operator_managed() {
@@ -71,9 +71,7 @@ impl Plan<'_> {
                 return steps;
             }
         }
-        let description = format!("Delete the pool.{}", self.blocks_left_behind());
-        let delete = Command::kubectl("delete").value(self.pool_object());
-        steps.push(step(description, [delete]));
+        steps.push(Stage::of("", &deletion, &self.blocks_left_behind()));
         steps
     }
 
@@ -102,7 +100,7 @@ impl Plan<'_> {
             );
             return Preparation::Blocked(step(description, []));
         };
-        Preparation::Possible(step(description, [self.edit_installation()]))
+        Preparation::Possible(step(description, [edit_installation()]))
     }
 
     /// Returns the CIDR of the pool that serves the pods of the family from now on: the one that
@@ -186,7 +184,7 @@ impl Plan<'_> {
             "; `calicoctl delete ippool` leaves none"
         };
         format!(
-            " This leaves {} for the operator to release, and until then Calico refuses another \
+            "This leaves {} for the operator to release, and until then Calico refuses another \
              block size for the range{alternative}.",
             quantity(count, "empty block", "empty blocks")
         )

@@ -1,44 +1,72 @@
 //! The steps about the pools to which pods and tunnels move.
 
+use std::collections::BTreeMap;
+
+use ipam::audit::AnyFinding;
+use ipam::pools::{Family, enabled};
 use ipam_accounting::plural::quantity;
 
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
-use crate::Remedies;
+use crate::trial::{Change, NewPool};
+use crate::{Affected, Command, Remedies};
 
 impl Plan<'_> {
     /// Returns the steps that must precede all others, if pods would get no address or a wrong one.
     pub(super) fn prepare_destination(&self, room: &Elsewhere) -> Vec<Stage> {
         let mut steps = Vec::new();
         let remedies = Remedies::new(&self.input.facts);
-        for finding in &room.findings {
-            let advice = Vec::from_iter(remedies.steps_for(finding).into_iter().map(|s| s.text));
+        for group in remedies.groups(&room.findings) {
+            let describe = |finding: &&AnyFinding| {
+                let kind = finding.kind.name();
+                format!("Pool {} {} ({kind}).", finding.object.name, finding.message)
+            };
+            let findings = Vec::from_iter(group.findings.iter().map(describe)).join(" ");
+            steps.push(Stage::of(&findings, &group.steps, ""));
+        }
+        if !room.unprotected.is_empty() {
             let description = format!(
-                "Pool {} {} ({}). First {}.",
-                finding.object.name, finding.message, finding.kind.name(), advice.join("; ")
+                "A pod that moves could get an address that is in use without an allocation: {}. \
+                 Protect such addresses first.",
+                Affected::of(&room.unprotected).phrase(3)
             );
-            steps.push(step(description, []));
+            steps.push(step(description, [Command::ipamctl("adopt")]));
         }
         if room.shortfalls.is_empty() {
             steps.extend(self.redirect_to_target(room));
         } else {
-            steps.push(self.make_room());
+            steps.push(self.make_room(room));
         }
         steps
     }
 
-    fn make_room(&self) -> Stage {
-        let place = if self.pool.is_managed {
-            " to spec.calicoNetwork.ipPools of the Installation"
+    /// Returns the step that adds a pool like the drained one, for all that has to move.
+    fn make_room(&self, room: &Elsewhere) -> Stage {
+        let family = self.pool.family();
+        let name = if family == Family::V4 { "IPv4" } else { "IPv6" };
+        let mut missing = BTreeMap::<&str, usize>::new();
+        for shortfall in room.shortfalls.iter().filter(|s| s.family == name) {
+            *missing.entry(&shortfall.node).or_default() += shortfall.missing;
+        }
+        if missing.is_empty() {
+            let description =
+                "Make room first: a new pod would get no address of the other family.";
+            return step(description, [Command::ipamctl("doctor")]);
+        }
+        let mut pools = enabled(self.input.facts.pools, family).into_iter();
+        let why = if pools.any(|other| other.name != self.pool.name) {
+            "Make room first.".into()
         } else {
-            ""
+            format!("Make room first: there is no other enabled {name} pool.")
         };
-        let description = format!(
-            "Make room first: add a pool{place} that selects the same nodes and has the same \
-             encapsulation, NAT and allowed uses. A pool for pods belongs within the cluster CIDR \
-             of Kubernetes. `ipamctl simulate --help` shows how to try such changes."
-        );
-        step(description, [])
+        let mut trial = self.closed.clone();
+        let pool = NewPool::like(&trial, family, std::slice::from_ref(&self.pool.name));
+        let pool = pool.for_nodes(missing.into_values(), 0);
+        Stage::of(
+            &why,
+            &trial.advise(Change::AddPool(pool), "the move needs"),
+            "",
+        )
     }
 
     /// Returns a step if pods would move to another pool than the one that the user has named.

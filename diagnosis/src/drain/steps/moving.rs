@@ -7,9 +7,9 @@ use ipam_objects::text::escape_json;
 use ipam_objects::workloads::Workload;
 use serde_json::{Value, json};
 
-use crate::Command;
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
+use crate::Command;
 
 /// Maximum number of addresses in one command.
 const ADDRESSES_PER_COMMAND: usize = 500;
@@ -146,9 +146,6 @@ impl<'a> Plan<'a> {
             {
                 vec![self.for_calico_node("rollout restart")]
             }
-            Remedy::Leaked => (Vec::from_iter(addresses()).chunks(ADDRESSES_PER_COMMAND))
-                .map(|ips| Command::ipamctl("release").values(ips))
-                .collect(),
             Remedy::Kept | Remedy::Unknown => Vec::from_iter(
                 addresses()
                     .next()
@@ -158,8 +155,30 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Returns the step for the leaks of the pool, with the conditions of every release.
+    fn release_leaks(&self) -> Option<Stage> {
+        let cache = self.input.facts.cache;
+        let ips = Vec::from_iter(
+            self.residents_with(Remedy::Leaked)
+                .flat_map(|r| &r.addresses),
+        );
+        let allocations = ips.iter().flat_map(|ip| cache.allocations_at(**ip));
+        let leaks = Vec::from_iter(allocations.filter_map(|(at, ..)| self.forecast.leak(at)));
+        let chunks = ips.chunks(ADDRESSES_PER_COMMAND);
+        let mut commands = chunks.map(|ips| Command::ipamctl("release").values(ips));
+        let text = Remedy::Leaked.text();
+        let text = format!("{} ({})", text.instruction, text.name);
+        let first = self.forecast.release_of(text, &leaks, commands.next()?);
+        let mut stage = Stage::of("", &[first], "");
+        stage.commands.extend(commands);
+        Some(stage)
+    }
+
     /// Returns the step for a remedy, if anything needs it.
     pub(super) fn remedy_step(&self, remedy: Remedy) -> Option<Stage> {
+        if remedy == Remedy::Leaked {
+            return self.release_leaks();
+        }
         let commands = self.remedy_commands(remedy);
         // Without a command, the step would advise a restart or an edit that has to wait.
         let needs_command = matches!(remedy, Remedy::Restart | Remedy::CniConfiguration);

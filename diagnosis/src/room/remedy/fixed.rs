@@ -2,31 +2,47 @@
 
 use ipam::Error;
 use ipam::pools::{PoolError, enabled};
+use ipam::selector::Labels;
 
+use super::Side;
+use super::measure::Draft;
 use crate::naming::Unusable;
-use crate::room::bench::has_room;
-use crate::room::{Key, Lack, Need, Shortage};
+use crate::need::Need;
+use crate::placement::Host;
+use crate::restarts::CalicoNodes;
+use crate::room::Lack;
+use crate::room::outcome::has_room;
+use crate::trial::{Change, Setting, Trial, edit_pool};
 use crate::{Affected, Command, Facts, Step};
 
-/// What a person replaces by the name of a pool.
-const POOL: &str = "POOL";
 /// Similarity, from 0 to 1, from which a name counts as a misspelling of another.
 const SIMILAR: f64 = 0.7;
+/// Number of pools whose selectors are quoted.
+const QUOTED: usize = 3;
 
 /// Returns the steps for a shortage that neither a release nor more addresses can end.
-pub(super) fn for_refusal(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> Option<Vec<Step>> {
-    Some(match &key.lack {
-        Lack::Unusable(unusable) => name_another_pool(facts, key, shortage, unusable),
-        Lack::Unselected => compare_labels(facts, shortage),
-        Lack::NeedsStrictAffinity | Lack::Refused(_) => {
-            vec![for_error(facts, shortage.room.refusal.as_ref())]
-        }
+pub(super) fn for_refusal(
+    facts: &Facts<'_>,
+    draft: &Draft<'_>,
+    side: Side<'_>,
+) -> Option<Vec<Step>> {
+    Some(match &side.key.lack {
+        Lack::Unusable(unusable) => name_another_pool(facts, draft, side, unusable),
+        Lack::Unselected => vec![compare_labels(facts, side)],
+        Lack::NeedsStrictAffinity => require_strict_affinity(draft.trial.clone()),
+        Lack::Refused(_) => vec![for_error(facts, side.shortage.room.refusal.as_ref())],
         _ => return None,
     })
 }
 
+/// Returns the steps for Windows nodes in a cluster without strict affinity.
+pub(crate) fn require_strict_affinity(mut trial: Trial<'_>) -> Vec<Step> {
+    let change = Change::Configure(Setting::StrictAffinity(true));
+    trial.advise(change, "Windows requires")
+}
+
 /// Returns the step for a shortage for which no tried remedy is enough.
-pub(super) fn last_resort(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> Step {
+pub(super) fn last_resort(facts: &Facts<'_>, Side { key, shortage }: Side<'_>) -> Step {
     if key.lack == Lack::SingleBlock {
         return Step::say(
             "a Windows node gets only one block, so run fewer pods on it, or give it a larger \
@@ -35,7 +51,7 @@ pub(super) fn last_resort(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> 
         );
     }
     let node = shortage.needs.keys().next();
-    let node = node.map(|need| facts.cache.node_text(need.node));
+    let node = node.map(|pods| facts.cache.node_text(pods.node));
     Step::run(
         "a further pool with the same settings would not help, so see what limits the node",
         Command::ipamctl("explain").value(format!("node/{}", node.unwrap_or_default())),
@@ -43,89 +59,142 @@ pub(super) fn last_resort(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> 
 }
 
 /// Returns the steps that replace an unusable pool by one with room: by one with a similar name, or
-/// by one that the user chooses.
+/// else by the first, or else by a new one.
 fn name_another_pool(
     facts: &Facts<'_>,
-    key: &Key,
-    shortage: &Shortage,
+    draft: &Draft<'_>,
+    side: Side<'_>,
     unusable: &Unusable,
 ) -> Vec<Step> {
     let wrong = unusable.entry.as_str();
-    let choices = pools_with_room(facts, key, shortage);
+    let choices = pools_with_room(facts, &draft.trial, side);
     let exists = facts.pools.iter().any(|row| row.key == wrong);
     let similarity = |name: &&String| strsim::normalized_damerau_levenshtein(name, wrong);
     let similar = choices
         .iter()
         .filter(|name| !exists && similarity(name) >= SIMILAR);
     let meant = similar.max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    let new = meant.map_or(POOL, String::as_str);
-    let replace = |entries: &[String]| {
-        let entries = entries.iter().map(|e| if e == wrong { new } else { e });
-        entries.map(str::to_owned).collect()
+    let mut steps = Vec::new();
+    let (new, first) = match (meant, choices.split_first()) {
+        (Some(meant), _) => (meant.clone(), format!("pool {meant} was meant")),
+        (None, Some((only, []))) => (only.clone(), format!("the pods should use pool {only}")),
+        (None, Some((first, others))) => {
+            let others = Affected::of(others).phrase(4);
+            let that = format!("the pods should use pool {first}, or else name another ({others})");
+            (first.clone(), that)
+        }
+        (None, None) => {
+            let pool = draft.new_pool(side);
+            let name = pool.name.clone();
+            let purpose = "is needed because no other one has room";
+            steps = draft.trial.clone().advise(Change::AddPool(pool), purpose);
+            (name.clone(), format!("pool {name} exists"))
+        }
     };
-    let mut steps = shortage.namings.steps(key.family, replace);
-    if meant.is_none() {
-        let commands = steps.iter_mut().filter_map(|step| step.command.as_mut());
-        for command in commands.filter(|c| c.argv.iter().any(|word| word.contains(POOL))) {
-            command.placeholders.push(POOL.into());
+    let replace = |entries: &[String]| {
+        let entries = entries.iter().map(|e| if e == wrong { &new } else { e });
+        entries.cloned().collect()
+    };
+    let namings = &side.shortage.namings;
+    let mut naming = namings.steps(CalicoNodes::of(facts), side.key.family, replace);
+    if let Some(step) = naming.first_mut() {
+        step.first = Some(first);
+    }
+    [steps, naming].concat()
+}
+
+/// Returns the node and the need of the first pods of a side.
+fn first_need<'s>(facts: &Facts<'_>, side: Side<'s>) -> Option<(Host, &'s Need)> {
+    let pods = side.shortage.needs.keys().next()?;
+    let need = pods
+        .needs
+        .iter()
+        .find(|need| need.family == side.key.family)?;
+    Some((Host::of(facts.cache, pods.node), need))
+}
+
+/// Returns the enabled pools in which the first pods of a side would get an address.
+fn pools_with_room(facts: &Facts<'_>, trial: &Trial<'_>, side: Side<'_>) -> Vec<String> {
+    let family = side.key.family;
+    let mut pools = Vec::from_iter(
+        enabled(facts.pools, family)
+            .into_iter()
+            .map(|pool| pool.name),
+    );
+    if let Some((host, need)) = first_need(facts, side) {
+        let mut capacity = trial.copy();
+        pools.retain(|pool| {
+            let need = Need::new(
+                facts.pools,
+                family,
+                need.namespace.clone(),
+                std::slice::from_ref(pool),
+            );
+            has_room(&mut capacity, trial, &host, &need)
+        });
+    }
+    pools
+}
+
+/// Returns the step that sets the selectors of the pools beside the labels that they ask for.
+fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
+    let mut comparisons = Vec::new();
+    if let Some((host, need)) = first_need(facts, side) {
+        let node = format!("node {}", host.name);
+        for other in enabled(facts.pools, side.key.family) {
+            let Ok(of_nodes) = &other.node_selector else {
+                continue;
+            };
+            let comparison = if other.pool.manual {
+                "serves only pods that name it".into()
+            } else if of_nodes.matches(&host.labels) {
+                mismatch(
+                    &other.pool.namespace_selector,
+                    "the namespace",
+                    &need.namespace,
+                )
+            } else {
+                mismatch(&other.pool.node_selector, &node, &host.labels)
+            };
+            comparisons.push(format!("pool {} {comparison}", other.name));
         }
     }
-    if let Some(step) = steps.first_mut() {
-        step.first = Some(match (meant, Affected::of(&choices).phrase(5)) {
-            (Some(meant), _) => format!("pool {meant} was meant"),
-            (None, names) if names.is_empty() => {
-                format!("{POOL} is a pool that you have added, because no other one has room")
-            }
-            (None, names) => format!("{POOL} is the pool that the pods should use ({names})"),
-        });
+    let more = comparisons.len().saturating_sub(QUOTED);
+    comparisons.truncate(QUOTED);
+    if more > 0 {
+        comparisons.push(format!("{more} more do not select it either"));
     }
-    steps
+    Step::say(format!(
+        "give the node or the namespace the label that its pool selects: {}",
+        comparisons.join("; ")
+    ))
 }
 
-/// Returns the enabled pools in which the first need of a shortage would get an address.
-fn pools_with_room(facts: &Facts<'_>, key: &Key, shortage: &Shortage) -> Vec<String> {
-    let mut pools = enabled(facts.pools, key.family);
-    if let Some(requests) = facts.requests
-        && let Some(need) = shortage.needs.keys().next()
-    {
-        let mut capacity = requests.capacity.clone();
-        pools.retain(|pool| {
-            let need = Need {
-                named: vec![pool.cidr],
-                ..need.clone()
-            };
-            has_room(facts, &mut capacity, &need, facts.now)
-        });
+/// Quotes a selector, and those labels of an object that it mentions.
+fn mismatch(selector: &str, object: &str, labels: &Labels) -> String {
+    if selector.is_empty() {
+        return "is not for pods".into();
     }
-    pools.into_iter().map(|pool| pool.name).collect()
-}
-
-fn compare_labels(facts: &Facts<'_>, shortage: &Shortage) -> Vec<Step> {
-    let node = shortage.needs.keys().next();
-    let node = node.map(|need| facts.cache.node_text(need.node));
-    let labels = Command::kubectl("get node").values(node);
-    let selectors = Command::kubectl("get").value(facts.resource("ippools"));
-    vec![
-        Step::run("read the labels of the node", labels.words("--show-labels")),
-        Step::run(
-            "compare them, and those of the namespace, with the selectors of the pools, and add \
-             the label that is missing",
-            selectors.words("-o yaml"),
-        ),
-    ]
+    let is_of_key = |c: char| c.is_alphanumeric() || "-_./".contains(c);
+    let words = Vec::from_iter(selector.split(|c| !is_of_key(c)));
+    let mentioned = labels
+        .iter()
+        .filter(|(key, _)| words.contains(&key.as_str()));
+    let mentioned = Vec::from_iter(mentioned.map(|(key, value)| format!("{key}={value}")));
+    if mentioned.is_empty() {
+        return format!("selects {selector}, and {object} has no such label");
+    }
+    format!(
+        "selects {selector}, and {object} has {}",
+        mentioned.join(", ")
+    )
 }
 
 fn for_error(facts: &Facts<'_>, error: Option<&Error>) -> Step {
     match error {
         Some(Error::Pool(PoolError::BadSelector(pool, _))) => {
-            let command = Command::kubectl("edit").value(facts.resource("ippools"));
-            Step::run("correct the selector", command.value(pool))
+            edit_pool(facts, pool, "correct the selector")
         }
-        Some(Error::StrictAffinityRequired) => Step::run(
-            "switch strict affinity on",
-            Command::ipamctl("configure --strict-affinity true"),
-        )
-        .after_checking("each node can have a block of its own, because none can borrow any more"),
         Some(Error::InvalidConfig(_)) => Step::run(
             "read the IPAM configuration, and correct it with the command `configure`",
             Command::ipamctl("show --configuration"),

@@ -6,7 +6,6 @@ use ipam::model::Config;
 use ipam::{MemStore, Owner, Time};
 use ipam_diagnosis::placement::{Placement, PlacementResult};
 
-use super::super::changes::new_pool;
 use super::*;
 
 /// Really assigns the addresses of the nodes, one after the other.
@@ -51,7 +50,7 @@ fn compare(plan: &Plan, cidr: &str, block_size: u8, reserved: &str) -> BlockSize
     let empty = block_on(Capacity::read(&MemStore::new(), Vec::new())).expect("read");
     let mut capacity = empty.with_config(plan.config.clone());
     capacity.reserve(&reserved);
-    capacity.put_pool(POOL, new_pool(net(cidr), block_size));
+    capacity.put_pool(POOL, ipam_diagnosis::default_pool(net(cidr), block_size));
     let pool = PlannedPool {
         plan,
         cidr: net(cidr),

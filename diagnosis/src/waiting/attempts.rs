@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use futures::executor::block_on;
 use ipam::audit::OtherIpam;
-use ipam::capacity::{Capacity, Shortage, Simulation};
+use ipam::capacity::{Capacity, Shortage};
 use ipam::model::{Config, NodeKind};
 use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::facts::OwnerClass;
@@ -16,37 +15,42 @@ use super::Pod;
 use super::cause::Cause;
 use super::fixed::FixedAddresses;
 use crate::naming::{NamedBy, Naming};
-use crate::room::Wish;
+use crate::need::{Need, index_of, usual_families};
+use crate::placement::{FAMILIES, Host, Placement};
 use crate::{Facts, Forecast, Requests};
 
-const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 /// Maximum number of pods that get an address. Further ones are only asked whether they would.
 const ASSIGNED: usize = 5000;
 
-/// What a pod meets in the trial.
+/// What a pod meets in the copy.
 pub(super) enum Tried {
-    /// It gets an address for each of these wishes.
-    Served(Vec<Wish>),
-    /// It gets none for this wish. The shortage is `None` if a named pool is unusable.
-    Short(Box<Wish>, Option<Shortage>),
+    /// It gets an address for each of these needs.
+    Served(Vec<Need>),
+    /// It gets none for the need with the index `at`.
+    Short {
+        needs: Vec<Need>,
+        at: usize,
+        /// `None` if a named pool is unusable.
+        shortage: Option<Shortage>,
+    },
     /// It waits for another cause.
     Other(Cause),
 }
 
 /// Assigns addresses to waiting pods in a copy of the IPAM objects, by the same rules as in a
 /// cluster. The addresses stay assigned, so that several pods compete as they do in a cluster.
-pub(super) struct Trial<'a> {
+pub(super) struct Attempts<'a> {
     facts: &'a Facts<'a>,
     requests: Requests<'a>,
     /// The objects before the first assignment.
     pub before: Capacity,
     /// The enabled pools of IPv4, and of IPv6.
     pub enabled: [Vec<Enabled>; 2],
-    simulation: Simulation,
+    placement: Placement,
     assigned: usize,
     fixed: FixedAddresses<'a>,
-    /// Whether a pod needs IPv4, and IPv6, unless an annotation chooses.
-    families: [bool; 2],
+    /// What a pod needs unless an annotation chooses.
+    families: Vec<Family>,
     /// The groups of the pods that name pools themselves, by namespace and name.
     naming_pods: BTreeMap<(&'a str, &'a str), &'a PodGroup>,
     doubt: Option<Doubt>,
@@ -55,8 +59,8 @@ pub(super) struct Trial<'a> {
 /// Something that is unknown about Calico.
 struct Doubt {
     unknown: &'static str,
-    /// A simulation that assumes the worst about it.
-    worst: Simulation,
+    /// A copy that assumes the worst about it.
+    worst: Placement,
 }
 
 impl Doubt {
@@ -74,20 +78,20 @@ impl Doubt {
         });
         let worst = capacity.clone().with_config(config);
         let worst = worst.with_take_over(takes_over.unwrap_or(false));
-        let worst = worst.simulation(facts.now);
+        let worst = Placement::new(worst, Default::default(), facts.now);
         Some(Self { unknown, worst })
     }
 }
 
-impl<'a> Trial<'a> {
-    pub fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>, requests: Requests<'a>) -> Self {
+impl<'a> Attempts<'a> {
+    pub fn new(
+        facts: &'a Facts<'a>,
+        forecast: &'a Forecast<'a>,
+        requests: Requests<'a>,
+        capacity: &'a Capacity,
+    ) -> Self {
         let asked = &requests.dump.requests;
         let enabled = FAMILIES.map(|family| enabled(facts.pools, family));
-        // A cluster may have pools of a family that its pods do not use.
-        let families = asked.default_families().unwrap_or_else(|| {
-            let [v4, v6] = enabled.each_ref().map(|pools| !pools.is_empty());
-            [v4 || !v6, v6]
-        });
         let mut naming_pods = BTreeMap::new();
         for (group, names) in asked.groups() {
             if POOLS
@@ -100,14 +104,14 @@ impl<'a> Trial<'a> {
         Self {
             facts,
             requests,
-            before: requests.capacity.clone(),
-            simulation: requests.capacity.clone().simulation(facts.now),
+            before: capacity.clone(),
+            placement: Placement::new(capacity.clone(), Default::default(), facts.now),
             enabled,
             assigned: 0,
-            fixed: FixedAddresses::new(facts, forecast, requests),
-            families,
+            fixed: FixedAddresses::new(facts, forecast, requests, capacity),
+            families: usual_families(facts),
             naming_pods,
-            doubt: Doubt::of(facts, requests.capacity),
+            doubt: Doubt::of(facts, capacity),
         }
     }
 
@@ -141,7 +145,7 @@ impl<'a> Trial<'a> {
         {
             return Tried::Other(cause);
         }
-        self.assign(pod, self.wishes(pod))
+        self.assign(pod, self.needs(pod))
     }
 
     /// Returns the cause for a pod on which the plugin has recorded an address that is still
@@ -207,41 +211,38 @@ impl<'a> Trial<'a> {
         {
             return None;
         }
-        let wishes = self.wishes(pod);
-        wishes.iter().find_map(|wish| match &wish.unusable {
+        let host = Host::of(self.facts.cache, pod.node);
+        let needs = self.needs(pod);
+        needs.iter().find_map(|need| match &need.unusable {
             Some(unusable) => Some(format!("pool {} {}", unusable.entry, unusable.why)),
-            None => self.shortage_now(wish).map(|why| why.to_string()),
+            None => self.shortage_now(&host, need).map(|why| why.to_string()),
         })
     }
 
-    fn shortage_now(&mut self, Wish { need, .. }: &Wish) -> Option<Shortage> {
-        let facts = self.facts;
-        let request = need.request(facts);
-        let labels = need.labels(facts);
+    fn shortage_now(&mut self, host: &Host, need: &Need) -> Option<Shortage> {
+        let request = need.request(host);
+        let labels = host.labels.clone();
         let room = self
             .before
-            .room(&request, need.family, labels, 1, facts.now);
+            .room(&request, need.family, labels, 1, self.facts.now);
         room.shortage
     }
 
-    /// Returns what a pod asks of the pools of each family that it needs; nothing if it names its
-    /// addresses. A mistake in the pools of the other family counts, too.
-    fn wishes(&self, pod: &Pod<'_>) -> Vec<Wish> {
-        let Ok(PodRequest::Any { pools, families }) = &pod.request else {
+    /// Returns what a pod asks of the pools; nothing if it names its addresses.
+    fn needs(&self, pod: &Pod<'_>) -> Vec<Need> {
+        let Ok(request) = &pod.request else {
             return Vec::new();
         };
-        let needed = families.unwrap_or(self.families);
         let labels = self.requests.dump.namespaces.get(pod.namespace);
-        let mut wishes = Vec::new();
-        for (at, family) in FAMILIES.into_iter().enumerate() {
-            let naming = self.naming(pod, family, &pools[at]);
-            let is_mistaken = |naming: &Naming| naming.cidrs(self.facts, family).is_err();
-            if needed[at] || naming.as_ref().is_some_and(is_mistaken) {
-                let labels = labels.cloned().unwrap_or_default();
-                wishes.push(Wish::new(self.facts, pod.node, family, labels, naming));
-            }
-        }
-        wishes
+        Need::of_families(request, &self.families, |family, entries| {
+            let labels = labels.cloned().unwrap_or_default();
+            Need::named_in(
+                self.facts.pools,
+                family,
+                labels,
+                self.naming(pod, family, entries),
+            )
+        })
     }
 
     /// Returns where the pools of a pod are named. `entries` are those of its annotations.
@@ -249,7 +250,7 @@ impl<'a> Trial<'a> {
         if entries.is_empty() {
             return Naming::of_cni_config(self.facts, family);
         }
-        let key = POOLS[usize::from(family == Family::V6)];
+        let key = POOLS[index_of(family)];
         let by = match self.naming_pods.get(&(pod.namespace, pod.name)) {
             Some(group) if !group.annotations.list(key).is_empty() => NamedBy::Pod {
                 namespace: pod.namespace.into(),
@@ -261,19 +262,23 @@ impl<'a> Trial<'a> {
         Some(Naming { by, entries })
     }
 
-    /// Assigns an address for each wish.
-    fn assign(&mut self, pod: &Pod<'_>, mut wishes: Vec<Wish>) -> Tried {
-        if let Some(at) = wishes.iter().position(|wish| wish.unusable.is_some()) {
-            return Tried::Short(wishes.swap_remove(at).into(), None);
-        }
-        let refusal = if self.assigned < ASSIGNED {
-            assign_all(self.facts, &mut self.simulation, &wishes)
+    /// Assigns an address for each need.
+    fn assign(&mut self, pod: &Pod<'_>, needs: Vec<Need>) -> Tried {
+        let host = Host::of(self.facts.cache, pod.node);
+        let refusal = if let Some(at) = needs.iter().position(|need| need.unusable.is_some()) {
+            Some((at, None))
+        } else if self.assigned < ASSIGNED {
+            self.placement.pods(&host, &needs, 1).refusal
         } else {
-            let mut all = wishes.iter().enumerate();
-            all.find_map(|(at, wish)| Some((at, self.shortage_now(wish)?)))
+            let mut all = needs.iter().enumerate();
+            all.find_map(|(at, need)| Some((at, Some(self.shortage_now(&host, need)?))))
         };
         if let Some((at, shortage)) = refusal {
-            return Tried::Short(wishes.swap_remove(at).into(), Some(shortage));
+            return Tried::Short {
+                needs,
+                at,
+                shortage,
+            };
         }
         self.assigned += 1;
         if self.requests.dump.missing.blocks {
@@ -281,33 +286,13 @@ impl<'a> Trial<'a> {
         }
         if let Some(Doubt { unknown, worst }) = &mut self.doubt
             && self.assigned <= ASSIGNED
-            && assign_all(self.facts, worst, &wishes).is_some()
+            && worst.pods(&host, &needs, 1).refusal.is_some()
         {
             let reason = format!("whether IPAM has an address for the pod depends on {unknown}");
             return Tried::Other(Cause::unknown(pod, reason));
         }
-        Tried::Served(wishes)
+        Tried::Served(needs)
     }
-}
-
-/// Assigns an address for each wish, or else none, as the plugin does. Returns the index of the
-/// wish that gets none, and why.
-fn assign_all(
-    facts: &Facts<'_>,
-    simulation: &mut Simulation,
-    wishes: &[Wish],
-) -> Option<(usize, Shortage)> {
-    let mut ips = Vec::new();
-    for (at, Wish { need, .. }) in wishes.iter().enumerate() {
-        let request = need.request(facts);
-        let placed = block_on(simulation.assign(&request, need.family, &need.labels(facts), 1));
-        if let Some(shortage) = placed.shortage {
-            simulation.free(&ips);
-            return Some((at, shortage));
-        }
-        ips.extend(placed.ips);
-    }
-    None
 }
 
 /// Returns the cause for a pod about which a dump says too little.

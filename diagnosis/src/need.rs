@@ -1,0 +1,148 @@
+//! What a pod asks of the pools, once its annotations are resolved.
+
+use ipam::Row;
+use ipam::assign::AutoAssign;
+use ipam::capacity::{NodeRoom, Survey};
+use ipam::model::PoolKind;
+use ipam::pools::{Family, Use, enabled};
+use ipam::selector::Labels;
+use ipam_accounting::facts::NodeId;
+use ipam_objects::requests::PodRequest;
+use ipnet::IpNet;
+
+use crate::Facts;
+use crate::naming::{Naming, Unusable, cidrs_of_entries, first_unusable};
+use crate::placement::{FAMILIES, Host};
+
+/// What a pod asks of the pools of one family.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Need {
+    /// The family.
+    pub family: Family,
+    /// Labels of its namespace.
+    pub(crate) namespace: Labels,
+    /// The pools that it names; none if one of the names is wrong.
+    pub(crate) named: Vec<IpNet>,
+    /// Where these pools are named, if advice needs that.
+    pub(crate) naming: Option<Naming>,
+    /// The named pool for which the plugin refuses the pod.
+    pub(crate) unusable: Option<Unusable>,
+}
+
+/// The needs of a pod on a node, one for each family. The pod starts only if all are met.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PodNeeds {
+    /// The node.
+    pub node: NodeId,
+    /// IPv4 comes first.
+    pub needs: Vec<Need>,
+}
+
+/// Returns the index of a family in an array with an entry for each.
+pub(crate) fn index_of(family: Family) -> usize {
+    usize::from(family == Family::V6)
+}
+
+impl Need {
+    /// Resolves the names or CIDRs in `entries`.
+    pub(crate) fn new(
+        pools: &[Row<PoolKind>],
+        family: Family,
+        namespace: Labels,
+        entries: &[String],
+    ) -> Self {
+        let (named, unusable) = match cidrs_of_entries(pools, entries, family) {
+            Ok(named) => {
+                let unusable = first_unusable(pools, entries, &named);
+                (named, unusable)
+            }
+            Err(mistake) => (Vec::new(), Some(mistake)),
+        };
+        Self {
+            family,
+            namespace,
+            named,
+            naming: None,
+            unusable,
+        }
+    }
+
+    /// Does the same as [`Self::new`], and remembers where the pools are named.
+    pub(crate) fn named_in(
+        pools: &[Row<PoolKind>],
+        family: Family,
+        namespace: Labels,
+        naming: Option<Naming>,
+    ) -> Self {
+        let entries = naming.as_ref().map(|naming| &naming.entries[..]);
+        let need = Self::new(pools, family, namespace, entries.unwrap_or_default());
+        Self { naming, ..need }
+    }
+
+    /// Returns the needs of a pod that gets the `usual` families unless its request chooses; none if
+    /// it names its addresses.
+    pub fn of_request(
+        pools: &[Row<PoolKind>],
+        request: &PodRequest,
+        namespace: &Labels,
+        usual: &[Family],
+    ) -> Vec<Self> {
+        let resolve = |family, entries: &_| Self::new(pools, family, namespace.clone(), entries);
+        Self::of_families(request, usual, resolve)
+    }
+
+    /// Does the same with another way to `resolve` the entries of a family. A mistake in those of a
+    /// family that the pod does not need counts, too, because the plugin resolves both.
+    pub(crate) fn of_families(
+        request: &PodRequest,
+        usual: &[Family],
+        resolve: impl Fn(Family, &[String]) -> Self,
+    ) -> Vec<Self> {
+        let PodRequest::Any { pools, families } = request else {
+            return Vec::new();
+        };
+        let mut needs = Vec::new();
+        for family in FAMILIES {
+            let at = index_of(family);
+            let is_needed = families.map_or(usual.contains(&family), |chosen| chosen[at]);
+            let need = resolve(family, &pools[at]);
+            if is_needed || need.mistake().is_some() {
+                needs.push(need);
+            }
+        }
+        needs
+    }
+
+    /// Returns the entry that is no pool of the family, and ends the request before IPAM is asked.
+    pub(crate) fn mistake(&self) -> Option<&Unusable> {
+        self.unusable.as_ref().filter(|_| self.named.is_empty())
+    }
+
+    /// Returns the request of the CNI plugin, without the numbers of addresses.
+    pub(crate) fn request(&self, host: &Host) -> AutoAssign {
+        host.request(Use::Workload)
+            .namespace(self.namespace.clone())
+            .pools(self.family, &self.named)
+    }
+
+    /// Returns the room that a node has for this need.
+    pub fn room(&self, survey: &mut Survey, host: &Host) -> NodeRoom {
+        survey.node(&self.request(host), self.family, host.labels.clone())
+    }
+}
+
+/// Returns the families that a pod needs unless an annotation chooses.
+pub(crate) fn usual_families(facts: &Facts<'_>) -> Vec<Family> {
+    let of_pods = facts
+        .requests
+        .and_then(|r| r.dump.requests.default_families());
+    // A cluster may have pools of a family that its pods do not use.
+    let is_usual = of_pods.unwrap_or_else(|| {
+        let [v4, v6] = FAMILIES.map(|family| !enabled(facts.pools, family).is_empty());
+        [v4 || !v6, v6]
+    });
+    let families = FAMILIES.into_iter();
+    families
+        .filter(|family| is_usual[index_of(*family)])
+        .collect()
+}

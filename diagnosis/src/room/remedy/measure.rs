@@ -1,0 +1,220 @@
+//! The measures that may end a shortage, and the cluster after them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipam::pools::{Family, PoolState};
+use ipam_accounting::plural::quantity;
+use ipam_accounting::set::overlap;
+use ipnet::IpNet;
+
+use super::Side;
+use crate::restarts::CalicoNodes;
+use crate::room::Lack;
+use crate::room::outcome::Outcome;
+use crate::trial::{Change, NewPool, Refusal, Setting, Trial};
+use crate::{Command, Facts, Step};
+
+/// Maximum number of disabled pools that are tried.
+const MOST_DISABLED: usize = 8;
+
+/// Something that gives pods room.
+#[derive(Clone, Debug)]
+pub(super) enum Measure {
+    Release(Vec<IpAddr>),
+    FreeBlocks(Vec<IpNet>),
+    Configure(Setting),
+    Enable(String),
+    /// The pool is also added to each list of named pools.
+    AddPool(NewPool),
+}
+
+/// The cluster after some measures.
+#[derive(Clone)]
+pub(super) struct Draft<'a> {
+    pub trial: Trial<'a>,
+    /// Whether all leaks are released.
+    pub has_released: bool,
+    /// The families in which a pool was added or enabled.
+    pub with_further_pool: BTreeSet<Family>,
+    /// The pools that were added to each list of named pools.
+    also_named: Vec<IpNet>,
+}
+
+/// A measure that has passed its trial.
+pub(super) struct Stage<'a> {
+    pub measure: Measure,
+    /// The cluster after it.
+    pub draft: Draft<'a>,
+    steps: Vec<Step>,
+    /// The steps that name its pool.
+    naming: Vec<Step>,
+}
+
+impl Stage<'_> {
+    pub fn frees_blocks(&self) -> bool {
+        matches!(self.measure, Measure::FreeBlocks(_))
+    }
+
+    pub fn recreates_pool(&self) -> bool {
+        matches!(&self.measure, Measure::AddPool(pool) if pool.is_deleted_one())
+    }
+
+    /// Returns its steps. `achieves` is a clause that follows "which".
+    pub fn steps(&self, achieves: &str) -> Vec<Step> {
+        if let Measure::FreeBlocks(blocks) = &self.measure {
+            let blocks = quantity(blocks.len(), "empty block", "empty blocks");
+            let text = format!("release the {blocks} of deleted nodes, which {achieves}");
+            return vec![Step::run(text, Command::ipamctl("release --empty-blocks"))];
+        }
+        let mut naming = self.naming.clone();
+        let Some(last) = naming.last_mut() else {
+            return Step::achieving(self.steps.clone(), achieves);
+        };
+        last.text += &format!("; that {achieves}");
+        let added = Step::achieving(self.steps.clone(), "has no effect until it is named");
+        [added, naming].concat()
+    }
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(trial: Trial<'a>) -> Self {
+        Self {
+            trial,
+            has_released: false,
+            with_further_pool: BTreeSet::new(),
+            also_named: Vec::new(),
+        }
+    }
+
+    /// Returns the cluster after a change for which no step is given.
+    pub fn after(&self, change: Change) -> Self {
+        Self {
+            trial: self.trial.after(change),
+            ..self.clone()
+        }
+    }
+
+    /// Returns what the pods of a side get of one family, or of all that they need.
+    pub fn outcome(&self, facts: &Facts<'_>, side: Side<'_>, family: Option<Family>) -> Outcome {
+        let queue = side.shortage.queue(family, &self.also_named);
+        if facts.can_simulate() {
+            Outcome::simulated(facts, &self.trial, &queue)
+        } else {
+            Outcome::counted(facts, &self.trial, &queue, side.key.lack == Lack::Full)
+        }
+    }
+
+    /// Takes measures for a side, one after the other.
+    pub fn attempt(
+        &self,
+        facts: &Facts<'_>,
+        side: Side<'_>,
+        measures: Vec<Measure>,
+    ) -> Result<Vec<Stage<'a>>, Refusal> {
+        let mut stages = Vec::new();
+        let mut draft = self.clone();
+        let family = side.key.family;
+        for measure in measures {
+            let mut naming = Vec::new();
+            let change = match measure.clone() {
+                Measure::Release(ips) => {
+                    draft.has_released = true;
+                    Change::Release(ips)
+                }
+                Measure::FreeBlocks(blocks) => Change::FreeBlocks(blocks),
+                Measure::Configure(setting) => Change::Configure(setting),
+                Measure::Enable(pool) => {
+                    draft.with_further_pool.insert(family);
+                    Change::Enable(pool)
+                }
+                Measure::AddPool(pool) => {
+                    draft.with_further_pool.insert(family);
+                    draft.also_named.push(pool.cidr);
+                    let with_pool =
+                        |old: &[String]| [old, std::slice::from_ref(&pool.name)].concat();
+                    naming = side
+                        .shortage
+                        .namings
+                        .steps(CalicoNodes::of(facts), family, with_pool);
+                    Change::AddPool(pool)
+                }
+            };
+            stages.push(Stage {
+                steps: draft.trial.take_with_room(change)?,
+                draft: draft.clone(),
+                measure,
+                naming,
+            });
+        }
+        Ok(stages)
+    }
+
+    /// Returns the changes of pools and settings that may help a side, the least intrusive first.
+    pub fn candidates(&self, facts: &Facts<'_>, side: Side<'_>) -> Vec<Vec<Measure>> {
+        let new_pool = self.new_pool(side);
+        let raise = Measure::Configure(Setting::BlockLimit(higher_limit(side, &new_pool)));
+        let add = Measure::AddPool(new_pool);
+        match side.key.lack {
+            Lack::BlockLimit => vec![vec![raise.clone()], vec![add, raise]],
+            Lack::NoNewBlocks => {
+                let permit = Measure::Configure(Setting::PermitNewBlocks);
+                vec![vec![permit.clone()], vec![add, permit]]
+            }
+            Lack::NoPool => {
+                let disabled = disabled_pools(facts, side.key.family).into_iter();
+                let enable = disabled.map(|name| vec![Measure::Enable(name)]);
+                enable.chain([vec![add]]).collect()
+            }
+            // A node that has used up its pools may be at its limit of blocks as well.
+            Lack::Full | Lack::StrictAffinity => vec![vec![add.clone()], vec![add, raise]],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns a pool with room for the waiting pods, a block for each node, and a quarter more
+    /// addresses if the present ones are nearly used up.
+    pub fn new_pool(&self, Side { key, shortage }: Side<'_>) -> NewPool {
+        let mut by_node = BTreeMap::<_, usize>::new();
+        for (pods, count) in &shortage.needs {
+            *by_node.entry(pods.node).or_default() += count;
+        }
+        let for_growth = if shortage.usage.is_nearly_full() {
+            shortage.usage.usable / 4 + shortage.pods.len() as u128
+        } else {
+            0
+        };
+        NewPool::like(&self.trial, key.family, &key.pools)
+            .for_nodes(by_node.into_values(), for_growth)
+    }
+}
+
+/// Returns a limit of blocks that is at least twice as high, and has room for the waiting pods
+/// beside the blocks that their nodes have.
+fn higher_limit(Side { shortage, .. }: Side<'_>, pool: &NewPool) -> u32 {
+    let limit = shortage.room.block_limit;
+    let blocks = (shortage.pods.len() as u128 + 1).div_ceil(pool.block_addresses());
+    let held = (shortage.blocks_at_limit as u128).max(limit.into());
+    let needed = u32::try_from(held + blocks).unwrap_or(u32::MAX);
+    needed.max(limit.saturating_mul(2))
+}
+
+/// Returns the names of disabled pools, first those that have blocks.
+fn disabled_pools(facts: &Facts<'_>, family: Family) -> Vec<String> {
+    let mut pools = Vec::new();
+    for row in facts.pools {
+        if let Ok(cidr) = row.value.cidr
+            && Family::of(cidr) == family
+            && PoolState::of(facts.pools, &row.key) == PoolState::Disabled
+        {
+            let has_blocks = facts
+                .cache
+                .blocks()
+                .any(|(_, block)| overlap(block.cidr, cidr));
+            pools.push((!has_blocks, row.key.clone()));
+        }
+    }
+    pools.sort();
+    let names = pools.into_iter().map(|(_, name)| name);
+    names.take(MOST_DISABLED).collect()
+}

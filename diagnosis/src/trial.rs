@@ -1,0 +1,233 @@
+//! The trial through which every step goes that changes pools, reservations or IPAM settings.
+//!
+//! Such a step is a [`Change`]. Its text and its command come only from [`Trial::take`], which first
+//! applies it to a copy of the IPAM objects, after the changes that were taken before.
+//!
+//! # Guarantees
+//!
+//! * No step makes an address assignable that a pod, a tunnel, a node or a Service uses. If an
+//!   adoption or a reservation protects the addresses of pods and tunnels, it is put first.
+//! * No step takes the last room from a pod that had some. The exception is the reservation of
+//!   addresses that are in use, whose text says so.
+//! * No step opens a pool that overlaps another pool, or a block of another size.
+//! * No command that reaches a server has a placeholder. A range that a person must choose goes to
+//!   `ipamctl simulate`, which tries it with [`creation_steps`].
+//!
+//! | module | content |
+//! |---|---|
+//! | `change` | the changes, and what each does to the copy |
+//! | `check` | the checks, and the [`Refusal`] |
+//! | `users` | whom a change can harm |
+//! | `steps`, `new_pool` | the one text of each kind of step |
+
+mod change;
+mod check;
+mod new_pool;
+mod steps;
+mod users;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use ipam::Row;
+use ipam::model::PoolKind;
+use ipnet::IpNet;
+
+pub(crate) use self::change::{Change, Setting};
+pub use self::check::Refusal;
+pub(crate) use self::check::{Harm, Loser};
+pub(crate) use self::new_pool::NewPool;
+pub use self::new_pool::{default_pool, model_of};
+pub(crate) use self::steps::{POOL_LIST, check_reservation, edit_installation, edit_pool};
+use self::users::{Protection, Subject, User};
+use crate::{Command, Facts, Step};
+
+/// Maximum number of pools that are added so that another change takes nobody's last room.
+const MOST_POOLS: usize = 4;
+
+/// A cluster after some changes. A clone tries an alternative.
+#[derive(Clone)]
+pub(crate) struct Trial<'a> {
+    subject: Rc<Subject<'a>>,
+    changes: Vec<Change>,
+}
+
+impl<'a> Trial<'a> {
+    /// Begins with the cluster as it is; `None` if the facts lack the objects for a copy.
+    pub fn new(facts: &Facts<'a>) -> Option<Self> {
+        Some(Self {
+            subject: Rc::new(Subject::new(*facts, facts.capacity?)),
+            changes: Vec::new(),
+        })
+    }
+
+    /// Returns the step for a caller that cannot make a trial.
+    pub fn ask_doctor() -> Vec<Step> {
+        let doctor = Command::ipamctl("doctor");
+        vec![Step::run("find out what helps", doctor)]
+    }
+
+    fn facts(&self) -> &Facts<'a> {
+        &self.subject.facts
+    }
+
+    /// Returns the cluster after a change that has not been checked, and so has no steps.
+    pub fn after(&self, change: Change) -> Self {
+        let mut after = self.clone();
+        after.changes.push(change);
+        after
+    }
+
+    /// Makes a change unless it does harm. Returns its steps, after those that it needs first. A
+    /// change that is worded elsewhere, such as a release, has none.
+    ///
+    /// # Errors
+    /// The change is refused, and the trial is as it was.
+    pub fn take(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
+        let harm = self.harm_of(&change);
+        self.conclude(change, harm)
+    }
+
+    /// Does the same as [`Self::take`], and first adds pools for the pods that would lose their
+    /// last room.
+    pub fn take_with_room(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
+        let harm = self.harm_of(&change);
+        if let Some(Harm::LastRoom(losers)) = &harm {
+            let mut trial = self.clone();
+            if let Some(mut steps) = trial.add_room(losers)
+                && trial.harm_of(&change).is_none()
+            {
+                steps.extend(trial.record(change));
+                *self = trial;
+                return Ok(steps);
+            }
+        }
+        self.conclude(change, harm)
+    }
+
+    /// Returns the steps of [`Self::take_with_room`], of which the last `achieves` something, or else
+    /// the step that says why not.
+    pub fn advise(&mut self, change: Change, achieves: &str) -> Vec<Step> {
+        match self.take_with_room(change) {
+            Ok(steps) => Step::achieving(steps, achieves),
+            Err(refusal) => vec![Step::say(refusal.to_string())],
+        }
+    }
+
+    fn conclude(&mut self, change: Change, harm: Option<Harm>) -> Result<Vec<Step>, Refusal> {
+        match harm {
+            None => Ok(self.record(change)),
+            Some(Harm::Exposes(users)) if users.values().all(User::can_be_protected) => {
+                self.protect_and_take(change, &users)
+            }
+            Some(harm @ Harm::LastRoom(_)) if self.only_protects(&change) => {
+                let mut steps = self.record(change);
+                if let Some(last) = steps.last_mut() {
+                    last.text += &format!(", although that {harm}");
+                }
+                Ok(steps)
+            }
+            Some(harm) => Err(Refusal::new(&change, harm)),
+        }
+    }
+
+    fn record(&mut self, change: Change) -> Vec<Step> {
+        let steps = self.steps_of(&change);
+        self.changes.push(change);
+        steps
+    }
+
+    /// Adopts or reserves the addresses that a change would make assignable, and then makes it.
+    fn protect_and_take(
+        &mut self,
+        change: Change,
+        users: &BTreeMap<IpAddr, User>,
+    ) -> Result<Vec<Step>, Refusal> {
+        let mut trial = self.clone();
+        let mut steps = Vec::new();
+        // Only the addresses of a pool can be adopted, so a new one begins disabled.
+        let change = match change {
+            Change::AddPool(pool) => {
+                let name = pool.name.clone();
+                steps.extend(trial.take(Change::AddPool(pool.disabled()))?);
+                Change::Reopen(name)
+            }
+            other => other,
+        };
+        let mut unadoptable = users.clone();
+        unadoptable.retain(|_, user| !matches!(user.protection, Protection::Adoption(_)));
+        if unadoptable.len() < users.len() {
+            steps.extend(trial.record(Change::Adopt));
+        }
+        if !unadoptable.is_empty() {
+            steps.extend(trial.take(Change::reserve("in-use", unadoptable.into_keys()))?);
+        }
+        if let Some(harm) = trial.harm_of(&change) {
+            return Err(Refusal::new(&change, harm));
+        }
+        steps.extend(trial.record(change));
+        *self = trial;
+        Ok(steps)
+    }
+
+    /// Adds a pool like each one in which pods would lose their last room.
+    fn add_room(&mut self, losers: &[Loser]) -> Option<Vec<Step>> {
+        let mut nodes_by_pools = BTreeMap::<_, BTreeSet<&str>>::new();
+        for loser in losers {
+            let nodes = nodes_by_pools.entry((loser.family, &loser.pools));
+            nodes.or_default().insert(&loser.shortfall.node);
+        }
+        if nodes_by_pools.len() > MOST_POOLS {
+            return None;
+        }
+        let mut steps = Vec::new();
+        for ((family, pools), nodes) in nodes_by_pools {
+            let pool = NewPool::like(self, family, pools).for_nodes(nodes.iter().map(|_| 0), 0);
+            steps.extend(self.take(Change::AddPool(pool)).ok()?);
+        }
+        let harm = Harm::LastRoom(losers.to_vec());
+        let purpose = format!("the next step needs: without it, that {harm}");
+        Some(Step::achieving(steps, &purpose))
+    }
+}
+
+/// Returns the steps that create these pools and this reservation, whose ranges a person has chosen.
+///
+/// # Errors
+/// They would do harm, in whichever order they are created.
+pub fn creation_steps(
+    facts: &Facts<'_>,
+    pools: &[Row<PoolKind>],
+    reserved: &[IpNet],
+) -> Result<Vec<Step>, Refusal> {
+    let Some(trial) = Trial::new(facts) else {
+        return Ok(Trial::ask_doctor());
+    };
+    let take_all = |changes: &[Change]| {
+        let mut trial = trial.clone();
+        let mut steps = Vec::new();
+        for change in changes {
+            steps.extend(trial.take(change.clone())?);
+        }
+        Ok(steps)
+    };
+    let mut changes = Vec::new();
+    for Row { key, value, .. } in pools {
+        if let Ok(cidr) = value.cidr {
+            changes.push(Change::AddPool(NewPool::chosen(key, cidr, value.clone())));
+        }
+    }
+    if reserved.is_empty() {
+        return take_all(&changes);
+    }
+    changes.push(Change::Reserve {
+        prefix: "reserved",
+        nets: reserved.to_vec(),
+    });
+    // A pool may give the room that the reservation takes, or need the protection that it gives.
+    take_all(&changes).or_else(|refusal| {
+        changes.rotate_right(1);
+        take_all(&changes).map_err(|_| refusal)
+    })
+}

@@ -1,0 +1,286 @@
+//! The checks that a change must pass.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+use ipam::capacity::Survey;
+use ipam::pools::Family;
+use ipam_accounting::set::overlap;
+use ipnet::IpNet;
+
+use super::users::User;
+use super::{Change, Setting, Trial};
+use crate::Affected;
+use crate::placement::{Host, Shortfall};
+
+/// Number of addresses or nodes that a refusal names.
+const NAMED: usize = 3;
+
+/// What a change would do. Displayed as a clause that begins with a verb.
+#[derive(Clone, Debug)]
+pub(crate) enum Harm {
+    /// These addresses are in use, and would become assignable.
+    Exposes(BTreeMap<IpAddr, User>),
+    /// These pods would lose their last room.
+    LastRoom(Vec<Loser>),
+    /// The pool would overlap this, such as `pool a`.
+    Overlaps(String),
+    /// No pod has used the pool, so others than pods may use its addresses.
+    NotForPods,
+}
+
+/// A pod that would lose its last room.
+#[derive(Clone, Debug)]
+pub(crate) struct Loser {
+    pub family: Family,
+    /// The pools in which it has room now.
+    pub pools: Vec<String>,
+    pub shortfall: Shortfall,
+}
+
+impl fmt::Display for Harm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exposes(users) => {
+                let users = users
+                    .iter()
+                    .map(|(ip, user)| format!("{ip} of {}", user.name));
+                let users = Affected::of(users).phrase(NAMED);
+                write!(f, "would let pods get addresses that are in use: {users}")
+            }
+            Self::LastRoom(losers) => {
+                let mut nodes = Vec::from_iter(losers.iter().map(|loser| &loser.shortfall.node));
+                nodes.sort_unstable();
+                nodes.dedup();
+                let nodes = Affected::of(nodes).phrase(NAMED);
+                write!(f, "would take the last room from pods on {nodes}")
+            }
+            Self::Overlaps(other) => write!(f, "would overlap {other}"),
+            Self::NotForPods => f.write_str(
+                "may hand out the addresses of another network: it has neither blocks nor pods, \
+                 like a pool that only exempts a network from NAT",
+            ),
+        }
+    }
+}
+
+impl Harm {
+    /// Returns what a person can do.
+    fn way_out(&self) -> &'static str {
+        match self {
+            Self::Exposes(_) => {
+                "use another range, or reserve the network of these addresses first"
+            }
+            Self::LastRoom(_) => "first add a pool that these pods can use",
+            Self::Overlaps(_) => "use another range, or the block size that its blocks have",
+            Self::NotForPods => "enable it only if you know that it is meant for pods",
+        }
+    }
+}
+
+/// Why a step is not given: what it would do, and what a person can do instead.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{what} is not safe, because it {harm}; {}", harm.way_out())]
+pub struct Refusal {
+    what: String,
+    pub(crate) harm: Harm,
+}
+
+impl Refusal {
+    pub(super) fn new(change: &Change, harm: Harm) -> Self {
+        let what = match change {
+            Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => "a release".into(),
+            Change::Adopt => "an adoption".into(),
+            Change::AddPool(pool) => format!("a pool of {}", pool.cidr),
+            Change::Enable(pool) | Change::Reopen(pool) => format!("enabling pool {pool}"),
+            Change::Disable { pool, .. } => format!("disabling pool {pool}"),
+            Change::Delete(pool) => format!("deleting pool {pool}"),
+            Change::Reserve { nets, .. } => {
+                format!("reserving {}", Affected::of(nets).phrase(NAMED))
+            }
+            Change::Configure(Setting::StrictAffinity(true)) => "strict affinity".into(),
+            Change::Configure(Setting::StrictAffinity(false)) => "borrowing".into(),
+            Change::Configure(Setting::BlockLimit(_)) => "another limit of blocks".into(),
+            Change::Configure(Setting::PermitNewBlocks) => "permitting new blocks".into(),
+        };
+        Self { what, harm }
+    }
+}
+
+impl Trial<'_> {
+    /// Returns the worst that a change would do.
+    pub(super) fn harm_of(&self, change: &Change) -> Option<Harm> {
+        let after = self.after(change.clone());
+        if let Some(other) = after.overlap(change) {
+            return Some(Harm::Overlaps(other));
+        }
+        let exposed = self.exposed(change, &after);
+        let has_hopeless_user = !exposed.values().all(User::can_be_protected);
+        if !has_hopeless_user && self.is_of_unknown_purpose(change) {
+            return Some(Harm::NotForPods);
+        }
+        if !exposed.is_empty() {
+            return Some(Harm::Exposes(exposed));
+        }
+        let losers = self.losers(change, &after);
+        (!losers.is_empty()).then_some(Harm::LastRoom(losers))
+    }
+
+    /// Returns what the pool that a change opens would share addresses with. Calico's own client
+    /// refuses such a pool, and its CRDs do not.
+    fn overlap(&self, change: &Change) -> Option<String> {
+        let name = match change {
+            Change::AddPool(pool) if pool.is_chosen() => &pool.name,
+            Change::Enable(name) | Change::Reopen(name) => name,
+            _ => return None,
+        };
+        let facts = self.facts();
+        let cidr = self.cidr_of(name)?;
+        let size = self.pool(name)?.block_size;
+        let mut pools = facts
+            .pools
+            .iter()
+            .filter(|row| row.key != *name && !row.value.disabled);
+        let overlaps = |other: &IpNet| overlap(*other, cidr);
+        if let Some(row) = pools.find(|row| row.value.cidr.as_ref().is_ok_and(overlaps)) {
+            return Some(format!("pool {}", row.key));
+        }
+        let mut blocks = facts.cache.blocks().map(|(_, block)| block.cidr);
+        let block = blocks.find(|block| overlaps(block) && block.prefix_len() != size)?;
+        Some(format!("block {block} with blocks of size {size}"))
+    }
+
+    fn is_of_unknown_purpose(&self, change: &Change) -> bool {
+        let Change::Enable(name) = change else {
+            return false;
+        };
+        let cache = self.facts().cache;
+        self.cidr_of(name).is_some_and(|cidr| {
+            !cache.blocks().any(|(_, block)| overlap(block.cidr, cidr))
+                && !cache.reported().any(|(ip, _)| cidr.contains(&ip))
+        })
+    }
+
+    /// Returns the addresses in use that are assignable only after a change.
+    fn exposed(&self, change: &Change, after: &Self) -> BTreeMap<IpAddr, User> {
+        let reach = match change {
+            Change::Cool | Change::Adopt | Change::Reserve { .. } => Vec::new(),
+            Change::AddPool(pool) if !pool.is_chosen() => Vec::new(),
+            Change::AddPool(pool) => vec![pool.cidr],
+            Change::Release(ips) => ips.iter().copied().map(IpNet::from).collect(),
+            Change::FreeBlocks(cidrs) => cidrs.clone(),
+            Change::Enable(pool) | Change::Reopen(pool) => Vec::from_iter(self.cidr_of(pool)),
+            // A pool that another one has masked may take over.
+            Change::Disable { .. } | Change::Delete(_) | Change::Configure(_) => {
+                let pools = self.facts().pools.iter();
+                pools
+                    .filter_map(|row| row.value.cidr.clone().ok())
+                    .collect()
+            }
+        };
+        let users = self.subject.users_in(&reach);
+        if users.is_empty() {
+            return BTreeMap::new();
+        }
+        let before = self.copy();
+        let after = after.copy();
+        let users = users.into_iter();
+        users
+            .filter(|(ip, _)| after.can_assign(*ip) && !before.can_assign(*ip))
+            .map(|(ip, user)| (ip, user.clone()))
+            .collect()
+    }
+
+    /// Returns the pods that have room only before a change.
+    fn losers(&self, change: &Change, after: &Self) -> Vec<Loser> {
+        let may_take_room = match change {
+            Change::Cool | Change::Release(_) | Change::FreeBlocks(_) | Change::Adopt => false,
+            Change::AddPool(pool) => pool.is_chosen(),
+            Change::Configure(setting) => setting.restricts(&self.config()),
+            Change::Enable(_)
+            | Change::Reopen(_)
+            | Change::Disable { .. }
+            | Change::Delete(_)
+            | Change::Reserve { .. } => true,
+        };
+        if !may_take_room {
+            return Vec::new();
+        }
+        let mut survey_before = self.survey();
+        let mut survey_after = after.survey();
+        let mut losers = Vec::new();
+        for (need, nodes) in self.subject.needs() {
+            let need_before = self.redirected(need);
+            let need_after = after.redirected(need);
+            for node in nodes {
+                let host = Host::of(self.facts().cache, *node);
+                let left = need_after.room(&mut survey_after, &host);
+                if left.total() > 0 || need.mistake().is_some() {
+                    continue;
+                }
+                let room = need_before.room(&mut survey_before, &host);
+                if room.total() > 0 {
+                    losers.push(Loser {
+                        family: need.family,
+                        pools: room.pools,
+                        shortfall: Shortfall::of_pod(&host, need.family, left.reason()),
+                    });
+                }
+            }
+        }
+        losers
+    }
+
+    fn survey(&self) -> Survey {
+        let mut capacity = self.copy();
+        // The labels of namespaces come with the requests.
+        if self.facts().requests.is_none() {
+            capacity = capacity.for_any_namespace();
+        }
+        capacity.survey(self.now())
+    }
+
+    /// Returns whether a change only keeps IPAM from assigning addresses that are in use.
+    pub(super) fn only_protects(&self, change: &Change) -> bool {
+        let Change::Reserve { nets, .. } = change else {
+            return false;
+        };
+        let users = self.subject.users_in(nets);
+        let cache = self.facts().cache;
+        let is_used = |ip: IpAddr| users.contains_key(&ip) || cache.reporters(ip).next().is_some();
+        let addresses = nets
+            .iter()
+            .flat_map(|net| net.subnets(net.max_prefix_len()));
+        addresses.flatten().all(|single| is_used(single.addr()))
+    }
+
+    /// Returns the addresses of pods and tunnels that lie in no pool, and have no allocation.
+    pub fn unallocated_outside_pools(&self, family: Family) -> Vec<IpAddr> {
+        let everything = match family {
+            Family::V4 => IpNet::V4(Default::default()),
+            Family::V6 => IpNet::V6(Default::default()),
+        };
+        let rows = self.facts().pools.iter();
+        let pools = Vec::from_iter(rows.filter_map(|row| row.value.cidr.clone().ok()));
+        let mut users = self.subject.users_in(&[everything]);
+        users.retain(|ip, user| user.can_be_protected() && !pools.iter().any(|p| p.contains(ip)));
+        users.into_keys().collect()
+    }
+
+    /// Returns whether a reservation has an address before the changes.
+    pub fn is_reserved(&self, ip: IpAddr) -> bool {
+        self.subject.capacity.is_reserved(ip)
+    }
+
+    /// Returns the addresses in these ranges that pods or tunnels use, and that can be assigned.
+    pub fn unprotected_in(&self, nets: &[IpNet]) -> Vec<IpAddr> {
+        let mut users = self.subject.users_in(nets);
+        users.retain(|_, user| user.can_be_protected());
+        if !users.is_empty() {
+            let copy = self.copy();
+            users.retain(|ip, _| copy.can_assign(*ip));
+        }
+        users.into_keys().collect()
+    }
+}
