@@ -17,17 +17,6 @@ use crate::config::Values;
 use crate::execute::event::ActionKind;
 use crate::state::policy::Mode;
 
-/// Names that version 0d8f45f exported with a feature for its tests. They have no effect.
-pub mod fault_injection {
-    ipam::injected_faults! {
-        SkipRecheck, UnreadIsAbsent, IgnoreReturnedNode, IgnoreLiveOptOut, ReleaseAnySequence,
-        ReleaseAnyHandle, IgnoreGracePeriod, KeepLeakTimer, ForgetLeakTimer, ReleaseSingly,
-        IgnoreQuarantine, IgnoreOptOuts, IgnoreLaterReport, IgnoreChangedBasis, LoseUpdates,
-        IgnoreLostLease, SkipTakeOverScan, IgnoreUnsynced, SkipNodeRecheck, IgnoreBrake,
-        IgnoreMassDeparture, ForgetFailure,
-    }
-}
-
 /// The version whose meaning of a name applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Compatibility {

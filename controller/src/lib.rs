@@ -45,6 +45,3 @@ pub mod threads;
 
 #[cfg(test)]
 mod testing;
-
-#[doc(hidden)]
-pub use compat::fault_injection;

@@ -36,8 +36,6 @@ use ipam_metrics::{AtScrape, MetricsPage, Samples};
 use ipam_objects::update::ResourceKind;
 use tokio::sync::mpsc;
 
-#[doc(hidden)]
-pub use self::departed as states;
 use crate::clocks::RealClocks;
 use crate::config::file::FollowedConfig;
 use crate::config::{EventSettings, OperatorConfig};

@@ -18,6 +18,4 @@ pub(crate) mod tally;
 pub mod unallocated;
 pub mod view;
 
-#[doc(hidden)]
-pub use self::sources as feed;
 pub use ipam_inspect::opt_outs;

@@ -119,9 +119,6 @@ async fn run_until_dropped<T, F: Future<Output = T>>(
     drop(outcome.send(done));
 }
 
-#[doc(hidden)]
-pub use self::{spawn_on_runtime as beside, spawn_with_runtime as apart};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -32,7 +32,7 @@ use ipam_operator::execute::report::PassReport;
 use ipam_operator::http::explain::explain;
 use ipam_operator::observe::Observer;
 use ipam_operator::operator::Operator;
-use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
+use ipam_operator::state::sources::{MemFeed, UpdateSource as _};
 
 use self::live::Live;
 use self::restart::synced_view;

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::Command;
 
-use ipam_operator::threads::apart;
+use ipam_operator::threads::spawn_with_runtime;
 use serde_json::{Value, json};
 
 use super::page::start_on_example;
@@ -187,7 +187,7 @@ fn credentials_appear_in_no_output() {
             drop(stream.write_all(head.as_bytes()));
         }
     };
-    let _server = apart("server", answers).expect("starts");
+    let _server = spawn_with_runtime("server", answers).expect("starts");
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("kubeconfig");
     let config = json!({ "apiVersion": "v1", "kind": "Config", "current-context": "test",
@@ -198,7 +198,7 @@ fn credentials_appear_in_no_output() {
     let made = Command::new("mkfifo").arg(&path).status();
     assert!(made.expect("runs").success());
     let pipe = path.clone();
-    let _written = apart("pipe", move || async move {
+    let _written = spawn_with_runtime("pipe", move || async move {
         std::fs::write(pipe, config.to_string()).expect("written");
     })
     .expect("starts");

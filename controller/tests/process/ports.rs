@@ -16,7 +16,7 @@ use ipam_operator::http::ports::{PortLimits, serve};
 use ipam_operator::http::tls::Certificate;
 use ipam_operator::leadership::Leadership;
 use ipam_operator::observe::status::Status;
-use ipam_operator::threads::{OwnThread, apart};
+use ipam_operator::threads::{OwnThread, spawn_with_runtime};
 
 /// Timeout for expected events, longer than anything in these tests takes.
 const LONG: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ fn server(
         )
         .await;
     };
-    (apart("server", work).expect("starts"), address)
+    (spawn_with_runtime("server", work).expect("starts"), address)
 }
 
 fn healthy() -> Router {

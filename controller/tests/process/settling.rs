@@ -10,7 +10,7 @@ use ipam_client::Invalidated;
 use ipam_objects::Update;
 use ipam_operator::clocks::{Now, RealClocks};
 use ipam_operator::execute::recheck::NoRecheck;
-use ipam_operator::state::feed::{MemFeed, UpdateSource};
+use ipam_operator::state::sources::{MemFeed, UpdateSource};
 
 use super::tasks::{cluster, test_config};
 

@@ -22,8 +22,8 @@ use ipam_operator::operator::context::RunContext;
 use ipam_operator::operator::pass::Pass;
 use ipam_operator::plan::Action;
 use ipam_operator::state::brake::Limit;
-use ipam_operator::state::feed::{MemFeed, UpdateSource};
 use ipam_operator::state::rate::Rate;
+use ipam_operator::state::sources::{MemFeed, UpdateSource};
 use ipam_tests::faulty::{Faulty, row_name};
 use tokio::sync::{Notify, mpsc};
 

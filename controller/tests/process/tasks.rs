@@ -33,9 +33,9 @@ use ipam_operator::observe::status::Status;
 use ipam_operator::operator::Operator;
 use ipam_operator::operator::cluster::elect;
 use ipam_operator::operator::context::RunContext;
-use ipam_operator::state::feed::{MemFeed, UpdateSource};
+use ipam_operator::state::sources::{MemFeed, UpdateSource};
 use ipam_operator::state::view::View;
-use ipam_operator::threads::apart;
+use ipam_operator::threads::spawn_with_runtime;
 use ipam_tests::control_plane::free_ports;
 use ipam_tests::faulty::Faulty;
 use ipam_tests::script::World;
@@ -269,7 +269,7 @@ fn blocked_threads_do_not_delay_probes_and_lease_renewals() {
         object: Arc::default(),
         written,
     });
-    let _api = apart("api", move || async move {
+    let _api = spawn_with_runtime("api", move || async move {
         axum::serve(tokio::net::TcpListener::from_std(listener)?, app).await
     })
     .expect("starts");

@@ -6,7 +6,7 @@ use ipam_accounting::inventory::Completeness;
 use ipam_objects::Update;
 use ipam_objects::update::{ResourceKind, SyncState};
 use ipam_operator::operator::Operator;
-use ipam_operator::state::feed::MemFeed;
+use ipam_operator::state::sources::MemFeed;
 use ipam_operator::state::view::View;
 
 use super::World;

@@ -19,7 +19,7 @@ use ipam_operator::clocks::Now;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::execute::index_repair::IndexRepair;
 use ipam_operator::operator::session::Session;
-use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
+use ipam_operator::state::sources::{MemFeed, UpdateSource as _};
 use ipam_operator::state::view::View;
 use ipam_tests::control_plane::{ControlPlane, create, remove};
 use ipamctl::args::InputArgs;

@@ -19,9 +19,9 @@ use ipam_operator::config::OperatorConfig;
 use ipam_operator::execute::guard::{ExecutionGuard, Refusal};
 use ipam_operator::execute::report::PassReport;
 use ipam_operator::operator::Operator;
-use ipam_operator::state::feed::UpdateSource;
 use ipam_operator::state::history::Journal;
 use ipam_operator::state::ledger::Ledger;
+use ipam_operator::state::sources::UpdateSource;
 use ipam_operator::state::view::View;
 
 use super::cluster::{Cluster, Server};

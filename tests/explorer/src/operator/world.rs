@@ -8,8 +8,8 @@ use ipam::store::RowEvent;
 use ipam::{MemStore, Owner, Time};
 use ipam_objects::Update;
 use ipam_operator::clocks::SimClock;
-use ipam_operator::state::feed::{MemFeed, UpdateSource as _};
 use ipam_operator::state::history::History;
+use ipam_operator::state::sources::{MemFeed, UpdateSource as _};
 
 use super::cluster::Cluster;
 use super::events::Event;

@@ -14,8 +14,8 @@ use ipam_operator::execute::event::ActionKind;
 use ipam_operator::execute::guard::Refusal;
 use ipam_operator::observe::conditions::ConditionType;
 use ipam_operator::observe::counters::PassResult;
+use ipam_operator::observe::departed::DepartedState;
 use ipam_operator::observe::events::EventReason;
-use ipam_operator::observe::states::DepartedState;
 use ipam_tests::golden::golden_tables as tables;
 use ipam_tests::{files, repo};
 
