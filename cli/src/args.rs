@@ -14,6 +14,8 @@ use ipam_objects::ApiGroup;
 use ipam_objects::text::{duration, ip, namespace_name, time};
 
 use crate::Error;
+use crate::output::OutputArgs;
+use crate::snapshot::Source;
 
 /// The options that are on the command line, and do not come from a variable or a default.
 ///
@@ -125,6 +127,39 @@ impl GracePeriodArgs {
     /// Returns the time as of which the addresses are judged.
     pub fn now(&self) -> DateTime<Utc> {
         self.now.unwrap_or_else(|| SystemClock.now())
+    }
+}
+
+/// The options of the commands that judge a cluster or dump, and print the result. `O` is
+/// [`OptOutArgs`](crate::opt_outs::OptOutArgs) for those that have the option `--config`.
+#[derive(Debug, Args)]
+pub struct CommonArgs<O: Args = ()> {
+    /// Options for verdicts and grace periods.
+    #[command(flatten)]
+    pub judging: GracePeriodArgs,
+
+    /// Further opt-outs.
+    #[command(flatten)]
+    pub opt_outs: O,
+
+    /// Source of the objects.
+    #[command(flatten)]
+    pub source: InputArgs,
+
+    /// Output options.
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+impl<O: Args> CommonArgs<O> {
+    /// Returns the files or the cluster that the options name.
+    pub(crate) fn input(&self) -> Source<'_> {
+        Source::input(&self.source, &self.judging.complete)
+    }
+
+    /// Returns the time as of which the addresses are judged.
+    pub(crate) fn now(&self) -> DateTime<Utc> {
+        self.judging.now()
     }
 }
 

@@ -20,11 +20,11 @@ pub use self::address::{ExplainedAddress, RelatedAddress};
 use self::explainer::Explainer;
 use self::outlook::Outlook;
 use crate::Error;
-use crate::args::{GracePeriodArgs, InputArgs};
+use crate::args::CommonArgs;
 use crate::commands::stuck::{StuckPod, waiting, waiting_for};
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, OutputArgs, OutputFormat};
-use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read, Source};
+use crate::output::{CommandResult, OutputFormat};
+use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read};
 pub use crate::target::ExplainTarget;
 use crate::target::TargetName;
 use crate::{as_of, compat, operator_state};
@@ -50,21 +50,9 @@ pub struct ExplainArgs {
     #[command(flatten)]
     pub full: FullArgs,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Further opt-outs.
-    #[command(flatten)]
-    pub opt_outs: OptOutArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs<OptOutArgs>,
 }
 
 /// Runs the command.
@@ -75,15 +63,20 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     let name = TargetName::parse(&args.target, args.namespace.as_deref());
     name.reject_malformed_address()?;
     let mut loaded = load(args, &name)?;
-    args.opt_outs.apply(&mut loaded)?.warn();
-    let limits = args.judging.limits();
+    args.common.opt_outs.apply(&mut loaded)?.warn();
+    let limits = args.common.judging.limits();
     let target = name.find(&loaded)?;
     let subject = subject_of_history(&loaded, &target);
-    as_of::warn_if_newer(&loaded, &args.judging, subject, &args.source.target());
+    as_of::warn_if_newer(
+        &loaded,
+        &args.common.judging,
+        subject,
+        &args.common.source.target(),
+    );
     let mut items = explain_addresses(args, &loaded, &target)?;
     let cache = &loaded.cache;
-    let now = args.judging.now();
-    let named = args.opt_outs.target(&args.source);
+    let now = args.common.now();
+    let named = args.common.opt_outs.target(&args.common.source);
     let pods: Vec<StuckPod> = match &target {
         ExplainTarget::Pod(pod) => {
             waiting(&loaded, now, &named, |name, _| name == cache.pod_text(*pod))?
@@ -99,12 +92,12 @@ pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
         item.waiting_pods = waiting_for(&loaded, *ip, now)?;
     }
     if let ExplainTarget::Address(ip) = target
-        && args.output.output == OutputFormat::Json
+        && args.common.output.output == OutputFormat::Json
     {
-        let json = compat::explanation(&items, &loaded, ip, &limits, args.judging.now())?;
+        let json = compat::explanation(&items, &loaded, ip, &limits, args.common.now())?;
         return Ok(CommandResult::done(json));
     }
-    let text = args.output.render(&items, |screen| {
+    let text = args.common.output.render(&items, |screen| {
         objects::text(&loaded, &target, &items, &pods, &named, screen)
             + &objects::remedies(&items, &named, screen)
     })?;
@@ -125,10 +118,10 @@ fn explain_addresses(
     })?;
     let unprotected = unallocated.iter().filter(|case| case.is_unprotected());
     ips.extend(unprotected.map(|case| case.ip));
-    let config = args.opt_outs.config.as_deref();
+    let config = args.common.opt_outs.config.as_deref();
     let operator = has_leak(loaded, &ips).then(|| operator_state::read(loaded, config));
-    let limits = args.judging.limits();
-    let now = args.judging.now();
+    let limits = args.common.judging.limits();
+    let now = args.common.now();
     let explainer = Explainer {
         loaded,
         limits,
@@ -137,7 +130,7 @@ fn explain_addresses(
             .as_ref()
             .map(|o| Outlook::new(loaded, o, limits, now)),
         unallocated: &loaded.steps_by_address(&unallocated, now),
-        target: &args.opt_outs.target(&args.source),
+        target: &args.common.opt_outs.target(&args.common.source),
     };
     let mut items = explainer.all(&ips);
     for shared in loaded.used_by_others(ips.iter().copied(), now)? {
@@ -173,7 +166,10 @@ fn subject_of_history(loaded: &Loaded, target: &ExplainTarget) -> Option<String>
 /// Loads as many objects as the explanation of a target needs.
 fn load(args: &ExplainArgs, name: &TargetName<'_>) -> Result<Loaded, Error> {
     // A script does not read the note on what is left out, and takes a short list for a whole one.
-    let is_text = matches!(args.output.output, OutputFormat::Table | OutputFormat::Wide);
+    let is_text = matches!(
+        args.common.output.output,
+        OutputFormat::Table | OutputFormat::Wide
+    );
     let full = args.full.full || !is_text;
     let need = |loaded: &Loaded| match name.find(loaded) {
         Ok(target) => reading::need(loaded, &target),
@@ -183,7 +179,7 @@ fn load(args: &ExplainArgs, name: &TargetName<'_>) -> Result<Loaded, Error> {
         subject,
         need: &need,
         full: Some(FullArgs { full }),
-        judging: &args.judging,
+        judging: &args.common.judging,
     });
     let read = Read {
         kinds: Kinds::VERDICTS,
@@ -191,7 +187,7 @@ fn load(args: &ExplainArgs, name: &TargetName<'_>) -> Result<Loaded, Error> {
         order: Order::Any,
         leaks: Leaks::Confirmed,
     };
-    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
-    loaded.cache.set_time(Some(args.judging.now()));
+    let mut loaded = Loaded::read(args.common.input(), read)?;
+    loaded.cache.set_time(Some(args.common.now()));
     Ok(loaded)
 }

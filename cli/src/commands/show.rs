@@ -23,8 +23,8 @@ pub use self::node::NodeBlocks;
 pub(crate) use self::pools::AddressCounts;
 pub use self::pools::{BlockRow, ORPHANS, PoolRow, percent, utilization};
 use crate::Error;
-use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs, address_of};
-use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, TextTable, note, text};
+use crate::args::{CommonArgs, NamespaceArgs, address_of};
+use crate::output::{CommandResult, OutputFormat, Screen, TextTable, note, text};
 pub use crate::settings::Setting;
 use crate::settings::{feature_of, settings};
 use crate::snapshot::{FullArgs, Loaded};
@@ -69,17 +69,9 @@ pub struct ShowArgs {
     #[command(flatten)]
     pub full: FullArgs,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs,
 
     /// Repetition.
     #[command(flatten)]
@@ -120,33 +112,33 @@ pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
 }
 
 fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, Error> {
-    let target = args.source.target();
-    as_of::warn_if_newer(loaded, &args.judging, Some(ip.to_string()), &target);
+    let target = args.common.source.target();
+    as_of::warn_if_newer(loaded, &args.common.judging, Some(ip.to_string()), &target);
     let mut found = assignment(loaded, ip);
     let mut steps = Vec::new();
     if !found.used_by.is_empty() {
         let cases = loaded.unallocated_among(|case| case.ip == ip)?;
-        let mut by_address = loaded.steps_by_address(&cases, args.judging.now());
+        let mut by_address = loaded.steps_by_address(&cases, args.common.now());
         steps = by_address.remove(&ip).unwrap_or_default();
     } else if found.state == AssignmentState::InUse
-        && let Some(shared) = loaded.used_by_others([ip], args.judging.now())?.pop()
+        && let Some(shared) = loaded.used_by_others([ip], args.common.now())?.pop()
     {
         found.used_by = shared.strangers;
         steps = shared.steps;
     }
     found.remedy = (!steps.is_empty()).then(|| Step::joined(&steps, &target));
     let found = &found;
-    if args.output.output == OutputFormat::Json {
+    if args.common.output.output == OutputFormat::Json {
         return compat::assignment(found);
     }
     let items = std::slice::from_ref(found);
-    args.output.render(items, |screen| {
+    args.common.output.render(items, |screen| {
         address::text(found) + &steps_text(&steps, &target, 2, screen)
     })
 }
 
 fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
-    let out = &args.output;
+    let out = &args.common.output;
     if args.blocks {
         return pool_view(args, loaded);
     }
@@ -172,11 +164,11 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
         return out.render(&rows, |screen| settings_text(&rows, screen));
     }
     if let Some(name) = &args.node {
-        let mut node = node::blocks_of(loaded, name, args.judging.now())?;
+        let mut node = node::blocks_of(loaded, name, args.common.now())?;
         let unprotected = loaded.unprotected_among(|case| loaded.concerns_node(case, name))?;
         node.used_unallocated = unprotected.len();
         let items = std::slice::from_ref(&node);
-        let now = args.judging.now();
+        let now = args.common.now();
         let text = out.render(items, |screen| node::text(&node, now, screen))?;
         return Ok(with_warning(args, text, &unprotected));
     }
@@ -185,29 +177,29 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
 
 fn pool_view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
     let mut rows = utilization(loaded);
-    if let Some(text) = compat::utilization(&args.output, &rows)? {
+    if let Some(text) = compat::utilization(&args.common.output, &rows)? {
         return Ok(text);
     }
     if args.no_pods {
         let rows: Vec<PoolCounts> = rows.iter().map(PoolCounts::new).collect();
         let text = |screen: &Screen| counts::text(&rows, args.blocks, screen);
-        return args.output.render(&rows, text);
+        return args.common.output.render(&rows, text);
     }
     let unprotected = loaded.unprotected()?;
     for row in &mut rows {
         let is_its = |case: &&Case| case.pool.as_ref() == Some(&row.name);
         row.used_unallocated = unprotected.iter().filter(is_its).count();
     }
-    let text = args.output.render(&rows, |screen| {
-        pools::text(&rows, args.blocks, args.judging.now(), screen)
+    let text = args.common.output.render(&rows, |screen| {
+        pools::text(&rows, args.blocks, args.common.now(), screen)
     })?;
     Ok(with_warning(args, text, &unprotected))
 }
 
 /// Adds a warning to a table that counts addresses in use as free.
 fn with_warning(args: &ShowArgs, text: String, unprotected: &[Case]) -> String {
-    let warning = Loaded::unprotected_sentence(unprotected, &args.source.target());
+    let warning = Loaded::unprotected_sentence(unprotected, &args.common.source.target());
     CommandResult::done(text)
-        .with_warning(warning, &args.output)
+        .with_warning(warning, &args.common.output)
         .text
 }

@@ -14,11 +14,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Error;
-use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
-use crate::output::{
-    CommandResult, Item, OutputArgs, Screen, TextTable, WIDE, number, text as column,
-};
-use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Order, Read, Source, namespace_of};
+use crate::args::{CommonArgs, NamespaceArgs};
+use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, number, text as column};
+use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Order, Read, namespace_of};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `top`.
@@ -36,17 +34,9 @@ pub struct TopArgs {
     #[command(flatten)]
     pub scope: NamespaceArgs,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs,
 
     /// Repetition.
     #[command(flatten)]
@@ -317,8 +307,8 @@ pub fn run(args: &TopArgs) -> Result<CommandResult, Error> {
             order: Order::Any,
             leaks: Leaks::Confirmed,
         };
-        let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
-        loaded.cache.set_time(Some(args.judging.now()));
+        let mut loaded = Loaded::read(args.common.input(), read)?;
+        loaded.cache.set_time(Some(args.common.now()));
         loaded.note_unknown(&args.scope);
         loaded.note_scope();
         loaded.note_undecodable_blocks();
@@ -329,6 +319,7 @@ pub fn run(args: &TopArgs) -> Result<CommandResult, Error> {
         };
         let rows = &all[..shown];
         let text = args
+            .common
             .output
             .render(rows, |screen| text(rows, &all, screen))?;
         Ok(CommandResult::done(text))

@@ -57,7 +57,8 @@ fn target_after_files(parser: Parser) -> Option<Cli> {
     }
     let mut cli = Cli::from_arg_matches(&matches).ok()?;
     if let Command::Explain(args) = &mut cli.command {
-        args.target = args.source.from.remove(target?).to_str()?.into();
+        let files = &mut args.common.source.from;
+        args.target = files.remove(target?).to_str()?.into();
     }
     Some(cli)
 }

@@ -10,7 +10,7 @@ use ipam_inspect::narrow::{Subject, is_in_use};
 use super::ShowArgs;
 use crate::Error;
 use crate::output::OutputFormat;
-use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Need, Order, Question, Read, Source};
+use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Need, Order, Question, Read};
 
 /// Loads what the selected view shows. `ip` is the address of `--ip`.
 pub(super) fn load(args: &ShowArgs, ip: Option<IpAddr>) -> Result<Loaded, Error> {
@@ -28,7 +28,7 @@ pub(super) fn load(args: &ShowArgs, ip: Option<IpAddr>) -> Result<Loaded, Error>
         subject,
         need: &need,
         full: Some(args.full),
-        judging: &args.judging,
+        judging: &args.common.judging,
     });
     let read = Read {
         kinds: kinds_shown(args),
@@ -36,8 +36,8 @@ pub(super) fn load(args: &ShowArgs, ip: Option<IpAddr>) -> Result<Loaded, Error>
         order: Order::Any,
         leaks: Leaks::Confirmed,
     };
-    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
-    loaded.cache.set_time(Some(args.judging.now()));
+    let mut loaded = Loaded::read(args.common.input(), read)?;
+    loaded.cache.set_time(Some(args.common.now()));
     Ok(loaded)
 }
 
@@ -65,7 +65,10 @@ fn kinds_shown(args: &ShowArgs) -> Kinds {
         Kinds::POOLS
     } else if args.node.is_some() {
         with_affinities.with(Kinds::NAMESPACES)
-    } else if matches!(args.output.output, OutputFormat::Json | OutputFormat::Yaml) {
+    } else if matches!(
+        args.common.output.output,
+        OutputFormat::Json | OutputFormat::Yaml
+    ) {
         with_affinities
     } else {
         LEAK_COUNTS
