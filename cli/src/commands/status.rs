@@ -7,8 +7,8 @@ use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
 use ipam_diagnosis::{Area, Command, Diagnosis, Step, Target, Verdict};
-use ipam_inspect::brake_allowance;
-use ipam_objects::text::{integer, namespace_name, url};
+use ipam_inspect::brake::allowance_command;
+use ipam_objects::text::{integer, namespace_name, one_line, url};
 use schemars::JsonSchema;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
@@ -161,8 +161,13 @@ impl Replica {
             .map(|c| text(&c["message"]))
             .filter(|message| self.is_leader() && message.contains("deleted node"));
         lines.extend(caveats.map(|message| format!("{name}: note: {message}")));
-        lines.extend(brake(status));
-        lines.iter().map(|line| screen.fold(line, 0)).collect()
+        // A replica that was reached by its URL has no known namespace.
+        let namespace = match self.replica.split_once('/') {
+            Some((namespace, _)) if !namespace.contains(':') => namespace,
+            _ => "",
+        };
+        let folded = lines.iter().map(|line| screen.fold(line, 0));
+        folded.chain(brake(status, namespace, screen)).collect()
     }
 
     /// Returns whether it is a pod that has not answered because it does not run.
@@ -273,16 +278,24 @@ fn passes(last: &str, next: &str) -> String {
     format!("{last} {next}")
 }
 
-/// Describes the engaged circuit breaker, with the setting that permits the releases.
-fn brake(status: &Value) -> Option<String> {
+/// Describes the engaged circuit breaker, with the command that permits the releases.
+fn brake(status: &Value, namespace: &str, screen: &Screen) -> Option<String> {
     let brake = Some(&status["brake"]).filter(|brake| brake["state"] == "Engaged")?;
-    let due = &brake["due"];
-    let total = &brake["total"];
-    let setting = brake_allowance(due.as_u64()?, SystemClock.now());
+    let due = brake["due"].as_u64()?;
+    let total = quantity(&brake["total"], "address", "addresses");
+    let earlier = match brake["window"].as_u64() {
+        Some(released @ 1..) => format!(", after {released} within its window"),
+        _ => String::new(),
+    };
+    let text = format!(
+        "The circuit breaker holds back the release of {due} of {total}{earlier}. If the releases \
+         are correct, permit them for an hour, with the installed version of the chart as CHART:"
+    );
+    let command = allowance_command(due, namespace, SystemClock.now());
     Some(format!(
-        "The circuit breaker holds back the release of {due} of {}. If the releases \
-         are correct, permit them for an hour in the operator's configuration: {setting}",
-        quantity(total, "address", "addresses")
+        "{}  {}\n",
+        screen.fold(&text, 0),
+        one_line(&command)
     ))
 }
 
