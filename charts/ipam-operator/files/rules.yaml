@@ -121,8 +121,17 @@ groups:
       description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain ADDRESS`.
       runbook_url: docs/runbooks.md#ipamleakshigh
       summary: Many of the allocated addresses are leaked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held"})) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service) (ipam_allocations_in_use{job="ipam-operator"}))
+    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready"})) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready"})) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service) (ipam_allocations_in_use{job="ipam-operator"}))
     for: 15m
+    labels:
+      severity: warning
+  - alert: IPAMLeaksOnUnreadyNodes
+    annotations:
+      description: 'Addresses that are not released, because their containers may still run: {{ $value }}. Run `ipamctl doctor` to see the nodes. Repair them or, if the machines are off, taint them as out of service or delete their Nodes.'
+      runbook_url: docs/runbooks.md#ipamleaksonunreadynodes
+      summary: Nodes that are not ready keep leaked addresses of IP pool {{ $labels.ippool }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
+    expr: max without (instance, pod, container, endpoint, service) (ipam_gc_leaks{job="ipam-operator", state=~"node[-_]not[-_]ready"}) > 0
+    for: 1h
     labels:
       severity: warning
   - alert: IPAMReleasesBraked
