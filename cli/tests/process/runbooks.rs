@@ -415,12 +415,12 @@ where
 
 /// Replaces all times, which differ between two runs.
 fn with_fixed_time(text: &str) -> String {
-    let words = text.split_inclusive([' ', '"', '\n']);
+    let words = text.split_inclusive([' ', '"', '=', '\n']);
     let fixed = words.map(|word| match word.split_once('Z') {
         Some((time, rest)) if time.as_bytes().get(10) == Some(&b'T') => format!("{TIME}{rest}"),
         _ => word.to_owned(),
     });
-    let until = |time| format!("until: \"{time}");
+    let until = |time| format!("until={time}");
     let fixed: String = fixed.collect();
     fixed.replace(&until(TIME), &until(HOUR_LATER))
 }
