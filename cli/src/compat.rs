@@ -19,7 +19,7 @@ pub use self::arguments::parse;
 pub(crate) use self::check::check;
 pub(crate) use self::show::{assignment, utilization};
 use crate::Error;
-use crate::commands::check::Problem;
+use crate::checked::Problem;
 use crate::commands::explain::ExplainedAddress;
 use crate::commands::show::AddressAssignment;
 use crate::output::{Item, List};

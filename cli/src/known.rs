@@ -13,7 +13,7 @@ use ipam_objects::requests::add_networks;
 use ipam_objects::wire::ClusterDetails;
 
 use crate::args::{ClusterArgs, InputArgs};
-use crate::commands::lock::may_unlock;
+use crate::datastore_lock::may_unlock;
 use crate::opt_outs::OptOutArgs;
 use crate::snapshot::{Loaded, origin};
 

@@ -18,6 +18,7 @@
 //! | [`help`] | the groups and examples of the help |
 //! | [`args`] | arguments that several commands share |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
+//! | `datastore_lock` | who has locked the datastore, and whether it may be unlocked |
 //! | `write_guard` | the API group to which a command may write |
 //! | [`opt_outs`] | the opt-outs of the operator's configuration |
 //! | [`operator_state`] | whether the operator is installed, and what it does |
@@ -25,6 +26,7 @@
 //! | `known` | the loaded objects as the input of a diagnosis |
 //! | `checked` | allocations with their verdicts, findings, filters for both, and reports |
 //! | `target`, `settings` | the object that a user asks about, and the IPAM configuration as rows |
+//! | `waiting` | the pods that wait for an address |
 //! | `steps` | problems and their steps as text |
 //! | `user` | the name of the user, and confirmations |
 //! | [`output`] | tables, JSON and YAML |
@@ -39,6 +41,7 @@ pub mod command_line;
 mod commands;
 #[doc(hidden)]
 pub mod compat;
+mod datastore_lock;
 mod error;
 mod files;
 pub mod help;
@@ -55,6 +58,7 @@ pub mod snapshot;
 mod steps;
 mod target;
 mod user;
+mod waiting;
 pub mod watch;
 mod write_guard;
 

@@ -22,7 +22,6 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
 use crate::progress::Progress;
 use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
-pub(crate) use crate::steps::{problem_text, steps_text};
 use crate::{Error, operator_state};
 
 /// Arguments of `doctor`.

@@ -21,12 +21,12 @@ use self::explainer::Explainer;
 use self::outlook::Outlook;
 use crate::Error;
 use crate::args::CommonArgs;
-use crate::commands::stuck::{StuckPod, waiting, waiting_for};
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputFormat};
 use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read};
 pub use crate::target::ExplainTarget;
 use crate::target::TargetName;
+use crate::waiting::{StuckPod, waiting, waiting_for};
 use crate::{as_of, compat, operator_state};
 
 /// Arguments of `explain`.

@@ -2,22 +2,17 @@
 //! controller and the operator change no IPAM objects. calico-node ignores the lock.
 
 use clap::Args;
-use ipam::model::ClusterKind;
-use ipam::{Row, StoreError, Table};
-use ipam_client::lookup::authenticated_user;
-use ipam_diagnosis::Unlock;
-use ipam_objects::ApiGroup;
-use ipam_objects::migration::Migration;
+use ipam::{StoreError, Table};
 use ipam_objects::wire::{ClusterDetails, locked};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Error;
 use crate::args::ClusterArgs;
+use crate::datastore_lock::information;
 use crate::output::{CommandResult, Item, OutputArgs};
-pub use crate::snapshot::origin;
-use crate::snapshot::{ClusterClient, Loaded};
-use crate::write_guard::is_our_lock;
+use crate::snapshot::{ClusterClient, origin};
+use crate::user::user_name;
 
 /// Arguments of `lock`.
 #[derive(Debug, Args)]
@@ -72,50 +67,6 @@ impl Item for DatastoreLock {
     }
 }
 
-/// Returns the cluster information.
-///
-/// # Errors
-/// There is none, or it cannot be read.
-pub fn information(cluster: &ClusterClient) -> Result<Row<ClusterKind>, Error> {
-    let row = cluster.wait(Table::<ClusterKind>::get(&cluster.store, &()))?;
-    row.ok_or(Error::NoClusterInformation)
-}
-
-fn is_left_behind(group: ApiGroup, migration: Option<Migration>) -> bool {
-    group == ApiGroup::V1 && migration.is_some_and(|state| state.group() != group)
-}
-
-/// Returns whether the lock of the datastore may be lifted: only if it cannot be that of Calico's
-/// migration.
-pub(crate) fn may_unlock(loaded: &Loaded) -> Unlock {
-    *loaded.may_unlock.get_or_init(|| judge_lock(loaded))
-}
-
-/// Returns who has locked the datastore, and why, if it is locked.
-pub(crate) fn locked_by(loaded: &Loaded) -> Option<String> {
-    let information = loaded.information()?;
-    let is_locked = information.value.ready == Some(false);
-    is_locked.then(|| origin(&ClusterDetails::of(&information).lock_reason))
-}
-
-fn judge_lock(loaded: &Loaded) -> Unlock {
-    let is_ours = loaded.information().is_some_and(|row| is_our_lock(&row));
-    let without_v3 = if is_ours || !loaded.capabilities().can_migrate() {
-        Unlock::Safe
-    } else {
-        Unlock::Unsure
-    };
-    let Some(cluster) = &loaded.cluster else {
-        return without_v3;
-    };
-    match cluster.migration() {
-        Ok(state) if is_left_behind(cluster.store.group(), state) => Unlock::Never,
-        Ok(Some(Migration::BothLocked)) | Err(_) => Unlock::Unsure,
-        Ok(Some(Migration::Unknown)) => without_v3,
-        Ok(_) => Unlock::Safe,
-    }
-}
-
 /// The outcome of locking or unlocking.
 struct LockChange {
     changed: bool,
@@ -161,16 +112,6 @@ fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange,
             Err(e) => return Err(e.into()),
         }
     }
-}
-
-/// Returns the name of the user who runs the program. A pod often has none in its environment, so
-/// the API server is asked then.
-pub(crate) fn user_name(cluster: &ClusterClient) -> String {
-    let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
-    let mut names = names.filter_map(|name| std::env::var(name).ok());
-    let local = names.find(|name| !name.is_empty());
-    let name = local.or_else(|| cluster.wait(authenticated_user(cluster.store.connection())));
-    name.unwrap_or_else(|| "an unknown user".into())
 }
 
 /// Runs the command `lock`.

@@ -21,7 +21,7 @@ pub use self::borrowed::BorrowedAddress;
 pub use self::counts::{PoolCounts, RangeCounts};
 pub use self::node::NodeBlocks;
 pub(crate) use self::pools::AddressCounts;
-pub use self::pools::{BlockRow, ORPHANS, PoolRow, percent, utilization};
+pub use self::pools::{BlockRow, ORPHANS, PoolRow, utilization};
 use crate::Error;
 use crate::args::{CommonArgs, NamespaceArgs, address_of};
 use crate::output::{CommandResult, OutputFormat, Screen, TextTable, note, text};

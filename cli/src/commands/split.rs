@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::commands::lock::information;
+use crate::datastore_lock::information;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 use crate::snapshot::ClusterClient;

@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::commands::doctor::{problem_text, steps_text};
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text as column};
 use crate::snapshot::ClusterClient;
+use crate::steps::{problem_text, steps_text};
 
 /// Path of the status. Earlier versions ignore the parameter.
 const STATUS: &str = "/status?diagnosis=true";

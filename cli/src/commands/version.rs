@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::commands::lock::information;
+use crate::datastore_lock::information;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, folded, text as column};
 use crate::snapshot::ClusterClient;
 

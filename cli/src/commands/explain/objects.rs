@@ -15,10 +15,10 @@ use ipam_inspect::release_rules::AnyLeakState;
 
 use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};
-use crate::commands::stuck::StuckPod;
 use crate::output::{Screen, TextTable, text as column};
 use crate::snapshot::Loaded;
 use crate::steps::steps_text;
+use crate::waiting::StuckPod;
 
 /// Number of addresses of an object beyond which each gets only a row of a table.
 const MOST_IN_DETAIL: usize = 8;

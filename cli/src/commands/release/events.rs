@@ -12,9 +12,9 @@ use ipam_client::uid;
 use tokio::time::timeout;
 
 use super::{ReleaseResult, ReleaseStatus};
-use crate::commands::lock::user_name;
 use crate::output::note;
 use crate::snapshot::ClusterClient;
+use crate::user::user_name;
 
 /// Number of events about single nodes that one run of the command sends.
 const MOST_ABOUT_NODES: usize = 50;

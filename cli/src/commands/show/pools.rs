@@ -10,7 +10,7 @@ use ipam_accounting::inventory::{BlockOwner, CachedBlock};
 use ipam_accounting::tracker::PoolId;
 use ipam_accounting::{Counts, Inventory, Time, judge};
 use ipam_objects::names::cidr_name;
-pub use ipam_objects::text::percent;
+use ipam_objects::text::percent;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;

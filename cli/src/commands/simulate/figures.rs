@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use ipam::Owner;
 use ipam::capacity::Capacity;
 use ipam::pools::PoolState;
+use ipam_objects::text::percent;
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::commands::show::percent;
 
 /// The state of a pool.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]

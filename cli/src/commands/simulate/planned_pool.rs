@@ -11,13 +11,13 @@ use ipam::order::BlockOrder;
 use ipam::pools::{Family, Use};
 use ipam_accounting::set::{addr_at, number, size};
 use ipam_diagnosis::placement::{Host, Shortfall};
+use ipam_objects::text::percent;
 use ipnet::IpNet;
 
 use super::args::share;
 use super::calculator::BlockSizePlan;
 use super::figures::{PoolFigures, figures};
 use super::plan::Plan;
-use crate::commands::show::percent;
 
 /// Name of the pool.
 pub(super) const POOL: &str = "planned";
