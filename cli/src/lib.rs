@@ -87,7 +87,9 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
     compat::selected()?;
     match &cli.command {
         Command::Adopt(args) => commands::adopt::run(args),
-        Command::Check(args) => without_calico::<check::Problem>(compat::check(args), &args.output),
+        Command::Check(args) => {
+            without_calico::<check::Problem>(compat::check(args), &args.common.output)
+        }
         Command::Collect(args) => collect::run(args),
         Command::Completion(args) => Ok(completion::run(args, Cli::command())),
         Command::Configure(args) => configure::run(args),
@@ -100,12 +102,16 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
         Command::Man(args) => completion::man(args, help::with_help(Cli::command(), "ipamctl")),
         Command::Release(args) => release::run(args),
         Command::Repair(args) => repair::run(args),
-        Command::Room(args) => without_calico::<room::RoomOfNode>(room::run(args), &args.output),
+        Command::Room(args) => {
+            without_calico::<room::RoomOfNode>(room::run(args), &args.common.output)
+        }
         Command::Show(args) => show::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Split(args) => split::run(args),
         Command::Status(args) => status::run(args),
-        Command::Stuck(args) => without_calico::<stuck::StuckPod>(stuck::run(args), &args.output),
+        Command::Stuck(args) => {
+            without_calico::<stuck::StuckPod>(stuck::run(args), &args.common.output)
+        }
         Command::Top(args) => top::run(args),
         Command::Unlock(args) => lock::unlock(args),
         Command::Version(args) => version::run(args),

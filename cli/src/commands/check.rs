@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 use crate::Error;
-use crate::args::{GracePeriodArgs, InputArgs};
+use crate::args::CommonArgs;
 pub use crate::checked::report::{Report, read_report};
 pub use crate::checked::{CheckSummary, CheckedAllocation, Problem};
 use crate::checked::{
@@ -28,8 +28,8 @@ use crate::checked::{
 };
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, OutputArgs, OutputFormat};
-use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, Source, basic_findings};
+use crate::output::{CommandResult, OutputFormat};
+use crate::snapshot::{About, Leaks, Loaded, NotJudged, Order, Read, basic_findings};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `check`.
@@ -57,21 +57,9 @@ pub struct CheckArgs {
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Further opt-outs.
-    #[command(flatten)]
-    pub opt_outs: OptOutArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs<OptOutArgs>,
 
     /// Repetition.
     #[command(flatten)]
@@ -126,10 +114,17 @@ pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
         let checked = checked(args)?;
         let listed = names::listed(args, &checked);
         let summary = &checked.summary;
-        let text = args.output.render_with(&listed, Some(summary), |screen| {
-            text::Layout::new(screen, &args.opt_outs.target(&args.source), args.limit)
+        let text = args
+            .common
+            .output
+            .render_with(&listed, Some(summary), |screen| {
+                text::Layout::new(
+                    screen,
+                    &args.common.opt_outs.target(&args.common.source),
+                    args.limit,
+                )
                 .text(&checked)
-        })?;
+            })?;
         let problems = checked.has_problems();
         Ok(CommandResult { text, problems })
     })
@@ -169,19 +164,30 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         order: Order::Any,
         leaks: Leaks::Unconfirmed,
     };
-    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
-    let now = args.judging.now.unwrap_or_else(|| loaded.clock().now());
+    let mut loaded = Loaded::read(args.common.input(), read)?;
+    let now = args
+        .common
+        .judging
+        .now
+        .unwrap_or_else(|| loaded.clock().now());
     let findings = loaded.audit_and_confirm(now, args.report.is_some())?;
     args.filter.require_known(&loaded)?;
-    let opt_outs = args.opt_outs.apply(&mut loaded)?;
+    let opt_outs = args.common.opt_outs.apply(&mut loaded)?;
     if args.report.is_some() {
         opt_outs.note_for_report();
     }
     opt_outs.warn();
-    let limits = args.judging.limits();
+    let limits = args.common.judging.limits();
     if let Some(path) = &args.report {
         let findings = basic_findings(&findings);
-        report::write(&loaded, &findings, &limits, now, path, &args.source.files())?;
+        report::write(
+            &loaded,
+            &findings,
+            &limits,
+            now,
+            path,
+            &args.common.source.files(),
+        )?;
         report::warn_of_absent_nodes(&loaded);
     }
     let mut problems = Vec::new();
@@ -225,7 +231,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let adviser = Adviser {
         facts,
         filter: &args.filter,
-        target: &args.opt_outs.target(&args.source),
+        target: &args.common.opt_outs.target(&args.common.source),
     };
     let address_remedies = adviser.advise_addresses(&mut problems);
     let finding_remedies = adviser.advise_findings(&selected, &mut problems);
@@ -257,8 +263,8 @@ fn operator(
     findings: &[AnyFinding],
 ) -> Operator {
     let has_leaks = summary.verdicts.contains_key(VerdictKind::Leaked.as_str());
-    if (has_leaks || !findings.is_empty()) && args.output.output != OutputFormat::Name {
-        crate::operator_state::read(loaded, args.opt_outs.config.as_deref())
+    if (has_leaks || !findings.is_empty()) && args.common.output.output != OutputFormat::Name {
+        crate::operator_state::read(loaded, args.common.opt_outs.config.as_deref())
     } else {
         Operator::Unknown("it was not looked for".into())
     }

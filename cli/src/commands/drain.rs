@@ -28,11 +28,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Error;
-use crate::args::{GracePeriodArgs, InputArgs};
+use crate::args::CommonArgs;
 use crate::checked::Problem;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, Item, OutputArgs};
+use crate::output::{CommandResult, Item};
 use crate::progress::Progress;
 use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 use crate::watch::{WatchArgs, pause, watched_until_solved};
@@ -63,21 +63,9 @@ pub struct DrainArgs {
     #[arg(long)]
     pub skip_templates: bool,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Further opt-outs.
-    #[command(flatten)]
-    pub opt_outs: OptOutArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs<OptOutArgs>,
 
     /// Repetition.
     #[command(flatten)]
@@ -171,7 +159,7 @@ impl DrainArgs {
     fn target(&self) -> Target {
         Target {
             files: Vec::new(),
-            ..self.opt_outs.target(&self.source)
+            ..self.common.opt_outs.target(&self.common.source)
         }
     }
 }
@@ -267,10 +255,10 @@ fn assess(
 /// The objects cannot be loaded, or a pool does not exist or cannot be the target.
 pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
     let look = |loaded: &mut Loaded| {
-        let now = args.judging.now();
+        let now = args.common.now();
         loaded.cache.set_time(Some(now));
         // `ipamctl release` reports the problems of opt-outs itself.
-        drop(args.opt_outs.apply(loaded)?);
+        drop(args.common.opt_outs.apply(loaded)?);
         assess(args, loaded, now)
     };
     watched_until_solved(&args.watch, || {
@@ -280,9 +268,9 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
             order: Order::Any,
             leaks: Leaks::Confirmed,
         };
-        let mut first = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
+        let mut first = Loaded::read(args.common.input(), read)?;
         let (mut residents, mut summary) = look(&mut first)?;
-        let is_live = args.source.from.is_empty();
+        let is_live = args.common.source.from.is_empty();
         if summary.verdict == DrainVerdict::Safe && is_live {
             let waits = first.dump.requests.waiting().next().is_some();
             if waits && let Some(cluster) = &first.cluster {
@@ -296,13 +284,16 @@ pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
                 order: Order::BlocksFirst,
                 leaks: Leaks::Unconfirmed,
             };
-            let cluster = ClusterClient::connect(&args.source.cluster)?;
+            let cluster = ClusterClient::connect(&args.common.source.cluster)?;
             let mut second = Loaded::read(Source::connected(cluster), read)?;
             (residents, summary) = look(&mut second)?;
         }
         let text = |screen: &_| text::text(&residents, &summary, is_live, &args.target(), screen);
         Ok(CommandResult {
-            text: args.output.render_with(&residents, Some(&summary), text)?,
+            text: args
+                .common
+                .output
+                .render_with(&residents, Some(&summary), text)?,
             problems: summary.verdict != DrainVerdict::Safe,
         })
     })

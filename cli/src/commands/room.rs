@@ -26,10 +26,10 @@ use serde::Serialize;
 pub use self::namespaces::RoomOfNamespace;
 use self::remedies::{Counted, Remedy};
 use crate::Error;
-use crate::args::{GracePeriodArgs, InputArgs};
+use crate::args::CommonArgs;
 use crate::known::Known;
-use crate::output::{CommandResult, Item, OutputArgs, OutputFormat, note};
-use crate::snapshot::{About, Leaks, Loaded, Need, OF_ASSIGNMENTS, Order, Question, Read, Source};
+use crate::output::{CommandResult, Item, OutputFormat, note};
+use crate::snapshot::{About, Leaks, Loaded, Need, OF_ASSIGNMENTS, Order, Question, Read};
 use crate::watch::{WatchArgs, watched};
 
 /// Number of its own addresses below which a node is about to need a block: the default of the
@@ -52,17 +52,9 @@ pub struct RoomArgs {
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = integer::<usize>)]
     pub limit: usize,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs,
 
     /// Repetition.
     #[command(flatten)]
@@ -300,7 +292,7 @@ struct Rooms {
 
 /// Counts the room of the selected nodes and of namespaces, and finds the remedies.
 fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms, Error> {
-    let now = args.judging.now();
+    let now = args.common.now();
     // Pods that need room now cannot wait for the operator.
     let known = Known::of(
         loaded,
@@ -345,7 +337,12 @@ fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms
     of_namespaces.sort_by_key(NamespaceRoom::total);
     summary.namespaces = of_namespaces.iter().map(Into::into).collect();
 
-    let mut remedies = remedies::for_nodes(&facts, &mut counted, &namespace, &args.source.target());
+    let mut remedies = remedies::for_nodes(
+        &facts,
+        &mut counted,
+        &namespace,
+        &args.common.source.target(),
+    );
     let full = Vec::from_iter(
         of_namespaces
             .into_iter()
@@ -489,7 +486,7 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
             subject: Subject::Room(node.into()),
             need: &need,
             full: None,
-            judging: &args.judging,
+            judging: &args.common.judging,
         });
         let read = Read {
             kinds,
@@ -497,8 +494,8 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
             order: Order::Any,
             leaks: Leaks::Unconfirmed,
         };
-        let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
-        loaded.cache.set_time(Some(args.judging.now()));
+        let mut loaded = Loaded::read(args.common.input(), read)?;
+        loaded.cache.set_time(Some(args.common.now()));
         loaded.note_scope();
         let has_namespaces = args.is_about_all() && namespaces::read(&mut loaded)?;
         let mut rooms = count(&loaded, args, has_namespaces)?;
@@ -509,20 +506,22 @@ pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
             loaded.confirm_leaks()?;
             rooms = count(&loaded, args, has_namespaces)?;
         }
-        if args.output.output == OutputFormat::Name {
+        if args.common.output.output == OutputFormat::Name {
             let mut named = BTreeSet::new();
             rooms.rows.retain(|row| named.insert(row.node.clone()));
         }
-        let text = |screen: &_| text::text(&rooms, args.limit, &args.source.target(), screen);
+        let text =
+            |screen: &_| text::text(&rooms, args.limit, &args.common.source.target(), screen);
         let Rooms { rows, summary, .. } = &rooms;
         let result = CommandResult {
-            text: args.output.render_with(rows, Some(summary), text)?,
+            text: args.common.output.render_with(rows, Some(summary), text)?,
             // If no selected node has a pool, no pod can start anywhere among them.
             problems: summary.without_room > 0
                 || summary.namespaces.iter().any(|row| row.room == 0)
                 || rows.is_empty() && !summary.without_pool.is_empty(),
         };
-        let warning = Loaded::unprotected_sentence(&loaded.unprotected()?, &args.source.target());
-        Ok(result.with_warning(warning, &args.output))
+        let warning =
+            Loaded::unprotected_sentence(&loaded.unprotected()?, &args.common.source.target());
+        Ok(result.with_warning(warning, &args.common.output))
     })
 }

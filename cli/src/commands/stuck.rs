@@ -9,10 +9,10 @@ use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Target, Waiting, WaitingPod};
 use ipam_inspect::Kinds;
 
-use crate::args::{GracePeriodArgs, InputArgs, NamespaceArgs};
+use crate::args::{CommonArgs, NamespaceArgs};
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, OutputArgs, Screen};
-use crate::snapshot::{About, Leaks, Loaded, NotJudged, OF_ASSIGNMENTS, Order, Read, Source};
+use crate::output::{CommandResult, Screen};
+use crate::snapshot::{About, Leaks, Loaded, NotJudged, OF_ASSIGNMENTS, Order, Read};
 use crate::steps::steps_text;
 pub use crate::waiting::StuckPod;
 use crate::waiting::find;
@@ -28,17 +28,9 @@ pub struct StuckArgs {
     #[command(flatten)]
     pub scope: NamespaceArgs,
 
-    /// Options for verdicts and grace periods.
+    /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
-    pub judging: GracePeriodArgs,
-
-    /// Source of the objects.
-    #[command(flatten)]
-    pub source: InputArgs,
-
-    /// Output options.
-    #[command(flatten)]
-    pub output: OutputArgs,
+    pub common: CommonArgs,
 }
 
 /// Returns which pods may wait without being listed. The reason of a listed pod names its own doubts.
@@ -145,8 +137,8 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
         order: Order::Any,
         leaks: Leaks::Unconfirmed,
     };
-    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
-    let now = args.judging.now();
+    let mut loaded = Loaded::read(args.common.input(), read)?;
+    let now = args.common.now();
     loaded.cache.set_time(Some(now));
     let events = loaded.sandbox_failures()?;
     if loaded.has_waiting_pods() {
@@ -165,16 +157,17 @@ pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
         waiting: &waiting,
         stuck,
         young,
-        target: args.source.target(),
+        target: args.common.source.target(),
     };
     let pods = listing.stuck.iter();
     let pods = Vec::from_iter(pods.map(|pod| StuckPod::new(&waiting, pod, &listing.target)));
     let unseen = unseen_pods(&loaded, &args.scope);
     let result = CommandResult {
         text: args
+            .common
             .output
             .render(&pods, |screen| listing.text(&unseen, screen))?,
         problems: pods.iter().any(|pod| pod.shortage || pod.leaks),
     };
-    Ok(unseen.append_to(result, &args.output))
+    Ok(unseen.append_to(result, &args.common.output))
 }

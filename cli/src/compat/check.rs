@@ -87,7 +87,7 @@ impl<'a> Allocation<'a> {
 /// # Errors
 /// The command fails, or its output cannot be written.
 pub(crate) fn check(args: &CheckArgs) -> Result<CommandResult, Error> {
-    if args.output.output != OutputFormat::Json || args.watch.watch.is_some() {
+    if args.common.output.output != OutputFormat::Json || args.watch.watch.is_some() {
         return run(args);
     }
     let checked = checked(args)?;
@@ -180,7 +180,7 @@ fn lines(
     rows: &[Row<BlockKind>],
 ) -> serde_json::Result<Lines> {
     let loaded = &checked.loaded;
-    let limits = args.judging.limits();
+    let limits = args.common.judging.limits();
     let mut verdicts = Verdicts::new(loaded, &limits, checked.now);
     let mut lines = Vec::new();
     for row in rows {

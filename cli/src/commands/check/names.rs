@@ -11,7 +11,7 @@ use crate::output::{OutputFormat, note};
 /// so they leave out what must be kept.
 pub(super) fn listed<'a>(args: &CheckArgs, checked: &'a Checked) -> Cow<'a, [Problem]> {
     let problems = checked.problems.as_slice();
-    if args.output.output != OutputFormat::Name || !args.filter.selects_only_leaks() {
+    if args.common.output.output != OutputFormat::Name || !args.filter.selects_only_leaks() {
         return Cow::Borrowed(problems);
     }
     if let Some(sentence) = checked.not_judged.sentence() {
