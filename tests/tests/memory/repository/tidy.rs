@@ -122,6 +122,62 @@ fn the_planner_has_no_async_code() {
     }
 }
 
+/// The files of `ipamctl` that stand above the commands, because they list or wrap them.
+const ABOVE_COMMANDS: [&str; 5] = ["lib", "command_line", "help", "schema", "compat"];
+
+/// Returns the commands of which a file of `ipamctl` names an item. `depth` is the number of modules
+/// between the root of the crate and the items of the file.
+fn commands_named<'a>(text: &str, depth: usize, commands: &'a [String]) -> Vec<&'a str> {
+    let text: String = text.split_whitespace().collect();
+    // The root of the crate exports the commands, too.
+    let mut parents = vec!["crate::".to_owned(), "commands::".to_owned()];
+    parents.push(format!("use{}", "super::".repeat(depth.max(2) - 1)));
+    let mut named = Vec::new();
+    for parent in &parents {
+        for rest in text.split(parent.as_str()).skip(1) {
+            let end = if rest.starts_with('{') { '}' } else { ':' };
+            let paths = rest.split([end, ';']).next().unwrap_or_default();
+            for path in paths.trim_start_matches('{').split(',') {
+                let first = path.split(':').next();
+                named.extend(commands.iter().find(|name| Some(name.as_str()) == first));
+            }
+        }
+    }
+    named.into_iter().map(String::as_str).collect()
+}
+
+/// What two commands need is in a shared module.
+#[test]
+fn no_command_is_a_library_for_another_or_for_a_shared_module() {
+    let root = repo("cli/src");
+    let list = std::fs::read_to_string(root.join("commands.rs")).expect("found");
+    let commands = list
+        .lines()
+        .filter_map(|line| line.strip_prefix("pub mod "));
+    let commands = Vec::from_iter(commands.map(|name| name.replace(';', "")));
+    for import in [
+        "use crate::commands::lock::information;",
+        "use crate::{Error, lock};",
+        "use super::lock::information;",
+    ] {
+        assert_eq!(commands_named(import, 2, &commands), ["lock"], "{import}");
+    }
+    let mut wrong = Vec::new();
+    for (file, text) in sources("cli/src") {
+        let module = file.strip_prefix(&root).expect("below").with_extension("");
+        let module = Vec::from_iter(module.iter().filter_map(|part| part.to_str()));
+        if is_test(&file) || ABOVE_COMMANDS.contains(&module[0]) {
+            continue;
+        }
+        let own = module.get(1).filter(|_| module[0] == "commands");
+        let named = commands_named(&text, module.len(), &commands);
+        for command in named.iter().filter(|command| Some(*command) != own) {
+            wrong.push(format!("{} uses {command}", file.display()));
+        }
+    }
+    assert_eq!(wrong, [""; 0]);
+}
+
 #[test]
 fn source_files_are_short() {
     for of in CRATES {
