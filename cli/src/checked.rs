@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use ipam::audit::AnyFinding;
 use ipam_accounting::VerdictKind;
 use ipam_accounting::facts::Attrs;
-use ipam_accounting::schedule::LeakState;
+use ipam_inspect::release_rules::AnyLeakState;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -57,14 +57,14 @@ pub struct CheckedAllocation {
     pub rule: &'static str,
     /// Reason for the verdict.
     pub why: String,
-    /// State of the leak: `opted-out`, `handle-held`, `with-node`, `grace`, `gc-off` or `due`;
-    /// docs/metrics.md explains the states. Missing if the address is not leaked.
+    /// State of the leak: `opted-out`, `handle-held`, `node-not-ready`, `with-node`, `grace`,
+    /// `gc-off` or `due`; docs/metrics.md explains the states. Missing if the address is not leaked.
     #[serde(
         skip_serializing_if = "Option::is_none",
         serialize_with = "as_optional_text"
     )]
     #[schemars(with = "Option<String>")]
-    pub state: Option<LeakState>,
+    pub state: Option<AnyLeakState>,
     /// Whether the address is leaked, and must be kept however long one waits.
     #[serde(skip)]
     pub is_kept: bool,

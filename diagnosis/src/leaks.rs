@@ -336,8 +336,13 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns one problem for each fate, without the leaks that a step of the `others` releases.
-    /// Such a problem then counts on the line of the leaks.
-    pub(crate) fn problems(&self, others: &mut [Problem]) -> Vec<Problem> {
+    /// Such a problem then counts on the line of the leaks. `is_missed` says whether pods lack room
+    /// in the pool of a leak.
+    pub(crate) fn problems(
+        &self,
+        others: &mut [Problem],
+        is_missed: impl Fn(&Leak) -> bool,
+    ) -> Vec<Problem> {
         let mut are_released = false;
         let mut named = BTreeSet::new();
         for problem in others {
@@ -364,7 +369,11 @@ impl<'a> Forecast<'a> {
                 let nodes = Affected::of(self.unready_nodes(&leaks));
                 problem.evidence = vec![format!("not ready: {}", nodes.phrase(3))];
                 // Most nodes return by themselves.
-                problem.needs_person = false;
+                problem.needs_person = leaks.iter().copied().any(&is_missed);
+                if problem.needs_person {
+                    let why = "pods lack room in the pool of these addresses";
+                    problem.evidence.push(why.into());
+                }
             }
             problems.push(problem);
         }

@@ -38,6 +38,7 @@ mod unprotected;
 mod waiting;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
 
@@ -70,6 +71,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     let mut figures = Figures::new(facts, forecast);
     let mut findings = Cow::from(facts.findings.unwrap_or_default());
     let mut problems = Vec::new();
+    let mut short_pools = BTreeSet::<String>::new();
     let mut waiting = Waiting::default();
     if let Some(mut shortages) = Shortages::survey(facts) {
         waiting = Waiting::all(facts, forecast, &mut shortages);
@@ -77,13 +79,18 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
         gaps.extend(waiting.gap(facts));
         problems.extend(waiting.problems());
         problems.extend(shortages.low_nodes());
+        short_pools.extend(shortages.all.keys().flat_map(|key| key.pools.clone()));
         findings = symptoms::unexplained(facts, &shortages, &waiting);
     } else {
         let areas = [Area::Pools, Area::Pods, Area::Nodes];
         gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
         problems.extend(facts.lock.problem());
     }
-    let of_leaks = forecast.problems(&mut problems);
+    let is_missed = |leak: &Leak| {
+        let block = facts.cache.block(leak.at.block);
+        block.is_some_and(|block| short_pools.contains(facts.cache.pool_text(block.cidr)))
+    };
+    let of_leaks = forecast.problems(&mut problems, is_missed);
     problems.extend(of_leaks);
     problems.extend(unprotected::problems(facts));
     problems.extend(findings::problems(&Facts {

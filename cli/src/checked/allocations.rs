@@ -149,7 +149,7 @@ impl<'a> Verdicts<'a> {
             };
             let (state, held) =
                 loaded.leak_state_with(&mut self.units, at, member.wait, self.limits, self.now);
-            out.state = state.basic();
+            out.state = Some(state);
             out.is_kept = held.is_some();
             if let Some(by) = held {
                 out.why = format!("{}; {}", out.why, by.reason());

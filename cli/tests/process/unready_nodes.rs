@@ -84,6 +84,21 @@ fn the_hold_covers_a_node_that_the_plugin_knows_by_another_name() {
 }
 
 #[test]
+fn the_hold_is_a_problem_if_pods_lack_room() {
+    let cluster = Cluster::new("v3.32.0")
+        .pool("p", "10.1.0.0/28")
+        .node("a")
+        .used("10.1.0.8/29", "a", 8)
+        .block("10.1.0.0/29", "silent", &vec![of_pod("db", "silent"); 8])
+        .waiting("new", "a")
+        .node("silent")
+        .with(not_ready());
+    let diagnosed = Diagnosed::of(&cluster, &[]);
+    assert_eq!(problem(&diagnosed, "leaks")["needsPerson"], true);
+    assert!(!diagnosed.item.to_string().contains("ipamctl release"));
+}
+
+#[test]
 fn a_pod_that_waits_for_its_kept_fixed_address_gets_the_ways_out() {
     let fixed = annotated("ipAddrs", r#"["10.1.0.0"]"#);
     let diagnosed = Diagnosed::of(&silent().waiting("db", "a").with(fixed), &[]);

@@ -8,6 +8,7 @@ use ipam_accounting::facts::Attrs;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
 use ipam_diagnosis::{Affected, Command, Step, Target};
+use ipam_inspect::release_rules::AnyLeakState;
 
 use super::remedies::{AddressRemedy, FindingRemedy};
 use super::{Checked, CheckedAllocation, Problem, is_shown};
@@ -203,7 +204,7 @@ impl<'a> Layout<'a> {
                 a.verdict.to_string(),
                 a.rule.into(),
                 a.owner.clone().unwrap_or_default(),
-                a.state.map_or("", LeakState::as_str).into(),
+                a.state.map_or("", AnyLeakState::as_str).into(),
                 a.node.clone().unwrap_or_default(),
                 a.why.clone(),
                 if self.screen.is_wide() {
@@ -306,8 +307,14 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
         (LeakState::OptedOut, "is excluded from releases"),
         (LeakState::GcOff, "is kept because the grace period is 0"),
     ];
-    let occurs = |state: LeakState| allocations.iter().any(|a| a.state == Some(state));
-    let used = meanings.into_iter().filter(|(state, _)| occurs(*state));
+    let meanings = meanings.map(|(state, text)| (state.into(), text));
+    let unready = (
+        AnyLeakState::NodeNotReady,
+        "is kept while its node is not ready",
+    );
+    let meanings = meanings.into_iter().chain([unready]);
+    let occurs = |state: AnyLeakState| allocations.iter().any(|a| a.state == Some(state));
+    let used = meanings.filter(|(state, _)| occurs(*state));
     let used = Vec::from_iter(used.map(|(state, text)| format!("{} {text}", state.as_str())));
     if used.is_empty() || !screen.is_wide() || !screen.has_headers() {
         return String::new();

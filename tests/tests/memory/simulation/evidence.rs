@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use ipam_accounting::VerdictKind;
 use ipam_accounting::explain::Explanation;
-use ipam_accounting::schedule::{GracePeriods, LeakState};
+use ipam_accounting::schedule::GracePeriods;
+use ipam_inspect::release_rules::AnyLeakState;
 use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
@@ -265,7 +266,7 @@ fn every_output_shows_addresses_kept_with_their_pod_sandbox() {
     let states: Vec<_> = checked(&mut loaded)
         .allocations
         .iter()
-        .map(|a| (a.ip.to_string(), a.state.map(LeakState::as_str)))
+        .map(|a| (a.ip.to_string(), a.state.map(AnyLeakState::as_str)))
         .collect();
     assert_eq!(
         states,

@@ -165,7 +165,10 @@ fn allocations_of_other_programs_are_released_only_if_their_owner_is_gone() {
         for (n, row) in rows.iter().enumerate() {
             let found = &report.allocations[n];
             assert_eq!(found.ip, address(n, 0));
-            let state = (found.rule, released(found.state));
+            let state = (
+                found.rule,
+                released(found.state.and_then(|state| state.basic())),
+            );
             assert_eq!(state, (&*row.rule, &*row.released), "{}", row.what);
             leaked.extend(found.state.map(|state| (found.ip, state)));
         }

@@ -200,7 +200,10 @@ fn check_reports_the_expected_verdict_for_every_address() {
                 other => panic!("{other}"),
             };
             assert_eq!(
-                (ours.verdict.as_str(), ours.state),
+                (
+                    ours.verdict.as_str(),
+                    ours.state.and_then(|state| state.basic())
+                ),
                 (verdict.as_str(), state),
                 "{file} {}",
                 ours.ip
