@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
-use ipam_accounting::facts::NodeFacts;
+use ipam_accounting::facts::{NodeFacts, OwnerClass};
 
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{FindingKind, ObjectName};
@@ -109,14 +109,24 @@ impl OtherAddresses<'_> {
         name: &str,
         addresses: &[IpAddr],
     ) -> Option<String> {
-        // An allocation keeps an address from being assigned, and has its own finding if a pod or
-        // tunnel uses it.
         let ip = addresses.iter().find(|ip| {
             pool.cidr.contains(*ip)
                 && !self.capacity.reserved().contains(**ip)
-                && self.cluster.allocations_at(**ip).next().is_none()
+                && !self.stays_allocated(**ip)
         })?;
         Some(format!("{name} ({ip})"))
+    }
+
+    /// Returns whether an allocation keeps an address from being assigned. It has its own finding if
+    /// a pod or tunnel uses it. If it only names one, the release of that leak frees the address.
+    fn stays_allocated(&self, ip: IpAddr) -> bool {
+        let cluster = self.cluster;
+        let is_used =
+            cluster.reporters(ip).next().is_some() || !cluster.node_reporters(ip).is_empty();
+        let mut slots = cluster.allocations_at(ip);
+        slots.any(|(_, _, slot)| {
+            is_used || !matches!(slot.class(), OwnerClass::Pod(_) | OwnerClass::Tunnel)
+        })
     }
 
     fn exposed_nodes(&self, pool: &Enabled) -> Option<AnyFinding> {
