@@ -52,6 +52,8 @@ pub struct Remedies<'a> {
     is_service_hit: bool,
     /// Whether a new pod may get no address.
     lacks_room: bool,
+    /// The result of [`Trial::least_room`].
+    least_room: OnceCell<u128>,
     /// The cluster as it is; `None` if the facts lack the objects for a trial.
     trial: Option<Trial<'a>>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
@@ -71,6 +73,7 @@ impl<'a> Remedies<'a> {
             is_node_hit: false,
             is_service_hit: false,
             lacks_room: false,
+            least_room: OnceCell::new(),
             trial: Trial::new(facts),
             advice: OnceCell::new(),
             room: OnceCell::new(),

@@ -279,6 +279,16 @@ impl Verdict {
     }
 }
 
+/// Kinds of the problems that come before all others, because IPAM can assign addresses that are in
+/// use. Each step that starts or restarts a pod may hand out one of them.
+const PROTECTIONS: [&str; 5] = [
+    crate::unprotected::KIND,
+    "pool-contains-nodes",
+    "pool-contains-services",
+    "node-address-used",
+    "service-address-used",
+];
+
 /// The state of the IPAM of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
@@ -302,7 +312,10 @@ impl Diagnosis {
             let affected = Reverse(p.affected.count);
             (!p.needs_person, p.severity, p.area != Area::Lock, affected)
         });
-        problems.sort_by_key(|problem| problem.kind != super::unprotected::KIND);
+        problems.sort_by_key(|problem| {
+            let rank = PROTECTIONS.iter().position(|kind| *kind == problem.kind);
+            rank.unwrap_or(PROTECTIONS.len())
+        });
         let line = |area: Area| {
             let own = problems.iter().filter(|problem| problem.concerns(area));
             let worst = own.max_by_key(|problem| problem.needs_person);

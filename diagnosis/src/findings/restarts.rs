@@ -12,11 +12,23 @@ use super::Remedies;
 use super::cause::address;
 pub(super) use crate::restarts::MOST_NAMES;
 use crate::restarts::{CalicoNodes, PodKind, PodRestarts};
+use crate::trial::Trial;
 use crate::{Command, Facts, Step};
 use ipam_inspect::adoption::LAUNCHER;
 
 /// Maximum number of commands of one sort.
 pub(super) const MOST_COMMANDS: usize = 5;
+
+/// The condition of a restart for which there may be no room.
+const HAS_ROOM: &str = "new pods get addresses again";
+
+/// Adds a condition to the first of some steps.
+fn with_condition(mut steps: Vec<Step>, condition: Option<&str>) -> Vec<Step> {
+    if let Some(step) = steps.first_mut() {
+        step.first = condition.map(Into::into);
+    }
+    steps
+}
 
 /// Returns the first steps, and one that stands for the others.
 pub(super) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
@@ -48,8 +60,26 @@ impl Remedies<'_> {
             .collect()
     }
 
+    /// Returns what to make sure of before so many pods and tunnels give up their addresses, unless
+    /// there is room for all of them. What they give up is of no use to their successors.
+    fn room_condition(&self, count: usize) -> Option<&'static str> {
+        let least_room = || self.trial.as_ref().map_or(u128::MAX, Trial::least_room);
+        let is_short = count > 1 && *self.least_room.get_or_init(least_room) < count as u128;
+        (self.lacks_room || is_short).then_some(HAS_ROOM)
+    }
+
     /// Returns the steps that give pods new sandboxes. `which` follows their names.
     pub(super) fn restart_pods(&self, pods: Vec<PodId>, which: &str) -> Vec<Step> {
+        let also_check = self.room_condition(pods.len());
+        self.restart_pods_if(pods, which, also_check)
+    }
+
+    fn restart_pods_if(
+        &self,
+        pods: Vec<PodId>,
+        which: &str,
+        also_check: Option<&str>,
+    ) -> Vec<Step> {
         let cache = self.facts.cache;
         let mut restarts = PodRestarts::default();
         for pod in pods {
@@ -59,7 +89,6 @@ impl Remedies<'_> {
             let (namespace, name) = cache.pod_name(pod);
             restarts.add((namespace, name), PodKind::of(name, facts));
         }
-        let also_check = self.lacks_room.then_some("new pods get addresses again");
         let mut steps = first_steps(restarts.of_plain_pods(which, also_check));
         steps.extend(restarts.without_commands());
         steps
@@ -81,12 +110,11 @@ impl Remedies<'_> {
         }
         let which = "to which the address is not allocated; a restart of the owner would free an \
                      address that is still in use";
-        let mut steps = self.restart_pods(pods, which);
-        steps.extend(restart_calico(
-            &self.facts,
-            nodes,
-            "which then takes a tunnel address of its own",
-        ));
+        let condition = self.room_condition(pods.len() + nodes.len());
+        let mut steps = self.restart_pods_if(pods, which, condition);
+        let purpose = "which then takes a tunnel address of its own";
+        let restarts = restart_calico(&self.facts, nodes, purpose);
+        steps.extend(with_condition(restarts, condition));
         steps
     }
 
@@ -107,9 +135,10 @@ impl Remedies<'_> {
     }
 
     /// Returns the steps that move all users off addresses, which must be reserved by then.
-    pub(super) fn vacate(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+    /// `follows_reservation` says that a person has first reserved a range of unknown size.
+    pub(super) fn vacate(&self, findings: &[&AnyFinding], follows_reservation: bool) -> Vec<Step> {
         let cache = self.facts.cache;
-        let mut steps = self.restart_pods(self.pods_of(findings), "for another address");
+        let pods = self.pods_of(findings);
         let mut tunnels = Vec::new();
         for ip in findings.iter().copied().filter_map(address) {
             for &node in cache.node_reporters(ip) {
@@ -119,11 +148,18 @@ impl Remedies<'_> {
                 tunnels.extend(keys.map(|key| (cache.node_text(node), key)));
             }
         }
-        steps.extend(first_steps(tunnels.iter().map(|(node, key)| {
+        let condition = if follows_reservation {
+            Some(HAS_ROOM)
+        } else {
+            self.room_condition(pods.len() + tunnels.len())
+        };
+        let mut steps = self.restart_pods_if(pods, "for another address", condition);
+        let removals = first_steps(tunnels.iter().map(|(node, key)| {
             let command = Command::kubectl("annotate node").value(node);
             let text = format!("take the tunnel address from node {node}");
             Step::run(text, command.value(format!("{key}-")))
-        })));
+        }));
+        steps.extend(with_condition(removals, condition));
         let nodes = tunnels.iter().map(|(node, _)| *node);
         steps.extend(restart_calico(
             &self.facts,

@@ -36,8 +36,19 @@ impl Outcome {
     pub fn simulated(facts: &Facts<'_>, trial: &Trial<'_>, queue: &Queue) -> Self {
         let mut capacity = trial.copy_for(queue.keys());
         let mut outcome = Self::default();
-        if queue.values().any(|count| *count > 0) {
+        // calico-node asks again by itself, so its tunnel takes the first address that becomes free.
+        let mut tunnels = BTreeMap::new();
+        for PodNeeds { node, needs } in queue.keys() {
+            let waiting = needs
+                .iter()
+                .filter(|need| trial.has_waiting_tunnel(*node, need.family));
+            tunnels.extend(waiting.map(|need| ((*node, need.family), need)));
+        }
+        if !tunnels.is_empty() || queue.values().any(|count| *count > 0) {
             let mut placement = Placement::new(capacity, Default::default(), trial.now());
+            for ((node, _), need) in tunnels {
+                placement.pods(&Host::of(facts.cache, node), std::slice::from_ref(need), 1);
+            }
             for (pods, count) in queue.iter().filter(|(_, count)| **count > 0) {
                 let host = Host::of(facts.cache, pods.node);
                 outcome.started += placement.pods(&host, &pods.needs, *count).count;
@@ -84,6 +95,34 @@ impl Outcome {
         }
         outcome
     }
+}
+
+/// Returns whether the next pods of a queue also get an address of the other family, where they need
+/// one. The queue of a shortage for which no pod waits has only its own family.
+pub(super) fn has_room_in_other_family(
+    facts: &Facts<'_>,
+    trial: &Trial<'_>,
+    queue: &Queue,
+) -> bool {
+    let mut others = Queue::new();
+    for PodNeeds { node, needs } in queue.keys() {
+        if let [own] = &needs[..]
+            && let Some(other) = trial.other_need(*node, own.family)
+        {
+            let needs = vec![other.clone()];
+            others.insert(PodNeeds { node: *node, needs }, 0);
+        }
+    }
+    if others.is_empty() {
+        return true;
+    }
+    let mut capacity = trial.copy_for(others.keys());
+    others.keys().all(|PodNeeds { node, needs }| {
+        let host = Host::of(facts.cache, *node);
+        needs
+            .iter()
+            .all(|need| has_room(&mut capacity, trial, &host, need))
+    })
 }
 
 /// Returns whether one more pod with a need gets an address.

@@ -14,7 +14,7 @@ pub(crate) use self::fixed::require_strict_affinity;
 use self::measure::{Draft, Measure, Stage};
 pub(super) use self::unused::DesertedBlocks;
 use self::unused::{Unused, may_be_leaked};
-use super::outcome::Outcome;
+use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
@@ -286,15 +286,18 @@ impl<'a> Planner<'a> {
         };
         let outcome = draft.outcome(self.facts, self.own, None);
         self.started = Some(outcome.started);
-        let best = Outcome::best(&self.own.shortage.queue(None, &[]));
+        let queue = self.own.shortage.queue(None, &[]);
         let is_sure = self.facts.can_simulate();
         let waiting = self.own.shortage.pods.len();
         if waiting == 0 || outcome.started <= before {
             let makes = if is_sure { "makes" } else { "should make" };
-            return match outcome {
-                _ if outcome == best => format!("{makes} room for further pods"),
-                _ if !is_last => "the next step needs".into(),
-                _ => "is not enough by itself".into(),
+            let is_best = outcome == Outcome::best(&queue);
+            return if is_best && has_room_in_other_family(self.facts, &draft.trial, &queue) {
+                format!("{makes} room for further pods")
+            } else if is_last {
+                "is not enough by itself".into()
+            } else {
+                "the next step needs".into()
             };
         }
         let starts = if is_sure { "starts" } else { "should start" };

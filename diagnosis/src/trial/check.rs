@@ -6,12 +6,14 @@ use std::net::IpAddr;
 
 use ipam::capacity::Survey;
 use ipam::pools::Family;
+use ipam_accounting::facts::NodeId;
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
 use super::users::User;
 use super::{Change, Setting, Trial};
 use crate::Affected;
+use crate::need::Need;
 use crate::placement::{Host, Shortfall};
 
 /// Number of addresses or nodes that a refusal names.
@@ -230,6 +232,38 @@ impl Trial<'_> {
             }
         }
         losers
+    }
+
+    /// Returns whether the tunnel of a node waits for an address of a family.
+    pub fn has_waiting_tunnel(&self, node: NodeId, family: Family) -> bool {
+        self.subject.waiting_tunnels().contains(&(node, family))
+    }
+
+    /// Returns what the next pods of a node need of the other family, if they name no pools for it.
+    pub fn other_need(&self, node: NodeId, family: Family) -> Option<&Need> {
+        let mut needs = self.subject.needs().iter();
+        let (need, _) = needs.find(|(need, nodes)| {
+            need.family != family
+                && need.naming.is_none()
+                && need.named.is_empty()
+                && nodes.contains(&node)
+        })?;
+        Some(need)
+    }
+
+    /// Returns the smallest room that any pod has which has some.
+    pub fn least_room(&self) -> u128 {
+        let mut survey = self.survey();
+        let mut least = u128::MAX;
+        for (need, nodes) in self.subject.needs() {
+            for node in nodes {
+                let host = Host::of(self.facts().cache, *node);
+                if let room @ 1.. = need.room(&mut survey, &host).total() {
+                    least = least.min(room);
+                }
+            }
+        }
+        least
     }
 
     fn survey(&self) -> Survey {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam::adopt::Adoption;
+use ipam::audit::FindingKind;
 use ipam::capacity::Capacity;
 use ipam::pools::Family;
 use ipam::selector::Labels;
@@ -50,6 +51,7 @@ pub(super) struct Subject<'a> {
     pub capacity: &'a Capacity,
     users: OnceCell<BTreeMap<IpAddr, User>>,
     needs: OnceCell<BTreeMap<Need, BTreeSet<NodeId>>>,
+    tunnels: OnceCell<BTreeSet<(NodeId, Family)>>,
 }
 
 impl<'a> Subject<'a> {
@@ -59,6 +61,7 @@ impl<'a> Subject<'a> {
             capacity,
             users: OnceCell::new(),
             needs: OnceCell::new(),
+            tunnels: OnceCell::new(),
         }
     }
 
@@ -71,6 +74,18 @@ impl<'a> Subject<'a> {
             found.extend(within.map(|(ip, user)| (*ip, user)));
         }
         found
+    }
+
+    /// Returns the nodes whose tunnel waits for an address, each with the family.
+    pub fn waiting_tunnels(&self) -> &BTreeSet<(NodeId, Family)> {
+        self.tunnels.get_or_init(|| {
+            let findings = self.facts.findings.unwrap_or_default().iter();
+            let findings =
+                findings.filter(|f| f.kind.basic() == Some(FindingKind::TunnelWithoutRoom));
+            findings
+                .filter_map(|f| self.facts.cache.node_id(&f.object.name).zip(f.family))
+                .collect()
+        })
     }
 
     /// Returns the needs of the next pods, each with the nodes on which it arises.
