@@ -1,6 +1,7 @@
 //! Tests the output and exit status of the built program.
 
 mod adopt;
+mod advice;
 mod all_leaked;
 mod batches;
 mod calico;

@@ -1,0 +1,163 @@
+//! The advice of `doctor` is followed on random broken clusters.
+//!
+//! The program sees only dumps. Its commands are applied to a store, pods get their addresses from
+//! the library, and the test's own record of who uses what decides whether a step did harm.
+//! `ADVICE_SEEDS=n` sets the number of clusters, and `ADVICE_FROM=n` the first seed.
+//!
+//! | module | content |
+//! |---|---|
+//! | `record`, `world`, `dump` | a cluster: the truth, the store with the allocator, and what the program sees |
+//! | `faults` | the generator |
+//! | `commands`, `effects` | what a printed command means, and does |
+//! | `person` | the order of the steps, and the values of their placeholders |
+//! | `rules` | what must hold |
+
+mod commands;
+mod dump;
+mod effects;
+mod faults;
+mod person;
+mod record;
+mod rules;
+mod world;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use ipam::Family;
+use ipam_tests::say;
+
+use self::commands::Kind;
+use self::faults::{Fault, Hit, broken_cluster};
+use self::person::{Ending, Log, Person};
+
+const SEEDS: u64 = Fault::PAIRS;
+
+/// The kinds of steps that the default seeds must lead to.
+const EXPECTED: [Kind; 13] = [
+    Kind::Adopt,
+    Kind::ReleaseLeaks,
+    Kind::ReleaseEmptyBlocks,
+    Kind::Repair,
+    Kind::Configure,
+    Kind::Simulate,
+    Kind::CreatePool,
+    Kind::CreateDisabledPool,
+    Kind::Reserve,
+    Kind::EnablePool,
+    Kind::RestartPods,
+    Kind::RestartCalicoNode,
+    Kind::ForgetTunnel,
+];
+
+struct Run {
+    seed: u64,
+    faults: Vec<Hit>,
+    ending: Ending,
+    log: Log,
+}
+
+impl Run {
+    fn of(seed: u64) -> Self {
+        let (world, faults) = broken_cluster(seed);
+        let log = Log::default();
+        let mut person = Person { world, log };
+        let ending = person.follow_the_advice();
+        Self {
+            seed,
+            faults,
+            ending,
+            log: person.log,
+        }
+    }
+
+    /// Keeps the dump of the cluster before the first step, and returns all that has happened.
+    fn story(&self) -> String {
+        let name = format!("advice-{}.json", self.seed);
+        let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        dump::write(&broken_cluster(self.seed).0, &path);
+        format!(
+            "ADVICE_FROM={} ADVICE_SEEDS=1: {:?}\ndump: {}\n{}",
+            self.seed,
+            self.faults,
+            path.display(),
+            self.log.lines.join("\n")
+        )
+    }
+}
+
+fn variable(name: &str) -> Option<u64> {
+    let value = std::env::var(name).ok()?;
+    Some(value.parse().expect("a number"))
+}
+
+/// Describes each way in which a rule was broken: the shortest run, and the faults of all runs.
+fn failures(runs: &[Run]) -> Vec<String> {
+    let mut by_way = BTreeMap::<_, BTreeMap<u64, &Run>>::new();
+    for run in runs {
+        for violation in &run.log.violations {
+            let way = by_way.entry((violation.rule, violation.step)).or_default();
+            way.insert(run.seed, run);
+        }
+    }
+    let mut texts = Vec::new();
+    for ((rule, step), runs) in by_way {
+        let way = match step {
+            Some(step) => format!("{rule:?} by {step:?}"),
+            None => format!("{rule:?}"),
+        };
+        let shortest = runs.values().min_by_key(|run| run.log.lines.len());
+        let mut text = format!("== {way}\n{}\n", shortest.expect("a run").story());
+        for run in runs.values() {
+            let faults = Vec::from_iter(run.faults.iter().map(|(fault, _)| fault));
+            text += &format!("{way} in seed {}: {faults:?}\n", run.seed);
+        }
+        texts.push(text);
+    }
+    texts
+}
+
+/// Asserts that the runs have tested something.
+fn assert_variety(runs: &[Run]) {
+    let mut repaired = BTreeSet::new();
+    for run in runs.iter().filter(|run| !run.log.steps.is_empty()) {
+        repaired.extend(run.faults.iter().copied());
+    }
+    for fault in Fault::ALL {
+        for family in [Family::V4, Family::V6] {
+            let is_met = repaired.contains(&(fault, family));
+            assert!(is_met, "no step is taken with {fault:?} in {family:?}");
+        }
+    }
+    for kind in EXPECTED {
+        let is_met = runs.iter().any(|run| run.log.steps.contains(&kind));
+        assert!(is_met, "no run has a step {kind:?}");
+    }
+    let claims: usize = runs.iter().map(|run| run.log.claims).sum();
+    assert!(4 * claims > runs.len(), "only {claims} claims were read");
+    // Advice that leaves everything to a person would break no rule.
+    let healthy = runs.iter().filter(|run| run.ending == Ending::Healthy);
+    let healthy = healthy.count();
+    assert!(4 * healthy > 3 * runs.len(), "only {healthy} end healthy");
+}
+
+#[test]
+fn following_doctor_harms_no_random_cluster() {
+    let first = variable("ADVICE_FROM").unwrap_or_default();
+    let count = variable("ADVICE_SEEDS").unwrap_or(SEEDS);
+    let runs = Vec::from_iter((first..first + count).map(Run::of));
+    if let [run] = &runs[..] {
+        say(run.story());
+    }
+    let mut endings = BTreeMap::<Ending, Vec<u64>>::new();
+    for run in &runs {
+        endings.entry(run.ending).or_default().push(run.seed);
+    }
+    let healthy = endings.remove(&Ending::Healthy).unwrap_or_default().len();
+    say(format!("{healthy} of {count} end healthy; {endings:?}"));
+    let failures = failures(&runs);
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    if count >= SEEDS {
+        assert_variety(&runs);
+    }
+}

@@ -1,0 +1,150 @@
+//! Reads the line of a printed command.
+
+use std::net::IpAddr;
+
+use serde_json::Value;
+
+use super::dump::TUNNEL;
+use super::record::NAMESPACE;
+
+#[derive(Debug)]
+pub enum Command {
+    Adopt,
+    /// The restarts that `adopt --dry-run` lists.
+    RestartAsListed,
+    ReleaseLeaks,
+    Release(Vec<IpAddr>),
+    ReleaseEmptyBlocks,
+    Repair,
+    /// The options with their values.
+    Configure(Vec<(String, String)>),
+    /// The arguments of `ipamctl`.
+    Simulate(Vec<String>),
+    Create(Value),
+    PatchPool {
+        name: String,
+        patch: Value,
+    },
+    DeletePods(Vec<String>),
+    RestartCalicoNode(String),
+    ForgetTunnel(String),
+    /// Gives the further steps of the same problem, which the next diagnosis does as well.
+    ListMore,
+    /// Only shows something, or opens an editor.
+    ForPerson,
+}
+
+/// The kinds of commands that change a cluster, or lead to one that does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Adopt,
+    ReleaseLeaks,
+    ReleaseEmptyBlocks,
+    Repair,
+    Configure,
+    Simulate,
+    CreatePool,
+    CreateDisabledPool,
+    Reserve,
+    EnablePool,
+    DisablePool,
+    RestartPods,
+    RestartCalicoNode,
+    ForgetTunnel,
+}
+
+fn owned(words: &[&str]) -> Vec<String> {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}
+
+impl Command {
+    /// Returns `None` for a command that the test does not know.
+    pub fn parse(line: &str) -> Option<Self> {
+        let words = shlex::split(line)?;
+        let mut words = Vec::from_iter(words.iter().map(String::as_str));
+        words.retain(|word| !word.starts_with("--from="));
+        match words[..] {
+            ["ipamctl", ref rest @ ..] => Self::of_ipamctl(rest),
+            ["kubectl", ref rest @ ..] => Self::of_kubectl(rest),
+            ["echo", object, "|", "kubectl", "create", "-f", "-"] => {
+                serde_json::from_str(object).ok().map(Self::Create)
+            }
+            _ => None,
+        }
+    }
+
+    fn of_ipamctl(words: &[&str]) -> Option<Self> {
+        Some(match words {
+            ["adopt"] => Self::Adopt,
+            ["adopt", "--dry-run"] => Self::RestartAsListed,
+            ["release", "--all-leaked"] => Self::ReleaseLeaks,
+            ["release", "--empty-blocks"] => Self::ReleaseEmptyBlocks,
+            ["release", addresses @ ..] => {
+                let addresses = addresses.iter().map(|ip| ip.parse().ok());
+                Self::Release(addresses.collect::<Option<_>>()?)
+            }
+            ["repair"] => Self::Repair,
+            ["configure", options @ ..] => {
+                let words = Vec::from_iter(options.iter().flat_map(|word| word.split('=')));
+                let (pairs, []) = words.as_chunks::<2>() else {
+                    return None;
+                };
+                let pair = |[option, value]: &[&str; 2]| ((*option).into(), (*value).into());
+                Self::Configure(pairs.iter().map(pair).collect())
+            }
+            ["simulate", ..] => Self::Simulate(owned(words)),
+            ["check", "--only", "findings"] => Self::ListMore,
+            ["check" | "drain" | "explain" | "show", ..] => Self::ForPerson,
+            _ => return None,
+        })
+    }
+
+    fn of_kubectl(words: &[&str]) -> Option<Self> {
+        Some(match *words {
+            ["patch", object, "--type", "merge", "-p", patch] => Self::PatchPool {
+                name: object
+                    .strip_prefix("ippools.crd.projectcalico.org/")?
+                    .into(),
+                patch: serde_json::from_str(patch).ok()?,
+            },
+            ["delete", "pod", "-n", NAMESPACE, ref names @ ..] => Self::DeletePods(owned(names)),
+            [
+                "delete",
+                "pod",
+                "-A",
+                "-l",
+                label,
+                "--field-selector",
+                field,
+            ] if label.contains("calico-node") => {
+                Self::RestartCalicoNode(field.strip_prefix("spec.nodeName=")?.into())
+            }
+            ["annotate", "node", node, change] if change.strip_suffix('-') == Some(TUNNEL) => {
+                Self::ForgetTunnel(node.into())
+            }
+            ["describe" | "edit" | "get", ..] => Self::ForPerson,
+            _ => return None,
+        })
+    }
+
+    pub fn kind(&self) -> Option<Kind> {
+        let disables = |object: &Value| object["spec"]["disabled"] == true;
+        Some(match self {
+            Self::Adopt => Kind::Adopt,
+            Self::ReleaseLeaks | Self::Release(_) => Kind::ReleaseLeaks,
+            Self::ReleaseEmptyBlocks => Kind::ReleaseEmptyBlocks,
+            Self::Repair => Kind::Repair,
+            Self::Configure(_) => Kind::Configure,
+            Self::Simulate(_) => Kind::Simulate,
+            Self::Create(object) if object["kind"] == "IPReservation" => Kind::Reserve,
+            Self::Create(object) if disables(object) => Kind::CreateDisabledPool,
+            Self::Create(_) => Kind::CreatePool,
+            Self::PatchPool { patch, .. } if disables(patch) => Kind::DisablePool,
+            Self::PatchPool { .. } => Kind::EnablePool,
+            Self::DeletePods(_) | Self::RestartAsListed => Kind::RestartPods,
+            Self::RestartCalicoNode(_) => Kind::RestartCalicoNode,
+            Self::ForgetTunnel(_) => Kind::ForgetTunnel,
+            Self::ListMore | Self::ForPerson => return None,
+        })
+    }
+}

@@ -1,0 +1,362 @@
+//! Builds a working cluster from a seed, and breaks it.
+
+use std::net::IpAddr;
+
+use fastrand::Rng;
+use futures::executor::block_on;
+use ipam::model::{AffinityKind, BlockKind, HandleKind, NodeKind, PoolKind, ReservationKind};
+use ipam::{Config, Family};
+use ipnet::IpNet;
+use serde_json::json;
+
+use super::record::{Record, Service, range};
+use super::world::{BLOCK_BITS, GROUP, World};
+
+/// The faults, in the order in which they happen to a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// The pool and the network of the nodes overlap.
+    PoolOverNodes,
+    /// The pool and the Service CIDR overlap.
+    PoolOverServices,
+    /// A disabled pool exempts the network of the nodes from NAT.
+    NatExemption,
+    /// A node has used up all blocks that it can get, and may not borrow.
+    StrictAffinity,
+    /// A node has filled as many blocks as it may have.
+    BlockLimit,
+    /// Deleted nodes have left empty blocks, and no other block is unclaimed.
+    DeletedNodes,
+    Leaks,
+    FullPool,
+    /// A part of the pool, or all of it, is reserved.
+    Reservation,
+    /// A second pool lies around the first, and one of them is disabled.
+    NestedPool,
+    DisabledPool,
+    DeletedPool,
+    /// One block or all blocks are lost, perhaps with their affinities and handles.
+    LostBlocks,
+}
+
+impl Fault {
+    pub const ALL: [Self; 13] = [
+        Self::PoolOverNodes,
+        Self::PoolOverServices,
+        Self::NatExemption,
+        Self::StrictAffinity,
+        Self::BlockLimit,
+        Self::DeletedNodes,
+        Self::Leaks,
+        Self::FullPool,
+        Self::Reservation,
+        Self::NestedPool,
+        Self::DisabledPool,
+        Self::DeletedPool,
+        Self::LostBlocks,
+    ];
+    /// So many consecutive seeds have each pair of faults twice.
+    pub const PAIRS: u64 = (Self::ALL.len() * Self::ALL.len()) as u64;
+}
+
+/// A fault, and the family that it hits if it concerns only one.
+pub type Hit = (Fault, Family);
+
+/// The numbered parts of the network.
+const PODS: u8 = 48;
+const SERVICES: u8 = 96;
+const NODES: u8 = 200;
+
+struct Builder {
+    random: Rng,
+    world: World,
+    /// The range of the first pool of each family.
+    pools: Vec<IpNet>,
+}
+
+/// Returns a broken cluster in which nothing changes any more by itself, and its faults.
+pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
+    let mut random = Rng::with_seed(seed);
+    let families = match random.u8(..8) {
+        0..3 => vec![Family::V4],
+        3 => vec![Family::V6],
+        _ => vec![Family::V4, Family::V6],
+    };
+    let hits = choose_faults(seed, &mut random, &families);
+    let record = Record {
+        has_overlay: families.contains(&Family::V4) && random.bool(),
+        families,
+        ..Record::default()
+    };
+    let mut builder = Builder {
+        world: World::new(record, random.bool()),
+        random,
+        pools: Vec::new(),
+    };
+    builder.install(&hits);
+    for (fault, family) in &hits {
+        builder.inflict(*fault, *family);
+    }
+    builder.grow();
+    (builder.world, hits)
+}
+
+/// The seed counts through all pairs, because advice mostly goes wrong where two faults meet.
+fn choose_faults(seed: u64, random: &mut Rng, families: &[Family]) -> Vec<Hit> {
+    let count = Fault::ALL.len();
+    let pair = (seed % Fault::PAIRS) as usize;
+    let mut faults = vec![Fault::ALL[pair / count], Fault::ALL[pair % count]];
+    if random.bool() {
+        faults.extend(random.choice(Fault::ALL));
+    }
+    faults.sort();
+    faults.dedup();
+    let usual = *random.choice(families).expect("a family");
+    let hit = |fault| match random.u8(..4) {
+        0 => (fault, *random.choice(families).expect("a family")),
+        _ => (fault, usual),
+    };
+    faults.into_iter().map(hit).collect()
+}
+
+fn pool_name(family: Family) -> String {
+    format!("pods-v{}", family.number())
+}
+
+fn parts(net: IpNet, host_bits: u8) -> Vec<IpNet> {
+    let parts = net.subnets(net.max_prefix_len() - host_bits);
+    parts.expect("smaller").collect()
+}
+
+impl Builder {
+    fn pool(&self, family: Family) -> IpNet {
+        let mut pools = self.pools.iter().copied();
+        pools.find(|p| Family::of(*p) == family).expect("a pool")
+    }
+
+    /// Creates the pools, the Services, and nodes with a few pods.
+    fn install(&mut self, hits: &[Hit]) {
+        let usual_bits = self.random.u8(5..=6);
+        for family in self.world.record.families.clone() {
+            let bits = match self.random.u8(..4) {
+                0 => self.random.u8(5..=6),
+                _ => usual_bits,
+            };
+            let pool = range(family, PODS, bits);
+            self.world.add_pool(&pool_name(family), pool, false);
+            self.pools.push(pool);
+            let mut of_nodes = range(family, NODES, 6);
+            let mut of_services = range(family, SERVICES, 6);
+            let parts = parts(pool, BLOCK_BITS);
+            if hits.contains(&(Fault::PoolOverNodes, family)) {
+                of_nodes = self.around_or(pool, parts[parts.len() - 1]);
+            }
+            if hits.contains(&(Fault::PoolOverServices, family)) {
+                of_services = self.around_or(pool, parts[1]);
+            }
+            self.world.record.node_networks.push(of_nodes);
+            self.world.record.service_networks.push(of_services);
+        }
+        for name in ["db", "web"] {
+            let addresses = self.unused_in(self.world.record.service_networks.clone());
+            let name = name.into();
+            self.world.record.services.push(Service { name, addresses });
+        }
+        for _ in 0..self.random.u8(2..=3) {
+            let node = self.join();
+            for _ in 0..self.random.u8(1..=3) {
+                self.world.add_pod(&node);
+            }
+        }
+        self.world.settle();
+    }
+
+    /// Returns a network around the pool, or this part of it.
+    fn around_or(&mut self, pool: IpNet, part: IpNet) -> IpNet {
+        if self.random.bool() {
+            range(Family::of(pool), PODS, 8)
+        } else {
+            part
+        }
+    }
+
+    /// Returns an unused address of each network. It lies in the pool, if the network contains that.
+    fn unused_in(&mut self, networks: Vec<IpNet>) -> Vec<IpAddr> {
+        let users = self.world.record.users();
+        let mut addresses = Vec::new();
+        for network in networks {
+            let pool = self.pool(Family::of(network));
+            let within = if network.contains(&pool) {
+                pool
+            } else {
+                network
+            };
+            let all = parts(within, 0).into_iter().map(|host| host.addr());
+            let unused = Vec::from_iter(all.filter(|ip| !users.contains_key(ip)));
+            addresses.extend(self.random.choice(unused));
+        }
+        addresses
+    }
+
+    /// Adds a node, and returns its name. It is the first node instead, if no address is left.
+    fn join(&mut self) -> String {
+        let addresses = self.unused_in(self.world.record.node_networks.clone());
+        if addresses.len() < self.pools.len() {
+            return self.world.record.nodes[0].name.clone();
+        }
+        let name = self.world.unique("node-");
+        self.world.add_node(&name, addresses);
+        self.world.start_calico_node(&name);
+        name
+    }
+
+    fn any_node(&mut self) -> String {
+        let node = self.random.choice(&self.world.record.nodes);
+        node.expect("a node").name.clone()
+    }
+
+    /// Starts pods on a node until it has no room, but at most so many. Returns their names.
+    fn fill(&mut self, node: &str, most: usize) -> Vec<String> {
+        let mut names = Vec::new();
+        while names.len() < most {
+            let name = self.world.add_pod(node);
+            if !self.world.start(&name) {
+                self.world.lose_pod(&name);
+                break;
+            }
+            names.push(name);
+        }
+        names
+    }
+
+    fn make_strict(&self, max_blocks_per_host: u32) {
+        let config = Config {
+            strict_affinity: true,
+            max_blocks_per_host,
+            ..Config::default()
+        };
+        block_on(self.world.ipam().set_config(&config)).expect("valid");
+    }
+
+    fn inflict(&mut self, fault: Fault, family: Family) {
+        let pool = self.pool(family);
+        let node = self.any_node();
+        match fault {
+            // These were made at the installation.
+            Fault::PoolOverNodes | Fault::PoolOverServices => {}
+            Fault::NatExemption => {
+                let mut networks = self.world.record.node_networks.iter();
+                let network = networks.find(|net| Family::of(**net) == family);
+                let network = *network.expect("a network");
+                self.world.add_pool("no-nat", network, true);
+            }
+            Fault::StrictAffinity => {
+                self.make_strict(0);
+                self.fill(&node, usize::MAX);
+            }
+            Fault::BlockLimit => {
+                let limit = self.random.u32(1..=2);
+                self.make_strict(limit);
+                self.fill(&node, usize::MAX);
+            }
+            Fault::DeletedNodes => self.leave_empty_blocks(),
+            Fault::Leaks => {
+                let most = self.random.choice([1, 4, usize::MAX]).expect("a number");
+                for name in self.fill(&node, most) {
+                    self.world.lose_pod(&name);
+                }
+            }
+            Fault::FullPool => {
+                for node in self.world.record.nodes.clone() {
+                    self.fill(&node.name, 5);
+                }
+                for node in self.world.record.nodes.clone() {
+                    self.fill(&node.name, usize::MAX);
+                }
+            }
+            Fault::Reservation => self.reserve_part_of(pool),
+            Fault::NestedPool => {
+                let is_replaced = self.random.bool();
+                let outer = pool.supernet().expect("a network");
+                self.world.add_pool("outer", outer, !is_replaced);
+                self.world.add_pool(&pool_name(family), pool, is_replaced);
+            }
+            Fault::DisabledPool => self.world.add_pool(&pool_name(family), pool, true),
+            Fault::DeletedPool => {
+                self.world.store.take::<PoolKind>(&pool_name(family));
+                self.world.record.deleted_pools.push(pool);
+            }
+            Fault::LostBlocks => self.lose_blocks(pool),
+        }
+    }
+
+    fn leave_empty_blocks(&mut self) {
+        if self.random.bool() {
+            let config = block_on(self.world.ipam().get_config()).expect("read");
+            self.make_strict(config.max_blocks_per_host);
+        }
+        let count = self.random.u8(1..=2);
+        let names = Vec::from_iter((0..count).map(|_| self.world.unique("spot-")));
+        let blocks = self.pools.iter().flat_map(|pool| parts(*pool, BLOCK_BITS));
+        let claimed = self.world.store.rows::<BlockKind>();
+        let unclaimed = blocks.filter(|cidr| claimed.iter().all(|row| row.key.net() != *cidr));
+        for (cidr, name) in Vec::from_iter(unclaimed.zip(names.iter().cycle())) {
+            self.world.add_node(name, Vec::new());
+            block_on(self.world.ipam().claim_affinity(cidr, name)).expect("claimed");
+            self.world.store.take::<NodeKind>(name);
+            self.world.record.nodes.pop();
+        }
+        if self.random.bool() {
+            let node = self.join();
+            self.world.add_pod(&node);
+        }
+    }
+
+    fn reserve_part_of(&mut self, pool: IpNet) {
+        let bits = pool.max_prefix_len() - pool.prefix_len() - self.random.u8(..=2);
+        let part = self.random.choice(parts(pool, bits));
+        let reservation = json!({"apiVersion": GROUP.api_version(), "kind": "IPReservation",
+            "metadata": {"name": "appliances"}, "spec": {"reservedCIDRs": [part]}});
+        let stored = self.world.put::<ReservationKind>(&reservation);
+        stored.expect("a reservation");
+    }
+
+    fn lose_blocks(&mut self, pool: IpNet) {
+        let store = &self.world.store;
+        let mut lost = store.rows::<BlockKind>();
+        lost.retain(|row| pool.contains(&row.key.net()) && !row.value.is_empty());
+        if self.random.u8(..3) > 0 {
+            self.random.shuffle(&mut lost);
+            lost.truncate(1);
+        }
+        let is_index_lost = self.random.u8(..3) == 0;
+        for block in lost {
+            store.take::<BlockKind>(&block.key);
+            if !is_index_lost {
+                continue;
+            }
+            if let Some(owner) = block.value.owner() {
+                store.take::<AffinityKind>(&(owner, block.key));
+            }
+            for handle in store.rows::<HandleKind>() {
+                if handle.value.blocks.contains_key(&block.key) {
+                    store.take::<HandleKind>(&handle.key);
+                }
+            }
+        }
+    }
+
+    /// Schedules further pods, and perhaps adds a node. They may get addresses that are in use.
+    fn grow(&mut self) {
+        if self.random.u8(..5) == 0 {
+            self.join();
+        }
+        if self.random.u8(..5) > 0 {
+            for _ in 0..self.random.u8(1..=7) {
+                let node = self.any_node();
+                self.world.add_pod(&node);
+            }
+        }
+        self.world.settle();
+    }
+}
