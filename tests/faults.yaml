@@ -1,10 +1,11 @@
-# Wrong algorithms that the schedule explorer must notice. `tests/run long faults` applies them to a
-# copy of the repository.
+# Wrong algorithms that the schedule explorer or a test must notice. `tests/run long faults` applies
+# them to a copy of the repository.
 #
 # changes     `old` occurs once in `file`, whatever its white space. The expression between « and »
 #             is replaced by the block `new`.
 # noticed_by  For the library, a seed and concurrent operations. For the operator, a scenario and a
 #             part of the rule that breaks; with `random`, random schedules must notice it as well.
+#             For the advice, a test and the words of a line for each way in which it must fail.
 
 # A release ignores the sequence number.
 - name: ReleaseWithoutSequence
@@ -526,3 +527,17 @@
     - file: controller/src/state/ledger.rs
       old: 'if let Some(subject) = «wakes» { self.timers.lower(subject, until)'
       new: 'wakes.filter(|_| worked)'
+
+# No step is checked in its trial. doctor then enables a pool that only exempts the nodes from NAT,
+# reserves a whole pool, and brings a deleted pool back before its lost blocks are adopted.
+- name: SkipTrial
+  noticed_by:
+    test: 'advice::following_doctor_harms_no_random_cluster'
+    failures:
+      - [HandsOutAddressInUse by EnablePool, '[NatExemption, DeletedPool]']
+      - [TakesLastRoom by Reserve, PoolOverServices]
+      - [HandsOutAddressInUse by CreatePool, '[DeletedPool, LostBlocks]']
+  changes:
+    - file: diagnosis/src/trial/check.rs
+      old: 'if let Some(other) = «after.overlap(change)» {'
+      new: 'return None'

@@ -1,4 +1,5 @@
-//! The planted faults of `tests/faults.yaml`: wrong algorithms that the explorer must notice.
+//! The planted faults of `tests/faults.yaml`: wrong algorithms that the explorer or a test must
+//! notice.
 //!
 //! All faults are applied to one copy of the sources, each behind a condition on the environment
 //! variable [`VARIABLE`], so that the copy is compiled only once.
@@ -25,9 +26,24 @@ pub const VARIABLE: &str = "IPAM_PLANTED_FAULT";
 pub struct Fault {
     /// Unique name.
     pub name: String,
-    /// The schedules among which one must break a rule.
-    pub noticed_by: Schedules,
+    /// What must notice it.
+    pub noticed_by: Noticer,
     changes: Vec<Change>,
+}
+
+/// What notices a fault.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+pub enum Noticer {
+    /// Schedules, among which one must break a rule.
+    Explorer(Schedules),
+    /// A test of the programs, which must fail.
+    Test {
+        /// Its name in the test binary `process` of `ipamctl`.
+        test: String,
+        /// For each failure that it must print, the words of one line.
+        failures: Vec<Vec<String>>,
+    },
 }
 
 /// A set of schedules.
@@ -195,8 +211,13 @@ mod tests {
     fn the_schedules_of_the_library_break_no_rule_without_their_fault() {
         for fault in all() {
             match &fault.noticed_by {
-                Schedules::Operator { scenario, .. } => _ = named(Scenario::ALL, scenario),
-                schedules => assert_eq!(schedules.violation(), None, "{}", fault.name),
+                Noticer::Explorer(Schedules::Operator { scenario, .. }) => {
+                    named(Scenario::ALL, scenario);
+                }
+                Noticer::Explorer(schedules) => {
+                    assert_eq!(schedules.violation(), None, "{}", fault.name);
+                }
+                Noticer::Test { .. } => {}
             }
         }
     }
