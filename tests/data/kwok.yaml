@@ -1,5 +1,5 @@
 # What KWOK simulates in tests/src/cluster: nodes become ready, pods run as soon as the network plugin has reported their addresses, and the
-# pods of Jobs finish.
+# containers of Jobs exit. tests/src/cluster/agents.rs then ends their sandboxes, and reports the phase.
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata: {name: node-ready}
@@ -33,6 +33,7 @@ spec:
       {{ $now := Now }}
       {{ $ips := splitList "," (index .metadata.annotations "cni.projectcalico.org/podIPs") }}
       conditions:
+      - {lastTransitionTime: {{ $now | Quote }}, status: "True", type: PodReadyToStartContainers}
       - {lastTransitionTime: {{ $now | Quote }}, status: "True", type: Ready}
       containerStatuses:
       {{ range .spec.containers }}
@@ -48,7 +49,7 @@ spec:
 ---
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
-metadata: {name: job-finished}
+metadata: {name: job-exited}
 spec:
   resourceRef: {apiGroup: v1, kind: Pod}
   selector:
@@ -56,14 +57,15 @@ spec:
     - {key: '.metadata.deletionTimestamp', operator: DoesNotExist}
     - {key: '.metadata.ownerReferences.[].kind', operator: In, values: [Job]}
     - {key: '.status.phase', operator: In, values: [Running]}
+    - {key: '.status.containerStatuses.[].state.running', operator: Exists}
   next:
     statusTemplate: |
       {{ $now := Now }}
       {{ $start := .status.startTime }}
       conditions:
+      - {lastTransitionTime: {{ $now | Quote }}, status: "True", type: PodReadyToStartContainers}
       - {lastTransitionTime: {{ $now | Quote }}, reason: PodCompleted, status: "False", type: Ready}
       containerStatuses:
       {{ range .spec.containers }}
       - {image: {{ .image | Quote }}, name: {{ .name | Quote }}, ready: false, restartCount: 0, state: {terminated: {exitCode: 0, finishedAt: {{ $now | Quote }}, reason: Completed, startedAt: {{ $start | Quote }}}}}
       {{ end }}
-      phase: Succeeded

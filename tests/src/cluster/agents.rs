@@ -1,8 +1,8 @@
 //! The kubelets of the simulated nodes, as far as pods and their addresses are concerned, with a
 //! network plugin that behaves like Calico's.
 //!
-//! Nodes become ready, and pods start and finish, by the stages of KWOK in
-//! `tests/data/kwok.yaml`.
+//! Nodes become ready, and containers start and exit, by the stages of KWOK in
+//! `tests/data/kwok.yaml`. The order of the steps is that of the real kubelets in `tests/nodes`.
 
 mod sandboxes;
 
@@ -36,8 +36,10 @@ enum Sandbox {
     Absent,
     /// The plugin has assigned addresses.
     Up { network: Network, reported: bool },
-    /// The pod has ended.
+    /// The sandbox has ended.
     Down,
+    /// The kubelet has reported that the pod has ended.
+    Finished,
     /// The kubelet has removed the pod from the API server.
     Removed,
 }
@@ -50,6 +52,8 @@ enum Step {
     TearDown(Network),
     /// Ends the sandboxes of earlier pods of the same name.
     TearDownLate,
+    /// Reports the last phase of the pod.
+    Finish(&'static str),
     Remove,
 }
 
@@ -155,8 +159,9 @@ impl Agents {
             pod.sandbox = Sandbox::Absent;
             path(&pod.name)
         };
-        let none = json!({ "status": { "podIP": null, "podIPs": null } });
-        self.patch(&format!("{path}/status"), none).await
+        let none = json!({ "podIP": null, "podIPs": null, "conditions": conditions(false) });
+        let change = json!({ "status": none });
+        self.patch(&format!("{path}/status"), change).await
     }
 
     /// Reacts to a write.
@@ -284,6 +289,11 @@ impl Agents {
             },
             Step::Report(network) => {
                 self.report(&path, &network.ips, &network.container).await?;
+                let status = &pod["status"];
+                if status["phase"] == "Running" && status["podIPs"].is_null() {
+                    // The pod has lost a sandbox. KWOK starts only those that are pending.
+                    self.report_status(name, &network).await?;
+                }
                 Sandbox::Up {
                     network,
                     reported: true,
@@ -302,6 +312,13 @@ impl Agents {
                 Sandbox::Down
             }
             Step::TearDownLate => return self.tear_down_late(name).await,
+            Step::Finish(phase) => {
+                // The status keeps the addresses, which another pod may have by now.
+                let change = json!({ "metadata": { "uid": uid },
+                    "status": { "phase": phase, "conditions": conditions(false) } });
+                self.patch(&format!("{path}/status"), change).await?;
+                Sandbox::Finished
+            }
             Step::Remove => {
                 self.remove(&path, uid).await?;
                 Sandbox::Removed
@@ -415,7 +432,7 @@ impl Agents {
         let container = json!({ "name": spec["name"], "image": spec["image"], "ready": false,
             "restartCount": 0, "state": { "waiting": { "reason": CREATING } } });
         let change = json!({ "metadata": { "uid": pod["metadata"]["uid"] },
-            "status": { "containerStatuses": [container] } });
+            "status": { "containerStatuses": [container], "conditions": conditions(false) } });
         self.patch(&format!("{path}/status"), change).await
     }
 
@@ -485,7 +502,7 @@ fn next_step(
     if !works(&pod.node) || pod.host_network {
         return None;
     }
-    let ends = pod.deleting || pod.finished;
+    let ends = pod.deleting || pod.finished || pod.exited;
     let step = match &entry.sandbox {
         Sandbox::Absent if !ends => Step::SetUp,
         Sandbox::Up { network, .. } if ends => Step::TearDown(network.clone()),
@@ -494,10 +511,19 @@ fn next_step(
             Step::ReportOldAddress(network.clone())
         }
         Sandbox::Up { .. } if late && pod.running => Step::TearDownLate,
-        Sandbox::Absent | Sandbox::Down if pod.deleting => Step::Remove,
+        Sandbox::Absent | Sandbox::Down if pod.exited && !pod.finished => Step::Finish("Succeeded"),
+        Sandbox::Absent | Sandbox::Down if pod.deleting && !pod.finished => Step::Finish("Failed"),
+        Sandbox::Absent | Sandbox::Down | Sandbox::Finished if pod.deleting => Step::Remove,
         _ => return None,
     };
     Some((object.clone(), step))
+}
+
+/// Returns the conditions of a pod whose sandbox and containers run, or do not.
+fn conditions(run: bool) -> Value {
+    let status = if run { "True" } else { "False" };
+    let kinds = ["PodReadyToStartContainers", "Ready"];
+    json!(kinds.map(|kind| json!({ "type": kind, "status": status })))
 }
 
 /// Returns the request that creates a kubelet's event about a failed call of the network plugin.

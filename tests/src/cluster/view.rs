@@ -72,6 +72,8 @@ pub struct Pod {
     pub running: bool,
     /// Whether the phase is `Succeeded` or `Failed`.
     pub finished: bool,
+    /// Whether the container has ended. The phase follows after the end of the sandbox.
+    pub exited: bool,
     /// Whether the network plugin has failed, so that the pod stays in [`CREATING`].
     pub stuck: bool,
     /// Whether the pod is being deleted.
@@ -111,6 +113,7 @@ impl Pod {
             node: spec["nodeName"].as_str().unwrap_or_default().into(),
             running: phase == "Running",
             finished: ["Succeeded", "Failed"].contains(&phase),
+            exited: status["containerStatuses"][0]["state"]["terminated"].is_object(),
             stuck: status["containerStatuses"][0]["state"]["waiting"]["reason"] == CREATING,
             deleting: object["metadata"]["deletionTimestamp"].is_string(),
             host_network: spec["hostNetwork"] == true,

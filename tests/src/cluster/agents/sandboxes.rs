@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Agents, Sandbox, path};
+use super::{Agents, Sandbox, conditions, path};
 use crate::cluster::plugin::Network;
 
 impl Agents {
@@ -52,7 +52,8 @@ impl Agents {
     /// The request failed.
     pub async fn report_status(&self, name: &str, network: &Network) -> Result<(), String> {
         let ips: Vec<Value> = network.addresses().map(|ip| json!({ "ip": ip })).collect();
-        let status = json!({ "status": { "podIP": ips[0]["ip"], "podIPs": ips } });
+        let status = json!({ "status": { "podIP": ips[0]["ip"], "podIPs": ips,
+            "conditions": conditions(true) } });
         self.patch(&format!("{}/status", path(name)), status).await
     }
 }
