@@ -160,7 +160,8 @@ readinessProbe: {}
 nodeSelector:
   kubernetes.io/os: linux
 # -- Affinity rules of the pods. By default, the pods run on nodes of the CPU architectures for which
-# the image is built.
+# the image is built, and avoid each other's nodes unless you set `podAntiAffinity` here or
+# `topologySpreadConstraints`.
 affinity:
   nodeAffinity:
     requiredDuringSchedulingIgnoredDuringExecution:

@@ -80,7 +80,15 @@ schedulerName: {{ . }}
 nodeSelector:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .Values.affinity }}
+{{- $affinity := deepCopy (default dict .Values.affinity) }}
+{{- /* The scheduler ignores all default constraints of the Deployment on nodes without a zone. */}}
+{{- if not (or .Values.topologySpreadConstraints (hasKey $affinity "podAntiAffinity")) }}
+{{- $replicas := dict "matchLabels" (include "ipam-operator.selectorLabels" . | fromYaml) }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $replicas }}
+{{- $preferred := list (dict "weight" 100 "podAffinityTerm" $term) }}
+{{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" $preferred) }}
+{{- end }}
+{{- with $affinity }}
 affinity:
   {{- toYaml . | nindent 2 }}
 {{- end }}

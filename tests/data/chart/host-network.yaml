@@ -240,6 +240,15 @@ spec:
                 values:
                 - amd64
                 - arm64
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: ipam-operator
+                  app.kubernetes.io/name: ipam-operator
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       tolerations:
         - effect: NoSchedule
           key: node-role.kubernetes.io/control-plane
@@ -369,6 +378,15 @@ spec:
             values:
             - amd64
             - arm64
+    podAntiAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+      - podAffinityTerm:
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/instance: ipam-operator
+              app.kubernetes.io/name: ipam-operator
+          topologyKey: kubernetes.io/hostname
+        weight: 100
   tolerations:
     - effect: NoSchedule
       key: node-role.kubernetes.io/control-plane

@@ -1,5 +1,7 @@
 //! The usual first day: the pool is full, and there is no operator yet.
 
+use serde_json::json;
+
 use crate::cluster::Cluster;
 use crate::user::{GRACE, OPERATOR, readme_helm};
 use crate::workloads::{anywhere, on};
@@ -9,7 +11,10 @@ const HOST_NETWORK: &str = "hostNetwork=true";
 /// Leaks fill the pool. In the README's order, `doctor` makes room, and the chart is installed.
 pub async fn of_leaks(cluster: &Cluster) {
     cluster.add_pool(8).await;
-    let db = cluster.deploy("db", 2, anywhere()).await;
+    // By their load alone, the scheduler would put both replicas of the operator on the other node.
+    let mut heavy = on("n2");
+    heavy["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "400m"}});
+    let db = cluster.deploy("db", 2, heavy).await;
     let leaks = cluster.leak("batch", 6, anywhere()).await;
     cluster.deploy_waiting("web", 3).await;
     assert!(cluster.are_allocated(&leaks).await, "the DELs are lost");
@@ -27,6 +32,11 @@ pub async fn of_leaks(cluster: &Cluster) {
     cluster.expect_healthy("after its commands").await;
 
     cluster.install("").await;
+    for node in &cluster.nodes {
+        let sandboxes = node.root().sandboxes();
+        let has_replica = sandboxes.iter().any(|one| one.pod.starts_with(OPERATOR));
+        cluster.expect(has_replica, "both replicas run on one node");
+    }
     cluster.leak("later", 1, anywhere()).await;
     cluster.until_no_leak_is_left(&db).await;
     cluster.expect_healthy("with the operator").await;
