@@ -11,9 +11,8 @@ use std::process::Command;
 
 use clap::Parser as _;
 use ipam_tests::control_plane::tool;
+use ipam_tests::terminal::{PROGRAMS, command_lines, starts_a_command};
 use ipamctl::command::Cli;
-
-pub const PROGRAMS: [&str; 3] = ["ipamctl", "kubectl", "helm"];
 
 /// Stands for a part of a command that a program fills in.
 const COMPUTED: &str = "COMPUTED";
@@ -29,30 +28,6 @@ const PLACEHOLDERS: [(&str, &str); 4] = [
 
 /// Suggested commands, each with a place at which it was seen.
 type Suggestions = BTreeMap<String, String>;
-
-fn starts_a_command(text: &str) -> bool {
-    let first = text.split_once(' ').map(|(first, _)| first);
-    first.is_some_and(|first| first == "echo" || PROGRAMS.contains(&first))
-}
-
-/// Returns the commands that stand on lines of their own, as they are printed. The further lines of
-/// a command are indented more than its first.
-pub fn command_lines(text: &str) -> Vec<String> {
-    let indent = |line: &str| line.len() - line.trim_start().len();
-    let mut commands = Vec::new();
-    let mut lines = text.lines().peekable();
-    while let Some(first) = lines.next() {
-        if indent(first) == 0 || !starts_a_command(first.trim_start()) {
-            continue;
-        }
-        let mut command = first.to_owned();
-        while let Some(next) = lines.next_if(|next| indent(next) > indent(first)) {
-            command += &format!("\n{next}");
-        }
-        commands.push(command);
-    }
-    commands
-}
 
 /// Returns the commands between backticks, which may be folded.
 fn inline_commands(text: &str) -> Vec<String> {
