@@ -74,6 +74,7 @@ impl<'a> Known<'a> {
             lock: &self.lock,
             operator: &self.operator,
             findings: None,
+            reviewed: loaded.reviewed.get(),
             capacity: self.capacity.as_ref(),
             requests: self.capacity.as_ref().map(|_| Requests {
                 dump: &loaded.dump,

@@ -1,11 +1,14 @@
 //! What a diagnosis is made from.
 
+use std::net::IpAddr;
+
 use ipam::audit::{AnyFinding, IpamScope};
 use ipam::capacity::Capacity;
 use ipam::model::{Config, PoolKind};
 use ipam::{Inventory, Row, Time};
 use ipam_accounting::plural::quantity;
 use ipam_dump::Dump;
+use ipam_inspect::adoption::{Case, Reviewed};
 use ipam_inspect::opt_outs::ActiveOptOuts;
 use ipam_inspect::release_rules::ReleaseRules;
 use ipam_inspect::sandboxes::SandboxFailure;
@@ -39,6 +42,8 @@ pub struct Facts<'a> {
     pub operator: &'a Operator,
     /// The findings of an audit.
     pub findings: Option<&'a [AnyFinding]>,
+    /// What a second read has found out about the free addresses in use.
+    pub reviewed: Option<&'a Reviewed>,
     /// A copy of the objects that assignments read. Without it, no step changes pools, reservations
     /// or settings.
     pub capacity: Option<&'a Capacity>,
@@ -60,6 +65,20 @@ impl<'a> Facts<'a> {
     /// copy only counts the room.
     pub(crate) fn can_simulate(&self) -> bool {
         self.requests.is_some()
+    }
+
+    /// Returns the case of a free address as `adopt` decides it, if it was read again. Otherwise,
+    /// `of_cache` decides.
+    pub(crate) fn case(
+        &self,
+        ip: IpAddr,
+        of_cache: fn(&Inventory, &IpamScope, IpAddr) -> Option<Case>,
+    ) -> Option<Case> {
+        let of_cache = || of_cache(self.cache, self.scope, ip);
+        match self.reviewed {
+            Some(reviewed) => reviewed.case_or(ip, of_cache),
+            None => of_cache(),
+        }
     }
 
     /// Returns all that cannot be checked with these facts.

@@ -62,7 +62,7 @@ pub(crate) fn steps(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
 
 /// Returns whether the findings show an address that can be adopted.
 pub(crate) fn can_adopt(facts: &Facts<'_>) -> bool {
-    let mut cases = addresses(facts).filter_map(|ip| case_of_finding(facts.cache, facts.scope, ip));
+    let mut cases = addresses(facts).filter_map(|ip| facts.case(ip, case_of_finding));
     cases.any(|case| case.obstacle.is_none())
 }
 
@@ -80,8 +80,7 @@ fn address(finding: &AnyFinding) -> Option<IpAddr> {
 
 /// Returns the cases of the addresses that the cache still shows, with the workloads if known.
 fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
-    let mut cases =
-        Vec::from_iter(ips.filter_map(|ip| case_of_finding(facts.cache, facts.scope, ip)));
+    let mut cases = Vec::from_iter(ips.filter_map(|ip| facts.case(ip, case_of_finding)));
     cases.retain(|case| case.holder.is_none());
     cases.sort_by_key(|case| case.ip);
     cases.dedup_by_key(|case| case.ip);

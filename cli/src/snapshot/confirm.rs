@@ -63,10 +63,13 @@ impl Loaded {
         let is_canal = self.dump.capabilities().is_canal();
         let review = FindingReview::new(&findings, &self.cache, self.dump.missing, is_canal);
         let rows = self.rows();
-        match &self.cluster {
-            Some(cluster) => cluster.wait(review.correct(&rows, &cluster.store, findings)),
-            None => block_on(review.correct(&rows, &self.dump, findings)),
-        }
+        let reviewed = match &self.cluster {
+            Some(cluster) => cluster.wait(review.read(&rows, &cluster.store, &findings))?,
+            None => block_on(review.read(&rows, &self.dump, &findings))?,
+        };
+        let findings = reviewed.correct(findings);
+        self.reviewed.get_or_init(|| reviewed);
+        Ok(findings)
     }
 
     /// Returns the findings of the objects as they were read.

@@ -14,6 +14,7 @@ use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
 use ipam_diagnosis::{Lock, Unlock};
 use ipam_dump::{Dump, DumpRows};
+use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::installed::InstalledOperators;
 use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
@@ -56,6 +57,8 @@ pub struct Loaded {
     capabilities: OnceLock<Capabilities>,
     /// What assignments read, if an audit has read it.
     pub(super) audited: OnceLock<Capacity>,
+    /// What the first audit has found out about free addresses in use.
+    pub(crate) reviewed: OnceLock<Reviewed>,
     pub(crate) may_unlock: OnceLock<Unlock>,
     pub(crate) by_name: ByName,
 }
@@ -74,6 +77,7 @@ impl Loaded {
             review: OptOutReview::default(),
             capabilities: OnceLock::new(),
             audited: OnceLock::new(),
+            reviewed: OnceLock::new(),
             may_unlock: OnceLock::new(),
             by_name: ByName::default(),
         }

@@ -234,10 +234,11 @@ impl Loaded {
         }
         let count = quantity(cases.len(), "address is", "addresses are");
         let named = Affected::of(cases.iter().map(|case| case.ip)).phrase(3);
-        let adopt = Command::ipamctl("adopt").line(target);
+        let can_adopt = cases.iter().any(|case| case.obstacle.is_none());
+        let remedy = Command::ipamctl(if can_adopt { "adopt" } else { "doctor" }).line(target);
         Some(format!(
             "Warning: {count} in use without an allocation ({named}). IPAM counts such an address \
-             as free, and may give it to another pod: run `{adopt}`."
+             as free, and may give it to another pod: run `{remedy}`."
         ))
     }
 }

@@ -158,3 +158,19 @@ fn the_old_address_of_a_replaced_sandbox_needs_only_patience() {
     let updated = with_sandbox("True").with(json!({"status": {"podIP": "10.0.2.0"}}));
     is_healthy_without_advice(&with_block(updated));
 }
+
+#[test]
+fn doctor_restarts_a_pod_whose_address_adopt_refuses() {
+    let crashed = json!({"status": {"containerStatuses": [{"state": {"waiting": {}}}]}});
+    let fixed = annotated("ipAddrs", &json!([IP]).to_string());
+    for (change, obstacle) in [(crashed, "not-running"), (fixed, "fixed-address")] {
+        let cluster = with_pod_on(started("192.0.2.2/24")).with(change);
+        assert_eq!(adoption(&cluster), [obstacle]);
+        let found = Diagnosed::of(&cluster, &[]);
+        let commands = found.needs(&["used-unallocated"]).commands().join("\n");
+        assert!(
+            commands.contains("web") && !commands.contains("ipamctl adopt"),
+            "{commands}"
+        );
+    }
+}

@@ -12,6 +12,7 @@ use ipam_diagnosis::{
     Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock, Operator,
     OperatorState, Unlock, diagnose_with,
 };
+use ipam_inspect::adoption::Reviewed;
 use ipam_objects::ApiGroup;
 
 use crate::observe::snapshot::StateSnapshot;
@@ -31,6 +32,7 @@ pub(crate) struct Known<'a> {
     operator: Operator,
     /// `None` while nothing was checked.
     findings: Option<Vec<AnyFinding>>,
+    reviewed: Reviewed,
     gaps: Vec<Gap>,
     /// Counts the room, but cannot assign addresses.
     capacity: Option<Capacity>,
@@ -58,6 +60,7 @@ impl<'a> Known<'a> {
             lock: lock(view),
             operator: Operator::Present(operator_state(state, report)),
             findings: findings(state),
+            reviewed: view.unallocated.confirmed().cloned().collect(),
             gaps: gaps(view),
             capacity: view.survey(state.now.wall).map(Survey::into_capacity),
         }
@@ -80,6 +83,7 @@ impl<'a> Known<'a> {
             lock: &self.lock,
             operator: &self.operator,
             findings: self.findings.as_deref(),
+            reviewed: Some(&self.reviewed),
             capacity: self.capacity.as_ref(),
             requests: None,
             gaps: &self.gaps,

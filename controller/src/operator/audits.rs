@@ -63,7 +63,8 @@ async fn confirm_findings(
 ) -> Result<Confirmed, StoreError> {
     let mut confirmed = suspects.confirm(&cluster, Duration::ZERO).await?;
     let findings = std::mem::take(&mut confirmed.all_findings);
-    confirmed.all_findings = review.correct(&cluster, &cluster, findings).await?;
+    let reviewed = review.read(&cluster, &cluster, &findings).await?;
+    confirmed.all_findings = reviewed.correct(findings);
     Ok(confirmed)
 }
 

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 pub use self::case::{Case, LAUNCHER, Obstacle, PodUser, User, UserKind};
 pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
-pub use self::review::{FindingReview, review};
+pub use self::review::{FindingReview, Reviewed, review};
 pub use self::second_read::{confirm, plan};
 pub use self::survey::{
     Survey, case_in_any_pool, case_of, case_of_finding, needs_rows, survey, survey_of,

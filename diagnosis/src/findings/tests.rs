@@ -34,6 +34,7 @@ fn with_facts<T>(findings: &[AnyFinding], test: impl FnOnce(&Facts<'_>) -> T) ->
         lock: &Lock::Open,
         operator: &Operator::Absent,
         findings: Some(findings),
+        reviewed: None,
         capacity: None,
         requests: None,
         gaps: &[],

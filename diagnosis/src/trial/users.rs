@@ -124,7 +124,7 @@ fn users(facts: &Facts<'_>) -> BTreeMap<IpAddr, User> {
 }
 
 fn pod_or_tunnel(facts: &Facts<'_>, ip: IpAddr) -> Option<User> {
-    let case = case_in_any_pool(facts.cache, facts.scope, ip)?;
+    let case = facts.case(ip, case_in_any_pool)?;
     let user = case.users.first()?;
     let protection = match (case.obstacle, &user.kind) {
         (Some(Obstacle::StaleAnnotation | Obstacle::StaleStatus), _) => return None,

@@ -96,28 +96,55 @@ impl FindingReview {
         Self { survey }
     }
 
-    /// Returns the corrected findings, of which a second read may have dropped some before.
+    /// Reviews the addresses of the findings, of which a second read may have dropped some before.
     ///
     /// # Errors
     /// The objects cannot be read.
-    pub async fn correct(
+    pub async fn read(
         mut self,
         store: &(impl Table<ReservationKind> + Table<HandleKind>),
         users: &impl Users,
-        findings: Vec<AnyFinding>,
-    ) -> Result<Vec<AnyFinding>, StoreError> {
+        findings: &[AnyFinding],
+    ) -> Result<Reviewed, StoreError> {
         let left = BTreeSet::from_iter(findings.iter().filter_map(used_address));
         self.survey.cases.retain(|case| left.contains(&case.ip));
-        if self.survey.cases.is_empty() {
-            return Ok(findings);
-        }
-        let cases = self.survey.cases.iter();
-        let mut reviewed = BTreeMap::from_iter(cases.map(|case| (case.ip, None)));
+        let mut cases = BTreeMap::from_iter(self.survey.cases.iter().map(|case| (case.ip, None)));
         for case in review_survey(store, users, self.survey).await? {
-            reviewed.insert(case.ip, Some(case));
+            cases.insert(case.ip, Some(case));
+        }
+        Ok(Reviewed { cases })
+    }
+}
+
+/// What a second read has found out about some free addresses.
+#[derive(Clone, Debug, Default)]
+pub struct Reviewed {
+    /// `None` if nothing is wrong with the address.
+    cases: BTreeMap<IpAddr, Option<Case>>,
+}
+
+impl FromIterator<Case> for Reviewed {
+    fn from_iter<I: IntoIterator<Item = Case>>(cases: I) -> Self {
+        let cases = cases.into_iter().map(|case| (case.ip, Some(case)));
+        Self {
+            cases: cases.collect(),
+        }
+    }
+}
+
+impl Reviewed {
+    /// Returns the case of an address, if it has one. `of_cache` decides if it was not read again.
+    pub fn case_or(&self, ip: IpAddr, of_cache: impl FnOnce() -> Option<Case>) -> Option<Case> {
+        self.cases.get(&ip).cloned().unwrap_or_else(of_cache)
+    }
+
+    /// Returns the findings as the cases have them.
+    pub fn correct(&self, findings: Vec<AnyFinding>) -> Vec<AnyFinding> {
+        if self.cases.is_empty() {
+            return findings;
         }
         let correct = |finding: AnyFinding| {
-            let case = used_address(&finding).and_then(|ip| reviewed.get(&ip));
+            let case = used_address(&finding).and_then(|ip| self.cases.get(&ip));
             match case {
                 Some(case) => finding_of(case.as_ref()?, finding),
                 None => Some(finding),
@@ -125,7 +152,7 @@ impl FindingReview {
         };
         let mut findings = Vec::from_iter(findings.into_iter().filter_map(correct));
         findings.sort();
-        Ok(findings)
+        findings
     }
 }
 

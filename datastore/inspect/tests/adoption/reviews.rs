@@ -50,9 +50,10 @@ fn corrected(cluster: &Cluster, kinds: &[FindingKind], later: &[Value]) -> Vec<S
     };
     let findings = Vec::from_iter(kinds.iter().map(finding));
     let review = FindingReview::new(&findings, &cluster.cache(), MissingKinds::default(), false);
-    let left = block_on(review.correct(&cluster.lab.store, &decoded(later), findings));
+    let reviewed = block_on(review.read(&cluster.lab.store, &decoded(later), &findings));
+    let left = reviewed.expect("readable").correct(findings);
     let line = |finding: &AnyFinding| format!("{}: {}", finding.kind.name(), finding.message);
-    left.expect("readable").iter().map(line).collect()
+    left.iter().map(line).collect()
 }
 
 #[test]
