@@ -335,6 +335,7 @@ pub struct Inventory {
     /// affects.
     has_clean_blocks: bool,
     aliases: Answers<NodeId, Option<NodeId>>,
+    has_unready_node: Answers<(), bool>,
     sandbox_counts: Answers<PodId, usize>,
 }
 

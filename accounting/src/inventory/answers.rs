@@ -30,6 +30,7 @@ impl Inventory {
     /// Forgets all answers. Every change of a block, pod or node must call this.
     pub(super) fn forget_answers(&mut self) {
         self.aliases = Answers::default();
+        self.has_unready_node = Answers::default();
         self.sandbox_counts = Answers::default();
     }
 }

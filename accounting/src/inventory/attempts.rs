@@ -16,6 +16,12 @@ struct HandleParts<'a> {
     container: &'a str,
 }
 
+/// Returns whether two names are equal but for their case, and a domain that only one of them has.
+fn is_same_host(a: &str, b: &str) -> bool {
+    let mut labels = a.split('.').zip(b.split('.'));
+    labels.all(|(a, b)| a.eq_ignore_ascii_case(b))
+}
+
 impl Inventory {
     /// Returns the number of sandboxes that hold addresses for a pod that has not started: an
     /// unfinished pod whose status shows no address. Returns 0 for any other pod.
@@ -65,11 +71,34 @@ impl Inventory {
 
     /// Returns the existing node that the plugin calls by the name of the absent `node`, as a pod
     /// proves that runs there and reports an address of `node`.
+    ///
+    /// The pods of a node that keeps its leaks may all have been deleted by force, so for such a
+    /// node it is enough that the names differ only in a domain or in case.
     pub fn aliased_node(&self, node: NodeId) -> Option<NodeId> {
         self.aliases.get_or_find(node, || {
-            let (_, other) = self.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip))?;
-            Some(other)
+            let proof = self.runs_elsewhere(node, |ip, pod| pod.ips.contains(&ip));
+            let proven = proof.map(|(_, other)| other);
+            proven.or_else(|| self.unready_namesake(node))
         })
+    }
+
+    fn unready_namesake(&self, node: NodeId) -> Option<NodeId> {
+        let unready = || {
+            self.live_nodes().filter(|other| {
+                let facts = self.node_facts(*other);
+                facts.is_some_and(|facts| facts.host.keeps_leaks())
+            })
+        };
+        if !self
+            .has_unready_node
+            .get_or_find((), || unready().next().is_some())
+        {
+            return None;
+        }
+        let name = self.node_text(node);
+        let namesakes =
+            unready().filter(|other| *other != node && is_same_host(name, self.node_text(*other)));
+        namesakes.min_by_key(|other| self.node_text(*other))
     }
 
     /// Compares the allocation of `ip` with the current sandbox of its pod: the one whose address

@@ -84,6 +84,20 @@ fn the_hold_covers_a_node_that_the_plugin_knows_by_another_name() {
 }
 
 #[test]
+fn the_hold_covers_the_other_name_of_a_node_whose_last_pod_is_gone() {
+    for (recorded, node, is_held) in [
+        ("short", "short.example.com", true),
+        ("Short.example.com", "short", true),
+        ("short.one.example", "short.two.example", false),
+        ("short", "shorter", false),
+    ] {
+        let cluster = two_pools().block("10.1.0.0/29", recorded, &[of_pod("db", recorded)]);
+        let state = state(&cluster.node(node).with(not_ready()));
+        assert_eq!(state == "node-not-ready", is_held, "{recorded}: {state}");
+    }
+}
+
+#[test]
 fn the_hold_is_a_problem_if_pods_lack_room() {
     let cluster = Cluster::new("v3.32.0")
         .pool("p", "10.1.0.0/28")
