@@ -336,6 +336,11 @@ fn stop_request(
     let signal = stop_signal()?;
     if identity.is_pod() {
         leadership.require_admission();
+    } else if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
+        tracing::warn!(
+            "POD_NAME or POD_NAMESPACE is not set, so only a signal stops this replica, and a silent \
+             kubelet sends none; set both as the chart does"
+        );
     }
     Ok(async move {
         tokio::select! {

@@ -32,6 +32,7 @@ pub async fn deletion(connection: &Connection, identity: &Identity, leadership: 
         identity,
         uid: Some(identity.uid.clone()).filter(|uid| !uid.is_empty()),
         last_seen: None,
+        is_missing: false,
     };
     let mut rounds = interval(LIST_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -49,7 +50,8 @@ pub async fn deletion(connection: &Connection, identity: &Identity, leadership: 
         match timeout(WATCH_LIMIT, pod.sees_deletion(&revision)).await {
             Ok(Ok(true)) => break,
             Ok(Err(error)) => tracing::debug!(%error, "watch of the own pod failed"),
-            Ok(Ok(false)) | Err(_) => {}
+            Ok(Ok(false)) => pod.conclude_watch(),
+            Err(_) => {}
         }
     }
     tracing::info!("the pod of this replica is being deleted");
@@ -77,8 +79,10 @@ struct Watched<'a> {
     identity: &'a Identity,
     /// The UID from the environment, or else that of the first pod with the name.
     uid: Option<String>,
-    /// Revision of the previous list, if it had the pod.
+    /// Revision of the last list that had the pod, until a watch has shown what happened since.
     last_seen: Option<String>,
+    /// Whether the last list lacked the pod.
+    is_missing: bool,
 }
 
 impl Watched<'_> {
@@ -108,15 +112,27 @@ impl Watched<'_> {
             Err(_) => return Err(ListError::Timeout),
         };
         let revision = list.metadata.resource_version.unwrap_or_default();
-        Ok(match list.items.iter().find(|pod| self.is_own(pod)) {
+        let own = list.items.iter().find(|pod| self.is_own(pod));
+        self.is_missing = own.is_none();
+        Ok(match own {
             Some(pod) if pod.metadata.deletion_timestamp.is_some() => Listed::BeingDeleted,
             Some(_) => {
                 self.last_seen = Some(revision.clone());
                 Listed::WatchFrom(revision)
             }
             // Only the changes since the previous list show whether it was deleted in between.
-            None => Listed::WatchFrom(self.last_seen.take().unwrap_or(revision)),
+            None => Listed::WatchFrom(self.last_seen.clone().unwrap_or(revision)),
         })
+    }
+
+    /// Notes that the server has ended a watch that showed no deletion.
+    fn conclude_watch(&mut self) {
+        if self.is_missing && self.last_seen.take().is_some() {
+            tracing::warn!(
+                "the pod of this replica is missing, but its deletion was not seen, as after a \
+                 restore of etcd; the replica goes on"
+            );
+        }
     }
 
     /// Returns whether the pod's deletion begins or ends before the watch does.
