@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, IpamScope};
 use ipam::capacity::Capacity;
-use ipam::model::{Config, PoolKind};
+use ipam::model::{Config, ConfigKind, PoolKind};
+use ipam::store::Kind as _;
 use ipam::{Inventory, Row, Time};
 use ipam_accounting::plural::quantity;
 use ipam_dump::Dump;
@@ -58,7 +59,10 @@ impl<'a> Facts<'a> {
     pub fn forecast(&self) -> Forecast<'a> {
         let cooldown = self.config.map(Config::cooldown).unwrap_or_default();
         let rules = ReleaseRules::new(self.cache, self.opt_outs, cooldown);
-        Forecast::new(self.cache, rules, self.operator, self.now)
+        let mut bad = self.requests.iter().flat_map(|requests| &requests.dump.bad);
+        let is_invalid = self.config.is_some_and(|config| config.validate().is_err())
+            || bad.any(|object| object.kind.starts_with(ConfigKind::NAME));
+        Forecast::new(self.cache, rules, self.operator, self.now).with_invalid_config(is_invalid)
     }
 
     /// Returns whether the pods can be placed in the copy. The operator knows no requests, and its

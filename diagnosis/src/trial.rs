@@ -6,12 +6,15 @@
 //! # Guarantees
 //!
 //! * No step makes an address assignable that a pod, a tunnel, a node or a Service uses. If an
-//!   adoption or a reservation protects the addresses of pods and tunnels, it is put first.
+//!   adoption or a reservation protects the addresses, it is put first.
 //! * No step takes the last room from a pod that had some. The exception is the reservation of
 //!   addresses that are in use, whose text says so.
 //! * No step opens a pool that overlaps another pool, or a block of another size.
 //! * No command that reaches a server has a placeholder. A range that a person must choose goes to
 //!   `ipamctl simulate`, which tries it with [`creation_steps`].
+//!
+//! The copy is not audited: an audit reports what is wrong now, and these checks ask directly what
+//! a change would add to that.
 //!
 //! | module | content |
 //! |---|---|
@@ -39,12 +42,17 @@ pub use self::check::Refusal;
 pub(crate) use self::check::{Harm, Loser};
 pub(crate) use self::new_pool::NewPool;
 pub use self::new_pool::{default_pool, model_of};
-pub(crate) use self::steps::{POOL_LIST, check_reservation, edit_installation, edit_pool};
+pub(crate) use self::steps::{
+    POOL_LIST, check_reservation, edit_installation, edit_pool, serves_only_by_name,
+};
 use self::users::{Protection, Subject, User};
 use crate::{Command, Facts, Step};
 
 /// Maximum number of pools that are added so that another change takes nobody's last room.
 const MOST_POOLS: usize = 4;
+
+/// Maximum number of addresses of nodes and Services that are reserved one by one.
+pub(crate) const MOST_RESERVED: usize = 256;
 
 /// A cluster after some changes. A clone tries an alternative.
 #[derive(Clone)]
@@ -118,7 +126,7 @@ impl<'a> Trial<'a> {
     fn conclude(&mut self, change: Change, harm: Option<Harm>) -> Result<Vec<Step>, Refusal> {
         match harm {
             None => Ok(self.record(change)),
-            Some(Harm::Exposes(users)) if users.values().all(User::can_be_protected) => {
+            Some(Harm::Exposes(users)) if can_protect(&change, &users) => {
                 self.protect_and_take(change, &users)
             }
             Some(harm @ Harm::LastRoom(_)) if self.only_protects(&change) => {
@@ -190,6 +198,16 @@ impl<'a> Trial<'a> {
         let purpose = format!("the next step needs: without it, that {harm}");
         Some(Step::achieving(steps, &purpose))
     }
+}
+
+/// Returns whether steps before a change can protect the addresses that it would make assignable.
+/// Those of nodes and Services are reserved only if their pool is open anyway.
+fn can_protect(change: &Change, users: &BTreeMap<IpAddr, User>) -> bool {
+    let opens_no_pool = matches!(
+        change,
+        Change::Release(_) | Change::FreeBlocks(_) | Change::Configure(_)
+    );
+    users.values().all(User::can_be_protected) || (opens_no_pool && users.len() <= MOST_RESERVED)
 }
 
 /// Returns the steps that create these pools and this reservation, whose ranges a person has chosen.

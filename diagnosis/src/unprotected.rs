@@ -57,7 +57,11 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
 /// Returns what to do about findings of such addresses, or of what is left of their lost blocks.
 pub(crate) fn steps(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
     let ips = findings.iter().filter_map(|finding| address(finding));
-    steps_for(CalicoNodes::of(facts), &cases(facts, ips))
+    let mut own = cases(facts, ips);
+    if own.is_empty() {
+        own = cases(facts, addresses(facts));
+    }
+    steps_for(CalicoNodes::of(facts), &own)
 }
 
 /// Returns whether the findings show an address that can be adopted.

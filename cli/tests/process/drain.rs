@@ -225,7 +225,8 @@ fn an_address_counts_with_or_without_an_allocation() {
     let vm = json!({"namespace": "ns", "vmi-name": "v"});
     is_kept_by(&held(vm), "virtual-machine VirtualMachine/v", &[]);
     let service = json!({"namespace": "ns", "service": "s", "type": "LoadBalancer"});
-    is_kept_by(&held(service), "load-balancer Service/s", &[]);
+    let make_room = ["ipamctl simulate --add-pool old-2=CIDR"];
+    is_kept_by(&held(service), "load-balancer Service/s", &make_room);
     let restart = ["kubectl -n kube-system rollout restart daemonset/calico-node"];
     let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
     is_kept_by(&held(tunnel), "tunnel Node/", &restart);

@@ -57,7 +57,7 @@ fn advice_says_that_an_invalid_configuration_prevents_the_release() {
     let cluster = two_pools()
         .block("10.1.0.0/29", "a", &[of_pod("gone", "a")])
         .change("IPAMConfig", invalid);
-    for command in [&["explain", "10.1.0.0"]] {
+    for command in [&["check"][..], &["explain", "10.1.0.0"], &["doctor"]] {
         let (items, ..) = cluster.complete().run(command);
         let said = json!(items).to_string();
         assert!(said.contains("configuration is valid again"), "{said}");

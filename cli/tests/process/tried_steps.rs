@@ -171,6 +171,49 @@ fn a_range_with_the_address_of_a_node_gets_no_command() {
     assert_eq!((output.as_str(), status), ("", Some(1)));
 }
 
+#[test]
+fn the_address_of_a_node_is_reserved_before_a_step_lets_pods_reach_it() {
+    let limit = json!({"spec": {"maxBlocksPerHost": 1}});
+    let pool = Cluster::new("v3.31.0").strict().pool("p", "10.0.0.0/27");
+    let at_limit = pool.change("IPAMConfig", limit).node("a");
+    for (cluster, node, harmful) in [
+        (
+            at_limit.used("10.0.0.0/29", "a", 8).waiting("w", "a"),
+            "10.0.0.8",
+            "configure --max-blocks-per-host",
+        ),
+        (
+            Cluster::new("v3.31.0")
+                .pool("p", "10.0.0.0/29")
+                .node("a")
+                .leaking("10.0.0.0/29", "a", 8)
+                .waiting("w", "a"),
+            "10.0.0.3",
+            "release --all-leaked",
+        ),
+    ] {
+        let file = dump(&cluster.change("Node", with_address(node)).complete().0);
+        let mut words = vec!["stuck", "--complete", "Pod", "-o", "json"];
+        words.extend(["--now", NOW, "--from", name(&file)]);
+        let (output, ..) = run(&words);
+        let (before, _) = output.split_once(harmful).expect(&output);
+        assert!(before.contains(&format!("{node}/32")), "{output}");
+    }
+}
+
+#[test]
+fn a_new_pool_is_followed_by_the_permission_for_its_blocks() {
+    let forbidden = json!({"spec": {"autoAllocateBlocks": false}});
+    let cluster = Cluster::new("v3.31.0").strict().pool("p", "10.0.0.0/29");
+    let cluster = cluster.change("IPAMConfig", forbidden).node("a");
+    let found = doctor(&cluster.used("10.0.0.0/29", "a", 8).waiting("w", "a"));
+    let [add, permit] = found.commands()[..] else {
+        panic!("{:#}", found.item);
+    };
+    assert!(add.contains("--add-pool p-2="), "{add}");
+    assert!(permit.contains(r#""autoAllocateBlocks":true"#), "{permit}");
+}
+
 /// Returns a cluster whose two pools of eight addresses are full.
 fn full_in_both_families() -> Cluster {
     let mut cluster = Cluster::new("v3.31.0").node("a");

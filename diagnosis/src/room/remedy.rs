@@ -27,7 +27,7 @@ pub(super) struct Plan {
     pub evidence: Vec<String>,
     /// Whether no pod suffers until the operator or the end of a cooldown has made room.
     pub ends_by_itself: bool,
-    /// Whether pods use addresses of a deleted pool that have no allocation.
+    /// Whether pods use addresses of a deleted or disabled pool that have no allocation.
     pub has_unprotected: bool,
     /// The shortages of the other family that the steps end as well.
     pub covers: Vec<Key>,
@@ -224,7 +224,7 @@ impl<'a> Planner<'a> {
             self.plan.steps.push(fixed::last_resort(self.facts, side));
             return;
         };
-        if stages.iter().any(Stage::recreates_pool) {
+        if side.key.lack == Lack::NoPool || stages.iter().any(Stage::recreates_pool) {
             self.note_unprotected(side);
         }
         self.plan.evidence.extend(self.about_borrowing(side));
@@ -271,7 +271,7 @@ impl<'a> Planner<'a> {
             }
             let achieves = self.achievement(&stage.draft, number == count);
             let steps = match &stage.measure {
-                Measure::Release(_) => vec![self.release(&achieves)],
+                Measure::Release(_) => stage.ending_with(self.release(&achieves)),
                 _ => stage.steps(&achieves),
             };
             self.plan.steps.extend(steps);
@@ -321,7 +321,7 @@ impl<'a> Planner<'a> {
         self.forecast.release(text, Forecast::release_all())
     }
 
-    /// Warns of the addresses that a deleted pool would hand out again if it came back enabled.
+    /// Warns of the addresses that a deleted or disabled pool would hand out again.
     fn note_unprotected(&mut self, side: Side<'_>) {
         let ips = self.draft.trial.unallocated_outside_pools(side.key.family);
         let Some(first) = ips.first() else {
@@ -330,8 +330,8 @@ impl<'a> Planner<'a> {
         let are = quantity(ips.len(), "address is", "addresses are");
         self.plan.has_unprotected = true;
         let evidence = format!(
-            "{are} in use without an allocation, such as {first}, so the pool must stay disabled \
-             until an adoption has protected them"
+            "{are} in use without an allocation, such as {first}, so their pool must stay \
+             disabled until they are protected"
         );
         self.plan.evidence.insert(0, evidence);
     }

@@ -1,5 +1,6 @@
 //! Changes as data, and what each does to a copy of the IPAM objects.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use futures::executor::block_on;
@@ -199,6 +200,7 @@ impl Trial<'_> {
                 }
                 Change::Release(_) | Change::Cool | Change::Configure(_) => {}
                 Change::FreeBlocks(cidrs) => {
+                    let cidrs = BTreeSet::from_iter(cidrs);
                     capacity.remove_blocks(|block| cidrs.contains(&block.cidr.net()));
                 }
                 Change::Adopt => capacity = self.adopt_in(capacity),

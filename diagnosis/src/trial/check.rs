@@ -11,7 +11,7 @@ use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
 use super::users::User;
-use super::{Change, Setting, Trial};
+use super::{Change, Setting, Trial, serves_only_by_name};
 use crate::Affected;
 use crate::need::Need;
 use crate::placement::{Host, Shortfall};
@@ -174,12 +174,14 @@ impl Trial<'_> {
             Change::FreeBlocks(cidrs) => cidrs.clone(),
             Change::Enable(pool) | Change::Reopen(pool) => Vec::from_iter(self.cidr_of(pool)),
             // A pool that another one has masked may take over.
-            Change::Disable { .. } | Change::Delete(_) | Change::Configure(_) => {
+            Change::Disable { .. } | Change::Delete(_) => {
                 let pools = self.facts().pools.iter();
                 pools
                     .filter_map(|row| row.value.cidr.clone().ok())
                     .collect()
             }
+            Change::Configure(Setting::StrictAffinity(true)) => Vec::new(),
+            Change::Configure(_) => self.pools_of_pods(),
         };
         let users = self.subject.users_in(&reach);
         if users.is_empty() {
@@ -187,11 +189,24 @@ impl Trial<'_> {
         }
         let before = self.copy();
         let after = after.copy();
+        // The setting may have been all that kept pods from an address.
+        let is_setting = matches!(change, Change::Configure(_));
         let users = users.into_iter();
         users
-            .filter(|(ip, _)| after.can_assign(*ip) && !before.can_assign(*ip))
+            .filter(|(ip, _)| after.can_assign(*ip) && (is_setting || !before.can_assign(*ip)))
             .map(|(ip, user)| (ip, user.clone()))
             .collect()
+    }
+
+    /// Returns the ranges of the pools that have blocks, or that serve pods which do not name them.
+    fn pools_of_pods(&self) -> Vec<IpNet> {
+        let facts = self.facts();
+        let has_blocks = |cidr| facts.cache.blocks().any(|(_, b)| overlap(b.cidr, cidr));
+        let ranges = facts.pools.iter().filter_map(|row| {
+            let cidr = row.value.cidr.clone().ok()?;
+            (!serves_only_by_name(&row.value) || has_blocks(cidr)).then_some(cidr)
+        });
+        ranges.collect()
     }
 
     /// Returns the pods that have room only before a change.
@@ -289,13 +304,14 @@ impl Trial<'_> {
         addresses.flatten().all(|single| is_used(single.addr()))
     }
 
-    /// Returns the addresses of pods and tunnels that lie in no pool, and have no allocation.
+    /// Returns the addresses of pods and tunnels that lie in no enabled pool, and have no
+    /// allocation.
     pub fn unallocated_outside_pools(&self, family: Family) -> Vec<IpAddr> {
         let everything = match family {
             Family::V4 => IpNet::V4(Default::default()),
             Family::V6 => IpNet::V6(Default::default()),
         };
-        let rows = self.facts().pools.iter();
+        let rows = self.facts().pools.iter().filter(|row| !row.value.disabled);
         let pools = Vec::from_iter(rows.filter_map(|row| row.value.cidr.clone().ok()));
         let mut users = self.subject.users_in(&[everything]);
         users.retain(|ip, user| user.can_be_protected() && !pools.iter().any(|p| p.contains(ip)));

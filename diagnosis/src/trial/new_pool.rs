@@ -85,6 +85,15 @@ fn remains_of_pool(facts: &Facts<'_>, family: Family) -> Option<IpNet> {
     of_family.filter(is_outside).min().map(IpNet::from)
 }
 
+fn disabled_pool_in_use<'a>(facts: &Facts<'a>, family: Family) -> Option<&'a Row<PoolKind>> {
+    let is_in_use = |cidr: &IpNet| {
+        let mut blocks = facts.cache.blocks();
+        Family::of(*cidr) == family && blocks.any(|(_, block)| cidr.contains(&block.cidr))
+    };
+    let mut disabled = facts.pools.iter().filter(|row| row.value.disabled);
+    disabled.find(|row| row.value.cidr.as_ref().is_ok_and(is_in_use))
+}
+
 impl NewPool {
     /// Returns a pool whose range and settings a person has chosen.
     pub(super) fn chosen(name: &str, cidr: IpNet, pool: Pool) -> Self {
@@ -97,7 +106,7 @@ impl NewPool {
     }
 
     /// Returns a pool of one block, with the settings of the first of `like`. Without such a pool, it
-    /// takes the place of a deleted one, if there was one.
+    /// takes the place of a deleted one, or else of a disabled one that is in use.
     pub fn like(trial: &Trial<'_>, family: Family, like: &[String]) -> Self {
         let facts = trial.facts();
         let find = |name: &String| facts.pools.iter().find(|row| row.key == *name);
@@ -105,6 +114,10 @@ impl NewPool {
         let remains = match model {
             Some(_) => None,
             None => remains_of_pool(facts, family),
+        };
+        let model = match (model, remains) {
+            (None, None) => disabled_pool_in_use(facts, family),
+            _ => model,
         };
         let block_size = match (model, remains) {
             (Some(row), _) => row.value.block_size,

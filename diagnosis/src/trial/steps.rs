@@ -1,6 +1,6 @@
 //! The text and the commands of each kind of change, with all of its conditions.
 
-use ipam::model::ConfigKind;
+use ipam::model::{ConfigKind, Pool};
 use ipam_accounting::inventory::Trust;
 use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::wire::{PoolControllers, Wire as _};
@@ -19,6 +19,11 @@ const NO_NODE: &str = "!all()";
 
 /// Why a pool of the Tigera operator is changed elsewhere.
 const WOULD_UNDO: &str = "the Tigera operator manages the pool, and would undo a direct change";
+
+/// Returns whether only those pods get addresses of a pool that name it.
+pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
+    pool.manual || pool.node_selector.trim() == NO_NODE
+}
 
 /// Returns the command that edits the settings of the Tigera operator.
 pub(crate) fn edit_installation() -> Command {
@@ -42,6 +47,7 @@ pub(crate) fn check_reservation(what: &str, nets: &[IpNet]) -> Step {
          IPReservation"
     );
     if nets.is_empty() {
+        let text = format!("{text}, without which its future addresses stay unprotected");
         let simulate = Command::simulate_reservation();
         return Step::run(text, simulate).after_checking(format!("CIDR is {what}"));
     }

@@ -72,7 +72,8 @@ impl Capacity {
         self.reserved().contains(ip)
     }
 
-    /// Returns whether some request can get an address, now or after its cooldown.
+    /// Returns whether some request can get an address, now or after its cooldown, unless the IPAM
+    /// configuration is in the way.
     // Public only for the other crates of this repository.
     #[doc(hidden)]
     pub fn can_assign(&self, ip: IpAddr) -> bool {
@@ -80,7 +81,7 @@ impl Capacity {
             return false;
         }
         let Some(cidr) = self.blocks.containing(ip) else {
-            return self.snapshot.config.auto_allocate_blocks;
+            return true;
         };
         let (Some(row), Some(ordinal)) = (self.blocks.get(cidr), cidr.ordinal(ip)) else {
             return false;

@@ -42,7 +42,12 @@ fn a_full_pool_names_its_waiting_pod_and_a_remedy_before_any_audit() {
     );
     assert_has(
         &verdict,
-        &["verdict unhealthy", "ns/late", "<pre>", "kubectl create"],
+        &[
+            "verdict unhealthy",
+            "ns/late",
+            "<pre>",
+            "ipamctl simulate --add-pool",
+        ],
     );
 }
 

@@ -7,25 +7,35 @@ use ipam_objects::requests::POOLS;
 
 use super::{Plan, Stage, step};
 use crate::Command;
-use crate::trial::Change;
+use crate::trial::{Change, Refusal};
 
 /// Name of the pod that shows whether new pods start.
 const PROBE: &str = "ipamctl-probe";
 /// Its image, which does nothing.
 const PROBE_IMAGE: &str = "registry.k8s.io/pause:3.10";
 
+fn no_way_back(refusal: &Refusal) -> String {
+    format!("There is no way back: {refusal}.")
+}
+
 impl Plan<'_> {
-    /// Returns the commands that undo [`Self::disable`]; none if that is impossible or would do harm.
-    pub(super) fn reopen(&self) -> Vec<Command> {
+    /// Returns the commands that undo [`Self::disable`], or why they would do harm.
+    fn reopen(&self) -> Result<Vec<Command>, Refusal> {
         if self.pool.state == PoolState::Deleting {
-            return Vec::new();
+            return Ok(Vec::new());
         }
-        let steps = self
-            .closed
-            .clone()
-            .take(Change::Reopen(self.pool.name.clone()));
-        let steps = steps.unwrap_or_default().into_iter();
-        steps.filter_map(|step| step.command).collect()
+        let reopen = Change::Reopen(self.pool.name.clone());
+        let steps = self.closed.clone().take(reopen)?.into_iter();
+        Ok(steps.filter_map(|step| step.command).collect())
+    }
+
+    /// Adds the way back to a step, or says that there is none.
+    pub(super) fn with_way_back(&self, mut stage: Stage) -> Stage {
+        match self.reopen() {
+            Ok(commands) => stage.way_back = [commands, stage.way_back].concat(),
+            Err(refusal) => stage.description += &format!(" {}", no_way_back(&refusal)),
+        }
+        stage
     }
 
     /// Returns a warning, unless the CNI configurations that the cluster stores were read.
@@ -59,7 +69,10 @@ impl Plan<'_> {
 
     pub(super) fn disable(&self) -> Option<Stage> {
         let steps = self.disabling.as_ref().ok()?;
-        Some(Stage::of("", steps, "Running pods keep their addresses."))
+        let warning = self.reopen().err().as_ref().map(no_way_back);
+        let warning = warning.unwrap_or_default();
+        let after = format!("Running pods keep their addresses. {warning}");
+        Some(Stage::of("", steps, &after))
     }
 
     /// Returns a namespace that names no pool, because an annotation overrides the CNI
@@ -100,10 +113,10 @@ impl Plan<'_> {
         let delete = delete.words("--now --ignore-not-found");
         let description = "Prove that a new pod starts; any image and settings that your cluster \
              accepts will do. If it gets no address, restart nothing and take the way back.";
-        Some(Stage {
-            way_back: self.reopen().into_iter().chain([delete.clone()]).collect(),
+        Some(self.with_way_back(Stage {
+            way_back: vec![delete.clone()],
             ..step(description, [run, wait, delete])
-        })
+        }))
     }
 
     /// Returns a step if pods hang. `prohibition` is a sentence about what has to wait for them.
@@ -117,15 +130,12 @@ impl Plan<'_> {
             "{which} had no address for more than a minute, so other new pods may not start \
              either. {prohibition}"
         );
-        let mut way_back = Vec::new();
-        if self.pool.is_closed {
-            description += " If their events name the pool, a CNI configuration still does: \
-                 correct it, or take the way back.";
-            way_back.extend(self.reopen());
+        let commands = [Command::ipamctl("stuck")];
+        if !self.pool.is_closed {
+            return Some(step(description, commands));
         }
-        Some(Stage {
-            way_back,
-            ..step(description, [Command::ipamctl("stuck")])
-        })
+        description += " If their events name the pool, a CNI configuration still does: correct \
+             it, or take the way back.";
+        Some(self.with_way_back(step(description, commands)))
     }
 }

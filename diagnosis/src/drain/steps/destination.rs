@@ -8,7 +8,7 @@ use ipam_accounting::plural::quantity;
 
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
-use crate::trial::{Change, NewPool};
+use crate::trial::{Change, NewPool, serves_only_by_name};
 use crate::{Affected, Command, Remedies};
 
 impl Plan<'_> {
@@ -62,11 +62,16 @@ impl Plan<'_> {
         let mut trial = self.closed.clone();
         let pool = NewPool::like(&trial, family, std::slice::from_ref(&self.pool.name));
         let pool = pool.for_nodes(missing.into_values(), 0);
-        Stage::of(
-            &why,
-            &trial.advise(Change::AddPool(pool), "the move needs"),
-            "",
-        )
+        let mut naming = String::new();
+        if serves_only_by_name(&pool.pool) {
+            let new = &pool.name;
+            naming = format!(
+                "Like the drained pool, it serves only pods that name it, so go on with --to {new}. \
+                 If other pods are to use it, give it another name than {new}."
+            );
+        }
+        let steps = trial.advise(Change::AddPool(pool), "the move needs");
+        Stage::of(&why, &steps, &naming)
     }
 
     /// Returns a step if pods would move to another pool than the one that the user has named.

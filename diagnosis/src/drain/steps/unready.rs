@@ -60,17 +60,12 @@ impl<'a> Plan<'a> {
              cannot end while {nodes}: healthy nodes would keep the old configuration, too. \
              {REPAIR}. Until then, leave calico-config as it is, and restart nothing."
         );
-        let mut way_back = Vec::new();
         if self.pool.is_closed {
             description += " If new pods get no address meanwhile, take the way back.";
-            way_back.extend(self.reopen());
-        } else {
-            description += " Keep the pool enabled, or no new pod starts.";
+            return Some(self.with_way_back(step(description, [])));
         }
-        Some(Stage {
-            way_back,
-            ..step(description, [])
-        })
+        description += " Keep the pool enabled, or no new pod starts.";
+        Some(step(description, []))
     }
 
     /// Returns a step for each workload whose pods a rollout would have to replace, but cannot.

@@ -60,12 +60,17 @@ impl Stage<'_> {
         matches!(&self.measure, Measure::AddPool(pool) if pool.is_deleted_one())
     }
 
+    /// Returns the steps that a release needs first, followed by the release.
+    pub fn ending_with(&self, release: Step) -> Vec<Step> {
+        [self.steps.clone(), vec![release]].concat()
+    }
+
     /// Returns its steps. `achieves` is a clause that follows "which".
     pub fn steps(&self, achieves: &str) -> Vec<Step> {
         if let Measure::FreeBlocks(blocks) = &self.measure {
             let blocks = quantity(blocks.len(), "empty block", "empty blocks");
             let text = format!("release the {blocks} of deleted nodes, which {achieves}");
-            return vec![Step::run(text, Command::ipamctl("release --empty-blocks"))];
+            return self.ending_with(Step::run(text, Command::ipamctl("release --empty-blocks")));
         }
         let mut naming = self.naming.clone();
         let Some(last) = naming.last_mut() else {
@@ -155,11 +160,12 @@ impl<'a> Draft<'a> {
         let new_pool = self.new_pool(side);
         let raise = Measure::Configure(Setting::BlockLimit(higher_limit(side, &new_pool)));
         let add = Measure::AddPool(new_pool);
+        let permit = Measure::Configure(Setting::PermitNewBlocks);
         match side.key.lack {
             Lack::BlockLimit => vec![vec![raise.clone()], vec![add, raise]],
-            Lack::NoNewBlocks => {
-                let permit = Measure::Configure(Setting::PermitNewBlocks);
-                vec![vec![permit.clone()], vec![add, permit]]
+            Lack::NoNewBlocks => vec![vec![permit.clone()], vec![add, permit]],
+            Lack::Full | Lack::StrictAffinity if !self.trial.config().auto_allocate_blocks => {
+                vec![vec![add, permit]]
             }
             Lack::NoPool => {
                 let disabled = disabled_pools(facts, side.key.family).into_iter();
