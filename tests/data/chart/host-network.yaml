@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -29,9 +29,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 automountServiceAccountToken: true
 
 ---
@@ -44,9 +44,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -68,9 +68,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -109,9 +109,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -131,9 +131,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -153,9 +153,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -175,9 +175,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -200,9 +200,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -220,9 +220,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.1"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.1
+        helm.sh/chart: ipam-operator-0.1.2
       annotations:
         checksum/config: 08eec5883e4103c8d39ecaa420592c3f654c7c6d1d1d5012a6dee283073c1a6a
     spec:
@@ -290,7 +290,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.1"
+          image: "ipam-operator:0.1.2"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -358,7 +358,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -407,7 +407,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.1"
+      image: "ipam-operator:0.1.2"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -40,9 +40,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -61,9 +61,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 automountServiceAccountToken: true
 
 ---
@@ -76,9 +76,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -102,9 +102,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -143,9 +143,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -165,9 +165,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -187,9 +187,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -209,9 +209,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -237,9 +237,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -257,9 +257,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.1"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.1
+        helm.sh/chart: ipam-operator-0.1.2
       annotations:
         checksum/config: 71371f9bf8cbcc522bc49b4db33c310d3aa03d19299da0844dfdbdfdf5ae4afa
     spec:
@@ -326,7 +326,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.1"
+          image: "ipam-operator:0.1.2"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -397,9 +397,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   namespaceSelector:
     matchNames: [ops]
@@ -428,7 +428,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -478,7 +478,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.1"
+      image: "ipam-operator:0.1.2"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -29,9 +29,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 automountServiceAccountToken: true
 
 ---
@@ -44,9 +44,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -71,9 +71,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -112,9 +112,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -134,9 +134,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -156,9 +156,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -178,9 +178,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -203,9 +203,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -223,9 +223,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.1"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.1
+        helm.sh/chart: ipam-operator-0.1.2
       annotations:
         checksum/config: 74d46337e14c8a74df2df4e8c36da6ee92473d4f5db647b4422a3258606cf230
     spec:
@@ -292,7 +292,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.1"
+          image: "ipam-operator:0.1.2"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -360,7 +360,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.1
+    helm.sh/chart: ipam-operator-0.1.2
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -410,7 +410,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.1"
+      image: "ipam-operator:0.1.2"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

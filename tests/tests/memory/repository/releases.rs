@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{read, read_dir, read_to_string};
 use std::path::PathBuf;
+use std::process::Command;
 
 use ipam::ErrorClass;
 use ipam::audit::AnyFindingKind;
@@ -57,6 +58,44 @@ fn recorded_releases_are_unchanged() {
         "a recorded release never changes: restore these files, or for a new release see \
          CONTRIBUTING.md\n{changed:#?}"
     );
+}
+
+/// Returns the version of each recorded release, as its chart states it.
+fn recorded_versions() -> BTreeSet<String> {
+    let version = |chart: PathBuf| {
+        let mut tar = Command::new("tar");
+        tar.arg("-xzOf").arg(&chart).arg("ipam-operator/Chart.yaml");
+        let text = String::from_utf8(tar.output().expect("tar runs").stdout).expect("text");
+        let found = text.lines().find_map(|line| line.strip_prefix("version: "));
+        found
+            .unwrap_or_else(|| panic!("{chart:?} has no version"))
+            .to_owned()
+    };
+    let charts = recorded()
+        .into_iter()
+        .filter(|path| path.ends_with("chart.tgz"));
+    charts.map(version).collect()
+}
+
+/// Otherwise one number would name two different programs.
+#[test]
+fn the_current_version_is_not_that_of_a_recorded_release() {
+    let versions = recorded_versions();
+    assert!(versions.contains("0.1.0"), "{versions:?}");
+    let current = env!("CARGO_PKG_VERSION");
+    assert!(
+        !versions.contains(current),
+        "{current} has been published: raise the version, as CONTRIBUTING.md describes"
+    );
+}
+
+#[test]
+fn ipamctl_looks_for_the_chart_of_each_recorded_release() {
+    let source = read_to_string(repo("datastore/inspect/src/installed.rs")).expect("readable");
+    for version in recorded_versions() {
+        let label = format!("ipam-operator-{version},");
+        assert!(source.contains(&label), "add {version} to OF_THE_CHART");
+    }
 }
 
 #[test]
