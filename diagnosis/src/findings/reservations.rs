@@ -10,10 +10,7 @@ use super::Remedies;
 use super::cause::address;
 use crate::Step;
 use crate::placement::FAMILIES;
-use crate::trial::{Change, Trial, check_reservation};
-
-/// Maximum number of known addresses of a network that are reserved one by one.
-const MOST_ADDRESSES: usize = 256;
+use crate::trial::{Change, MOST_RESERVED, Trial, check_reservation};
 
 /// A network whose addresses no pool may assign.
 struct Network {
@@ -93,7 +90,7 @@ impl Remedies<'_> {
     }
 
     fn reserve_known(&self, network: &Network) -> Vec<Step> {
-        if !(1..=MOST_ADDRESSES).contains(&network.unreserved.len()) {
+        if !(1..=MOST_RESERVED).contains(&network.unreserved.len()) {
             return Vec::new();
         }
         let reservation = Change::reserve(network.users, network.unreserved.clone());
