@@ -17,6 +17,10 @@ impl Planner<'_> {
     pub(super) fn record_aliases(&mut self, nodes: &FxHashSet<NodeId>) {
         let cache = &self.view.cache;
         let mut new = FxHashSet::default();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the order cannot show in a map or set"
+        )]
         for alias in nodes.iter().filter(|node| cache.node(**node).is_absent()) {
             if let Some(node) = cache.aliased_node(*alias) {
                 let real = RealNode {

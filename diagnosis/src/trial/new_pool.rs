@@ -223,7 +223,7 @@ impl NewPool {
                 ))
             }
             Range::OfDeleted(remains) => {
-                let text = format!("check them, and run what this prints to create the pool again");
+                let text = "check them, and run what this prints to create the pool again";
                 Step::run(text, simulate).after_checking(format!(
                     "CIDR and the block size are those of the deleted pool, which contained {remains}"
                 ))
