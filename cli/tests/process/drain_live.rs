@@ -258,11 +258,12 @@ async fn the_printed_commands_drain_a_pool_until_it_can_be_deleted() {
         "template-annotation StatefulSet 2",
     ];
     assert_eq!(residents(&list), want, "{list:#}");
-    assert_eq!(
-        (commands(&list), code),
-        (vec![], 2),
-        "there is no other pool"
+    let add_pool = format!(
+        "ipamctl simulate --add-pool old-2=CIDR --kubeconfig={}",
+        kubeconfig.display()
     );
+    assert_eq!(commands(&list), [add_pool], "there is no other pool");
+    assert_eq!(code, 2);
     // A dump has the templates only once a pool is disabled.
     want.retain(|line| !(line.starts_with("template") && line.ends_with('0')));
     assert_eq!(residents(&collected("--pseudonymize").await.0), want);

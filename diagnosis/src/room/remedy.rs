@@ -330,8 +330,8 @@ impl<'a> Planner<'a> {
         let are = quantity(ips.len(), "address is", "addresses are");
         self.plan.has_unprotected = true;
         let evidence = format!(
-            "{are} in use without an allocation, such as {first}, so their pool must stay \
-             disabled until they are protected"
+            "{are} in use without an allocation, such as {first}, so the pool must stay \
+             disabled until such addresses are protected"
         );
         self.plan.evidence.insert(0, evidence);
     }

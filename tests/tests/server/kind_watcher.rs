@@ -239,7 +239,9 @@ fn pod_and_node() -> [(&'static str, &'static str, Value); 2] {
     let metadata = json!({"name": "a", "labels": {"zone": "b"}, "annotations": {"c": "ä\n"},
         "finalizers": ["example.test/hold"],
         "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "d", "uid": "e"}]});
-    let status = |name: &str, state: Value| json!({"name": name, "state": state});
+    let ended = json!({"terminated": {"exitCode": 1, "finishedAt": "2026-01-01T00:00:00Z"}});
+    let status =
+        |name: &str, state: Value| json!({"name": name, "state": state, "lastState": ended});
     let (running, waiting) = (json!({"running": {}}), json!({"waiting": {}}));
     let pod = json!({"metadata": metadata,
         "spec": {"nodeName": "n", "hostNetwork": true, "containers": [{"name": "x", "image": "x"}]},
