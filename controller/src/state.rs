@@ -1,6 +1,6 @@
 //! What the operator knows. Nothing in this module decides on an action.
 //!
-//! [`view`] is the cache of cluster objects, which only the updates of a [`feed`] change.
+//! [`view`] is the cache of cluster objects, which only the updates of a feed change.
 //! [`ledger`] is the operator's own memory between passes: observed leaks, timers and counters,
 //! with the state of the [circuit breaker](brake), of [node departures](departures) and of the
 //! [rate limit](rate). [`history`] is the part of it that the next leader inherits. [`policy`] and
