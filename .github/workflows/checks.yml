@@ -24,4 +24,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
+        with:
+          build: checks
       - run: tests/run

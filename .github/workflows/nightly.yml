@@ -39,6 +39,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
+        with:
+          build: long-${{ matrix.part }}
       - if: matrix.part == 'matrix'
         uses: mamba-org/setup-micromamba@v2
         with:

@@ -23,6 +23,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      # What is published is built from scratch, so this workflow names no build to keep.
       - uses: ./.github/actions/tools
       - run: tests/run
       - run: |

@@ -1,5 +1,10 @@
 name: Tools
-description: Adds to a container with Debian and Rust what tests/tools/install needs, and keeps its programs.
+description: Adds to a container with Debian and Rust what tests/tools/install needs, and keeps its programs and Cargo's files.
+
+inputs:
+  build:
+    description: Name of the build whose compiled dependencies are kept. Empty keeps none.
+    default: ""
 
 runs:
   using: composite
@@ -21,3 +26,8 @@ runs:
         path: ~/.cache/ipam-tools/programs
         key: tools-${{ hashFiles('tests/tools/install', 'tests/tools/go.*') }}
         restore-keys: tools-
+    - if: inputs.build != ''
+      uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.build }}
+        cache-on-failure: true
