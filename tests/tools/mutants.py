@@ -29,11 +29,15 @@ import tree_sitter_rust
 # The tests that decide: without servers, and quick enough to run thousands of times. The schedule explorer reaches most mutants, but it
 # needs seconds for each.
 TESTS = "-p ipam-tests --test library --test memory --test churn --test laws --test adoption -p ipam-accounting -p ipam -p ipam-client -p ipam-inspect -p ipam-operator --lib"
+# The trial of steps is tested through `ipamctl`. Of the tests that start a program, only these modules take part.
+TESTS += " -p ipamctl --test process"
+PROCESS_TESTS = ("tried_steps::", "planned_pools::", "doctor_room::", "simulate::", "unallocated_advice::")
 FOLDERS = {
     "accounting": "ipam-accounting",
     "ipam": "ipam",
     "datastore/client": "ipam-client",
     "datastore/inspect": "ipam-inspect",
+    "diagnosis": "ipam-diagnosis",
     "controller": "ipam-operator",
 }
 # CPU seconds after which a test is too slow to take part.
@@ -285,7 +289,10 @@ def reach(tree, workers):
         if message.get("executable") and message["profile"]["test"]:
             folder = pathlib.Path(message["manifest_path"]).parent
             listed = subprocess.check_output([message["executable"], "--list"], cwd=folder, text=True)
-            tests += [Test(message["executable"], folder, name) for name in re.findall(r"^(.*): test$", listed, re.M)]
+            names = re.findall(r"^(.*): test$", listed, re.M)
+            if message["target"]["name"] == "process":
+                names = [name for name in names if name.startswith(PROCESS_TESTS)]
+            tests += [Test(message["executable"], folder, name) for name in names]
 
     def once(test):
         with tempfile.NamedTemporaryFile() as file:
@@ -330,7 +337,7 @@ class Judge:
 
 
 # Shares of the mutants that tests must notice.
-GROUPS = {"accounting/": 0.95, "controller/src/plan": 0.95, "controller/src/state": 0.95, "ipam/": 0.9, "datastore/": 0.9, "controller/": 0.9}
+GROUPS = {"accounting/": 0.95, "controller/src/plan": 0.95, "controller/src/state": 0.95, "ipam/": 0.9, "datastore/": 0.9, "diagnosis/": 0.9, "controller/": 0.9}
 
 
 def without_place(name):
