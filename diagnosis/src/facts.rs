@@ -8,6 +8,7 @@ use ipam::model::{Config, ConfigKind, PoolKind};
 use ipam::store::Kind as _;
 use ipam::{Inventory, Row, Time};
 use ipam_accounting::plural::quantity;
+use ipam_accounting::set::overlap;
 use ipam_dump::Dump;
 use ipam_inspect::adoption::{Case, Reviewed};
 use ipam_inspect::opt_outs::ActiveOptOuts;
@@ -15,6 +16,8 @@ use ipam_inspect::release_rules::ReleaseRules;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
+use ipam_objects::networks::{CONFIG_MAP, NetworkConfig, networks_in_files};
+use ipnet::IpNet;
 
 use crate::{Area, Forecast, Lock, Operator};
 
@@ -112,11 +115,33 @@ impl<'a> Facts<'a> {
         gaps
     }
 
+    /// Returns the CNI configuration in `calico-config`, if it was read and is in use.
+    pub(crate) fn cni_config(&self) -> Option<&'a NetworkConfig> {
+        // Calico's operator does not use the ConfigMap, which may be left from manifests.
+        if self.calico.is_operator_managed() {
+            return None;
+        }
+        let configs = &networks_in_files(&self.requests?.dump.requests).configs;
+        configs.iter().find(|config| config.kind == CONFIG_MAP)
+    }
+
+    /// Returns whether a block overlaps a range.
+    pub(crate) fn has_blocks(&self, range: IpNet) -> bool {
+        let mut blocks = self.cache.blocks();
+        blocks.any(|(_, block)| overlap(block.cidr, range))
+    }
+
     /// Returns the name of a resource of Calico for kubectl, such as `ippools.projectcalico.org`.
     pub fn resource(&self, plural: &str) -> String {
         let group = self.group.api_version().split('/').next();
         format!("{plural}.{}", group.unwrap_or_default())
     }
+}
+
+/// Returns the valid CIDRs of some pools, which may be those of a copy.
+pub(crate) fn cidrs_of<'p>(pools: impl IntoIterator<Item = &'p Row<PoolKind>>) -> Vec<IpNet> {
+    let cidrs = pools.into_iter().map(|row| row.value.cidr.clone());
+    cidrs.filter_map(Result::ok).collect()
 }
 
 /// What pods request, and what has become of their requests.

@@ -1,11 +1,14 @@
-//! The text of each line of a diagnosis.
+//! What each line of a diagnosis shows.
+//!
+//! A [`Figure`] is worded and judged from the same numbers, so that a line is never "ok" beside one
+//! that is not, whether or not there is a problem for it.
 
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam::pools::{Family, enabled};
 use ipam_accounting::plural::{quantity, readable};
 use ipam_accounting::tracker::Counts;
 
-use crate::room::Shortages;
+use crate::room::{LOW_ON_ROOM, Shortages, Usage};
 use crate::waiting::Waiting;
 use crate::{Area, Facts, Fate, Forecast, Lock, Problem};
 
@@ -13,6 +16,36 @@ use crate::{Area, Facts, Fate, Forecast, Lock, Problem};
 const NONE: &str = "none";
 /// Number of problems that a line names.
 const FAULTS: usize = 2;
+
+/// The numbers of an area in words, and whether they are as they should be.
+pub(crate) struct Figure {
+    pub text: String,
+    pub is_fine: bool,
+}
+
+impl Figure {
+    pub fn fine(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            is_fine: true,
+        }
+    }
+
+    fn bad(text: impl Into<String>) -> Self {
+        Self {
+            is_fine: false,
+            ..Self::fine(text)
+        }
+    }
+
+    /// Returns this figure, followed by the parts that are wrong.
+    pub fn with_bad(self, parts: &[String]) -> Self {
+        if parts.is_empty() {
+            return self;
+        }
+        Self::bad(format!("{}, {}", self.text, parts.join(", ")))
+    }
+}
 
 /// What the lines say beside the problems.
 pub(crate) struct Figures<'a> {
@@ -24,6 +57,8 @@ pub(crate) struct Figures<'a> {
     starting_pods: usize,
     /// Nodes on which some next pod gets no address.
     full_nodes: usize,
+    /// Nodes on which only a few more pods get one.
+    low_nodes: usize,
 }
 
 impl<'a> Figures<'a> {
@@ -34,6 +69,7 @@ impl<'a> Figures<'a> {
             stuck_pods: 0,
             starting_pods: 0,
             full_nodes: 0,
+            low_nodes: 0,
         }
     }
 
@@ -42,29 +78,33 @@ impl<'a> Figures<'a> {
         self.stuck_pods = stuck + waiting.unexplained;
         self.starting_pods = waiting.pods.len() - stuck;
         self.full_nodes = shortages.full_nodes();
+        self.low_nodes = shortages.low_nodes().map_or(0, |low| low.affected.count);
     }
 
     /// Returns the figures of an area, and what is wrong with it as far as they do not show that.
-    pub fn text(&self, area: Area, problems: &[Problem]) -> String {
-        let figures = match area {
+    pub fn of(&self, area: Area, problems: &[Problem]) -> Figure {
+        let figure = match area {
             Area::Pools => self.pools(),
             Area::Pods => self.pods(),
             Area::Conflicts => self.conflicts(),
             Area::Leaks => self.leaks(),
             Area::Nodes => self.nodes(),
             Area::Lock => match self.facts.lock {
-                Lock::Locked { origin, .. } => format!("locked {origin}"),
-                Lock::Open | Lock::Unknown => "not locked".into(),
+                Lock::Locked { origin, .. } => Figure::bad(format!("locked {origin}")),
+                Lock::Open | Lock::Unknown => Figure::fine("not locked"),
             },
             Area::Operator => self.facts.operator.summary(),
         };
-        with_faults(figures, area, problems)
+        Figure {
+            text: with_faults(figure.text, area, problems),
+            ..figure
+        }
     }
 
-    fn pools(&self) -> String {
+    fn pools(&self) -> Figure {
         let facts = self.facts;
         if let Some(other) = facts.scope.of_cluster() {
-            return format!("pods get their addresses from {}", other.name());
+            return Figure::fine(format!("pods get their addresses from {}", other.name()));
         }
         let usable = [Family::V4, Family::V6]
             .map(|family| enabled(facts.pools, family))
@@ -75,30 +115,37 @@ impl<'a> Figures<'a> {
         let counts = pools.map(|(name, pool, _)| (name, tracker.pool_counts(pool)));
         let fill = |counts: &Counts| counts.fill().unwrap_or_default();
         let Some((name, counts)) = counts.max_by(|a, b| fill(&a.1).total_cmp(&fill(&b.1))) else {
-            return "none is enabled".into();
+            return Figure::bad("none is enabled");
+        };
+        let usage = Usage {
+            free: counts.available,
+            usable: counts.usable(),
         };
         let free = format!(
             "{} of {} free",
-            readable(counts.available),
-            readable(counts.usable())
+            readable(usage.free),
+            readable(usage.usable)
         );
-        match usable.len() {
-            1 => format!("pool {name} has {free}"),
-            count => format!("{count} enabled; the fullest, {name}, has {free}"),
+        Figure {
+            text: match usable.len() {
+                1 => format!("pool {name} has {free}"),
+                count => format!("{count} enabled; the fullest, {name}, has {free}"),
+            },
+            is_fine: usage.free > 0 && !usage.is_nearly_full(),
         }
     }
 
-    fn pods(&self) -> String {
+    fn pods(&self) -> Figure {
         let starting = format!("{} just starting", self.starting_pods);
         match (self.stuck_pods, self.starting_pods) {
-            (0, 0) => NONE.into(),
-            (0, _) => starting,
-            (stuck, 0) => format!("{stuck} stuck"),
-            (stuck, _) => format!("{stuck} stuck, {starting}"),
+            (0, 0) => Figure::fine(NONE),
+            (0, _) => Figure::fine(starting),
+            (stuck, 0) => Figure::bad(format!("{stuck} stuck")),
+            (stuck, _) => Figure::bad(format!("{stuck} stuck, {starting}")),
         }
     }
 
-    fn conflicts(&self) -> String {
+    fn conflicts(&self) -> Figure {
         let findings = self.facts.findings.unwrap_or_default();
         let count = |kinds: &[FindingKind]| {
             let is_of = |f: &&AnyFinding| f.kind.basic().is_some_and(|kind| kinds.contains(&kind));
@@ -118,35 +165,42 @@ impl<'a> Figures<'a> {
             ));
         }
         if parts.is_empty() {
-            return NONE.into();
+            return Figure::fine(NONE);
         }
-        parts.join(", ")
+        Figure::bad(parts.join(", "))
     }
 
-    fn leaks(&self) -> String {
+    fn leaks(&self) -> Figure {
         let leaks = self.forecast.leaks();
+        if leaks.is_empty() {
+            return Figure::fine(NONE);
+        }
         let with = |fate| leaks.iter().filter(|leak| leak.fate == fate).count();
         let all = quantity(leaks.len(), "address", "addresses");
-        match (
+        let text = match (
             with(Fate::Released),
             with(Fate::NodeNotReady) + with(Fate::Kept),
         ) {
-            _ if leaks.is_empty() => NONE.into(),
             (0, 0) => all,
             (released, 0) => format!("{all}; the operator will release {released}"),
             (0, kept) => format!("{all}; {kept} must be kept"),
             (released, kept) => {
                 format!("{all}; the operator will release {released}, and keep {kept}")
             }
-        }
+        };
+        Figure::bad(text)
     }
 
-    fn nodes(&self) -> String {
+    fn nodes(&self) -> Figure {
         let all = quantity(self.facts.cache.live_nodes().count(), "node", "nodes");
-        match self.full_nodes {
-            0 => all,
-            full => format!("{all}, {full} without room"),
+        let mut parts = Vec::new();
+        if let full @ 1.. = self.full_nodes {
+            parts.push(format!("{full} without room"));
         }
+        if let low @ 1.. = self.low_nodes {
+            parts.push(format!("{low} low on room"));
+        }
+        Figure::fine(all).with_bad(&parts)
     }
 }
 
@@ -155,7 +209,7 @@ fn with_faults(figures: String, area: Area, problems: &[Problem]) -> String {
     let has_figures = figures != NONE;
     let mut faults = Vec::new();
     for problem in problems.iter().filter(|problem| problem.concerns(area)) {
-        let fault = fault(problem);
+        let fault = fault(area, problem);
         let is_shown = has_figures && is_shown_by_figures(area, problem);
         if !is_shown && !faults.contains(&fault) {
             faults.push(fault);
@@ -182,7 +236,7 @@ fn is_shown_by_figures(area: Area, problem: &Problem) -> bool {
         Area::Pools => &["pool-full", "pool-nearly-full"],
         Area::Conflicts => &["shared-address", crate::unprotected::KIND],
         Area::Leaks => &["leaks"],
-        Area::Nodes => &[],
+        Area::Nodes => &[LOW_ON_ROOM],
         Area::Operator => &[
             "operator-stopped",
             "operator-paused",
@@ -194,7 +248,11 @@ fn is_shown_by_figures(area: Area, problem: &Problem) -> bool {
 
 /// Returns what is wrong in few words: the first clause of the cause. That of a lack of room is
 /// about the pods that suffer from it, and so does not serve.
-fn fault(problem: &Problem) -> &str {
+fn fault(area: Area, problem: &Problem) -> &str {
+    // A shortage counts here only if a deleted or disabled pool has such addresses.
+    if area == Area::Conflicts && problem.area != area {
+        return "addresses in use have no allocation";
+    }
     match problem.kind.as_str() {
         "strict-affinity" => "no block is left for a node",
         "block-limit" => "the limit of blocks per node is reached",

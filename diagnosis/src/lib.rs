@@ -15,9 +15,11 @@
 //! | `need`, `naming`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
 //! | `trial` | the check of every step that changes pools, reservations or settings |
 //! | `room` | who lacks room, and which remedy helps |
+//! | `balancers` | Services whose pools are full |
 //! | [`drain`] | how to move everything out of a pool |
 //! | `symptoms` | which findings and waiting pods have the same cause |
 
+mod balancers;
 pub mod drain;
 mod facts;
 mod figures;
@@ -42,6 +44,7 @@ use std::collections::BTreeSet;
 
 pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
 
+use self::balancers::Balancers;
 pub use self::facts::{Facts, Gap, Requests};
 use self::figures::Figures;
 pub use self::findings::{FindingGroup, Remedies};
@@ -86,6 +89,9 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
         gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
         problems.extend(facts.lock.problem());
     }
+    let balancers = Balancers::survey(facts);
+    gaps.extend(balancers.gap());
+    problems.extend(balancers.problems());
     let is_missed = |leak: &Leak| {
         let block = facts.cache.block(leak.at.block);
         block.is_some_and(|block| short_pools.contains(facts.cache.pool_text(block.cidr)))
@@ -101,5 +107,5 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     facts.operator.join_waiting_pods(&waiting, &mut problems);
     symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);
-    Diagnosis::new(problems, &gaps, |area, all| figures.text(area, all))
+    Diagnosis::new(problems, &gaps, |area, all| figures.of(area, all))
 }

@@ -6,7 +6,7 @@ use ipam::Row;
 use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolState, Use};
 use ipam_inspect::named_pools::cidrs_of_pools;
-use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
+use ipam_objects::networks::CALICO_CONFIG;
 use ipam_objects::requests::POOLS;
 use ipam_objects::workloads::Workload;
 use ipnet::IpNet;
@@ -63,12 +63,7 @@ impl Unusable {
 impl Naming {
     /// Returns the pools of a family that the CNI configuration names, if that is known.
     pub fn of_cni_config(facts: &Facts<'_>, family: Family) -> Option<Self> {
-        // Calico's operator does not use the ConfigMap, which may be left from manifests.
-        if facts.calico.is_operator_managed() {
-            return None;
-        }
-        let configs = &networks_in_files(&facts.requests?.dump.requests).configs;
-        let config = configs.iter().find(|config| config.kind == CONFIG_MAP)?;
+        let config = facts.cni_config()?;
         let is_of_family = |entry: &&String| {
             let cidrs = cidrs_of_pools(facts.pools, std::slice::from_ref(entry));
             let cidr = cidrs.ok().and_then(|cidrs| cidrs.first().copied());

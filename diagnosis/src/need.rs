@@ -131,13 +131,18 @@ impl Need {
     }
 }
 
+/// Returns whether `calico-config` states that pods get an address of a family.
+pub(crate) fn is_configured(facts: &Facts<'_>, family: Family) -> bool {
+    let families = facts.cni_config().and_then(|config| config.families);
+    families.is_some_and(|families| families[index_of(family)])
+}
+
 /// Returns the families that a pod needs unless an annotation chooses.
 pub(crate) fn usual_families(facts: &Facts<'_>) -> Vec<Family> {
-    let of_pods = facts
-        .requests
-        .and_then(|r| r.dump.requests.default_families());
+    let of_pods = || facts.requests?.dump.requests.default_families();
+    let of_config = facts.cni_config().and_then(|config| config.families);
     // A cluster may have pools of a family that its pods do not use.
-    let is_usual = of_pods.unwrap_or_else(|| {
+    let is_usual = of_config.or_else(of_pods).unwrap_or_else(|| {
         let [v4, v6] = FAMILIES.map(|family| !enabled(facts.pools, family).is_empty());
         [v4 || !v6, v6]
     });

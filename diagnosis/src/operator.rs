@@ -2,6 +2,7 @@
 
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
+use crate::figures::Figure;
 use crate::{Affected, Area, Command, Gap, Problem, Severity, Step, Waiting, WaitingPod};
 
 /// Kind of the problem of an operator that releases nothing.
@@ -32,15 +33,15 @@ impl Operator {
         }
     }
 
-    /// Returns the text of its line.
-    pub(crate) fn summary(&self) -> String {
+    /// Returns what its line shows.
+    pub(crate) fn summary(&self) -> Figure {
         let state = match self {
-            Self::Unknown(why) => return why.clone(),
-            Self::Absent => return "none is installed".into(),
+            Self::Unknown(why) => return Figure::fine(why),
+            Self::Absent => return Figure::fine("none is installed"),
             Self::Present(state) => state,
         };
         let mode = if state.enforces { "enforce" } else { "audit" };
-        let mut parts = vec![format!("{mode} mode")];
+        let mut parts = Vec::new();
         if state.paused {
             parts.push("paused".into());
         }
@@ -59,7 +60,7 @@ impl Operator {
             }
             Health::Working => {}
         }
-        parts.join(", ")
+        Figure::fine(format!("{mode} mode")).with_bad(&parts)
     }
 
     /// Returns what could not be checked of it.
@@ -71,7 +72,7 @@ impl Operator {
                 !matches!(state.health, Health::Unverified(_)) && state.conditions_unread.is_none()
             }
         };
-        (!is_checked).then(|| Gap::new(Area::Operator, self.summary()))
+        (!is_checked).then(|| Gap::new(Area::Operator, self.summary().text))
     }
 
     /// Returns what is wrong with it, apart from the leaks that it keeps.

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use ipam_accounting::plural::quantity;
 use serde::{Deserialize, Serialize};
 
+use crate::figures::Figure;
 use crate::{Gap, Step};
 
 /// A part of IPAM that has its own line in a diagnosis.
@@ -213,9 +214,9 @@ impl Problem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Status {
-    /// It was checked, and has no problem.
+    /// It was checked, and neither a problem nor its figures show anything wrong.
     Ok,
-    /// It has only problems that need nobody.
+    /// A problem or its figures show something wrong, which needs nobody.
     Attention,
     /// It has a problem that needs a person.
     Problem,
@@ -301,11 +302,11 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// Sorts the problems, and derives the verdict. `figures` returns the text of a line.
+    /// Sorts the problems, and derives the verdict. `figures` returns what a line shows.
     pub(crate) fn new(
         mut problems: Vec<Problem>,
         gaps: &[Gap],
-        figures: impl Fn(Area, &[Problem]) -> String,
+        figures: impl Fn(Area, &[Problem]) -> Figure,
     ) -> Self {
         // Most other remedies have no effect while the datastore is locked.
         problems.sort_by_key(|p| {
@@ -320,13 +321,12 @@ impl Diagnosis {
             let own = problems.iter().filter(|problem| problem.concerns(area));
             let worst = own.max_by_key(|problem| problem.needs_person);
             let gap = gaps.iter().find(|gap| gap.area == area);
+            let Figure { text, is_fine } = figures(area, &problems);
             let (status, text) = match (worst, gap) {
-                (Some(worst), _) if worst.needs_person => {
-                    (Status::Problem, figures(area, &problems))
-                }
+                (Some(worst), _) if worst.needs_person => (Status::Problem, text),
                 (_, Some(gap)) => (Status::NotChecked, gap.why.clone()),
-                (Some(_), None) => (Status::Attention, figures(area, &problems)),
-                (None, None) => (Status::Ok, figures(area, &problems)),
+                (None, None) if is_fine => (Status::Ok, text),
+                (_, None) => (Status::Attention, text),
             };
             Line { area, status, text }
         };

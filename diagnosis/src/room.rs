@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey};
-use ipam::pools::Family;
+use ipam::pools::{Family, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
@@ -22,10 +22,9 @@ pub use self::advice::RoomAdvice;
 pub(crate) use self::advice::Tight;
 pub(crate) use self::remedy::require_strict_affinity;
 use self::remedy::{DesertedBlocks, Plan, Side};
-use self::shortage::Usage;
-pub(crate) use self::shortage::{Key, Lack, Shortage};
+pub(crate) use self::shortage::{Key, Lack, Shortage, Usage};
 use crate::naming::{NamedBy, Naming};
-use crate::need::{Need, PodNeeds, index_of};
+use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::placement::{FAMILIES, Host};
 use crate::symptoms::add_tunnels;
 use crate::trial::Trial;
@@ -33,6 +32,9 @@ use crate::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
+
+/// Kind of the problem of such nodes.
+pub(crate) const LOW_ON_ROOM: &str = "low-on-room";
 
 /// The shortages of a cluster, while they are collected.
 pub(crate) struct Shortages<'a> {
@@ -169,13 +171,19 @@ impl<'a> Shortages<'a> {
         }
     }
 
-    /// Asks for the families that pods use and that had no pool in the audit. The survey of the
-    /// nodes misses one whose blocks are gone as well.
+    /// Asks for the families without a pool that pods use according to the audit, or that
+    /// `calico-config` assigns. The survey of the nodes knows only the families of blocks and pods.
     fn survey_families(&mut self) {
         let facts = self.facts;
         let findings = facts.findings.unwrap_or_default().iter();
-        for finding in findings.filter(|finding| finding.kind == AnyFindingKind::NoPool) {
-            let family = finding.family.unwrap_or(Family::V4);
+        let findings = findings.filter(|finding| finding.kind == AnyFindingKind::NoPool);
+        let mut families = BTreeSet::from_iter(findings.map(|f| f.family.unwrap_or(Family::V4)));
+        for family in FAMILIES {
+            if is_configured(&facts, family) && enabled(facts.pools, family).is_empty() {
+                families.insert(family);
+            }
+        }
+        for family in families {
             let nodes = facts.cache.live_nodes();
             for node in nodes.filter(|node| facts.scope.of_node(*node).is_none()) {
                 let need = Need::new(facts.pools, family, Labels::new(), &[]);
@@ -428,7 +436,7 @@ impl<'a> Shortages<'a> {
                 "see what limits each node",
                 Command::ipamctl("room"),
             )],
-            ..Problem::new("low-on-room", Area::Nodes, Severity::Risk, cause)
+            ..Problem::new(LOW_ON_ROOM, Area::Nodes, Severity::Risk, cause)
         })
     }
 }

@@ -6,6 +6,7 @@
 mod attempts;
 mod cause;
 mod fixed;
+mod message;
 mod pods;
 mod reason;
 
@@ -53,6 +54,13 @@ pub struct WaitingPod {
     pub group: usize,
     /// Steps that name this pod; `None` if those of its group apply.
     steps: Option<Vec<Step>>,
+}
+
+impl WaitingPod {
+    /// Returns the error of the network plugin in [`Self::event`].
+    pub fn failure(&self) -> Option<&str> {
+        self.event.as_deref().map(message::of_plugin)
+    }
 }
 
 /// The pods that wait for one cause.
@@ -266,7 +274,7 @@ impl Group {
         }
         if *key == GroupKey::Lock {
             problem.also.push(Area::Pods);
-        } else if let Some(event) = pods.iter().find_map(|pod| pod.event.as_ref()) {
+        } else if let Some(event) = pods.iter().find_map(|pod| pod.failure()) {
             problem.evidence.insert(0, format!("Event: {event}"));
         }
     }

@@ -10,6 +10,7 @@ use ipam::{Attrs, AutoAssign, Clock as _, Family, HandleId, Ipam, SystemClock, U
 use ipam_client::{Access, Connection, KubeStore};
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::agents;
+use ipam_tests::cluster::plugin::{calico_error, calico_shortfall};
 use ipam_tests::cluster::view::{CONTAINER, POD_IP, POD_IPS, annotation};
 use ipam_tests::control_plane::get;
 use ipam_tests::say;
@@ -129,9 +130,10 @@ impl Call {
             .v4(1)
             .handle(&self.handle)
             .attrs(attrs);
-        let assigned = self.ipam.auto_assign(&request).await?;
+        let assigned = self.ipam.auto_assign(&request).await;
+        let assigned = assigned.map_err(|e| calico_error(&e))?;
         let assigned = assigned.v4.ok_or("no result for IPv4")?;
-        if let Some(why) = assigned.shortfall(Family::V4) {
+        if let Some(why) = calico_shortfall(&assigned, Family::V4) {
             return Err(why.into());
         }
         let ip = assigned.ips[0].addr();

@@ -114,7 +114,7 @@ impl Listing<'_> {
             &group.summary
         };
         out += &screen.fold(&format!("Reason: {reason}"), 2);
-        if let Some(event) = pods.iter().find_map(|pod| pod.event.as_ref()) {
+        if let Some(event) = pods.iter().find_map(|pod| pod.failure()) {
             out += &screen.fold(&format!("Event: {event}"), 2);
         }
         for note in &group.notes {

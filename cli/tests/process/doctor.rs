@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, annotated, text};
+use crate::sandboxes::{ADDRESS_TAKEN, POOL_FULL, of_calico};
 use crate::shell::{NOW, dump, golden, name, run, session};
 
 /// A diagnosis in JSON.
@@ -50,10 +51,18 @@ impl Diagnosed {
         self
     }
 
-    pub fn area(&self, name: &str) -> &str {
+    fn row(&self, name: &str) -> &Value {
         let areas = self.item["areas"].as_array().expect("a list");
         let area = areas.iter().find(|area| area["area"] == name);
-        text(&area.expect("exists")["status"])
+        area.expect("exists")
+    }
+
+    pub fn area(&self, name: &str) -> &str {
+        text(&self.row(name)["status"])
+    }
+
+    pub fn figures(&self, name: &str) -> &str {
+        text(&self.row(name)["message"])
     }
 }
 
@@ -127,7 +136,7 @@ pub fn with_operator(cluster: &Cluster, config: &str) -> Diagnosed {
     Diagnosed::of(cluster, &["--config", name(&file)])
 }
 
-fn young() -> Value {
+pub fn young() -> Value {
     json!({"metadata": {"creationTimestamp": "2026-11-29T20:35:00Z"}})
 }
 
@@ -225,13 +234,13 @@ fn free_addresses_clear_ipam_only_if_the_events_agree() {
     doctor(&cluster)
         .needs(&["waits-unexplained"])
         .says("CNI configuration");
-    let refused = "failed to request 1 IPv4 addresses. IPAM allocated only 0";
+    let refused = &of_calico(POOL_FULL);
     doctor(&cluster.clone().failing("w", refused))
         .needs(&["ipam-error-despite-room"])
         .says("wait for the retry")
         .says("CNI configuration")
-        .says(refused);
-    let by_calico = r#"plugin type="calico" failed (add): connection is unauthorized"#;
+        .says(POOL_FULL);
+    let by_calico = &of_calico("error getting ClusterInformation: connection is unauthorized");
     doctor(&cluster.clone().failing("w", by_calico)).needs(&["sandbox-fails"]);
     let found = doctor(&cluster.clone().failing("another-pod", refused));
     assert_eq!(found.needs(&[]).area("pods"), "attention");
@@ -268,7 +277,8 @@ fn a_fixed_address_is_freed_from_an_old_sandbox_or_a_leak() {
             .with(annotated("ipAddrs", r#"["10.0.0.8"]"#))
     };
     let starting = asking("w").with(annotated("podIP", "10.0.0.8/32"));
-    starting.waits(0, "a later step");
+    let without_failure = starting.clone().failing("another-pod", "failed");
+    without_failure.waits(0, "a later step");
     let ended = starting.with(json!({"status": {"phase": "Running"}}));
     ended.waits(2, "an earlier sandbox");
     let steps = [
@@ -291,7 +301,7 @@ fn a_recent_fixed_address_is_no_leak_for_a_successor_of_the_same_name() {
             .block("10.0.0.8/29", "a", &[owner])
             .waiting("w", "a");
         let cluster = cluster.with(annotated("ipAddrs", r#"["10.0.0.8"]"#));
-        let found = doctor(&cluster.failing("w", "resource already exists: 10.0.0.8"));
+        let found = doctor(&cluster.failing("w", &of_calico(ADDRESS_TAKEN)));
         let problem = found.needs(&["old-sandbox"]).item.to_string();
         assert_eq!(problem.contains("not under the same name before"), warns);
     }
@@ -375,19 +385,6 @@ fn screens_are_as_stored() {
     );
 }
 
-#[test]
-fn an_event_about_used_up_addresses_does_not_clear_ipam() {
-    for message in [
-        "failed to request IPv4 addresses: Assigned 0 out of 1 requested IPv4 addresses; No IPs \
-         available in pools: [10.9.0.0/29]",
-        "failed to allocate for range 0: no IP addresses available in range set: 10.9.0.1-10.9.0.6",
-    ] {
-        doctor(&roomy().waiting("w", "a").failing("w", message))
-            .needs(&["ipam-error-despite-room"])
-            .says("CNI configuration");
-    }
-}
-
 /// Returns a cluster whose pod `w` waits on a node with the plugin host-local.
 pub fn waiting_for_host_local() -> Cluster {
     let cluster = Cluster::new("v3.31.0")
@@ -404,7 +401,10 @@ pub fn waiting_for_host_local() -> Cluster {
 #[test]
 fn a_used_up_range_of_host_local_is_not_healthy() {
     let cluster = waiting_for_host_local();
-    doctor(&cluster.failing("w", "no IP addresses available in range set"))
+    let used_up = &of_calico(
+        "failed to allocate for range 0: no IP addresses available in range set: 10.0.0.1-10.0.0.6",
+    );
+    doctor(&cluster.failing("w", used_up))
         .needs(&["waits-for-other-plugin"])
         .says("host-local");
 }
@@ -427,12 +427,14 @@ fn steps_that_name_one_pod_do_not_forget_the_others() {
 fn the_released_reason_of_stuck_stays_unless_an_event_contradicts_it() {
     let released = "IPAM has free addresses for the pod, so it waits for something else";
     let corrected = "IPAM has free addresses for the pod now, but the last attempt failed in IPAM";
+    let unknown = "the sandbox fails with an unknown error, so IPAM may be the cause despite its \
+                   free addresses";
     let cluster = || roomy().waiting("w", "a");
     for (cluster, want) in [
         (cluster(), released),
         (cluster().failing("another-pod", "IPAM failed"), released),
-        (cluster().failing("w", "no space left on device"), released),
-        (cluster().failing("w", "No IPs available"), corrected),
+        (cluster().failing("w", "no space left on device"), unknown),
+        (cluster().failing("w", &of_calico(POOL_FULL)), corrected),
     ] {
         assert_eq!(cluster.run(&["stuck"]).0[0]["reason"], want);
     }

@@ -13,8 +13,9 @@ fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
 }
 
-/// Returns the pool that a command would create, with the smallest range that its step permits.
-fn pool_of(cluster: &Cluster, found: &Diagnosed) -> Value {
+/// Returns the pool that a command would create, with the smallest range from `start` that its
+/// step permits.
+fn pool_of(cluster: &Cluster, found: &Diagnosed, start: &str) -> Value {
     let steps = found.item["problems"][0]["steps"]
         .as_array()
         .expect("a list");
@@ -24,15 +25,19 @@ fn pool_of(cluster: &Cluster, found: &Diagnosed) -> Value {
         .split_once(", /")
         .expect("a prefix")
         .1;
-    let cidr = format!("10.9.0.0/{}", prefix.split(' ').next().expect("a number"));
+    let cidr = format!("{start}/{}", prefix.split(' ').next().expect("a number"));
     created(&Simulated::of(cluster, text(&step["command"]), &cidr).commands[0])
 }
 
 /// Adds the pool of [`pool_of`].
-fn with_pool(mut cluster: Cluster, found: &Diagnosed) -> Cluster {
-    let pool = pool_of(&cluster, found);
+pub fn with_pool_at(mut cluster: Cluster, found: &Diagnosed, start: &str) -> Cluster {
+    let pool = pool_of(&cluster, found, start);
     cluster.0.push(pool);
     cluster
+}
+
+fn with_pool(cluster: Cluster, found: &Diagnosed) -> Cluster {
+    with_pool_at(cluster, found, "10.9.0.0")
 }
 
 /// Asserts that all waiting pods get an address, and that no node or pool lacks room.
@@ -77,7 +82,7 @@ fn a_new_pool_has_the_settings_of_the_full_one() {
     let settings = json!({"spec": {"vxlanMode": "Never", "natOutgoing": true,
         "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true}});
     let cluster = full(0).change("IPPool", settings);
-    let pool = pool_of(&cluster, &doctor(&cluster));
+    let pool = pool_of(&cluster, &doctor(&cluster), "10.9.0.0");
     let want = json!({"cidr": "10.9.0.0/28", "blockSize": 29, "natOutgoing": true,
         "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true});
     assert_eq!(pool["spec"], want);

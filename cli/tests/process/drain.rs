@@ -225,8 +225,21 @@ fn an_address_counts_with_or_without_an_allocation() {
     let vm = json!({"namespace": "ns", "vmi-name": "v"});
     is_kept_by(&held(vm), "virtual-machine VirtualMachine/v", &[]);
     let service = json!({"namespace": "ns", "service": "s", "type": "LoadBalancer"});
+    let balancer = held(service);
+    // A pool like the drained one would have no address for it.
+    is_kept_by(&balancer, "load-balancer Service/s", &[]);
+    let for_balancers = json!({"spec": {"allowedUses": ["LoadBalancer"]}});
     let make_room = ["ipamctl simulate --add-pool old-2=CIDR"];
-    is_kept_by(&held(service), "load-balancer Service/s", &make_room);
+    let allowing = balancer.clone().change("IPPool", for_balancers.clone());
+    let allowing = allowing.service("s", "10.96.0.9");
+    is_kept_by(&allowing, "load-balancer Service/s", &make_room);
+    let beside = balancer.pool("front", "10.2.0.0/29").with(for_balancers);
+    let make_room = ["ipamctl simulate --add-pool front-2=CIDR"];
+    is_kept_by(
+        &beside.reserve("10.2.0.0/29"),
+        "load-balancer Service/s",
+        &make_room,
+    );
     let restart = ["kubectl -n kube-system rollout restart daemonset/calico-node"];
     let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
     is_kept_by(&held(tunnel), "tunnel Node/", &restart);

@@ -19,6 +19,7 @@ use crate::narrow::without_narrow_notes;
 use crate::pools::{
     splits_pools, splits_pools_despite_lost_responses, undoes_a_split_that_fails_halfway,
 };
+use crate::sandboxes::{POOL_FULL, of_calico};
 use crate::shell::{
     GROUPS, LATER, NOW, dump, folder, golden, ipamctl, name, result, run, session, without_files,
 };
@@ -429,7 +430,7 @@ async fn collects(lab: &Lab) {
 async fn describes_the_installation(lab: &Lab) {
     let event = json!({"apiVersion": "v1", "kind": "Event", "type": "Warning",
         "metadata": {"name": "starting.1"}, "reason": "FailedCreatePodSandBox",
-        "message": "failed to request 1 IPv4 addresses. IPAM allocated only 0",
+        "message": of_calico(POOL_FULL),
         "involvedObject": {"kind": "Pod", "namespace": "batch", "name": "starting"}});
     let client = lab.plane.client().await;
     create(&client, "/api/v1/namespaces/batch/events", &event).await;

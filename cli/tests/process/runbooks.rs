@@ -27,6 +27,7 @@ use serde_json::{Value, json};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::kubelet;
+use crate::sandboxes::{BLOCK_LIMIT, of_calico};
 use crate::shell::repo;
 
 /// Time that replaces the times in the output.
@@ -303,7 +304,7 @@ impl Example {
             .await;
         let event = json!({ "apiVersion": "v1", "kind": "Event", "type": "Warning",
             "metadata": { "name": "web-32.1" }, "reason": "FailedCreatePodSandBox",
-            "message": "failed to request 1 IPv4 addresses. IPAM allocated only 0",
+            "message": of_calico(BLOCK_LIMIT),
             "involvedObject": { "kind": "Pod", "namespace": "shop", "name": "web-32" } });
         create(&client, "/api/v1/namespaces/shop/events", &event).await;
     }

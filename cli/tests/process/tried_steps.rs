@@ -90,6 +90,8 @@ fn a_deleted_pool_returns_disabled_until_its_addresses_are_adopted() {
     let found = doctor(&cluster);
     found.says("in use without an allocation, such as 10.0.0.8");
     assert_eq!(found.area("conflicts"), "problem");
+    let figures = found.figures("conflicts");
+    assert_eq!(figures, "addresses in use have no allocation");
     let steps = Simulated::of(&cluster, found.commands()[0], "10.0.0.0/24").commands;
     let want =
         json!({"cidr": "10.0.0.0/24", "blockSize": 29, "disabled": true, "natOutgoing": true});

@@ -18,6 +18,8 @@ pub const ATTACHMENT_VERSION: &str = "k8s.cni.cncf.io/v1";
 pub const CALICO_CONFIG: &str = "calico-config";
 /// Key of the configuration in that ConfigMap.
 const CONFIG_KEY: &str = "cni_network_config";
+/// Keys by which a configuration switches the assignment of IPv4, and of IPv6, on or off.
+pub const ASSIGN: [&str; 2] = ["assign_ipv4", "assign_ipv6"];
 /// Name of the ConfigMap by which a dump says which kinds `collect` was not allowed to read.
 const UNREAD: &str = "ipamctl-unread";
 
@@ -33,6 +35,8 @@ pub struct NetworkConfig {
     pub name: String,
     /// Names or CIDRs in `ipv4_pools` and `ipv6_pools`; `None` if a list cannot be decoded.
     pub pools: Option<Vec<String>>,
+    /// Whether pods get IPv4, and IPv6; `None` if `assign_ipv4` and `assign_ipv6` do not say.
+    pub families: Option<[bool; 2]>,
 }
 
 /// The CNI configurations of a cluster.
@@ -73,15 +77,42 @@ fn named_pools(config: &str) -> Option<Vec<String>> {
     (!has_placeholder).then_some(pools)
 }
 
+/// Returns the families that a configuration assigns. One without both keys says nothing, because
+/// earlier versions left them out of their dumps.
+fn assigned_families(config: &str) -> Option<[bool; 2]> {
+    let lower = config.to_ascii_lowercase();
+    let mut values = [None, None];
+    for (key, value) in ASSIGN.into_iter().zip(&mut values) {
+        if let Some(at) = lower.find(&format!("\"{key}\"")) {
+            let (_, rest) = config[at..].split_once(':')?;
+            let text: String = Deserializer::from_str(rest).into_iter().next()?.ok()?;
+            // The installer replaces a placeholder.
+            if text.contains("__") {
+                return None;
+            }
+            *value = Some(text);
+        }
+    }
+    match values.each_ref().map(Option::as_deref) {
+        [None, None] => None,
+        [v4, v6] => Some([v4 != Some("false"), v6 == Some("true")]),
+    }
+}
+
 impl NetworkConfig {
-    /// Returns an object for a dump, which has nothing of the configuration but its pools.
+    /// Returns an object for a dump, which has nothing of the configuration but its pools and
+    /// families.
     fn to_object(&self) -> Value {
         let pools = match &self.pools {
             Some(pools) => json!(pools),
             None => json!("invalid"),
         };
         // Names of pools do not show their family, and readers look at both lists.
-        let config = json!({"ipam": {"ipv4_pools": pools}}).to_string();
+        let mut config = json!({"ipam": {"ipv4_pools": pools}});
+        for (key, is_assigned) in ASSIGN.into_iter().zip(self.families.into_iter().flatten()) {
+            config["ipam"][key] = is_assigned.to_string().into();
+        }
+        let config = config.to_string();
         let metadata = json!({"namespace": self.namespace, "name": self.name});
         if self.kind == CONFIG_MAP {
             json!({"apiVersion": "v1", "kind": CONFIG_MAP, "metadata": metadata,
@@ -117,6 +148,7 @@ impl Networks {
                 namespace: metadata["namespace"].as_str().unwrap_or_default().into(),
                 name: name.into(),
                 pools,
+                families: assigned_families(config.as_str()?),
             });
         }
         Some(found)
@@ -183,6 +215,23 @@ mod tests {
     }
 
     #[test]
+    fn families_are_read_as_the_plugin_reads_them() {
+        for (config, want) in [
+            (r#"{"mtu": __CNI_MTU__}"#, None),
+            (r#"{"assign_ipv6": "true"}"#, Some([true, true])),
+            (r#"{"assign_ipv6": "True"}"#, Some([true, false])),
+            (
+                r#"{"Assign_IPv4" : "false", "assign_ipv6":"true"}"#,
+                Some([false, true]),
+            ),
+            (r#"{"assign_ipv6": "__IPV6__"}"#, None),
+            (r#"{"assign_ipv6": true}"#, None),
+        ] {
+            assert_eq!(assigned_families(config), want, "{config}");
+        }
+    }
+
+    #[test]
     fn objects_for_a_dump_say_the_same_without_private_data() {
         let read = |objects: &[Value]| {
             let mut all = Networks::default();
@@ -198,7 +247,8 @@ mod tests {
         };
         let mut whole = read(&[
             json!({"apiVersion": "v1", "kind": CONFIG_MAP, "metadata": {"name": CALICO_CONFIG},
-                "data": {CONFIG_KEY: r#"{"token": "secret"}"#, "other": "secret"}}),
+                "data": {CONFIG_KEY: r#"{"token": "secret", "assign_ipv6": "true"}"#,
+                    "other": "secret"}}),
             attachment("named", r#"{"ipv6_pools": ["p"], "token": "secret"}"#),
             attachment("invalid", r#"{"ipv4_pools": secret}"#),
             attachment("secret", "{}"),

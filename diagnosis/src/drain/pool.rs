@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use ipam::Row;
-use ipam::model::{Pool, PoolKind};
+use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
 use ipam_inspect::named_pools::cidrs_of_pools;
@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::drain::DrainInput;
 use crate::placement::{FAMILIES, UnfitPool, find_pool};
 use crate::trial::Change;
+use crate::trial::allows;
 
 /// New values of annotations; `None` removes one.
 pub(super) type Edits = Vec<(&'static str, Option<String>)>;
@@ -173,11 +174,6 @@ impl Drained {
         }
         edited
     }
-}
-
-pub(super) fn allows(pool: &Pool, purpose: Use) -> bool {
-    let uses = &pool.allowed_uses;
-    uses.iter().any(|allowed| allowed == purpose.as_str())
 }
 
 /// The pool to which the users move.

@@ -11,12 +11,12 @@ use ipam_inspect::tunnel_pools;
 use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
-use super::pool::{Drained, allows};
+use super::pool::Drained;
 use super::residents::Moves;
 use crate::drain::DrainInput;
 use crate::need::{Need, PodNeeds, index_of};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
-use crate::trial::{Harm, Refusal, Trial};
+use crate::trial::{Harm, Refusal, Trial, allows};
 
 /// Whether the other pools have room, if every pod stays on its node.
 #[derive(Clone, Debug, Default)]

@@ -10,13 +10,14 @@ use ipam::store::Kind as _;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::PoolUsers;
+use ipam_objects::networks::{ASSIGN, CALICO_CONFIG};
 use ipnet::IpNet;
 
 use super::outcome::Queue;
 use super::pool_name;
 use super::remedy::Plan;
 use crate::naming::{Namings, Unusable};
-use crate::need::{Need, PodNeeds};
+use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::{Affected, Area, Facts, Problem, Severity};
 
 /// Why there is no room.
@@ -123,6 +124,12 @@ impl Key {
     pub fn pools_phrase(&self) -> String {
         let noun = self.by_number("pool", "pools");
         format!("{noun} {}", Affected::of(&self.pools).phrase(3))
+    }
+
+    /// Returns "pool a is full" or "pools a, b are full".
+    pub fn are_full(&self) -> String {
+        let is = self.by_number("is", "are");
+        format!("{} {is} full", self.pools_phrase())
     }
 
     fn by_number(&self, one: &'static str, several: &'static str) -> &'static str {
@@ -249,7 +256,6 @@ impl Shortage {
     /// Returns the cause as a clause that does not say who is affected.
     pub fn summary(&self, facts: &Facts<'_>, key: &Key) -> String {
         let pools = key.pools_phrase();
-        let is = key.by_number("is", "are");
         let has = key.by_number("has", "have");
         let version = key.family.number();
         let nodes = match self.node_names(facts) {
@@ -258,7 +264,7 @@ impl Shortage {
         };
         match &key.lack {
             Lack::Full => match self.usage {
-                Usage { free: 0, .. } => format!("{pools} {is} full"),
+                Usage { free: 0, .. } => key.are_full(),
                 Usage { free, usable } => {
                     format!("{pools} {has} only {free} of {usable} addresses free")
                 }
@@ -323,7 +329,7 @@ impl Shortage {
         let is_tight = !self.full_nodes.is_empty() || self.usage.is_nearly_full();
         problem.needs_person = !plan.ends_by_itself && (self.has_stuck_pod || is_tight);
         problem.evidence = plan.evidence;
-        problem.evidence.extend(self.circumstances(key));
+        problem.evidence.extend(self.circumstances(facts, key));
         let own = BTreeSet::from_iter(self.namings.namespaces());
         if !own.is_empty() && !self.full_nodes.is_empty() {
             problem.evidence.extend(users.others(&key.pools, &own));
@@ -337,10 +343,15 @@ impl Shortage {
         !self.full_nodes.is_empty() && !matches!(key.lack, Lack::Unusable(_))
     }
 
-    /// Returns why other addresses are not used.
-    fn circumstances(&self, key: &Key) -> Option<String> {
+    /// Returns why other addresses are not used, or not enough.
+    fn circumstances(&self, facts: &Facts<'_>, key: &Key) -> Option<String> {
         match (&key.lack, self.namings.subject(), self.room.limit) {
             (Lack::Unusable(_), ..) => None,
+            (Lack::NoPool, ..) if is_configured(facts, key.family) => Some(format!(
+                "{CALICO_CONFIG} asks for such an address; if pods need none, set {} to \"false\" \
+                 there, and restart calico-node",
+                ASSIGN[index_of(key.family)]
+            )),
             (_, Some(subject), _) => Some(format!(
                 "{subject} {}, so no other pool is used",
                 key.pools_phrase()

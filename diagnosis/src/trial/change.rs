@@ -14,6 +14,7 @@ use ipnet::IpNet;
 
 use super::users::Protection;
 use super::{NewPool, Trial};
+use crate::facts::cidrs_of;
 use crate::need::{Need, PodNeeds};
 use crate::placement::Host;
 
@@ -231,8 +232,7 @@ impl Trial<'_> {
     /// Runs the real adoption, which also decides who gets a lost block.
     fn adopt_in(&self, mut capacity: Capacity) -> Capacity {
         let facts = self.facts();
-        let rows = capacity.pool_rows().iter();
-        let pools = Vec::from_iter(rows.filter_map(|row| row.value.cidr.clone().ok()));
+        let pools = cidrs_of(capacity.pool_rows());
         let mut request = Adopt::default();
         let mut adopted = Vec::new();
         for (ip, user) in self.subject.users_in(&pools) {

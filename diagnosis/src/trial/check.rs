@@ -13,6 +13,7 @@ use ipnet::IpNet;
 use super::users::User;
 use super::{Change, Setting, Trial, serves_only_by_name};
 use crate::Affected;
+use crate::facts::cidrs_of;
 use crate::need::Need;
 use crate::placement::{Host, Shortfall};
 
@@ -157,10 +158,9 @@ impl Trial<'_> {
         let Change::Enable(name) = change else {
             return false;
         };
-        let cache = self.facts().cache;
+        let facts = self.facts();
         self.cidr_of(name).is_some_and(|cidr| {
-            !cache.blocks().any(|(_, block)| overlap(block.cidr, cidr))
-                && !cache.reported().any(|(ip, _)| cidr.contains(&ip))
+            !facts.has_blocks(cidr) && !facts.cache.reported().any(|(ip, _)| cidr.contains(&ip))
         })
     }
 
@@ -174,12 +174,7 @@ impl Trial<'_> {
             Change::FreeBlocks(cidrs) => cidrs.clone(),
             Change::Enable(pool) | Change::Reopen(pool) => Vec::from_iter(self.cidr_of(pool)),
             // A pool that another one has masked may take over.
-            Change::Disable { .. } | Change::Delete(_) => {
-                let pools = self.facts().pools.iter();
-                pools
-                    .filter_map(|row| row.value.cidr.clone().ok())
-                    .collect()
-            }
+            Change::Disable { .. } | Change::Delete(_) => cidrs_of(self.facts().pools),
             Change::Configure(Setting::StrictAffinity(true)) => Vec::new(),
             Change::Configure(_) => self.pools_of_pods(),
         };
@@ -201,10 +196,9 @@ impl Trial<'_> {
     /// Returns the ranges of the pools that have blocks, or that serve pods which do not name them.
     fn pools_of_pods(&self) -> Vec<IpNet> {
         let facts = self.facts();
-        let has_blocks = |cidr| facts.cache.blocks().any(|(_, b)| overlap(b.cidr, cidr));
         let ranges = facts.pools.iter().filter_map(|row| {
             let cidr = row.value.cidr.clone().ok()?;
-            (!serves_only_by_name(&row.value) || has_blocks(cidr)).then_some(cidr)
+            (!serves_only_by_name(&row.value) || facts.has_blocks(cidr)).then_some(cidr)
         });
         ranges.collect()
     }
@@ -312,7 +306,7 @@ impl Trial<'_> {
             Family::V6 => IpNet::V6(Default::default()),
         };
         let rows = self.facts().pools.iter().filter(|row| !row.value.disabled);
-        let pools = Vec::from_iter(rows.filter_map(|row| row.value.cidr.clone().ok()));
+        let pools = cidrs_of(rows);
         let mut users = self.subject.users_in(&[everything]);
         users.retain(|ip, user| user.can_be_protected() && !pools.iter().any(|p| p.contains(ip)));
         users.into_keys().collect()

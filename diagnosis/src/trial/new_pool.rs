@@ -9,15 +9,18 @@ use ipam_accounting::facts::TUNNEL_TYPES;
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
-use super::Trial;
+use super::{Trial, allows};
 use crate::{Command, Facts, Step};
 
 /// Prefix length of the largest pool that is advised.
 const LARGEST: u8 = 8;
 
-/// The condition on the range of every new pool. kube-proxy translates the traffic of other
+/// The condition on the range of a new pool for pods. kube-proxy translates the traffic of other
 /// addresses, which network policies then drop.
 const CLUSTER_CIDR: &str = "within kube-proxy's cluster CIDR";
+
+/// The condition on that of a pool for load balancers, whose clients are outside the cluster.
+const ROUTED: &str = "in a network that is routed to the cluster";
 
 /// A pool that a step adds.
 #[derive(Clone, Debug)]
@@ -86,10 +89,7 @@ fn remains_of_pool(facts: &Facts<'_>, family: Family) -> Option<IpNet> {
 }
 
 fn disabled_pool_in_use<'a>(facts: &Facts<'a>, family: Family) -> Option<&'a Row<PoolKind>> {
-    let is_in_use = |cidr: &IpNet| {
-        let mut blocks = facts.cache.blocks();
-        Family::of(*cidr) == family && blocks.any(|(_, block)| cidr.contains(&block.cidr))
-    };
+    let is_in_use = |cidr: &IpNet| Family::of(*cidr) == family && facts.has_blocks(*cidr);
     let mut disabled = facts.pools.iter().filter(|row| row.value.disabled);
     disabled.find(|row| row.value.cidr.as_ref().is_ok_and(is_in_use))
 }
@@ -187,6 +187,15 @@ impl NewPool {
         Family::of(self.cidr)
     }
 
+    /// Returns where its range must lie.
+    fn place(&self) -> &'static str {
+        if allows(&self.pool, Use::LoadBalancer) && !allows(&self.pool, Use::Workload) {
+            ROUTED
+        } else {
+            CLUSTER_CIDR
+        }
+    }
+
     /// Returns the command that tries the range which a person has chosen.
     pub fn check_command(&self) -> Command {
         let name = &self.name;
@@ -218,8 +227,8 @@ impl NewPool {
                     simulate,
                 )
                 .after_checking(format!(
-                    "CIDR is an IPv{version} range that nothing else uses, /{prefix} or larger, \
-                     {CLUSTER_CIDR}"
+                    "CIDR is an IPv{version} range that nothing else uses, /{prefix} or larger, {}",
+                    self.place()
                 ))
             }
             Range::OfDeleted(remains) => {
@@ -253,8 +262,9 @@ impl NewPool {
             "the settings suit your network, that "
         };
         format!(
-            "{settings}{nobody} uses {}, and that it lies {CLUSTER_CIDR}",
-            self.cidr
+            "{settings}{nobody} uses {}, and that it lies {}",
+            self.cidr,
+            self.place()
         )
     }
 
@@ -297,13 +307,8 @@ impl NewPool {
 
     /// Returns the encapsulation and the NAT of an enabled pool for pods, or else a guess.
     fn usual_settings(&self, facts: &Facts<'_>) -> Map<String, Value> {
-        let is_for_pods = |pool: &Pool| {
-            pool.allowed_uses
-                .iter()
-                .any(|u| u == Use::Workload.as_str())
-        };
         let mut pools = enabled(facts.pools, self.family()).into_iter();
-        let sibling = pools.find(|other| is_for_pods(&other.pool));
+        let sibling = pools.find(|other| allows(&other.pool, Use::Workload));
         let row = sibling.and_then(|pool| facts.pools.iter().find(|row| row.key == pool.name));
         let Some(mut spec) = row.and_then(stored_spec) else {
             return self.guessed_settings(facts);

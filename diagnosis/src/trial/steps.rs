@@ -1,6 +1,7 @@
 //! The text and the commands of each kind of change, with all of its conditions.
 
 use ipam::model::{ConfigKind, Pool};
+use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::wire::{PoolControllers, Wire as _};
@@ -23,6 +24,12 @@ const WOULD_UNDO: &str = "the Tigera operator manages the pool, and would undo a
 /// Returns whether only those pods get addresses of a pool that name it.
 pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
     pool.manual || pool.node_selector.trim() == NO_NODE
+}
+
+/// Returns whether a pool has addresses for a purpose.
+pub(crate) fn allows(pool: &Pool, purpose: Use) -> bool {
+    let uses = &pool.allowed_uses;
+    uses.iter().any(|allowed| allowed == purpose.as_str())
 }
 
 /// Returns the command that edits the settings of the Tigera operator.

@@ -7,7 +7,6 @@ use ipam::audit::OtherIpam;
 use ipam::capacity::{Capacity, Shortage};
 use ipam::model::{Config, NodeKind};
 use ipam::pools::{Enabled, Family, enabled};
-use ipam_accounting::facts::OwnerClass;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{NO_IPAM, POOLS, PodGroup, PodRequest};
 
@@ -148,29 +147,32 @@ impl<'a> Attempts<'a> {
         self.assign(pod, self.needs(pod))
     }
 
-    /// Returns the cause for a pod on which the plugin has recorded an address that is still
-    /// allocated to it.
+    /// Returns the cause for a pod to which an address is still allocated: its fixed one, or one that
+    /// the plugin has recorded on it.
     fn cause_with_address(&mut self, pod: &Pod<'_>, request: &PodRequest) -> Option<Cause> {
-        let ip = self.held_address(pod)?;
-        let is_first_start = pod.facts.sandbox.as_ref().is_some_and(|s| s.starting);
-        let has_lost_sandbox = !is_first_start
-            || pod
-                .failure()
-                .is_some_and(|message| message.contains(&ip.to_string()));
-        if matches!(request, PodRequest::Fixed(ips) if ips.contains(&ip)) && has_lost_sandbox {
+        let fixed = match request {
+            PodRequest::Fixed(ips) => ips.iter().copied().find(|ip| self.fixed.is_held(pod, *ip)),
+            _ => None,
+        };
+        if let Some(ip) = fixed
+            && !self.is_of_present_sandbox(pod, ip)
+        {
             return Some(Cause::own_sandbox(self.facts, pod, ip));
         }
+        let mut recorded = pod.facts.ips.iter().copied();
+        let is_allocated = |ip: &IpAddr| pod.allocation(self.facts.cache, *ip).is_some();
+        let ip = fixed.or_else(|| recorded.find(is_allocated))?;
         // Most such pods need no other sandbox, so they take no address from the pods that wait.
         let refusal = self.refusal_now(pod);
         let condition = "if its sandbox must be created again, the pod gets no address";
         Some(Cause::holds_address(pod, ip).with_shortage_if(condition, refusal))
     }
 
-    fn held_address(&self, pod: &Pod<'_>) -> Option<IpAddr> {
-        pod.facts.ips.iter().copied().find(|ip| {
-            let mut slots = self.facts.cache.allocations_at(*ip);
-            slots.any(|(_, _, slot)| slot.class() == OwnerClass::Pod(pod.id))
-        })
+    /// Returns whether an address of a pod is that of a sandbox which is starting. The annotations
+    /// alone do not show that, because they outlive a sandbox that got no DEL.
+    fn is_of_present_sandbox(&self, pod: &Pod<'_>, ip: IpAddr) -> bool {
+        let is_confirmed = self.requests.events.is_some() && pod.facts.ips.contains(&ip);
+        pod.is_first_start() && pod.failure().is_none() && (pod.is_young || is_confirmed)
     }
 
     /// Returns why no assignment is made for a pod, or none can be tried.

@@ -8,6 +8,7 @@ use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
+use super::message::is_ipam_error;
 use crate::restarts::end_pod;
 use crate::{Command, Facts, Forecast, Step};
 
@@ -20,22 +21,6 @@ pub(crate) const WAITS_FOR_CALICO_NODE: &str = "waits-for-calico-node";
 
 /// Age of an allocation from which the rule `pod-recreated` applies, with a minute to spare.
 const RECREATED_AFTER: TimeDelta = TimeDelta::minutes(11);
-
-/// Parts of the messages with which a plugin reports that it got no address.
-const IPAM_ERRORS: [&str; 12] = [
-    "IPAM",
-    "failed to request IPv",
-    "No IPs available",
-    "no IP addresses available",
-    "configured Calico pools",
-    "configured pools",
-    "given pool",
-    "parsing pool",
-    "qualified pool",
-    "affine block",
-    "block limit",
-    "not ready to process",
-];
 
 /// Why a pod waits, and what can be done.
 #[derive(Clone, Debug)]
@@ -77,11 +62,11 @@ impl Cause {
         }
     }
 
-    /// Returns a cause that lies outside of IPAM.
+    /// Returns a cause that lies outside of IPAM. It is harmless only if the sandbox does not fail.
     pub fn elsewhere(kind: &'static str, pod: &Pod<'_>, reason: String) -> Self {
         Self {
             is_shortage: false,
-            needs_person: false,
+            needs_person: pod.is_failing(),
             ..Self::refusal(
                 kind,
                 reason,
@@ -162,10 +147,7 @@ impl Cause {
                 format!("{source}, so Calico's plugin rejects the annotation {key}"),
                 vec![edit_pod(pod, "remove the annotation from the pod")],
             ),
-            _ => Self {
-                needs_person: !pod.is_young && pod.failure().is_some_and(is_ipam_error),
-                ..Self::elsewhere("waits-for-other-plugin", pod, source)
-            },
+            _ => Self::elsewhere("waits-for-other-plugin", pod, source),
         }
     }
 
@@ -188,6 +170,9 @@ impl Cause {
     pub fn own_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Self {
         let node = facts.cache.node_text(pod.node);
         let mut first = "a controller or you will create the pod again".to_owned();
+        if pod.is_first_start() && pod.failure().is_none() {
+            first = format!("the events of the pod report a failed sandbox, and that {first}");
+        }
         let mut slots = facts.cache.allocations_at(ip);
         let recorded = slots.find_map(|(_, _, slot)| slot.recorded());
         if let Some(from) = recorded.and_then(|at| at.checked_add_signed(RECREATED_AFTER))
@@ -242,7 +227,7 @@ impl Cause {
     /// IPAM unless the events of the pod agree.
     pub fn despite_room(facts: &Facts<'_>, pod: &Pod<'_>, has_events: bool) -> Self {
         Self {
-            has_room: !pod.failure().is_some_and(is_ipam_error),
+            has_room: pod.failure().is_none(),
             ..Self::of_node_or_events(facts, pod, has_events)
         }
     }
@@ -271,22 +256,17 @@ impl Cause {
         match pod.failure() {
             Some(message) if is_ipam_error(message) => {
                 let but = "but the last attempt failed in IPAM";
-                let cause = Self::unknown(pod, format!("{free} now, {but}"));
-                Self {
-                    kind: "ipam-error-despite-room",
-                    needs_person: !pod.is_young,
-                    ..unseen(
-                        cause
-                            .summed_up("the last attempt failed in IPAM, although it has room now"),
-                    )
-                }
+                let kind = "ipam-error-despite-room";
+                let cause = Self::elsewhere(kind, pod, format!("{free} now, {but}"));
+                unseen(cause.summed_up("the last attempt failed in IPAM, although it has room now"))
             }
-            Some(message) => {
-                let but = "but the sandbox fails for another reason";
-                let cause = Self::elsewhere("sandbox-fails", pod, format!("{free}, {but}"));
+            Some(_) => {
+                let fails = "the sandbox fails with an unknown error";
+                let reason =
+                    format!("{fails}, so IPAM may be the cause despite its free addresses");
                 Self {
-                    needs_person: !pod.is_young && message.contains("\"calico\""),
-                    ..cause.summed_up("the sandbox fails, although IPAM has free addresses")
+                    evidence: vec![UNSEEN.into()],
+                    ..Self::elsewhere("sandbox-fails", pod, reason)
                 }
             }
             None if has_events => {
@@ -307,11 +287,6 @@ impl Cause {
             }
         }
     }
-}
-
-/// Returns whether the message of a failed sandbox is about its address.
-fn is_ipam_error(message: &str) -> bool {
-    IPAM_ERRORS.iter().any(|part| message.contains(part))
 }
 
 /// Returns the step that changes an annotation of a pod. The plugin reads it for each attempt.

@@ -43,6 +43,14 @@ impl<'a> FixedAddresses<'a> {
         }
     }
 
+    /// Returns whether an address is allocated to a pod, and is no leak of an earlier pod of its name.
+    pub fn is_held(&self, pod: &Pod<'_>, ip: IpAddr) -> bool {
+        let mut allocations = self.facts.cache.allocations_at(ip);
+        allocations.any(|(at, _, slot)| {
+            slot.class() == OwnerClass::Pod(pod.id) && self.forecast.leak(at).is_none()
+        })
+    }
+
     /// Assigns the address that a pod requests. Returns why that fails.
     pub fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
         let dump = self.requests.dump;
@@ -52,7 +60,7 @@ impl<'a> FixedAddresses<'a> {
         let cache = self.facts.cache;
         let node = cache.node_text(pod.node);
         let error = block_on(ipam.assign_ip(&AssignIp::new(ip, node))).err()?;
-        if let Some(cause) = self.cause_of_allocation(pod, ip) {
+        if let Some(cause) = self.cause_of_allocation(ip) {
             return Some(cause);
         }
         let correct = format!("correct the annotation {ADDRESSES} of the pod");
@@ -83,7 +91,7 @@ impl<'a> FixedAddresses<'a> {
     }
 
     /// Returns the cause for an address that is allocated.
-    fn cause_of_allocation(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
+    fn cause_of_allocation(&self, ip: IpAddr) -> Option<Cause> {
         let cache = self.facts.cache;
         let (at, _, slot) = cache.allocations_at(ip).next()?;
         let owner = cache.owner_text(slot);
@@ -106,10 +114,6 @@ impl<'a> FixedAddresses<'a> {
             );
             let steps = self.forecast.steps_for(Fate::NodeNotReady, &[leak]);
             return Some(Cause::refusal("fixed-address", reason, steps));
-        }
-        // The allocation of a pod that is just starting may be that of its present sandbox.
-        if slot.class() == OwnerClass::Pod(pod.id) && pod.failure().is_some() {
-            return Some(Cause::own_sandbox(self.facts, pod, ip));
         }
         let step = explain("see whether the address can be released", ip);
         Some(Cause::fixed_address(

@@ -1,11 +1,15 @@
 //! Which pods wait for an address.
 
-use ipam_accounting::facts::{Lookup, NodeId, PodFacts, PodId, UnixSeconds};
+use std::net::IpAddr;
+
+use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds};
+use ipam_accounting::inventory::Slot;
 use ipam_accounting::{Evidence as _, Inventory};
 use ipam_dump::Dump;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
 
+use super::message::{is_ipam_error, of_plugin};
 use crate::{Facts, Requests};
 
 /// A pod for which the kubelet tries to set up a sandbox.
@@ -34,9 +38,36 @@ impl Pod<'_> {
         !self.is_young || self.event.is_some()
     }
 
-    /// Returns the message of the last failure of its sandbox.
+    /// Returns whether none of its containers has ever run.
+    pub fn is_first_start(&self) -> bool {
+        self.facts.sandbox.as_ref().is_some_and(|s| s.starting)
+    }
+
+    /// Returns the error of the plugin in the last failure of its sandbox.
     pub fn failure(&self) -> Option<&str> {
-        self.event.map(|event| event.message.as_str())
+        self.event.map(|event| of_plugin(&event.message))
+    }
+
+    /// Returns whether its sandbox fails, and nothing shows that the next attempt will succeed. A
+    /// trial shows that only for an error of IPAM, and only until the pod has had time to retry.
+    pub fn is_failing(&self) -> bool {
+        let may_pass = |error| self.is_young && is_ipam_error(error);
+        self.failure().is_some_and(|error| !may_pass(error))
+    }
+
+    /// Returns the allocation of an address to this pod.
+    pub fn allocation<'c>(&self, cache: &'c Inventory, ip: IpAddr) -> Option<&'c Slot> {
+        let mut slots = cache.allocations_at(ip).map(|(_, _, slot)| slot);
+        slots.find(|slot| slot.class() == OwnerClass::Pod(self.id))
+    }
+
+    /// Returns when the plugin last set up a sandbox for the pod, or else when it was created. An
+    /// earlier failure is over, or is that of another pod: a StatefulSet reuses names.
+    fn last_beginning(&self, cache: &Inventory) -> Option<UnixSeconds> {
+        let ips = self.facts.ips.iter();
+        let recorded = ips.filter_map(|ip| self.allocation(cache, *ip)?.recorded());
+        let times = recorded.filter_map(UnixSeconds::of);
+        times.chain(self.facts.created).max()
     }
 }
 
@@ -67,12 +98,12 @@ pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec
     for pod in &mut pods {
         let name = (pod.namespace, pod.name);
         let found = events.binary_search_by(|event| (&*event.namespace, &*event.pod).cmp(&name));
-        // A StatefulSet gives a new pod the name of an earlier one, whose events outlive it.
-        let is_of_this_pod = |event: &&SandboxFailure| {
-            let times = event.last.and_then(UnixSeconds::of).zip(pod.facts.created);
-            times.is_none_or(|(last, created)| last >= created)
+        let beginning = pod.last_beginning(facts.cache);
+        let is_current = |event: &&SandboxFailure| {
+            let times = event.last.and_then(UnixSeconds::of).zip(beginning);
+            times.is_none_or(|(last, beginning)| last >= beginning)
         };
-        pod.event = found.ok().map(|at| &events[at]).filter(is_of_this_pod);
+        pod.event = found.ok().map(|at| &events[at]).filter(is_current);
         pod.is_young = pod.facts.is_young(facts.now);
     }
     pods

@@ -7,8 +7,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::http::Method;
 use chrono::TimeDelta;
+use ipam::assign::FamilyAssignment;
+use ipam::block::BlockError;
 use ipam::handle_ids::{self, Tunnel};
 use ipam::owners::{OwnerUpdate, Side};
+use ipam::pools::PoolError;
 use ipam::{
     AssignIp, Attrs, AutoAssign, Clock as _, Error, Family, HandleId, Ipam, SystemClock, Time, Use,
 };
@@ -230,11 +233,11 @@ impl Plugin {
             let got = ipam
                 .auto_assign(&request)
                 .await
-                .map_err(|e| e.to_string())?;
+                .map_err(|e| calico_error(&e))?;
             let mut ips = Vec::new();
             for (family, got) in [(Family::V4, got.v4), (Family::V6, got.v6)] {
                 let Some(got) = got else { continue };
-                if let Some(missing) = got.shortfall(family) {
+                if let Some(missing) = calico_shortfall(&got, family) {
                     return Err(missing);
                 }
                 ips.extend(got.ips.iter().map(ipnet::IpNet::addr));
@@ -244,7 +247,8 @@ impl Plugin {
         for ip in &pod.fixed {
             let request = AssignIp::new(*ip, &pod.node).intended_use(Use::Workload);
             let request = request.handle(handle).attrs(attrs.clone());
-            ipam.assign_ip(&request).await.map_err(|e| e.to_string())?;
+            let assigned = ipam.assign_ip(&request).await;
+            assigned.map_err(|e| format!("error getting IP from IPAM: {}", calico_error(&e)))?;
         }
         Ok(pod.fixed.clone())
     }
@@ -297,6 +301,39 @@ impl Plugin {
             .and_then(|v4| v4.ips.first().map(|ip| ip.addr().to_string()));
         ip.ok_or_else(|| "no address".into())
     }
+}
+
+/// Returns a refusal of the library as Calico's plugin words it.
+pub fn calico_error(error: &Error) -> String {
+    match error {
+        Error::Pool(PoolError::NoQualifiedPool(_)) => "cannot find a qualified ippool".into(),
+        Error::Pool(PoolError::NoneForNode(node)) => {
+            format!("no configured Calico pools for node {node}")
+        }
+        Error::Pool(PoolError::Unknown(cidr)) => {
+            format!("the given pool ({cidr}) does not exist, or is not enabled")
+        }
+        Error::Pool(PoolError::NotInPool(_)) => {
+            "The provided IP address is not in a configured pool".into()
+        }
+        Error::BlockLimit(_) => "cannot allocate new block due to per host block limit".into(),
+        Error::AutoAllocateDisabled => "failed to find or claim a block".into(),
+        Error::StrictAffinityRequired => {
+            "global strict affinity should not be false for Windows node".into()
+        }
+        Error::TooManyRetries => "Max retries hit - excessive concurrent IPAM requests".into(),
+        Error::AlreadyAssigned(ip) | Error::Block(BlockError::AlreadyAssigned(ip)) => {
+            format!("resource already exists: {ip}")
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Returns the error of Calico's plugin if addresses of a family are missing.
+pub fn calico_shortfall(got: &FamilyAssignment, family: Family) -> Option<String> {
+    let why = got.shortfall(family)?;
+    let version = family.number();
+    Some(format!("failed to request IPv{version} addresses: {why}"))
 }
 
 /// Returns a time as Calico writes it.

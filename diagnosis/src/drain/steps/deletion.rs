@@ -7,10 +7,9 @@ use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
-use super::super::pool::allows;
 use super::unready::REPAIR;
 use super::{Plan, Stage, step};
-use crate::trial::{Change, POOL_LIST, edit_installation};
+use crate::trial::{Change, POOL_LIST, allows, edit_installation};
 
 /// What has to wait while pods hang.
 const KEEP_THE_POOL: &str = "Do not delete the pool until these pods run, are gone, or are known to \

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use ipam::audit::AnyFinding;
-use ipam::pools::{Family, enabled};
+use ipam::pools::{Family, Use, enabled};
 use ipam_accounting::plural::quantity;
 
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
-use crate::trial::{Change, NewPool, serves_only_by_name};
+use crate::trial::{Change, NewPool, allows, serves_only_by_name};
 use crate::{Affected, Command, Remedies};
 
 impl Plan<'_> {
@@ -53,6 +53,16 @@ impl Plan<'_> {
                 "Make room first: a new pod would get no address of the other family.";
             return step(description, [Command::ipamctl("doctor")]);
         }
+        let lacks = |purpose: &Use| {
+            let mut shortfalls = room.shortfalls.iter();
+            shortfalls.any(|s| s.family == name && s.purpose == purpose.as_str())
+        };
+        let mut lacking = [Use::Workload, Use::Tunnel, Use::LoadBalancer]
+            .into_iter()
+            .filter(lacks);
+        if let Some(purpose) = lacking.find(|purpose| !self.pool.allows(*purpose)) {
+            return self.make_room_for(purpose, missing.into_values());
+        }
         let mut pools = enabled(self.input.facts.pools, family).into_iter();
         let why = if pools.any(|other| other.name != self.pool.name) {
             "Make room first.".into()
@@ -72,6 +82,29 @@ impl Plan<'_> {
         }
         let steps = trial.advise(Change::AddPool(pool), "the move needs");
         Stage::of(&why, &steps, &naming)
+    }
+
+    /// Returns the step that makes room for a use which a pool like the drained one would not allow.
+    /// `missing` has the numbers of addresses by node.
+    fn make_room_for(&self, purpose: Use, missing: impl Iterator<Item = usize>) -> Stage {
+        let family = self.pool.family();
+        let name = purpose.as_str();
+        let mut pools = enabled(self.input.facts.pools, family).into_iter();
+        let model =
+            pools.find(|other| allows(&other.pool, purpose) && !serves_only_by_name(&other.pool));
+        let Some(model) = model else {
+            let description = format!(
+                "Make room first: no pool assigns addresses for the use {name}, not even the \
+                 drained one. Add {name} to the allowedUses of another IPv{} pool, or create such \
+                 a pool.",
+                family.number()
+            );
+            return step(description, []);
+        };
+        let mut trial = self.closed.clone();
+        let pool = NewPool::like(&trial, family, &[model.name]).for_nodes(missing, 0);
+        let steps = trial.advise(Change::AddPool(pool), "the move needs");
+        Stage::of(&format!("Make room for the use {name} first."), &steps, "")
     }
 
     /// Returns a step if pods would move to another pool than the one that the user has named.

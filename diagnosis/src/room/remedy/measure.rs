@@ -5,7 +5,6 @@ use std::net::IpAddr;
 
 use ipam::pools::{Family, PoolState};
 use ipam_accounting::plural::quantity;
-use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
 use super::Side;
@@ -213,11 +212,7 @@ fn disabled_pools(facts: &Facts<'_>, family: Family) -> Vec<String> {
             && Family::of(cidr) == family
             && PoolState::of(facts.pools, &row.key) == PoolState::Disabled
         {
-            let has_blocks = facts
-                .cache
-                .blocks()
-                .any(|(_, block)| overlap(block.cidr, cidr));
-            pools.push((!has_blocks, row.key.clone()));
+            pools.push((!facts.has_blocks(cidr), row.key.clone()));
         }
     }
     pools.sort();

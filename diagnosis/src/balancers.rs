@@ -1,0 +1,146 @@
+//! Services of the type `LoadBalancer` whose pools are full.
+//!
+//! Such pools are small, and often used up on purpose, so a full one needs a person only while a
+//! Service has no address.
+
+use std::collections::BTreeMap;
+
+use ipam::pools::{Enabled, Family, Use, enabled};
+use ipam_accounting::inventory::{ServiceFacts, Trust};
+use ipam_accounting::plural::quantity;
+use ipam_inspect::named_pools::cidrs_of_pools;
+
+use crate::placement::FAMILIES;
+use crate::room::{Key, Lack};
+use crate::trial::{Change, NewPool, Trial, allows};
+use crate::{Affected, Area, Facts, Gap, Problem, Severity, Step};
+
+const KIND: &str = "load-balancer-pool-full";
+
+/// Full pools that are all which some Services may use.
+struct Shortage<'a> {
+    /// The Services without an address, as `namespace/name`.
+    services: Vec<&'a str>,
+    /// Whether one of them names the pools in an annotation.
+    is_named: bool,
+}
+
+/// The shortages of load balancers.
+pub(crate) struct Balancers<'a> {
+    facts: &'a Facts<'a>,
+    shortages: BTreeMap<Key, Shortage<'a>>,
+}
+
+impl<'a> Balancers<'a> {
+    /// Asks for the next Service of each family, and for those that have no address.
+    pub fn survey(facts: &'a Facts<'a>) -> Self {
+        let mut balancers = Self {
+            facts,
+            shortages: BTreeMap::new(),
+        };
+        for family in FAMILIES {
+            let mut pools = enabled(facts.pools, family);
+            pools.retain(|pool| allows(&pool.pool, Use::LoadBalancer));
+            let automatic = Vec::from_iter(pools.iter().filter(|pool| !pool.pool.manual));
+            balancers.shortage_in(family, &automatic);
+            for (name, service) in facts.cache.services().iter() {
+                if !waits_for(service, family) {
+                    continue;
+                }
+                let cidrs = cidrs_of_pools(facts.pools, &service.annotated_pools);
+                let cidrs = cidrs.unwrap_or_default();
+                let named = Vec::from_iter(pools.iter().filter(|pool| cidrs.contains(&pool.cidr)));
+                let usable = if named.is_empty() { &automatic } else { &named };
+                if let Some(shortage) = balancers.shortage_in(family, usable) {
+                    shortage.services.push(name);
+                    shortage.is_named |= !named.is_empty();
+                }
+            }
+        }
+        balancers
+    }
+
+    /// Records and returns the shortage in some pools, if all of them are full.
+    fn shortage_in(&mut self, family: Family, pools: &[&Enabled]) -> Option<&mut Shortage<'a>> {
+        let key = Key {
+            family,
+            pools: pools.iter().map(|pool| pool.name.clone()).collect(),
+            lack: Lack::Full,
+        };
+        if pools.is_empty() || key.usage(self.facts).free > 0 {
+            return None;
+        }
+        Some(self.shortages.entry(key).or_insert(Shortage {
+            services: Vec::new(),
+            is_named: false,
+        }))
+    }
+
+    /// Says if Services that were not read may wait.
+    pub fn gap(&self) -> Option<Gap> {
+        let full = self.shortages.keys().next()?.are_full();
+        let why = format!("{full}, and Services that were not read may wait for an address");
+        (self.facts.cache.services().trust != Trust::Full).then(|| Gap::new(Area::Pools, why))
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        let all = self.shortages.iter();
+        all.map(|(key, shortage)| shortage.problem(self.facts, key))
+            .collect()
+    }
+}
+
+impl Shortage<'_> {
+    fn problem(&self, facts: &Facts<'_>, key: &Key) -> Problem {
+        let full = key.are_full();
+        let problem = if self.services.is_empty() {
+            let cause = format!("the next load balancer gets no address: {full}");
+            Problem {
+                needs_person: false,
+                affected: Affected::of(&key.pools),
+                ..Problem::new(KIND, Area::Pools, Severity::Risk, cause)
+            }
+        } else {
+            let have = quantity(self.services.len(), "Service has", "Services have");
+            let cause = format!("{have} no load-balancer address: {full}");
+            Problem {
+                affected: Affected::of(&self.services),
+                ..Problem::new(KIND, Area::Pools, Severity::Outage, cause)
+            }
+        };
+        Problem {
+            steps: self.steps(facts, key),
+            ..problem
+        }
+    }
+
+    fn steps(&self, facts: &Facts<'_>, key: &Key) -> Vec<Step> {
+        let Some(mut trial) = Trial::new(facts) else {
+            return Trial::ask_doctor();
+        };
+        let pool = NewPool::like(&trial, key.family, &key.pools)
+            .for_nodes(std::iter::empty(), self.services.len() as u128);
+        let naming = format!(
+            "add {} to the annotation projectcalico.org/ipv{}pools of the Services that have it",
+            pool.name,
+            key.family.number()
+        );
+        let mut steps = trial.advise(Change::AddPool(pool), "further load balancers need");
+        if self.is_named {
+            steps.push(Step::say(naming));
+        }
+        steps
+    }
+}
+
+/// Returns whether a Service waits for any address of a family. Its cluster IPs show its families.
+fn waits_for(service: &ServiceFacts, family: Family) -> bool {
+    let has_family = match &service.cluster_ips[..] {
+        [] => family == Family::V4,
+        ips => ips.iter().any(|ip| Family::of_ip(*ip) == family),
+    };
+    service.is_load_balancer
+        && has_family
+        && service.ingress.is_empty()
+        && service.annotated_addresses.is_empty()
+}

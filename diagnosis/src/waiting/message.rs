@@ -1,0 +1,53 @@
+//! The message with which the kubelet reports a failed sandbox.
+//!
+//! It is the error of a network plugin, within those of the kubelet, the container runtime and, if
+//! it runs, Multus. Only errors of IPAM are recognised. Any other message is unknown, and so never
+//! shows that IPAM is not the cause.
+
+/// What the error of a plugin begins with, the most telling first. The first two are written by
+/// Multus, which names the network that failed; the others by the CNI library and by cri-dockerd.
+const BEGINNINGS: [&str; 4] = [
+    "error adding container to network ",
+    "error configuring pod ",
+    "plugin type=",
+    "networkPlugin cni failed ",
+];
+
+/// With this, the shim of Multus appends its whole configuration.
+const CONFIGURATION: &str = "': StdinData: ";
+
+/// Parts of the errors with which a plugin reports that it got no address.
+const IPAM_ERRORS: [&str; 16] = [
+    // Calico's libcalico-go/lib/ipam
+    "cannot find a qualified ippool",
+    "no configured Calico pools for node",
+    "does not exist, or is not enabled",
+    "due to per host block limit",
+    "global strict affinity should not be false",
+    "failed to find or claim a block",
+    "excessive concurrent IPAM requests",
+    "failed to look up reserved IPs",
+    // Calico's cni-plugin. The first two precede each shortage, and each refusal of a fixed address.
+    "failed to request IPv",
+    "error getting IP from IPAM",
+    "error parsing pool",
+    "isn't a IPv",
+    "IPAM plugin did not return any IP addresses",
+    "Calico is currently not ready to process requests",
+    // host-local
+    "no IP addresses available in range set",
+    "failed to allocate for range",
+];
+
+/// Returns the error of the plugin without what wraps it, or else the whole message.
+pub(super) fn of_plugin(message: &str) -> &str {
+    let start = BEGINNINGS.iter().find_map(|text| message.find(text));
+    let error = &message[start.unwrap_or_default()..];
+    let end = error.find(CONFIGURATION);
+    error[..end.unwrap_or(error.len())].trim()
+}
+
+/// Returns whether the error of a plugin is known to be about an address.
+pub(super) fn is_ipam_error(error: &str) -> bool {
+    IPAM_ERRORS.iter().any(|part| error.contains(part))
+}
