@@ -42,6 +42,11 @@ pub trait Evidence {
     /// Returns a pod that reports `ip` and [vouches](PodFacts::vouches) for the address, preferably
     /// `owner`.
     fn reporter(&self, ip: IpAddr, owner: Option<PodId>) -> Option<PodId>;
+    /// Returns whether one of the pods that report `ip` runs `vm`. Only the reason of a verdict
+    /// depends on it: the address is in use either way.
+    fn vm_reports(&self, _ip: IpAddr, _vm: VmId) -> bool {
+        true
+    }
     /// Returns an existing node that reports `ip` as a tunnel address, preferably `of`.
     fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId>;
     /// Returns whether `ip` is allocated to a load balancer, and a Service is known to use it.
@@ -351,10 +356,12 @@ pub fn judge(allocation: &Allocation, evidence: &impl Evidence) -> Verdict {
         None
     };
     if let Some(reporter) = evidence.reporter(ip, owner) {
-        // The launcher pod of a VM reports the VM's address. An allocation without an owner belongs
-        // to the pod that reports the address.
-        let own =
-            owner == Some(reporter) || matches!(class, OwnerClass::Vm(_) | OwnerClass::Unowned);
+        let own = match class {
+            OwnerClass::Vm(Some(vm)) => evidence.vm_reports(ip, vm),
+            // An allocation that names no owner belongs to the pod that reports the address.
+            OwnerClass::Vm(None) | OwnerClass::Unowned => true,
+            _ => owner == Some(reporter),
+        };
         return Verdict::InUse(if own {
             InUse::ReportedByPod
         } else {

@@ -47,6 +47,9 @@ mod fingerprint;
 mod host;
 pub mod inventory;
 pub mod judge;
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+pub mod launchers;
 pub mod names;
 pub mod plural;
 mod prefix_lengths;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NamespacedName, PodFacts};
+use ipam_accounting::launchers::LAUNCHER;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::LAUNCHER;
 use ipam_objects::capabilities::Capabilities;
 use ipam_objects::workloads::Workload;
 

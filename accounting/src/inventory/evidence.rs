@@ -52,6 +52,10 @@ impl Evidence for Inventory {
         self.first_reporter(ip)
     }
 
+    fn vm_reports(&self, ip: IpAddr, vm: VmId) -> bool {
+        self.reporters(ip).any(|pod| self.runs_vm(pod, vm))
+    }
+
     fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId> {
         let nodes = self.node_reporters(ip);
         of.filter(|node| nodes.contains(node))

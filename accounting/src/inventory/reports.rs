@@ -9,7 +9,8 @@ use smallvec::SmallVec;
 
 use super::{BlockOwner, CachedBlock, Inventory, Known, Tag};
 use crate::Time;
-use crate::facts::{NodeId, PodId};
+use crate::facts::{NodeId, PodId, VmId};
+use crate::launchers::is_launcher_of;
 use crate::set::{addr_at, number, ordinal_of};
 
 /// Sorts after every other pod with the same finish time.
@@ -75,6 +76,13 @@ impl Inventory {
         self.first_reporter(ip)
             .into_iter()
             .chain(self.more_reporters.get(&ip).into_iter().flatten().copied())
+    }
+
+    /// Returns whether a pod is one of those that run a VM.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn runs_vm(&self, pod: PodId, vm: VmId) -> bool {
+        is_launcher_of(self.pod_name(pod), self.vm_name(vm))
     }
 
     /// Returns every address that a node reports, with the nodes that report the address, in no

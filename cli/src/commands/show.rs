@@ -11,6 +11,7 @@ mod reading;
 use std::net::IpAddr;
 
 use clap::Args;
+use ipam::pools::{Family, enabled};
 use ipam_diagnosis::Step;
 use ipam_inspect::adoption::Case;
 use ipam_objects::text::node_name;
@@ -186,8 +187,12 @@ fn pool_view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
         return args.common.output.render(&rows, text);
     }
     let unprotected = loaded.unprotected()?;
+    let pools = loaded.pools();
+    let assigning = [Family::V4, Family::V6]
+        .map(|family| enabled(&pools, family))
+        .concat();
     for row in &mut rows {
-        let is_its = |case: &&Case| case.pool.as_ref() == Some(&row.name);
+        let is_its = |case: &&Case| case.pool_at_risk(&assigning) == Some(row.name.as_str());
         row.used_unallocated = unprotected.iter().filter(is_its).count();
     }
     let text = args.common.output.render(&rows, |screen| {

@@ -58,7 +58,7 @@ impl Loaded {
         self.reviewed(confirmed.all_findings)
     }
 
-    /// Corrects the findings about free addresses by what only their pods say.
+    /// Corrects the findings about addresses by what only their pods say.
     fn reviewed(&self, findings: Vec<AnyFinding>) -> Result<Vec<AnyFinding>, StoreError> {
         let is_canal = self.dump.capabilities().is_canal();
         let review = FindingReview::new(&findings, &self.cache, self.dump.missing, is_canal);

@@ -41,7 +41,9 @@ fn strangers(case: &Case) -> Vec<String> {
 /// Returns the finding of a case, as far as its remedy depends on it.
 fn finding_of(case: &Case) -> AnyFinding {
     let kind = AnyFindingKind::Basic(case.finding_kind());
-    AnyFinding::new(kind, ObjectName::of_address(case.ip), String::new())
+    let mut finding = AnyFinding::new(kind, ObjectName::of_address(case.ip), String::new());
+    finding.pods = case.pods();
+    finding
 }
 
 impl Loaded {
@@ -162,6 +164,9 @@ impl Loaded {
         let mut survey = self.survey_users_of(ips);
         survey.cases.retain(is_allocated);
         let mut cases = self.confirmed_cases(survey)?;
+        if self.cluster.is_none() {
+            cases = block_on(adoption::review(&self.rows(), &self.dump, cases))?;
+        }
         cases.retain(is_allocated);
         if cases.is_empty() {
             return Ok(Vec::new());

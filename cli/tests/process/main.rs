@@ -42,6 +42,7 @@ mod not_judged;
 mod operator_state;
 mod opt_outs;
 mod other_ipam;
+mod owners;
 mod pasted;
 mod permissions;
 mod planned_pools;

@@ -99,7 +99,7 @@ const OTHER_SITUATIONS: [&str; 4] = [
 /// the address of another pod. The node `worker-4` was deleted.
 fn cluster() -> String {
     let mut script =
-        "blocks-per-node 1\npool default-ipv4 10.48.0.0/26\npool batch 10.49.0.0/24 disabled\n\
+        "blocks-per-node 1\npool default-ipv4 10.48.0.0/26 size 28\npool batch 10.49.0.0/24 disabled\n\
                       node worker-1\nnode worker-2\nnode worker-3\n"
             .to_owned();
     let mut pods = "pod shop/search-0 on worker-2 ips 10.48.0.3\n".to_owned();

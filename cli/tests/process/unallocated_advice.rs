@@ -30,7 +30,7 @@ fn flannel() -> Value {
 }
 
 /// Returns the items of a command's result. Unlike [`Cluster::run`], it passes no time.
-fn items(cluster: &Cluster, command: &[&str]) -> Vec<Value> {
+pub fn items(cluster: &Cluster, command: &[&str]) -> Vec<Value> {
     let file = dump(&cluster.0);
     let (json, notes, _) = run(&[command, &["-o", "json", "--from", name(&file)]].concat());
     let result: Value = serde_json::from_str(&json).unwrap_or_else(|_| panic!("{notes}"));

@@ -90,7 +90,7 @@ impl Operator {
             self.adoption.finish_at = Some(now);
         }
         let finishes = self.adoption.finish_at.take_if(|at| *at <= now).is_some();
-        let due = self.view.unallocated.review(&self.view.cache, now);
+        let due = self.view.review_unallocated(now);
         if due.is_empty() && !finishes {
             return None;
         }

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
-use ipam::store::RowEvent;
+use ipam::model::PoolKind;
+use ipam::pools::{Enabled, Family, enabled};
+use ipam::store::{Row, RowEvent};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::set::addr_at;
 use ipam_accounting::{Inventory, Time};
@@ -38,6 +40,8 @@ pub struct Unallocated {
     suspects: BTreeMap<IpAddr, Suspect>,
     /// Whether the suspects are complete. Until then, updates need not be examined.
     is_scanned: bool,
+    /// The pools that can assign addresses, as of the last review that had suspects.
+    enabled: Vec<Enabled>,
     /// Number of confirmed addresses by pool, as of the last review or read.
     by_pool: BTreeMap<String, u64>,
 }
@@ -85,7 +89,12 @@ impl Unallocated {
 
     /// Drops the suspects that `cache` no longer shows, and returns those that are due for a read.
     /// The pause before their next read is as long as they have been suspects.
-    pub(crate) fn review(&mut self, cache: &Inventory, now: Time) -> Vec<IpAddr> {
+    pub(super) fn review<'a>(
+        &mut self,
+        cache: &Inventory,
+        pools: impl Iterator<Item = &'a Row<PoolKind>>,
+        now: Time,
+    ) -> Vec<IpAddr> {
         self.suspects.retain(|ip, _| is_suspect(cache, *ip));
         if !std::mem::replace(&mut self.is_scanned, true) {
             let of_pods = cache.reported().map(|(ip, _)| ip);
@@ -94,6 +103,12 @@ impl Unallocated {
             let mut reported: Vec<IpAddr> = of_pods.chain(of_nodes).collect();
             reported.sort_unstable();
             self.examine(reported.into_iter(), cache);
+        }
+        if !self.suspects.is_empty() {
+            let rows = Vec::from_iter(pools.cloned());
+            self.enabled = [Family::V4, Family::V6]
+                .map(|family| enabled(&rows, family))
+                .concat();
         }
         let mut due = Vec::new();
         for (ip, suspect) in &mut self.suspects {
@@ -143,7 +158,10 @@ impl Unallocated {
 
     fn count(&mut self) {
         let mut by_pool = BTreeMap::<&str, u64>::new();
-        for pool in self.confirmed().filter_map(|case| case.pool.as_deref()) {
+        for pool in self
+            .confirmed()
+            .filter_map(|case| case.pool_at_risk(&self.enabled))
+        {
             *by_pool.entry(pool).or_default() += 1;
         }
         let owned = by_pool.into_iter().map(|(pool, n)| (pool.to_owned(), n));

@@ -261,6 +261,12 @@ impl View {
         self.unallocated.apply(update, &self.cache);
     }
 
+    /// Returns the addresses without an allocation that are due for a second read.
+    pub(crate) fn review_unallocated(&mut self, now: Time) -> Vec<IpAddr> {
+        self.unallocated
+            .review(&self.cache, self.pools.values(), now)
+    }
+
     fn apply_pool(&mut self, event: &RowEvent<PoolKind>) {
         let before: Vec<_> = self.pools().map(|row| row.value.cidr.clone()).collect();
         match event {

@@ -24,6 +24,7 @@
 mod case;
 mod current;
 mod handles;
+mod holder;
 mod procedure;
 mod review;
 mod second_read;
@@ -32,7 +33,7 @@ mod users;
 
 use std::time::Duration;
 
-pub use self::case::{Case, LAUNCHER, Obstacle, PodUser, User, UserKind};
+pub use self::case::{Case, Obstacle, PodUser, User, UserKind};
 pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
 pub use self::review::{FindingReview, Reviewed, review};
 pub use self::second_read::{confirm, plan};

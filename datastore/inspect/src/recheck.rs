@@ -422,6 +422,11 @@ impl Evidence for LiveEvidence<'_> {
         live.or_else(|| self.cache.reporter(ip, owner))
     }
 
+    fn vm_reports(&self, ip: IpAddr, vm: VmId) -> bool {
+        let live = self.reporters.get(&ip);
+        live.is_some_and(|pod| self.cache.runs_vm(*pod, vm)) || self.cache.vm_reports(ip, vm)
+    }
+
     fn node_reporter(&self, ip: IpAddr, of: Option<NodeId>) -> Option<NodeId> {
         let live = self.tunnels.get(&ip).copied();
         let known = self.cache.node_reporter(ip, of);

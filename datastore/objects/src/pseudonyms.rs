@@ -8,6 +8,7 @@ use ipam::model::{AffinityKind, BlockKind, HandleKind};
 use ipam::store::Extra;
 use ipam::{Attrs, HandleId, Owner, Row, Selector};
 use ipam_accounting::facts::{container_of_handle, is_windows_handle, sanitise, vm_of_handle};
+use ipam_accounting::launchers::LAUNCHER;
 use serde_json::{Map, Value, json};
 
 use crate::facts::{
@@ -43,7 +44,15 @@ impl Pseudonyms {
         if name.is_empty() {
             return String::new();
         }
-        format!("{kind}-{:016x}", self.0.hash_one((kind, name)))
+        let hash = self.0.hash_one((kind, name));
+        // The name of a pod tells which VM it runs.
+        if kind == "pod"
+            && let Some(generated) = name.strip_prefix(LAUNCHER)
+            && let Some((vm, _)) = generated.rsplit_once('-')
+        {
+            return format!("{LAUNCHER}{}-{hash:016x}", self.name("vm", vm));
+        }
+        format!("{kind}-{hash:016x}")
     }
 
     /// Replaces the names in a pod, node, namespace, Service, VM or VM instance.

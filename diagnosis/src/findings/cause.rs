@@ -14,6 +14,8 @@ use super::{Remedies, is_problem};
 pub(super) enum Cause {
     /// Comes before every restart, which may hand out one of these addresses.
     Unallocated,
+    /// A pool would create blocks over existing ones, also for a restarted pod.
+    BlockSize,
     /// Somebody uses an address that belongs to another.
     SharedAddress,
     Unreserved,
@@ -109,6 +111,7 @@ impl Remedies<'_> {
             }
             NodeNotReady => Cause::NodeNotReady,
             NodeBorrows => Cause::Borrowing(family(finding)),
+            BlockSizeMismatch => Cause::BlockSize,
             _ => Cause::Unknown,
         }
     }

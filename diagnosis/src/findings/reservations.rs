@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
 use ipam::pools::{enabled, pool_for};
+use ipam_inspect::adoption::case_of;
 
 use super::Remedies;
 use super::cause::address;
@@ -24,9 +25,16 @@ struct Network {
 impl Remedies<'_> {
     /// Returns the steps for the addresses of pods that bypass IPAM.
     pub(super) fn reserve_addresses(&self, findings: &[&AnyFinding]) -> Vec<Step> {
-        let ips = findings.iter().copied().filter_map(address);
+        let ips = Vec::from_iter(findings.iter().copied().filter_map(address));
+        let mut cases = ips.iter().filter_map(|ip| self.facts.case(*ip, case_of));
+        let has_secondary = cases.any(|case| case.is_only_secondary());
         let achieves = "keeps other pods from getting the same address; a restart does not help";
-        self.reserve(Change::reserve("fixed", ips), achieves)
+        let mut steps = self.reserve(Change::reserve("fixed", ips), achieves);
+        if has_secondary {
+            let range = "the range of a secondary network that Calico's IPAM does not serve";
+            steps.push(check_reservation(range, &[]));
+        }
+        steps
     }
 
     pub(super) fn reserve_network_of_nodes(&self, findings: &[&AnyFinding]) -> Vec<Step> {

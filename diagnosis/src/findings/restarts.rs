@@ -14,7 +14,6 @@ pub(super) use crate::restarts::MOST_NAMES;
 use crate::restarts::{CalicoNodes, PodKind, PodRestarts};
 use crate::trial::Trial;
 use crate::{Command, Facts, Step};
-use ipam_inspect::adoption::LAUNCHER;
 
 /// Maximum number of commands of one sort.
 pub(super) const MOST_COMMANDS: usize = 5;
@@ -99,8 +98,13 @@ impl Remedies<'_> {
         let cache = self.facts.cache;
         let mut pods = Vec::new();
         let mut nodes = Vec::new();
-        for ip in findings.iter().copied().filter_map(address) {
-            pods.extend(cache.reporters(ip).filter(|pod| !self.owns(*pod, ip)));
+        for &finding in findings {
+            let Some(ip) = address(finding) else {
+                continue;
+            };
+            // A second read has left out the pods that only seem to use the address.
+            let users = self.pods_of(&[finding]).into_iter();
+            pods.extend(users.filter(|pod| !self.owns(*pod, ip)));
             let tunnel_of = |node| {
                 let mut slots = cache.allocations_at(ip);
                 slots.any(|(_, _, slot)| slot.tunnel().is_some() && slot.node() == Some(node))
@@ -118,18 +122,13 @@ impl Remedies<'_> {
         steps
     }
 
-    /// Returns whether an address is allocated to a pod, or to the VM that the pod may run.
+    /// Returns whether an address is allocated to a pod, or to the VM that the pod runs.
     fn owns(&self, pod: PodId, ip: IpAddr) -> bool {
         let cache = self.facts.cache;
-        let (namespace, name) = cache.pod_name(pod);
         let mut slots = cache.allocations_at(ip);
         slots.any(|(_, _, slot)| match slot.class() {
             OwnerClass::Pod(owner) => owner == pod,
-            OwnerClass::Vm(Some(vm)) => {
-                let (vm_namespace, vm_name) = cache.vm_name(vm);
-                let launched = name.strip_prefix(LAUNCHER);
-                vm_namespace == namespace && launched.is_some_and(|n| n.starts_with(vm_name))
-            }
+            OwnerClass::Vm(Some(vm)) => cache.runs_vm(pod, vm),
             _ => false,
         })
     }

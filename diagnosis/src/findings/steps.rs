@@ -7,9 +7,9 @@ use ipam_objects::wire::stored_kinds;
 
 use super::Remedies;
 use super::cause::{Cause, address};
-use super::restarts::{MOST_NAMES, first_steps, restart_calico};
+use super::restarts::{MOST_COMMANDS, MOST_NAMES, first_steps, restart_calico};
 use crate::room::require_strict_affinity;
-use crate::trial::{Trial, edit_pool};
+use crate::trial::{Change, Trial, edit_pool};
 use crate::{Affected, Command, Facts, Lock, Operator, Step};
 
 /// Returns the names of the objects that findings are about, each once.
@@ -43,6 +43,7 @@ impl Remedies<'_> {
         match cause {
             Cause::SharedAddress => self.restart_strangers(findings),
             Cause::Unallocated => crate::unprotected::steps(&self.facts, findings),
+            Cause::BlockSize => self.close_pools(names(findings)),
             Cause::Unreserved => self.reserve_addresses(findings),
             Cause::NodeNetwork { .. } => self.reserve_network_of_nodes(findings),
             Cause::ServiceNetwork { .. } => self.reserve_network_of_services(findings),
@@ -131,6 +132,27 @@ impl Remedies<'_> {
         };
         let text = format!("{text}; the command waits 15 minutes for its second read");
         Step::run(text, Command::ipamctl("repair"))
+    }
+
+    /// Returns the steps that take pools out of service, because their block size cannot change.
+    fn close_pools(&self, pools: BTreeSet<&str>) -> Vec<Step> {
+        let Some(mut trial) = self.trial.clone() else {
+            return Trial::ask_doctor();
+        };
+        let mut steps = Vec::new();
+        for pool in pools.into_iter().take(MOST_COMMANDS) {
+            if !self.facts.is_closed(pool) {
+                let change = Change::Disable {
+                    pool: pool.into(),
+                    successor: None,
+                };
+                let achieves = "keeps it from creating blocks over the existing ones";
+                steps.extend(trial.advise(change, achieves));
+            }
+            let drain = Command::ipamctl("drain").value(pool);
+            steps.push(Step::run("see how to move the pods out of the pool", drain));
+        }
+        steps
     }
 
     fn empty_inner_blocks(&self, findings: &[&AnyFinding]) -> Vec<Step> {

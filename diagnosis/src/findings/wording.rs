@@ -36,6 +36,13 @@ fn wording(cause: &Cause) -> Option<Wording> {
         | Cause::ReservedAllocated
         | Cause::OtherIpam
         | Cause::Unknown => return None,
+        Cause::BlockSize => wording!(
+            "block-size-mismatch",
+            Conflicts,
+            Conflict,
+            "pool has blocks of another size, and can assign their addresses twice",
+            "pools have blocks of another size, and can assign their addresses twice"
+        ),
         Cause::SharedAddress => wording!(
             "shared-address",
             Conflicts,

@@ -28,6 +28,8 @@ pub enum AnyFindingKind {
     NodeNotReady,
     /// A node borrows addresses, because no block is left for it.
     NodeBorrows,
+    /// An enabled pool shares addresses with a block whose size is not that of its own blocks.
+    BlockSizeMismatch,
 }
 
 impl AnyFindingKind {
@@ -43,6 +45,7 @@ impl AnyFindingKind {
             Self::OtherPlugin,
             Self::NodeNotReady,
             Self::NodeBorrows,
+            Self::BlockSizeMismatch,
         ])
     }
 
@@ -66,6 +69,7 @@ impl AnyFindingKind {
             Self::OtherPlugin => "other-plugin",
             Self::NodeNotReady => "node-not-ready",
             Self::NodeBorrows => "node-borrows",
+            Self::BlockSizeMismatch => "block-size-mismatch",
         }
     }
 
@@ -73,7 +77,7 @@ impl AnyFindingKind {
     pub fn severity(self) -> Severity {
         match self {
             Self::Basic(kind) => kind.severity(),
-            Self::ServiceAddressUsed => Severity::Error,
+            Self::ServiceAddressUsed | Self::BlockSizeMismatch => Severity::Error,
             Self::PoolContainsServices
             | Self::NoPool
             | Self::NamespaceWithoutRoom

@@ -12,6 +12,7 @@ use super::finding::ObjectName;
 use super::nodes::Installation;
 use super::read::AuditSnapshot;
 use super::scope::{IpamScope, OtherIpam, is_served, primary};
+use super::used::has_not_started;
 use crate::clock::Time;
 use crate::model::NodeKind;
 use crate::store::Kind as _;
@@ -70,6 +71,7 @@ pub(super) fn nodes_of_other_plugins(
     let mut strangers = BTreeMap::<NodeId, Vec<(PodId, &PodFacts)>>::new();
     for (pod, facts) in cluster.live_pods() {
         if let Some(node) = facts.node
+            && !has_not_started(facts)
             && scope.has_only_foreign_addresses(cluster, facts)
         {
             strangers.entry(node).or_default().push((pod, facts));

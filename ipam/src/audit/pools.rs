@@ -1,9 +1,11 @@
-//! Finds pools that are missing, that cannot assign addresses, or that would assign those of nodes or Services.
+//! Finds pools that are missing, that cannot assign addresses, or that would assign those of nodes,
+//! of Services or of blocks of another size.
 
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeFacts, OwnerClass};
+use ipam_accounting::set::overlap;
 
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{FindingKind, ObjectName};
@@ -50,6 +52,7 @@ pub(super) fn pool_findings(
     };
     let pools = [Family::V4, Family::V6].map(|family| enabled(rows, family));
     for pool in pools.iter().flatten() {
+        findings.extend(blocks_of_other_size(pool, capacity));
         let mut exposed = Vec::new();
         exposed.extend(others.exposed_nodes(pool));
         exposed.extend(others.exposed_services(pool));
@@ -92,6 +95,28 @@ pub(super) fn families_without_pool(
 
 fn pool_finding(kind: AnyFindingKind, pool: &str, message: String) -> AnyFinding {
     AnyFinding::new(kind, ObjectName::new(PoolKind::NAME, pool), message)
+}
+
+/// Reports the blocks that a pool does not recognise. It takes their ranges for unclaimed, and
+/// creates blocks of its own size over them.
+fn blocks_of_other_size(pool: &Enabled, capacity: &Capacity) -> Option<AnyFinding> {
+    let size = pool.pool.block_size;
+    // A pool that can have no block creates none.
+    BlockOrder::ascending(pool.cidr, size).next()?;
+    let blocks = capacity.block_values().map(|block| block.cidr.net());
+    let others = blocks.filter(|block| block.prefix_len() != size && overlap(*block, pool.cidr));
+    let others = Vec::from_iter(others.map(|block| block.to_string()));
+    let what = match others.len() {
+        0 => return None,
+        1 => "block",
+        _ => "the blocks",
+    };
+    let message = format!(
+        "has blockSize {size}, so it can assign the addresses of {what} {} a second time",
+        join_first_names(&others)
+    );
+    let kind = AnyFindingKind::BlockSizeMismatch;
+    Some(pool_finding(kind, &pool.name, message))
 }
 
 /// The addresses of a cluster that no pool may assign.

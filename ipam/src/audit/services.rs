@@ -9,7 +9,7 @@ use ipam_accounting::set::Ranges;
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::ObjectName;
 use super::read::AuditSnapshot;
-use super::used::reporting_pods;
+use super::used::{is_only_announced, reporting_pods};
 
 /// Returns a finding for each cluster IP that a pod or tunnel uses as well.
 pub(super) fn used_cluster_ips(snapshot: &AuditSnapshot, cluster: &Inventory) -> Vec<AnyFinding> {
@@ -21,7 +21,7 @@ pub(super) fn used_cluster_ips(snapshot: &AuditSnapshot, cluster: &Inventory) ->
     for (service, facts) in cluster.services().iter() {
         for &ip in &facts.cluster_ips {
             let users = cluster.reporter_names(ip);
-            if users.is_empty() || !is_ours(ip) {
+            if users.is_empty() || !is_ours(ip) || is_only_announced(cluster, ip) {
                 continue;
             }
             let users = Reporter::join(&users, " and ");

@@ -16,9 +16,6 @@ use crate::ids::BlockCidr;
 use crate::model::{BlockKind, PoolKind};
 use crate::store::{Kind as _, Row};
 
-/// Prefix of the names of the pods in which KubeVirt runs VMs.
-const LAUNCHER: &str = "virt-launcher-";
-
 /// Adds findings about reported addresses that contradict the allocations.
 pub(super) fn check_used_addresses(
     snapshot: &AuditSnapshot,
@@ -58,6 +55,23 @@ pub(super) fn reporting_pods(cluster: &Inventory, ip: IpAddr) -> Vec<(String, St
         .collect();
     pods.sort_unstable();
     pods
+}
+
+/// Returns whether a pod has addresses only in its annotations, and has not started. A backup or a
+/// copied manifest has those of another pod. If they are true, the status will soon show them.
+pub(super) fn has_not_started(pod: &PodFacts) -> bool {
+    let is_starting = pod.sandbox.as_ref().is_some_and(|s| s.starting);
+    // The kubelet may never fill in the status of a mirror pod.
+    is_starting && !pod.reported && !pod.mirror
+}
+
+/// Returns whether an address has no allocation, and only pods name it that have not started.
+pub(super) fn is_only_announced(cluster: &Inventory, ip: IpAddr) -> bool {
+    let only_announces =
+        |pod| matches!(cluster.pod(pod), Lookup::Seen(facts) if has_not_started(facts));
+    cluster.reporters(ip).all(only_announces)
+        && cluster.node_reporters(ip).is_empty()
+        && cluster.allocations_at(ip).next().is_none()
 }
 
 /// The address space of the cluster.
@@ -163,7 +177,7 @@ impl UsageCheck<'_> {
                 // The kubelet may take the node's own tunnel address for that of the node.
                 users.retain(|user| !matches!(user, Reporter::Node(own) if own == name));
                 let is_ours = self.space.pools.contains(ip) || cluster.blocks_with(ip).count() > 0;
-                if is_ours && !users.is_empty() {
+                if is_ours && !users.is_empty() && !is_only_announced(cluster, ip) {
                     let users = Reporter::join(&users, " and ");
                     let message = format!("is the address of node {name}, and reported by {users}");
                     let finding = Finding::of_address(FindingKind::NodeAddressUsed, ip, message);
@@ -205,6 +219,17 @@ impl UsageCheck<'_> {
     fn is_only_of_foreign_nodes(&self, ip: IpAddr) -> bool {
         let is_foreign = |node| self.scope.is_foreign_node(node);
         self.is_only_primary_of(ip, |pod| pod.node.is_some_and(is_foreign))
+    }
+
+    /// Returns whether only secondary interfaces of pods have an address.
+    fn is_only_secondary(&self, ip: IpAddr) -> bool {
+        let mut pods = self.cluster.reporters(ip);
+        self.cluster.node_reporters(ip).is_empty() && !pods.any(|pod| self.is_primary(pod, ip))
+    }
+
+    /// Returns whether an address belongs to a secondary network that pools must leave alone.
+    fn is_of_reserved_network(&self, ip: IpAddr) -> bool {
+        self.snapshot.capacity.reserved().contains(ip) && self.is_only_secondary(ip)
     }
 
     /// Returns whether only pods that meet a condition report an address, as a primary one.
@@ -280,7 +305,8 @@ impl UsageCheck<'_> {
             .next()
             .map(|(_, _, slot)| slot);
         // Networks that are not managed by Calico may use the same addresses on each node.
-        let ours = allocated.is_some() || self.space.pools.contains(ip);
+        let ours = allocated.is_some()
+            || (self.space.pools.contains(ip) && !self.is_of_reserved_network(ip));
         if ours && pods + nodes > 1 && !self.is_a_migration(ip, allocated) {
             let kind = if pods == 0 {
                 FindingKind::TunnelDuplicate
@@ -315,7 +341,9 @@ impl UsageCheck<'_> {
         if self.space.is_unclear(ip) || self.is_ending(ip) {
             return None;
         }
-        let bypasses = self.is_only_of_exempt_pods(ip) || self.is_only_of_foreign_nodes(ip);
+        let bypasses = self.is_only_of_exempt_pods(ip)
+            || self.is_only_of_foreign_nodes(ip)
+            || self.is_only_secondary(ip);
         let finding = if !bypasses {
             let message = format!("reported by {}, not allocated", self.join_reporters(ip));
             Finding::of_address(FindingKind::UsedUnallocated, ip, message)
@@ -332,7 +360,10 @@ impl UsageCheck<'_> {
     /// Reports an address that lies in no enabled pool, if a pod should have got it from one.
     fn outside_pools(&self, ip: IpAddr) -> Option<Finding> {
         let are_pools_known = self.space.complete || self.scope.is_lost;
-        if !are_pools_known || self.is_only_of_exempt_pods(ip) {
+        if !are_pools_known
+            || self.is_only_of_exempt_pods(ip)
+            || is_only_announced(self.cluster, ip)
+        {
             return None;
         }
         if !self
@@ -372,11 +403,7 @@ impl UsageCheck<'_> {
         let Some(OwnerClass::Vm(Some(vm))) = allocated.map(Slot::class) else {
             return false;
         };
-        let (namespace, _) = self.cluster.vm_name(vm);
-        let launcher = |pod: PodId| {
-            let (ns, name) = self.cluster.pod_name(pod);
-            ns == namespace && name.starts_with(LAUNCHER)
-        };
+        let launcher = |pod| self.cluster.runs_vm(pod, vm);
         self.cluster.node_reporters(ip).is_empty() && self.cluster.reporters(ip).all(launcher)
     }
 

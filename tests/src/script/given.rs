@@ -431,9 +431,14 @@ impl World {
     }
 
     fn pool(&mut self, name: &str, cidr: &str, rest: &[&str]) -> Done {
+        let block_size = match rest {
+            ["size", size, ..] => size.parse().map_err(|_| bad(size))?,
+            _ if cidr.contains(':') => 122,
+            _ => 26,
+        };
         let pool = Pool {
             cidr: cidr.parse().map_err(|_| cidr.to_owned()),
-            block_size: if cidr.contains(':') { 122 } else { 26 },
+            block_size,
             node_selector: "all()".into(),
             namespace_selector: String::new(),
             allowed_uses: vec!["Workload".into()],

@@ -6,12 +6,14 @@ use std::net::IpAddr;
 use ipam::BlockCidr;
 use ipam::audit::FindingKind;
 use ipam::handle_ids::Tunnel;
+use ipam::pools::{Enabled, pool_for};
 use ipam_accounting::facts::{NamespacedName, NodeFacts, OwnerClass, PodFacts};
+use ipam_accounting::launchers::{LAUNCHER, is_launcher_of};
+use ipam_client::object::Name;
 use ipam_objects::facts::PodNetwork;
 use ipam_objects::workloads::Workload;
 
-/// Prefix of the names of the pods in which KubeVirt runs VMs.
-pub const LAUNCHER: &str = "virt-launcher-";
+use super::holder::Holder;
 
 /// The tunnels in the order of [`TUNNEL_TYPES`](ipam_accounting::facts::TUNNEL_TYPES).
 const TUNNELS: [Tunnel; 5] = [
@@ -41,8 +43,10 @@ pub enum Obstacle {
     StaleAnnotation,
     /// The status of the pod still has the address of a sandbox that was replaced.
     StaleStatus,
-    /// The status of the pod lacks the address, as it does those of secondary networks.
+    /// The status of the pod lacks the address.
     NotInStatus,
+    /// The address is that of a secondary interface, which any IPAM may have assigned.
+    SecondaryNetwork,
     /// No container of the pod runs.
     NotRunning,
     /// The pod asks for this address, and the handle of its sandbox is unknown.
@@ -63,16 +67,19 @@ impl Obstacle {
             Self::VirtualMachine => "virtual-machine",
             Self::StaleAnnotation => "stale-annotation",
             Self::StaleStatus => "stale-status",
-            Self::NotInStatus => "not-in-status",
+            Self::NotInStatus | Self::SecondaryNetwork => "not-in-status",
             Self::NotRunning => "not-running",
             Self::FixedAddress => "fixed-address",
             Self::TunnelHandleTaken => "tunnel-handle-taken",
         }
     }
 
-    /// Returns whether another plugin or IPAM has assigned the address.
+    /// Returns whether another plugin or IPAM has assigned the address, as far as can be told.
     pub fn is_of_other_ipam(self) -> bool {
-        matches!(self, Self::ForeignNode | Self::OtherPlugin)
+        matches!(
+            self,
+            Self::ForeignNode | Self::OtherPlugin | Self::SecondaryNetwork
+        )
     }
 }
 
@@ -88,6 +95,7 @@ impl fmt::Display for Obstacle {
             Self::StaleAnnotation => "only an outdated annotation of the pod names it",
             Self::StaleStatus => "the pod has a new sandbox, which its status does not show yet",
             Self::NotInStatus => "only an annotation of the pod names it, and not its status",
+            Self::SecondaryNetwork => "it belongs to a secondary network of the pod",
             Self::NotRunning => "no container of the pod runs",
             Self::FixedAddress => {
                 "the pod asks for it with ipAddrs, and the handle of its sandbox is unknown"
@@ -116,8 +124,21 @@ pub struct PodUser {
 impl PodUser {
     /// Returns whether the pod runs a virtual machine.
     pub fn is_of_vm(&self) -> bool {
-        let is_instance = |owner: &Workload| owner.kind == "VirtualMachineInstance";
-        self.name.starts_with(LAUNCHER) || self.workload.as_ref().is_some_and(is_instance)
+        self.name.starts_with(LAUNCHER) || self.instance().is_some()
+    }
+
+    /// Returns the name of the VM instance that controls the pod; some dumps have an empty one.
+    fn instance(&self) -> Option<&str> {
+        let owner = self.workload.as_ref()?;
+        (owner.kind == "VirtualMachineInstance").then_some(owner.name.as_str())
+    }
+
+    /// Returns whether the pod runs this virtual machine. Without a known controller, its name tells.
+    fn runs(&self, (namespace, vm): NamespacedName<'_>) -> bool {
+        match self.instance() {
+            None | Some("") => is_launcher_of((&self.namespace, &self.name), (namespace, vm)),
+            Some(instance) => self.namespace == namespace && instance == vm,
+        }
     }
 }
 
@@ -175,7 +196,7 @@ impl User {
         // The addresses of the status come first.
         let first = primary.iter().find(|own| own.is_ipv4() == ip.is_ipv4());
         let obstacle = if !primary.contains(&ip) {
-            Some(Obstacle::NotInStatus)
+            Some(Obstacle::SecondaryNetwork)
         } else if sandbox.is_some_and(|s| s.bypasses_ipam) {
             Some(Obstacle::NoIpam)
         } else if !facts.reported || node.is_empty() {
@@ -270,15 +291,14 @@ impl User {
     }
 
     /// Returns whether an allocation names this user.
-    fn owns(&self, holder: &Holder<'_>) -> bool {
-        match (holder.class, self.pod()) {
+    fn owns(&self, holder: &Holder) -> bool {
+        match (&holder.class, self.pod()) {
             (OwnerClass::Pod((namespace, name)), Some(pod)) => {
-                pod.namespace == namespace && pod.name == name
+                pod.namespace == *namespace && pod.name == *name
             }
-            (OwnerClass::Vm(vm), Some(pod)) => {
-                pod.name.starts_with(LAUNCHER) && vm.is_none_or(|(ns, _)| ns == pod.namespace)
-            }
-            (OwnerClass::Tunnel, None) => holder.node == Some(&self.node),
+            (OwnerClass::Vm(Some((namespace, name))), Some(pod)) => pod.runs((namespace, name)),
+            (OwnerClass::Vm(None), Some(pod)) => pod.is_of_vm(),
+            (OwnerClass::Tunnel, None) => holder.node.as_ref() == Some(&self.node),
             _ => false,
         }
     }
@@ -289,35 +309,6 @@ impl fmt::Display for User {
         match self.pod() {
             Some(pod) => write!(f, "pod {}/{}", pod.namespace, pod.name),
             None => write!(f, "node {}", self.node),
-        }
-    }
-}
-
-/// The owner that an allocation names.
-#[derive(Clone, Copy)]
-pub(super) struct Holder<'a> {
-    pub class: OwnerClass<NamespacedName<'a>, NamespacedName<'a>>,
-    pub node: Option<&'a str>,
-}
-
-impl Holder<'_> {
-    /// Returns whether the allocation belongs to whoever reports the address.
-    fn is_anybodys(&self) -> bool {
-        matches!(
-            self.class,
-            OwnerClass::Unowned | OwnerClass::Windows | OwnerClass::Vm(_)
-        )
-    }
-}
-
-impl fmt::Display for Holder<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.class, self.node) {
-            (OwnerClass::Pod((namespace, name)), _) => write!(f, "pod {namespace}/{name}"),
-            (OwnerClass::Vm(Some((namespace, name))), _) => write!(f, "VM {namespace}/{name}"),
-            (OwnerClass::Tunnel, Some(node)) => write!(f, "node {node}"),
-            (OwnerClass::Unowned, _) => f.write_str("an unnamed owner"),
-            _ => f.write_str("another kind of owner"),
         }
     }
 }
@@ -334,6 +325,8 @@ pub struct Case {
     pub users: Vec<User>,
     /// To whom it is allocated, such as `pod shop/web`.
     pub holder: Option<String>,
+    /// The same for a review, which reads no block.
+    pub(super) owner: Option<Holder>,
     /// Why it cannot be adopted; `None` if it can, as far as is known.
     pub obstacle: Option<Obstacle>,
     /// The handle under which it is adopted, once that is chosen.
@@ -348,12 +341,12 @@ impl Case {
         ip: IpAddr,
         pool: Option<String>,
         mut users: Vec<User>,
-        holder: Option<Holder<'_>>,
+        holder: Option<Holder>,
     ) -> Option<Self> {
         for user in &mut users {
-            user.is_owner = holder.is_some_and(|holder| user.owns(&holder));
+            user.is_owner = holder.as_ref().is_some_and(|holder| user.owns(holder));
         }
-        let is_in_order = match holder {
+        let is_in_order = match &holder {
             // A VM has two pods during a live migration.
             Some(_) if users.iter().all(|user| user.is_owner) => true,
             Some(holder) => users.len() == 1 && holder.is_anybodys(),
@@ -373,7 +366,8 @@ impl Case {
             ip,
             pool,
             users,
-            holder: holder.map(|holder| holder.to_string()),
+            holder: holder.as_ref().map(ToString::to_string),
+            owner: holder,
             obstacle,
             handle: None,
             lost_block: None,
@@ -401,10 +395,29 @@ impl Case {
 
     /// Returns whether an IPReservation ends the case, also for an audit.
     pub(super) fn needs_only_reservation(&self) -> bool {
-        matches!(
-            self.obstacle,
-            Some(Obstacle::NoIpam | Obstacle::ForeignNode | Obstacle::OtherPlugin)
-        )
+        let bypasses =
+            |obstacle: Obstacle| obstacle == Obstacle::NoIpam || obstacle.is_of_other_ipam();
+        self.obstacle.is_some_and(bypasses)
+    }
+
+    /// Returns whether the address is free, and only secondary interfaces have it.
+    pub fn is_only_secondary(&self) -> bool {
+        let is_secondary = |user: &User| user.obstacle == Some(Obstacle::SecondaryNetwork);
+        self.holder.is_none() && self.users.iter().all(is_secondary)
+    }
+
+    /// Returns the pool for which the address counts: of several that contain it, the one that can
+    /// assign it.
+    pub fn pool_at_risk<'a>(&'a self, enabled: &'a [Enabled]) -> Option<&'a str> {
+        let assigning = pool_for(self.ip, enabled).map(|pool| pool.name.as_str());
+        assigning.or(self.pool.as_deref())
+    }
+
+    /// Returns the namespaces and names of the pods that report the address.
+    pub fn pods(&self) -> Vec<Name> {
+        let pods = self.users.iter().filter_map(User::pod);
+        pods.map(|pod| (pod.namespace.clone(), pod.name.clone()))
+            .collect()
     }
 
     /// Returns the kind of finding under which `check` lists the address.
@@ -438,9 +451,8 @@ impl Case {
         let tunnel_stays =
             self.holder.is_none() && is_adoptable && self.users.iter().any(is_unowned_pod);
         self.users.iter().filter(move |user| match self.obstacle {
-            None | Some(Obstacle::ForeignNode | Obstacle::OtherPlugin | Obstacle::StaleStatus) => {
-                false
-            }
+            None | Some(Obstacle::StaleStatus) => false,
+            Some(obstacle) if obstacle.is_of_other_ipam() => false,
             Some(Obstacle::NoIpam) => user.obstacle != Some(Obstacle::NoIpam),
             Some(_) => is_unowned_pod(user) || !(user.is_owner || tunnel_stays),
         })

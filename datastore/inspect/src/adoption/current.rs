@@ -10,7 +10,8 @@ use ipam::store::Freshness;
 use ipam::{StoreError, Table};
 use ipam_accounting::set::Ranges;
 
-use super::case::{Case, Holder, Obstacle, User};
+use super::case::{Case, Obstacle, User};
+use super::holder::Holder;
 use super::survey::Survey;
 use super::users::Found;
 
@@ -29,7 +30,13 @@ impl CurrentUsers {
         found: &Found,
     ) -> Result<Self, StoreError> {
         let mut users = found.users();
+        let awaits_sandbox = |user: &User| {
+            found
+                .pod_of(user)
+                .is_some_and(|(_, pod)| pod.awaits_sandbox())
+        };
         for (ip, users) in &mut users {
+            users.retain(|user| !awaits_sandbox(user));
             for user in users {
                 if let Some((name, pod)) = found.pod_of(user)
                     && pod.has_left(*ip, survey.handles.time_of_annotated(name, pod))
@@ -40,7 +47,12 @@ impl CurrentUsers {
         }
         let has_other_plugin = (found.pods.values()).any(|pod| !pod.of_other_plugins.is_empty());
         let mut reserved = Ranges::default();
-        if has_other_plugin || survey.cases.iter().any(Case::needs_only_reservation) {
+        let is_secondary = |user: &User| user.obstacle == Some(Obstacle::SecondaryNetwork);
+        let has_secondary = users.values().flatten().any(is_secondary);
+        if has_other_plugin
+            || has_secondary
+            || survey.cases.iter().any(Case::needs_only_reservation)
+        {
             let all = store.list(&(), Freshness::Latest).await?;
             let rows = all.iter();
             let nets = rows.flat_map(|row| Vec::from_iter(row.value.set().nets()));
@@ -50,8 +62,12 @@ impl CurrentUsers {
     }
 
     /// Returns a case as it is now; `None` if it has ended, or none of its users is left.
-    pub fn decide(&mut self, before: Case, holder: Option<Holder<'_>>) -> Option<Case> {
+    pub fn decide(&mut self, before: Case, holder: Option<Holder>) -> Option<Case> {
         let mut users = self.users.remove(&before.ip)?;
+        // A sandbox that was replaced is in nobody's way.
+        if holder.is_some() || users.len() > 1 {
+            users.retain(|user| user.obstacle != Some(Obstacle::StaleStatus));
+        }
         let is_reserved = self.reserved.contains(before.ip);
         let mut has_same_user = false;
         for user in &mut users {
@@ -61,7 +77,9 @@ impl CurrentUsers {
             }
         }
         let case = Case::decide(before.ip, before.pool, users, holder)?;
-        let is_protected = is_reserved && case.finding_kind() == FindingKind::UsedUnreserved;
+        let bypasses_ipam =
+            case.finding_kind() == FindingKind::UsedUnreserved || case.is_only_secondary();
+        let is_protected = is_reserved && bypasses_ipam;
         (has_same_user && !is_protected).then_some(case)
     }
 }

@@ -14,7 +14,7 @@ use super::second_read::refuse_fixed_addresses;
 use super::survey::{Survey, survey_of};
 use super::users::{Users, Wanted};
 
-/// Decides the cases of free addresses as an adoption would. Unlike [`confirm`](super::confirm), it
+/// Decides cases as an adoption would. Unlike [`confirm`](super::confirm), it
 /// reads no block, and keeps a case whose user it does not find.
 ///
 /// # Errors
@@ -36,7 +36,6 @@ async fn review_survey(
     users: &impl Users,
     mut survey: Survey,
 ) -> Result<Vec<Case>, StoreError> {
-    survey.cases.retain(|case| case.holder.is_none());
     if !survey.cases.iter().any(has_pod) {
         return Ok(survey.cases);
     }
@@ -45,7 +44,8 @@ async fn review_survey(
     let mut current = CurrentUsers::new(store, &survey, &found).await?;
     for before in std::mem::take(&mut survey.cases) {
         if before.users.iter().all(|user| found.has(user)) {
-            survey.cases.extend(current.decide(before, None));
+            let holder = before.owner.clone();
+            survey.cases.extend(current.decide(before, holder));
         } else {
             survey.cases.push(before);
         }
@@ -64,11 +64,11 @@ pub struct FindingReview {
     survey: Survey,
 }
 
-/// Returns the address of a finding that a free address in use may have.
+/// Returns the address of a finding that depends on who really uses it.
 fn used_address(finding: &AnyFinding) -> Option<IpAddr> {
-    use FindingKind::{OutsidePools, UsedTwice, UsedUnallocated, UsedUnreserved};
+    use FindingKind::{OutsidePools, UsedByOther, UsedTwice, UsedUnallocated, UsedUnreserved};
     match finding.kind.basic()? {
-        UsedUnallocated | UsedUnreserved | UsedTwice | OutsidePools => {
+        UsedUnallocated | UsedUnreserved | UsedTwice | UsedByOther | OutsidePools => {
             finding.object.name.parse().ok()
         }
         _ => None,
@@ -90,8 +90,9 @@ impl FindingReview {
         }
         let mut survey = survey_of(cache, missing, is_canal, ips);
         survey.cases.retain(|case| {
-            let may_change = case.is_in_doubt() || !case.needs_only_reservation();
-            case.holder.is_none() && has_pod(case) && may_change
+            let may_change =
+                case.is_in_doubt() || case.is_only_secondary() || !case.needs_only_reservation();
+            has_pod(case) && may_change
         });
         Self { survey }
     }
@@ -109,18 +110,26 @@ impl FindingReview {
         let left = BTreeSet::from_iter(findings.iter().filter_map(used_address));
         self.survey.cases.retain(|case| left.contains(&case.ip));
         let mut cases = BTreeMap::from_iter(self.survey.cases.iter().map(|case| (case.ip, None)));
+        let held = self
+            .survey
+            .cases
+            .iter()
+            .filter(|case| case.holder.is_some());
+        let allocated = held.map(|case| case.ip).collect();
         for case in review_survey(store, users, self.survey).await? {
             cases.insert(case.ip, Some(case));
         }
-        Ok(Reviewed { cases })
+        Ok(Reviewed { cases, allocated })
     }
 }
 
-/// What a second read has found out about some free addresses.
+/// What a second read has found out about some addresses.
 #[derive(Clone, Debug, Default)]
 pub struct Reviewed {
     /// `None` if nothing is wrong with the address.
     cases: BTreeMap<IpAddr, Option<Case>>,
+    /// Those that have an owner, who may still use them if their case has ended.
+    allocated: BTreeSet<IpAddr>,
 }
 
 impl FromIterator<Case> for Reviewed {
@@ -128,6 +137,7 @@ impl FromIterator<Case> for Reviewed {
         let cases = cases.into_iter().map(|case| (case.ip, Some(case)));
         Self {
             cases: cases.collect(),
+            ..Self::default()
         }
     }
 }
@@ -144,8 +154,12 @@ impl Reviewed {
             return findings;
         }
         let correct = |finding: AnyFinding| {
-            let case = used_address(&finding).and_then(|ip| self.cases.get(&ip));
-            match case {
+            let Some(ip) = used_address(&finding) else {
+                return Some(finding);
+            };
+            let is_about_pool = finding.kind.basic() == Some(FindingKind::OutsidePools);
+            match self.cases.get(&ip) {
+                Some(_) if is_about_pool && self.allocated.contains(&ip) => Some(finding),
                 Some(case) => finding_of(case.as_ref()?, finding),
                 None => Some(finding),
             }
@@ -158,24 +172,28 @@ impl Reviewed {
 
 /// Returns a finding as its reviewed case has it; `None` if that disproves it.
 fn finding_of(case: &Case, mut finding: AnyFinding) -> Option<AnyFinding> {
-    let [user] = case.users.as_slice() else {
-        return Some(finding);
-    };
     if case.obstacle == Some(Obstacle::StaleStatus) {
         return None;
     }
+    let is_shared = case.users.len() > 1;
+    let pods = case.pods();
+    let has_lost_pods = pods.len() < finding.pods.len();
     match finding.kind.basic()? {
-        FindingKind::UsedTwice => return None,
-        FindingKind::OutsidePools => return Some(finding),
-        _ => {}
+        FindingKind::OutsidePools | FindingKind::UsedByOther => return Some(finding),
+        _ if is_shared && !has_lost_pods => return Some(finding),
+        _ if is_shared => {}
+        // A free address has a second finding.
+        FindingKind::UsedTwice if case.holder.is_none() => return None,
+        _ => finding.kind = AnyFindingKind::Basic(case.finding_kind()),
     }
-    finding.kind = AnyFindingKind::Basic(case.finding_kind());
-    finding.message = if case.needs_only_reservation() {
-        format!("reported by {user}, which bypasses IPAM, and not reserved")
-    } else {
-        format!("reported by {user}, not allocated")
+    let users = Vec::from_iter(case.users.iter().map(ToString::to_string)).join(" and ");
+    finding.message = match &case.holder {
+        Some(holder) => format!("reported by {users}, allocated to {holder}"),
+        None if case.needs_only_reservation() => {
+            format!("reported by {users}, which bypasses IPAM, and not reserved")
+        }
+        None => format!("reported by {users}, not allocated"),
     };
-    let pod = user.pod();
-    finding.pods = Vec::from_iter(pod.map(|pod| (pod.namespace.clone(), pod.name.clone())));
+    finding.pods = pods;
     Some(finding)
 }

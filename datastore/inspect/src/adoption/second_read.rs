@@ -16,9 +16,10 @@ use ipam::{Attribute, Block, BlockCidr, Datastore, Family, IpNet, StoreError, Ta
 use ipam_accounting::facts::classify;
 use ipam_objects::facts::PodNetwork;
 
-use super::case::{Case, Holder, Obstacle, User, UserKind};
+use super::case::{Case, Obstacle, User, UserKind};
 use super::current::CurrentUsers;
 use super::handles::of_unknown_sandbox;
+use super::holder::Holder;
 use super::survey::Survey;
 use super::users::{FEW, Found, Users, Wanted};
 
@@ -226,7 +227,7 @@ impl Rows {
         }
         let holder = entry.map(|entry| {
             let (class, node) = classify(entry.handle.as_deref(), &entry.active, &entry.alternate);
-            Holder { class, node }
+            Holder::new(class, node)
         });
         let mut case = users.decide(before, holder)?;
         case.lost_block = self.is_lost(cidr).then_some(cidr);

@@ -10,8 +10,9 @@ use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId};
 use ipam_accounting::inventory::{BlockOwner, RowState, Slot};
 use ipam_accounting::{Evidence as _, Inventory};
 
-use super::case::{Case, Holder, Obstacle, User, UserKind};
+use super::case::{Case, Obstacle, User, UserKind};
 use super::handles::KnownHandles;
+use super::holder::Holder;
 
 /// The addresses that are not allocated to the one pod or node that reports them.
 #[derive(Clone, Debug, Default)]
@@ -242,7 +243,7 @@ fn node_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, node: NodeId) -> 
     Some(user)
 }
 
-fn holder<'a>(cache: &'a Inventory, slot: &Slot) -> Holder<'a> {
+fn holder(cache: &Inventory, slot: &Slot) -> Holder {
     let class = match slot.class() {
         OwnerClass::Pod(pod) => OwnerClass::Pod(cache.pod_name(pod)),
         OwnerClass::Vm(vm) => OwnerClass::Vm(vm.map(|vm| cache.vm_name(vm))),
@@ -252,7 +253,7 @@ fn holder<'a>(cache: &'a Inventory, slot: &Slot) -> Holder<'a> {
         OwnerClass::Other => OwnerClass::Other,
     };
     let node = slot.node().map(|node| cache.node_text(node));
-    Holder { class, node }
+    Holder::new(class, node)
 }
 
 /// Returns the name of the smallest pool that contains an address.

@@ -27,7 +27,7 @@ impl About {
             ServiceAddressUsed => Self::Address,
             TunnelMissing | OtherPlugin | NodeNotReady | NodeBorrows => Self::Node,
             NamespaceWithoutRoom => Self::Namespace,
-            PoolContainsServices | NoPool => Self::Pools,
+            PoolContainsServices | NoPool | BlockSizeMismatch => Self::Pools,
             _ => return None,
         })
     }

@@ -177,7 +177,7 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
         "10.0.0.6 virtual-machine: pod ns/vm",
         "10.0.0.7 not-running: pod ns/crashed",
         "10.0.0.10 stale-annotation: pod ns/moved",
-        "10.0.0.12 not-in-status: pod ns/multi",
+        "10.0.0.12 not-in-status: ",
         "10.0.0.13 reported-twice: pod ns/on-tunnel",
         "10.0.0.14 tunnel-handle-taken: node a",
         "10.0.0.15 Changed",
@@ -188,7 +188,7 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
     let unprotected = Vec::from_iter(unprotected.map(|a| a.case.ip));
     assert_eq!(
         unprotected,
-        [3, 5, 6, 7, 12, 13, 14].map(|n| ip(&format!("10.0.0.{n}")))
+        [3, 5, 6, 7, 13, 14].map(|n| ip(&format!("10.0.0.{n}")))
     );
 }
 

@@ -91,6 +91,13 @@ impl PodNetwork {
         self.facts.vouches() && !has_ended
     }
 
+    /// Returns whether the kubelet reports neither a sandbox nor an address. The annotations then
+    /// prove no use: a backup or a copied manifest has those of another pod.
+    pub fn awaits_sandbox(&self) -> bool {
+        // The kubelet may never update the status of a mirror pod.
+        self.was_sandbox_down && !self.facts.reported && !self.runs && !self.facts.mirror
+    }
+
     /// Returns whether the status has an address only from a sandbox that was replaced. The kubelet
     /// writes the status before it creates a sandbox, and again only after it has pulled the images.
     ///
