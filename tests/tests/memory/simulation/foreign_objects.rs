@@ -99,7 +99,7 @@ fn dump(objects: &[Value], group: ApiGroup) -> NamedTempFile {
     let mut items = vec![
         json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "node-1" } }),
         json!({ "apiVersion": group.api_version(), "kind": "IPPool",
-            "metadata": { "name": "p" }, "spec": { "cidr": "10.0.0.0/16", "blockSize": 30 } }),
+            "metadata": { "name": "p" }, "spec": { "cidr": "10.0.0.0/16", "blockSize": 32 } }),
     ];
     // Pods of two namespaces show that the list of pods is complete.
     for namespace in ["a", "b"] {

@@ -273,7 +273,7 @@ fn a_page_of_another_kind_makes_only_that_kind_unknown() {
 #[test]
 fn a_page_of_rows_causes_no_findings_about_the_other_rows() {
     let row = |kind: &str, name: &str, spec: Value| json!({"apiVersion": CALICO, "kind": kind, "metadata": {"name": name}, "spec": spec});
-    let pool = |name: &str, cidr: &str| row("IPPool", name, json!({"cidr": cidr}));
+    let pool = |name: &str, cidr: &str| row("IPPool", name, json!({"cidr": cidr, "blockSize": 28}));
     let affinity = |net: &str, node: &str| {
         let spec = json!({"cidr": format!("{net}/28"), "node": node, "state": "confirmed",
             "deleted": "false"});
