@@ -96,10 +96,16 @@ fn pod(namespace: &str, name: &str, ip: IpAddr) -> Value {
 
 /// Writes a dump of the objects, in a cluster with one node and no pods of the corpus.
 fn dump(objects: &[Value], group: ApiGroup) -> NamedTempFile {
+    let is_single = |object: &Value| object["spec"]["cidr"] == "10.0.0.0/32";
+    let block_size = if objects.iter().any(is_single) {
+        32
+    } else {
+        30
+    };
     let mut items = vec![
         json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "node-1" } }),
         json!({ "apiVersion": group.api_version(), "kind": "IPPool",
-            "metadata": { "name": "p" }, "spec": { "cidr": "10.0.0.0/16", "blockSize": 32 } }),
+            "metadata": { "name": "p" }, "spec": { "cidr": "10.0.0.0/16", "blockSize": block_size } }),
     ];
     // Pods of two namespaces show that the list of pods is complete.
     for namespace in ["a", "b"] {
