@@ -1,6 +1,7 @@
 //! The current objects of the server, and their recent changes.
 
 mod churn;
+pub mod given;
 pub mod history;
 pub mod writes;
 
@@ -28,14 +29,14 @@ pub const NODES: &str = "nodes";
 
 /// Number of allocated addresses of a node.
 pub const ADDRESSES_PER_NODE: u32 = 200;
-/// A prime that scatters the pods over the blocks, so that their lists have unrelated orders.
-const SCATTER: u64 = 2_654_435_761;
 
 pub struct Cluster {
     pub revision: u32,
     /// The allocated addresses that never had a pod.
     pub leaks: BTreeSet<Ipv4Addr>,
     pub outcome: Outcome,
+    /// Otherwise all objects are stored, and clients may write them at will.
+    pub is_generated: bool,
     nodes: u32,
     /// By number; `None` for a leak.
     pods: Vec<Option<Pod>>,
@@ -49,20 +50,28 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates a cluster in which all `addresses` have a handle, and all but `leaks` have a pod.
-    pub fn new(addresses: u32, leaks: u32) -> Self {
-        let nodes = addresses.div_ceil(ADDRESSES_PER_NODE);
-        let mut cluster = Self {
+    fn empty() -> Self {
+        Self {
             revision: FIRST_REVISION,
             leaks: BTreeSet::new(),
             outcome: Outcome::default(),
-            nodes,
+            is_generated: true,
+            nodes: 0,
             pods: Vec::new(),
             handles: Vec::new(),
             blocks: Vec::new(),
             stored: BTreeMap::new(),
             histories: BTreeMap::new(),
             clock: MonotonicClock::start(),
+        }
+    }
+
+    /// Creates a cluster in which all `addresses` have a handle, and all but `leaks` have a pod.
+    pub fn new(addresses: u32, leaks: u32) -> Self {
+        let nodes = addresses.div_ceil(ADDRESSES_PER_NODE);
+        let mut cluster = Self {
+            nodes,
+            ..Self::empty()
         };
         cluster.add_sandboxes(addresses);
         cluster.plant_leaks(leaks);
@@ -80,8 +89,8 @@ impl Cluster {
             .collect();
         let revision = FIRST_REVISION;
         for number in 0..addresses {
-            let place = u64::from(number) * SCATTER % u64::from(addresses);
-            let block = place / u64::from(ADDRESSES_PER_NODE / BLOCKS_PER_NODE);
+            let place = names::scattered(number, addresses);
+            let block = place / (ADDRESSES_PER_NODE / BLOCKS_PER_NODE);
             let sandbox = blocks[block as usize].assign(number, 0);
             let stage = Stage::Running;
             self.pods.push(Some(Pod {
@@ -107,6 +116,9 @@ impl Cluster {
 
     /// Returns all objects of a resource, sorted by their keys.
     pub fn list(&self, resource: &str) -> Vec<Object> {
+        if let Some(stored) = self.stored.get(resource) {
+            return stored.values().cloned().collect();
+        }
         match resource {
             PODS => self
                 .pods
@@ -123,17 +135,14 @@ impl Cluster {
                 blocks.sort_by_cached_key(Object::key);
                 blocks
             }
-            _ => self
-                .stored
-                .get(resource)
-                .into_iter()
-                .flat_map(BTreeMap::values)
-                .cloned()
-                .collect(),
+            _ => Vec::new(),
         }
     }
 
     pub fn get(&self, resource: &str, key: &Key) -> Option<Object> {
+        if let Some(stored) = self.stored.get(resource) {
+            return stored.get(key).cloned();
+        }
         let name = &key.name;
         let candidate = match resource {
             PODS => Object::Pod((*self.pods.get(names::number_of_pod(name)?)?)?),
@@ -142,7 +151,7 @@ impl Cluster {
                 names::number_of_node(name).filter(|n| *n < self.nodes)?,
             )),
             BLOCKS => Object::Block(self.blocks.get(names::number_of_block(name)?)?.clone()?),
-            _ => self.stored.get(resource)?.get(key)?.clone(),
+            _ => return None,
         };
         (candidate.key() == *key).then_some(candidate)
     }

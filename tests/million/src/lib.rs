@@ -4,9 +4,11 @@
 //! them. [`run`] compares the operator with a [`reader`] of the same lists, and prints a table of
 //! goals. `tests/long/million` builds and runs it.
 //!
-//! [`probe`], [`process`] and [`report`] serve the measurements of `ipam-tests`, too.
+//! The other large tests use this server and this [`generator`], too, and the measurements of
+//! `ipam-tests` use [`probe`], [`process`] and [`report`].
 
 mod cluster;
+pub mod generator;
 mod objects;
 pub mod probe;
 pub mod process;

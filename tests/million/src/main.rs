@@ -20,6 +20,13 @@ enum Command {
         #[arg(long)]
         decode: bool,
     },
+    /// Print the dump of a cluster with this many allocated addresses.
+    Dump {
+        addresses: u32,
+        /// Print YAML instead of JSON.
+        #[arg(long)]
+        yaml: bool,
+    },
 }
 
 fn main() -> std::io::Result<ExitCode> {
@@ -29,6 +36,11 @@ fn main() -> std::io::Result<ExitCode> {
             checks.print();
             let (_, missed) = checks.count();
             Ok(ExitCode::from(u8::from(missed > 0)))
+        }
+        Command::Dump { addresses, yaml } => {
+            let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+            ipam_million::generator::write_dump(addresses, yaml, &mut out)?;
+            Ok(ExitCode::SUCCESS)
         }
         Command::Read { port, decode } => {
             let read = reader::read(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), decode)?;

@@ -95,6 +95,10 @@ impl Object {
             (Self::Pod(pod), "app.kubernetes.io/name") => pod.sandbox.app().to_string(),
             (Self::Pod(pod), "team") => pod.sandbox.namespace().to_string(),
             (Self::Node(_), _) => self.value()["metadata"]["labels"][key].as_str()?.into(),
+            (Self::Stored(_), "spec.nodeName" | "status.phase" | "status.podIP") => {
+                let (part, field) = key.split_once('.')?;
+                self.value()[part][field].as_str()?.into()
+            }
             (Self::Stored(stored), _) => stored.labels[key].as_str()?.into(),
             _ => return None,
         })

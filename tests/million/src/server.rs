@@ -11,6 +11,7 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -29,6 +30,7 @@ use tokio::task::JoinSet;
 use tokio::time::interval;
 
 use crate::cluster::Cluster;
+pub use crate::cluster::given::GivenObjects;
 pub use crate::cluster::writes::Outcome;
 pub use crate::cluster::{BLOCKS, HANDLES, PODS};
 
@@ -72,6 +74,12 @@ impl Limits {
         list_rate: f64::INFINITY,
         page_rate: f64::INFINITY,
     };
+
+    /// The same in a cluster in which no pod changes.
+    pub const QUIET: Self = Self {
+        churn: 0.0,
+        ..Self::REAL
+    };
 }
 
 /// What has happened to the lists and watches of all objects of a resource.
@@ -94,6 +102,8 @@ struct State {
     cluster: Mutex<Cluster>,
     snapshots: Mutex<list::Snapshots>,
     counts: Mutex<BTreeMap<String, Counts>>,
+    /// Gets a byte for each request.
+    tally: Option<File>,
 }
 
 impl State {
@@ -133,9 +143,23 @@ impl Server {
     /// # Errors
     /// No port or thread is available.
     pub fn start(addresses: u32, leaks: u32, limits: Limits) -> io::Result<Self> {
+        Self::serving(Cluster::new(addresses, leaks), limits, None)
+    }
+
+    /// Starts a server with the objects of a test, which only its clients change. It judges no write,
+    /// and adds a byte to `tally` for each request, so that another process can count them.
+    ///
+    /// # Errors
+    /// No port or thread is available.
+    pub fn with_objects(objects: GivenObjects, tally: File) -> io::Result<Self> {
+        Self::serving(objects.into(), Limits::QUIET, Some(tally))
+    }
+
+    fn serving(cluster: Cluster, limits: Limits, tally: Option<File>) -> io::Result<Self> {
         let state = Arc::new(State {
             limits,
-            cluster: Cluster::new(addresses, leaks).into(),
+            tally,
+            cluster: cluster.into(),
             clock: MonotonicClock::start(),
             snapshots: Mutex::default(),
             counts: Mutex::default(),

@@ -100,7 +100,7 @@ pub async fn fill(plane: &mut ControlPlane, nodes: u32, detail: Detail) {
     })
     .await;
     each("blocks", 0..nodes, async |node| {
-        let (key, mut block) = objects::block(node);
+        let (key, mut block) = objects::block(node, nodes);
         if detail == Detail::Full {
             details::add_to_block(&mut block);
         }
@@ -143,7 +143,8 @@ async fn pods_and_handles(plane: &mut ControlPlane, store: &KubeStore, nodes: u3
         }
         (format!("{name}/ipamhandles"), handle)
     });
-    let pods = objects::places(nodes).map(objects::pod).map(|mut pod| {
+    let workloads = (0..nodes).flat_map(|node| objects::workloads(node, nodes));
+    let pods = workloads.map(objects::pod).map(|mut pod| {
         pod["metadata"]["creationTimestamp"] = added["creationTimestamp"].clone();
         if detail == Detail::Full {
             details::add_to_pod(&mut pod);

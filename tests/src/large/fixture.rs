@@ -3,9 +3,12 @@
 
 use std::path::PathBuf;
 
+use ipam_million::generator::Workload;
 use ipam_objects::ApiGroup;
+use serde_json::json;
 
 use super::fill::fill;
+use super::objects;
 use crate::control_plane::{ControlPlane, snapshot};
 use crate::say;
 
@@ -20,7 +23,9 @@ pub enum Detail {
 
 /// Returns the folder with the data. The first use creates the data.
 pub async fn fixture(group: ApiGroup, nodes: u32, detail: Detail) -> PathBuf {
+    let samples = json!([objects::node(0), objects::pod(Workload::new(0, 0, 1))]).to_string();
     let sources = [
+        &samples,
         include_str!("objects.rs"),
         include_str!("details.rs"),
         include_str!("fill.rs"),

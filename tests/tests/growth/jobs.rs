@@ -5,16 +5,15 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use futures::{StreamExt as _, stream};
+use ipam_million::server::{GivenObjects, Server};
 use ipam_tests::say;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use crate::cluster::{Cluster, Shape};
 use crate::cost::{Costs, OUTPUT, REQUESTS};
-use crate::server::{Objects, serve};
 use crate::{commands, operator};
 
 /// The variable that tells a process its job and its cluster.
@@ -35,7 +34,7 @@ pub enum Job {
 /// A cluster, with a folder that has its files and the folders of its jobs.
 struct Site {
     cluster: Cluster,
-    objects: Objects,
+    objects: GivenObjects,
     folder: TempDir,
 }
 
@@ -61,7 +60,7 @@ impl Site {
         }
         Self {
             cluster,
-            objects: Objects::new(objects),
+            objects: GivenObjects::new(objects),
             folder,
         }
     }
@@ -71,15 +70,17 @@ impl Site {
     async fn run(&self, test: &str, job: &Job) -> Result<Costs, String> {
         let folder = tempfile::tempdir_in(&self.folder).expect("a folder");
         let file = |name| folder.path().join(name);
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        write_kubeconfig(&file("kubeconfig"), &listener);
+        let kubeconfig = file("kubeconfig");
         let requests = File::create(file(REQUESTS)).expect("a file");
+        let objects = self.objects.clone();
         let mut process = process(test, folder.path());
         process.env(JOB, json!([job, self.cluster]).to_string());
-        let status = tokio::select! {
-            ended = tokio::task::spawn_blocking(move || process.status()) => ended.expect("ends"),
-            () = serve(listener, self.objects.clone(), requests) => panic!("the server has ended"),
+        let served = move || {
+            let server = Server::with_objects(objects, requests)?;
+            std::fs::write(kubeconfig, server.kubeconfig())?;
+            process.status()
         };
+        let status = tokio::task::spawn_blocking(served).await.expect("ends");
         let read = |name| std::fs::read_to_string(file(name)).expect("readable");
         if status.expect("runs").success() {
             return Ok(serde_json::from_str(&read(COSTS)).expect("costs"));
@@ -88,15 +89,6 @@ impl Site {
         let lines = Vec::from_iter(output.lines());
         Err(lines[lines.len().saturating_sub(16)..].join("\n"))
     }
-}
-
-fn write_kubeconfig(path: &Path, listener: &TcpListener) {
-    let server = format!("http://{}", listener.local_addr().expect("bound"));
-    let config = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
-        "clusters": [{"name": "c", "cluster": {"server": server}}],
-        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
-        "users": [{"name": "u", "user": {}}]});
-    std::fs::write(path, config.to_string()).expect("written");
 }
 
 /// Returns a call of one test of this program, without the settings of the user.

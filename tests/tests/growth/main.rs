@@ -11,7 +11,6 @@ mod commands;
 mod cost;
 mod jobs;
 mod operator;
-mod server;
 
 use std::alloc::System;
 use std::collections::BTreeSet;

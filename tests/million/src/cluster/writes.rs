@@ -92,7 +92,7 @@ impl Cluster {
         object: Value,
     ) -> Result<Object, Refusal> {
         let number = self.number_of_leaked_handle(resource, key);
-        if number.is_none() && !HARMLESS.contains(&resource) {
+        if self.is_generated && number.is_none() && !HARMLESS.contains(&resource) {
             let violation = format!("{} {resource}/{}", what.as_str(), key.name);
             self.outcome.violations.push(violation);
             if [PODS, NODES, BLOCKS, HANDLES].contains(&resource) {

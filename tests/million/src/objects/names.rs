@@ -19,6 +19,14 @@ const PODS_PER_APP: u32 = 20;
 pub const POOL: &str = "10.0.0.0/10";
 /// Start of the name of every handle.
 pub const HANDLE_PREFIX: &str = "k8s-pod-network.";
+/// A prime that is larger than any number of pods.
+const SCATTER: u64 = 2_654_435_761;
+
+/// Returns another number below `count` for each of them, so that the lists of pods and of blocks
+/// have unrelated orders.
+pub fn scattered(number: u32, count: u32) -> u32 {
+    (u64::from(number) * SCATTER % u64::from(count)) as u32
+}
 
 /// A pod with its address and its handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -50,8 +50,9 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns `None` if the path is not served.
-    pub fn parse(head: &Parts) -> Option<Self> {
+    /// Returns `None` if the path is not served. Only generated objects are served as protobuf,
+    /// because the schema has only their fields.
+    pub fn parse(head: &Parts, is_generated: bool) -> Option<Self> {
         let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
         let (version, rest) = split_version(&path)?;
         let (resource, key) = match rest.split('/').collect::<Vec<_>>()[..] {
@@ -67,12 +68,13 @@ impl Request {
             .headers
             .get(ACCEPT)
             .and_then(|value| value.to_str().ok());
+        let has_protobuf = is_generated && [PODS, NODES].contains(&resource);
         Some(Self {
             version,
             resource: resource.into(),
             selector: selector(&key, &parameters),
             key,
-            format: negotiate(accept.unwrap_or_default(), resource),
+            format: negotiate(accept.unwrap_or_default(), has_protobuf),
             parameters,
         })
     }
@@ -146,12 +148,11 @@ fn selector(key: &Key, parameters: &BTreeMap<String, String>) -> Selector {
 }
 
 /// Returns the first format of an `Accept` header that the resource has.
-fn negotiate(accept: &str, resource: &str) -> Format {
+fn negotiate(accept: &str, has_protobuf: bool) -> Format {
     let mut formats = accept.split(',').map(|media| Format {
         is_protobuf: media.trim().starts_with(PROTOBUF),
         is_metadata: media.contains(PARTIAL),
     });
-    let has_protobuf = [PODS, NODES].contains(&resource);
     formats
         .find(|format| !format.is_protobuf || format.is_metadata || has_protobuf)
         .unwrap_or_default()

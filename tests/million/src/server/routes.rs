@@ -1,5 +1,6 @@
 //! Discovery, and the requests for single objects.
 
+use std::io::Write as _;
 use std::sync::Arc;
 
 use http::Method;
@@ -15,10 +16,14 @@ use crate::objects::{CALICO, Key, Object};
 
 pub async fn answer(state: Arc<State>, request: http::Request<Incoming>) -> Response {
     let (head, body) = request.into_parts();
+    if let Some(mut tally) = state.tally.as_ref() {
+        tally.write_all(b".").expect("written");
+    }
     if let Some(document) = discovery(head.uri.path()) {
         return response::json(200, &document);
     }
-    let Some(request) = Request::parse(&head) else {
+    let is_generated = state.cluster().is_generated;
+    let Some(request) = Request::parse(&head, is_generated) else {
         return response::failure(
             404,
             "NotFound",

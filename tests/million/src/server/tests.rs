@@ -4,10 +4,7 @@ use super::*;
 use crate::objects::{FIRST_REVISION, Format};
 use crate::probe::ask;
 
-const QUIET: Limits = Limits {
-    churn: 0.0,
-    ..Limits::REAL
-};
+const QUIET: Limits = Limits::QUIET;
 
 fn get(server: &Server, path: &str) -> (u16, Value) {
     let (code, body) = ask(server.address().port(), path).expect("a response");
@@ -61,6 +58,22 @@ fn selectors_select() {
             "{query}"
         );
     }
+}
+
+#[test]
+fn given_objects_are_selected_and_requests_are_counted() {
+    let pod = |name: &str, node: &str| {
+        json!({ "kind": "Pod", "metadata": { "namespace": "ns", "name": name },
+            "spec": { "nodeName": node } })
+    };
+    let objects = GivenObjects::new(vec![pod("p", "a"), pod("q", "b")]);
+    let tally = tempfile::NamedTempFile::new().expect("a file");
+    let server = Server::with_objects(objects, tally.reopen().expect("a file")).expect("a server");
+    let (_, list) = get(&server, "/api/v1/pods?fieldSelector=spec.nodeName%3Db");
+    let (_, on_b) = get(&server, "/api/v1/namespaces/ns/pods/q");
+    assert_eq!(on_b["spec"]["nodeName"], "b");
+    assert_eq!(list["items"], json!([on_b]));
+    assert_eq!(std::fs::read(&tally).expect("readable").len(), 2);
 }
 
 #[test]

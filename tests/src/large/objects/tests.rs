@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use ipam_objects::facts::CoreObject;
 use serde::Deserialize as _;
@@ -9,7 +10,7 @@ use super::*;
 fn every_pod_has_one_address_and_one_handle_and_blocks_agree() {
     let mut allocated: BTreeMap<String, Ipv4Addr> = BTreeMap::new();
     for node in 0..NODES {
-        let (_, block) = block(node);
+        let (_, block) = block(node, NODES);
         assert!(
             block.defects(chrono::DateTime::UNIX_EPOCH).is_empty(),
             "block of node {node}"
@@ -24,15 +25,12 @@ fn every_pod_has_one_address_and_one_handle_and_blocks_agree() {
     }
     assert_eq!(allocated.len() as u32, PODS + NODES + LEAKS);
     let mut names = BTreeSet::new();
-    for place in places(NODES) {
-        assert_eq!(
-            allocated.get(&handle_id(place.pod)),
-            Some(&address(place.node, place.ordinal))
-        );
-        assert!(
-            names.insert((pod_namespace(place.pod), pod_name(place.pod))),
-            "one pod of a name"
-        );
+    for node in 0..NODES {
+        for (pod, ordinal) in workloads(node, NODES).zip(1..) {
+            assert_eq!(allocated.get(&pod.handle()), Some(&address(node, ordinal)));
+            let is_new = names.insert((pod.namespace(), pod.name()));
+            assert!(is_new, "one pod of a name");
+        }
     }
     assert_eq!(names.len() as u32, PODS);
     let with_row: BTreeSet<String> = handles(NODES).map(|(_, handle)| handle.id).collect();
@@ -42,12 +40,10 @@ fn every_pod_has_one_address_and_one_handle_and_blocks_agree() {
 
 #[test]
 fn a_pod_reports_the_address_that_its_block_has() {
-    let place = places(NODES).nth(77_777).expect("there are more");
-    let facts = CoreObject::deserialize(pod(place)).expect("a pod").pod();
-    assert_eq!(
-        facts.ips.as_slice(),
-        [std::net::IpAddr::from(address(place.node, place.ordinal))]
-    );
-    assert_eq!(facts.node, Some(node_name(place.node)));
+    let workload = workloads(1244, NODES).nth(7).expect("there are more");
+    let facts = CoreObject::deserialize(pod(workload)).expect("a pod").pod();
+    assert_eq!(facts.ips.as_slice(), [Ipv4Addr::new(10, 4, 220, 8)]);
+    assert_eq!(cidr(1244).to_string(), "10.4.220.0/26");
+    assert_eq!(facts.node, Some(node_name(1244)));
     assert!(facts.reported && facts.finished.is_none() && !facts.unclear);
 }
