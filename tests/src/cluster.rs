@@ -19,6 +19,7 @@ mod restore;
 pub mod scenario;
 mod settings;
 pub mod soak;
+pub mod stalls;
 mod taints;
 pub mod view;
 pub mod writes;
@@ -28,7 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agents::Agents;
-use checker::{Checker, Limits};
+use checker::{Checker, Limits, Reclaimed};
 use http::Method;
 use ipam::MonotonicClock;
 use ipam_client::{Connection, KubeStore};
@@ -44,7 +45,7 @@ use writes::Write;
 
 pub use self::restore::BeforeRestore;
 use crate::control_plane::{ControlPlane, Process, create, free_ports, helm, tool};
-use crate::proxy::Proxy;
+use crate::proxy::{Overdue, Proxy};
 use crate::{repo, say};
 
 /// Interval at which waiting pods and the operator's processes are checked.
@@ -234,7 +235,7 @@ impl TestCluster {
     }
 
     /// Installs the operator. With `proxied`, its requests pass a proxy, so that a scenario can
-    /// interrupt them.
+    /// interrupt them, and the checker learns when the control plane keeps the operator waiting.
     pub async fn install(&self, values: &[&str], proxied: bool) {
         self.helm("install", &[&["--create-namespace"], values].concat())
             .await;
@@ -242,10 +243,23 @@ impl TestCluster {
         let mut access = plane.access_as(&plane.token_of(NAMESPACE, NAME).await);
         if proxied {
             let connection = Connection::new(access).await.expect("a client");
-            let start = || Proxy::start_secure(connection.client());
+            let start = || self.start_proxy(connection.client());
             access = self.proxy.get_or_init(start).await.access();
         }
         self.operators().allow(access.kubeconfig.expect("a file"));
+    }
+
+    async fn start_proxy(&self, client: Client) -> Proxy {
+        let proxy = Proxy::start_secure(client).await;
+        let observers = self.observers.clone();
+        proxy.report_overdue(move |change| {
+            let stalls = &mut lock(&observers.checker).stalls;
+            match change {
+                Overdue::Began => stalls.begin(observers.clock.elapsed()),
+                Overdue::Ended => stalls.end(observers.clock.elapsed()),
+            }
+        });
+        proxy
     }
 
     /// Removes the operator and its Lease, so that another one can be installed.
@@ -388,10 +402,10 @@ impl TestCluster {
         assert!(wrong.is_empty(), "{}\n{wrong:#?}", self.operators().logs());
         let ProcessUsage { starts, peak_mib } = self.operators().usage();
         let checker = self.checker();
-        let times = |disturbed: bool| {
+        let times = |disturbed: bool, time: fn(&Reclaimed) -> Duration| {
             let leaks = checker.reclaimed();
             let leaks = leaks.filter(|leak| leak.after_disturbance.is_some() == disturbed);
-            distribution(leaks.map(|leak| leak.took).collect())
+            distribution(leaks.map(time).collect())
         };
         let recovery = checker
             .reclaimed()
@@ -399,12 +413,14 @@ impl TestCluster {
         say(format!(
             "{}: {} leaks reclaimed; {starts} starts of the operator, {peak_mib:.0} MiB at most\n\
              by the operator alone, before its first disturbance: {}\n\
+             the same without its waits for the control plane: {}\n\
              by the operator alone, afterwards: {}\n\
              those that a disturbance delayed, counted from the last one: {}",
             self.group,
             checker.leaks("").1,
-            times(false),
-            times(true),
+            times(false, |leak| leak.took),
+            times(false, |leak| leak.own_delay),
+            times(true, |leak| leak.took),
             distribution(recovery.collect()),
         ));
     }
@@ -419,7 +435,7 @@ fn distribution(mut times: Vec<Duration>) -> String {
 }
 
 /// Returns the time in seconds that a share of the sorted times does not exceed.
-pub fn percentile(times: &[Duration], percent: usize) -> f64 {
+fn percentile(times: &[Duration], percent: usize) -> f64 {
     let time = times.get(percent * times.len().saturating_sub(1) / 100);
     time.copied().unwrap_or_default().as_secs_f64()
 }

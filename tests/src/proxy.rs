@@ -1,11 +1,12 @@
 //! A proxy in front of an API server that injects network faults.
 
 mod altered;
+mod overdue;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::Router;
@@ -25,6 +26,7 @@ use tempfile::TempDir;
 use tokio::task::{AbortHandle, JoinSet};
 
 use self::altered::{earlier, with_invalid_objects};
+pub use self::overdue::Overdue;
 use crate::control_plane::ControlPlane;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -96,6 +98,7 @@ struct Shared {
     /// Delay of each request, and the length of the longest chain of answered requests in which
     /// each has arrived after the answer to the one before.
     trips: Arc<Mutex<(Duration, u32)>>,
+    overdue: Arc<OnceLock<overdue::Listener>>,
 }
 
 impl Shared {
@@ -179,6 +182,7 @@ impl Proxy {
             clock: MonotonicClock::start(),
             rates: Arc::default(),
             trips: Arc::default(),
+            overdue: Arc::default(),
         };
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         listener.set_nonblocking(true).expect("set");
@@ -278,6 +282,12 @@ impl Proxy {
     /// with a [delay](Self::delay).
     pub fn round_trips(&self) -> u32 {
         lock(&self.shared.trips).1
+    }
+
+    /// Reports the responses of the API server that are overdue, from now on.
+    pub fn report_overdue(&self, listener: impl Fn(Overdue) + Send + Sync + 'static) {
+        let is_first = self.shared.overdue.set(Arc::new(listener)).is_ok();
+        assert!(is_first, "there is a listener already");
     }
 
     /// Returns the access to the proxy.
@@ -447,7 +457,8 @@ async fn pass(shared: Shared, mut request: Request) -> Response {
             .await
             .map(with_invalid_objects),
         other => {
-            let answer = forward(&shared.client, request).await;
+            let answer = forward(&shared.client, request);
+            let answer = overdue::reported(shared.overdue.get(), &text, answer).await;
             if other.is_some() {
                 Response::new(broken(b"{\"kind\""))
             } else {

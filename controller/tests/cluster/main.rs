@@ -13,8 +13,9 @@ use ipam_tests::{files, program, speed};
 use tokio::sync::Mutex;
 
 /// A leak may wait for the grace period of 3 s, for a scan after 1.5 s, and for the 10 s that the
-/// 500 leaks of all scenarios need at 50 releases per second. The other limits leave room for a
-/// machine that is busy with other tests.
+/// 500 leaks of all scenarios need at 50 releases per second. The time in which the operator waits
+/// for an overloaded control plane does not count. The other limits leave room for a machine that is
+/// busy with other tests.
 const LIMITS: Limits = Limits {
     reclaim: Duration::from_millis(3_000 + 1_500 + 10_000),
     recovery: Duration::from_secs(60),

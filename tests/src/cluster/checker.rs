@@ -11,16 +11,17 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde_json::Value;
 
+use super::stalls::Stalls;
 use super::view::{NODE, ObservedAddress, ObservedBlock, Pod, VM, tunnels};
 use super::writes::{Write, WrittenKind};
 
-/// Age from which no disturbance of the operator excuses a leak.
+/// Age from which neither a disturbance of the operator nor a stall excuses a leak.
 const LONGEST: Duration = Duration::from_secs(240);
 
 /// Limits that the checker enforces.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Maximum time until a leak is reclaimed.
+    /// Maximum time until a leak is reclaimed, without the [`Stalls`] in it.
     pub reclaim: Duration,
     /// Time after a [disturbance](Checker::disturb) of the operator in which it may reclaim leaks
     /// later than that.
@@ -46,6 +47,8 @@ pub struct Reclaimed {
     pub since: Duration,
     /// Time until the address was reclaimed.
     pub took: Duration,
+    /// The same without the [`Stalls`] in that time.
+    pub own_delay: Duration,
     /// Time from the last disturbance of the operator until the address was reclaimed; `None` if
     /// there was no disturbance.
     pub after_disturbance: Option<Duration>,
@@ -54,6 +57,8 @@ pub struct Reclaimed {
 /// State of the cluster, and what was wrong with it at any time.
 #[derive(Debug)]
 pub struct Checker {
+    /// The times in which the control plane kept the operator waiting.
+    pub stalls: Stalls,
     limits: Limits,
     now: Duration,
     pods: BTreeMap<String, Pod>,
@@ -91,6 +96,7 @@ impl Checker {
     /// Creates a checker of an empty cluster.
     pub fn new(limits: Limits) -> Self {
         Self {
+            stalls: Stalls::default(),
             limits,
             now: Duration::ZERO,
             pods: BTreeMap::new(),
@@ -315,6 +321,7 @@ impl Checker {
                     ip,
                     since: old.since,
                     took: self.now - old.since,
+                    own_delay: self.stalls.own_delay(old.since..self.now),
                     after_disturbance: self.disturbed.map(|at| self.now - at),
                 };
                 self.reclaimed.push((old.owner.clone(), reclaimed));
@@ -472,7 +479,8 @@ impl Checker {
             let recovered = leak
                 .after_disturbance
                 .is_none_or(|time| time > limits.recovery);
-            leak.took > limits.reclaim && (recovered || leak.took > LONGEST)
+            let is_late = leak.own_delay > limits.reclaim && recovered;
+            is_late || leak.took > limits.reclaim.max(LONGEST)
         });
         found.extend(slow.map(|(owner, leak)| {
             let took = leak.took.as_secs_f64();

@@ -11,7 +11,7 @@ use ipam_objects::ApiGroup;
 
 use super::checker::Limits;
 use super::scenario::Scenario;
-use super::{TestCluster, percentile};
+use super::{TestCluster, distribution};
 use crate::large::probe::{ask, sum};
 use crate::large::process::cpu_seconds;
 use crate::large::report::Checks;
@@ -31,8 +31,9 @@ const VALUES: [&str; 6] = [
 const RECLAIM: Duration = Duration::from_secs(30);
 /// Maximum time until the operator notices a leak.
 const NOTICE: Duration = Duration::from_secs(10);
-/// Maximum usage of both replicas: processor cores and API requests per second.
-const CORES: f64 = 0.5;
+/// Maximum CPU time of both replicas, as a share of that of the API server.
+const CPU_SHARE: f64 = 1.0 / 3.0;
+/// Maximum number of API requests of both replicas per second.
 const REQUESTS: f64 = 100.0;
 /// Maximum memory of a replica in MiB.
 const MEMORY: f64 = 200.0;
@@ -66,32 +67,49 @@ impl LoadOptions {
     }
 }
 
-/// Returns the CPU seconds and the API requests of all replicas of the operator since their start;
-/// `None` if a replica does not answer.
-fn usage(cluster: &TestCluster) -> Option<(f64, f64)> {
-    let (mut cpu, mut requests) = (0.0, 0.0);
+/// What was used since the start.
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    /// CPU seconds of all replicas of the operator.
+    cpu: f64,
+    /// Their API requests.
+    requests: f64,
+    /// CPU seconds of the API server.
+    server_cpu: f64,
+}
+
+/// Returns `None` if a replica does not answer.
+async fn usage(cluster: &TestCluster) -> Option<Usage> {
+    let server = std::fs::read_to_string(cluster.plane.read().await.file("server.pid")).ok()?;
+    let mut usage = Usage {
+        server_cpu: cpu_seconds(server.trim())?,
+        ..Usage::default()
+    };
     for (process, port) in cluster.operators().replicas() {
         let (_, page) = ask(port, "/metrics").ok()?;
-        cpu += cpu_seconds(&process.to_string())?;
-        requests += sum(&page, "ipam_operator_api_requests_total");
+        usage.cpu += cpu_seconds(&process.to_string())?;
+        usage.requests += sum(&page, "ipam_operator_api_requests_total");
     }
-    Some((cpu, requests))
+    Some(usage)
 }
 
 /// Returns, sorted, how long it took until the operator noticed each leak: the time from the write
-/// to etcd that made the address a leak until the time that the log of its release names.
+/// to etcd that made the address a leak until the time that the log of its release names, without
+/// its waits for the control plane.
 fn delays(cluster: &TestCluster) -> Vec<Duration> {
     let running = TimeDelta::from_std(cluster.observers.clock.elapsed()).expect("in range");
     let start = SystemClock.now() - running;
-    let mut leaked = BTreeMap::<IpAddr, Vec<Time>>::new();
+    let mut leaked = BTreeMap::<IpAddr, Vec<Duration>>::new();
     for leak in cluster.checker().reclaimed() {
-        leaked.entry(leak.ip).or_default().push(start + leak.since);
+        leaked.entry(leak.ip).or_default().push(leak.since);
     }
+    let stalls = cluster.checker().stalls.clone();
     let delay = |(ip, noticed): (IpAddr, Time)| {
+        let noticed = (noticed - start).to_std().ok()?;
         // The operator may notice a leak before this process does.
-        let latest = noticed + TimeDelta::seconds(1);
-        let since = leaked.get(&ip)?.iter().filter(|at| **at <= latest).max()?;
-        Some((noticed - *since).to_std().unwrap_or_default())
+        let latest = noticed + Duration::from_secs(1);
+        let since = *leaked.get(&ip)?.iter().filter(|at| **at <= latest).max()?;
+        Some(stalls.own_delay(since..noticed.max(since)))
     };
     let released = cluster.operators().released();
     let mut delays: Vec<Duration> = released.into_iter().filter_map(delay).collect();
@@ -113,7 +131,7 @@ async fn start<'a>(
         options.grace_period.as_secs()
     );
     cluster
-        .install(&[&VALUES[..], &["--set", &grace]].concat(), false)
+        .install(&[&VALUES[..], &["--set", &grace]].concat(), true)
         .await;
     let (clock, mut load) = (
         MonotonicClock::start(),
@@ -141,7 +159,8 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
     load.run(&format!("fault del-lost {}%", options.lost)).await;
     cluster.until_a_replica_leads().await;
 
-    let (before, clock) = (usage(&cluster), MonotonicClock::start());
+    let before = usage(&cluster).await;
+    let clock = MonotonicClock::start();
     let mut replaced = 0;
     for name in names
         .iter()
@@ -152,7 +171,8 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
             .await;
         replaced += PODS;
     }
-    let (seconds, after) = (clock.elapsed().as_secs_f64(), usage(&cluster));
+    let seconds = clock.elapsed().as_secs_f64();
+    let after = usage(&cluster).await;
     let starts = cluster.operators().usage().starts;
     say(format!("{replaced} pods replaced in {seconds:.0} s"));
     let wrong = cluster.rest().await;
@@ -181,49 +201,41 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
 
 /// Adds what both replicas needed: CPU time and API requests before and after `seconds`, and the peak
 /// memory of one of them in MiB.
-fn resources(
-    checks: &mut Checks,
-    usage: Option<((f64, f64), (f64, f64))>,
-    seconds: f64,
-    memory: f64,
-) {
-    let cpu = usage.map(|(before, after)| (after.0 - before.0) / seconds);
+fn resources(checks: &mut Checks, usage: Option<(Usage, Usage)>, seconds: f64, memory: f64) {
+    let cpu = usage.map(|(before, after)| (after.cpu - before.cpu) / seconds);
     if speed::is_checked() {
-        checks.at_most("CPU of both replicas", cpu, CORES, "cores");
+        let server = usage.map(|(before, after)| (after.server_cpu - before.server_cpu) / seconds);
+        let most = CPU_SHARE * server.unwrap_or_default();
+        checks.at_most("CPU of both replicas", cpu, most, "cores");
     }
     let what = "peak resident memory of a replica";
     checks.at_most(what, Some(memory), MEMORY, "MiB");
-    let requests = usage.map(|(before, after)| (after.1 - before.1) / seconds);
+    let requests = usage.map(|(before, after)| (after.requests - before.requests) / seconds);
     let what = "API requests of both replicas per second";
     checks.at_most(what, requests, REQUESTS, "");
 }
 
-/// Adds the times until leaks were noticed and reclaimed.
+/// Adds the times until leaks were noticed and reclaimed. The limits apply to the operator's own delay.
 fn times(checks: &mut Checks, cluster: &TestCluster, limits: Limits) {
     let reclaimed = cluster.checker().times_to_reclaim();
+    checks.note("leaked addresses reclaimed", distribution(reclaimed));
+    let longest = cluster
+        .checker()
+        .reclaimed()
+        .map(|leak| leak.own_delay)
+        .max();
+    checks.at_most(
+        "longest own delay until a leak is reclaimed",
+        longest.map(|time| time.as_secs_f64()),
+        limits.reclaim.as_secs_f64(),
+        "s",
+    );
     let delays = delays(cluster);
-    let limit = limits.reclaim.as_secs_f64();
-    let notice = speed::limit(NOTICE).as_secs_f64();
-    checks.note("leaked addresses reclaimed", reclaimed.len());
-    for (what, times, percent, limit) in [
-        ("half of them reclaimed within", &reclaimed, 50, limit),
-        ("90 % of them reclaimed within", &reclaimed, 90, limit),
-        ("99 % of them reclaimed within", &reclaimed, 99, limit),
-        ("all of them reclaimed within", &reclaimed, 100, limit),
-        (
-            "half of them noticed by the operator within",
-            &delays,
-            50,
-            notice,
-        ),
-        (
-            "all of them noticed by the operator within",
-            &delays,
-            100,
-            notice,
-        ),
-    ] {
-        let time = (!times.is_empty()).then(|| percentile(times, percent));
-        checks.at_most(what, time, limit, "s");
-    }
+    checks.at_most(
+        "longest own delay until a leak is noticed",
+        delays.last().map(Duration::as_secs_f64),
+        speed::limit(NOTICE).as_secs_f64(),
+        "s",
+    );
+    checks.note("own delays until leaks are noticed", distribution(delays));
 }

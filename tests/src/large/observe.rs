@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ipam::MonotonicClock;
 use ipam_metrics::further::LAST_AUDIT;
+use ipam_million::server::{Limits, Server};
 use tokio::runtime::Runtime;
 use tokio::time::{interval, timeout};
 
@@ -85,6 +86,8 @@ pub struct Measured {
     pub killed: Option<Duration>,
     /// Results of the `/healthz` probes.
     pub health: Health,
+    /// The longest of the same probes of an idle server, which shows the delays of the machine.
+    pub idle_probe: Duration,
     /// Exit status after SIGTERM.
     pub ended: String,
 }
@@ -135,7 +138,11 @@ pub fn observe(
 ) -> Measured {
     let (pid, clock) = (child.id(), start.clock);
     let mut measured = Measured::default();
+    let idle = Server::start(0, 0, Limits::QUIET).expect("a server");
+    let idle_port = idle.address().port();
     std::thread::scope(|scope| {
+        let (stop_idle, idle_stops) = mpsc::channel();
+        let idle_health = scope.spawn(move || watch_health(idle_port, clock, &idle_stops));
         let ((stop_health, health_stops), (stop_memory, memory_stops)) =
             (mpsc::channel(), mpsc::channel());
         let health = scope.spawn(move || watch_health(port, clock, &health_stops));
@@ -148,6 +155,8 @@ pub fn observe(
         });
         drop::<mpsc::Sender<()>>(stop_health);
         measured.health = health.join().expect("the probes end");
+        drop::<mpsc::Sender<()>>(stop_idle);
+        measured.idle_probe = idle_health.join().expect("the probes end").longest.0;
         drop::<mpsc::Sender<()>>(stop_memory);
         (measured.memory, measured.killed) = limited.join().expect("the limit ends");
     });

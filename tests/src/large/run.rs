@@ -29,6 +29,7 @@ const SERVER_SHARE: f64 = 1.0 / 3.0;
 const READERS: usize = 180;
 const PEAK_MIB: f64 = 120.0;
 const SETTLED_MIB: f64 = 110.0;
+/// Maximum time by which a probe of the operator takes longer than one of an idle server.
 const HEALTH_MS: f64 = 200.0;
 
 /// Measures the operator and `ipamctl` on a real API server with 100 000 pods.
@@ -223,7 +224,7 @@ fn resources(checks: &mut Checks, operator: &Measured) {
     checks.at_most(
         "longest response time of /healthz",
         (operator.health.asked > 0).then_some(longest),
-        HEALTH_MS,
+        operator.idle_probe.as_secs_f64() * 1e3 + HEALTH_MS,
         "ms",
     );
 }

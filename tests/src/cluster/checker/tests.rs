@@ -176,6 +176,26 @@ fn a_leak_is_reclaimed_in_time() {
 }
 
 #[test]
+fn only_the_wait_for_the_control_plane_extends_the_time_of_a_leak() {
+    let found = |stalled: u32, working: u32| {
+        let mut history = History::new();
+        history.remove(WrittenKind::Handle, "h");
+        history.remove(WrittenKind::Pod, "ns/web");
+        history.checker.stalls.begin(history.at);
+        history.wait(stalled);
+        history.checker.stalls.end(history.at);
+        history.wait(working - 1);
+        history.block("10.0.0.0/31", &["", ""]);
+        history.found()
+    };
+    let late = |seconds| format!("a leak of ns/web was reclaimed after {seconds}.0 s");
+    assert_eq!(found(7, 10), [""; 0]);
+    assert_eq!(found(7, 11), [late(18)]);
+    assert_eq!(found(239, 1), [""; 0]);
+    assert_eq!(found(240, 1), [late(241)]);
+}
+
+#[test]
 fn a_leak_is_reclaimed_soon_after_the_last_disturbance() {
     let found = |before: u32, leader: &str, seconds: u32| {
         let mut history = History::new();
