@@ -279,19 +279,25 @@ fn a_pod_whose_sandbox_keeps_failing_is_named() {
 #[test]
 fn addresses_that_share_a_handle_are_checked_in_time() {
     const ADDRESSES: usize = 20 * 1024;
-    let mut cluster = Cluster::new("v3.31.0").node("n").pool("p", "10.0.0.0/16");
-    let owner = json!({"namespace": "ns", "pod": "gone", "node": "n"});
-    for third in (0..ADDRESSES / 256).step_by(4) {
-        let spec = json!({"allocations": vec![0; 1024], "unallocated": [],
-            "attributes": [{"handle_id": "shared", "secondary": owner}]});
-        let block = cluster.block(&format!("10.0.{third}.0/22"), "n", &[]);
-        cluster = block.with(json!({ "spec": spec }));
-    }
-    let cluster = cluster.pod("last", "n", "10.0.79.255");
-    let clock = ipam::MonotonicClock::start();
-    let (items, _, _) = cluster.run(&["check", "--only", "leaked"]);
-    let limit = std::time::Duration::from_secs(2);
-    ipam_tests::speed::assert_within("check", clock.elapsed(), limit);
+    let check = |per_block: usize, handle: fn(usize) -> String| {
+        let mut cluster = Cluster::new("v3.31.0").node("n").pool("p", "10.0.0.0/16");
+        let owner = json!({"namespace": "ns", "pod": "gone", "node": "n"});
+        for first in (0..ADDRESSES).step_by(1024) {
+            let attribute = |index| json!({"handle_id": handle(first + index), "secondary": owner});
+            let allocations = Value::from_iter((0..1024).map(|ordinal| ordinal % per_block));
+            let spec = json!({"allocations": allocations, "unallocated": [],
+                "attributes": Value::from_iter((0..per_block).map(attribute))});
+            let block = cluster.block(&format!("10.0.{}.0/22", first / 256), "n", &[]);
+            cluster = block.with(json!({ "spec": spec }));
+        }
+        let cluster = cluster.pod("last", "n", "10.0.79.255");
+        let clock = ipam::MonotonicClock::start();
+        let (items, _, _) = cluster.run(&["check", "--only", "leaked"]);
+        (items, clock.elapsed())
+    };
+    let (items, took) = check(1, |_| "shared".into());
+    let (_, with_own_handles) = check(1024, |number| format!("own-{number}"));
+    ipam_tests::speed::assert_within("check", took, 2 * with_own_handles);
     let is_held = |item: &&Value| item["allocation"]["state"] == "handle-held";
     assert_eq!(items.iter().filter(is_held).count(), ADDRESSES - 1);
 }

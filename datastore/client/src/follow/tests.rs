@@ -153,18 +153,24 @@ async fn absences_are_proven_only_while_the_kind_is_fully_synced() {
 
 #[tokio::test]
 async fn quarantine_of_a_thousand_blocks_is_computed_once_and_in_time() {
-    let (mut watcher, out) = watcher();
-    (0..1000).for_each(|n| {
-        out.try_send(Message::Kind(bad_block(n)))
-            .map_err(drop)
-            .expect("room")
-    });
-    let clock = MonotonicClock::start();
-    let mut updates = Vec::new();
-    watcher
-        .drain(&mut |update| updates.push(update))
-        .expect("the cache stays valid");
-    ipam_lab::speed::assert_within("the quarantine", clock.elapsed(), Duration::from_secs(1));
+    let quarantine = |blocks| {
+        let (mut watcher, out) = watcher();
+        (0..blocks).for_each(|n| {
+            out.try_send(Message::Kind(bad_block(n)))
+                .map_err(drop)
+                .expect("room")
+        });
+        let clock = MonotonicClock::start();
+        let mut updates = Vec::new();
+        watcher
+            .drain(&mut |update| updates.push(update))
+            .expect("the cache stays valid");
+        (watcher, out, updates, clock.elapsed())
+    };
+    let (.., of_a_tenth) = quarantine(100);
+    let (mut watcher, out, updates, took) = quarantine(1000);
+    // A square would take 100 times as long.
+    ipam_lab::speed::assert_within("the quarantine", took, 40 * of_a_tenth);
     let [Update::Quarantine(holds)] = &updates[..] else {
         panic!("{} updates", updates.len())
     };
