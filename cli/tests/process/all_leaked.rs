@@ -2,8 +2,6 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use axum::Router;
@@ -13,12 +11,11 @@ use http::StatusCode;
 use ipam::MonotonicClock;
 use ipam_tests::control_plane::{create, get, remove};
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::{Cluster, text};
 use crate::live::Lab;
-use crate::proxy::{Server, serve};
+use crate::proxy::{Server, hold, serve, while_held};
 use crate::releases::{lab, of_pod, of_tunnel, two_pools, words};
 use crate::shell::{ipamctl, name, result, run, session};
 use crate::simulate::refuses;
@@ -57,28 +54,8 @@ async fn events(lab: &Lab) -> Vec<String> {
 
 /// Releases all leaks, and runs `meanwhile` between the two reads.
 async fn with_change(lab: &Lab, meanwhile: impl Future<Output = ()>) -> String {
-    let server = Server::of(lab).await;
-    let lists = Arc::new(AtomicUsize::new(0));
-    let (announce, mut second_reads) = mpsc::unbounded_channel();
-    let held = async move |request: Request| {
-        if request.uri().path() == BLOCKS && lists.fetch_add(1, SeqCst) == 1 {
-            let (resume, resumed) = oneshot::channel();
-            announce.send(resume).expect("awaited");
-            resumed.await.expect("resumed");
-        }
-        server.forward(request).await
-    };
-    let mut tasks = JoinSet::new();
-    let kubeconfig = serve(Router::new().fallback(held), &mut tasks).await;
-    let mut program =
-        spawn_blocking(move || session(&[ALL], &["--kubeconfig", name(&kubeconfig)], None));
-    let resume = tokio::select! {
-        resume = second_reads.recv() => resume.expect("announced"),
-        text = &mut program => panic!("no second read: {text:?}"),
-    };
-    meanwhile.await;
-    resume.send(()).expect("held");
-    words(&program.await.expect("ends"))
+    let release = |kubeconfig: &str| session(&[ALL], &["--kubeconfig", kubeconfig], None);
+    words(&while_held(lab, hold(BLOCKS, 1), release, meanwhile).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -3,21 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use axum::Router;
 use axum::extract::Request;
-use axum::response::IntoResponse as _;
-use http::{Method, StatusCode};
+use http::Method;
 use ipam_objects::opt_out::DO_NOT_RELEASE;
 use ipam_tests::control_plane::create;
 use serde_json::json;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::Cluster;
 use crate::live::Lab;
-use crate::proxy::{Server, serve};
+use crate::proxy::{Treatment, while_held};
 use crate::releases::{lab, of_pod};
-use crate::shell::{ipamctl, name, result};
+use crate::shell::{ipamctl, result};
 use crate::unready_nodes::not_ready;
 
 const CALICO: &str = "/apis/crd.projectcalico.org/v1";
@@ -66,40 +62,28 @@ async fn release(
     block: &'static str,
     meanwhile: impl Future<Output = ()>,
 ) -> Done {
-    let server = Server::of(lab).await;
     let reads = Arc::new(AtomicUsize::new(0));
     let counted = reads.clone();
-    let (announce, mut writes) = mpsc::unbounded_channel();
-    let held = async move |request: Request| {
+    let treat = move |request: &Request| {
         let uri = request.uri().to_string();
         if refuses(&uri) {
-            return StatusCode::FORBIDDEN.into_response();
+            return Treatment::Forbid;
         }
         if uri.ends_with("ipamblocks?limit=100") {
             counted.fetch_add(1, SeqCst);
         }
         if request.method() == Method::PUT && uri.contains(block) {
-            let (resume, resumed) = oneshot::channel();
-            announce.send(resume).expect("awaited");
-            resumed.await.expect("resumed");
+            return Treatment::Hold;
         }
-        server.forward(request).await
+        Treatment::Forward
     };
-    let mut tasks = JoinSet::new();
-    let kubeconfig = serve(Router::new().fallback(held), &mut tasks).await;
-    let mut program = spawn_blocking(move || {
+    let program = |kubeconfig: &str| {
         let all = ["release", "--all-leaked", "--yes", "--second-read-after=0s"];
         let mut command = ipamctl(&all);
-        command.args(["--kubeconfig", name(&kubeconfig), "--assume-read-takes=1m"]);
+        command.args(["--kubeconfig", kubeconfig, "--assume-read-takes=1m"]);
         result(&command.output().expect("runs"))
-    });
-    let resume = tokio::select! {
-        resume = writes.recv() => resume.expect("announced"),
-        text = &mut program => panic!("{block} was not written: {text:?}"),
     };
-    meanwhile.await;
-    resume.send(()).expect("held");
-    let (_, notes, status) = program.await.expect("ends");
+    let (_, notes, status) = while_held(lab, treat, program, meanwhile).await;
     assert_eq!(status, Some(0), "{notes}");
     let allocated = lab.allocated().await;
     Done {

@@ -1,21 +1,14 @@
 //! `release --empty-blocks`, and what `explain` says about such blocks.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-
-use axum::Router;
-use axum::extract::Request;
 use ipam_tests::control_plane::{create, get, remove};
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::{Cluster, text};
 use crate::live::Lab;
 use crate::opt_outs::config;
-use crate::proxy::{Server, serve};
-use crate::releases::{lab, of_pod, two_pools, words};
-use crate::shell::{NOW, dump, name, run, session};
+use crate::proxy::{hold, while_held};
+use crate::releases::{lab, of_pod, on_dump, two_pools, words};
+use crate::shell::{name, session};
 
 const RELEASE: &str = "release --empty-blocks --yes";
 const CALICO: &str = "/apis/crd.projectcalico.org/v1";
@@ -176,32 +169,16 @@ async fn a_node_that_returns_and_a_block_that_changes_are_kept() {
         .block("10.1.0.8/29", "changes", &[])
         .block("10.1.0.16/29", "gone", &[]);
     let lab = lab(cluster).await;
-    let server = Server::of(&lab).await;
-    let was_held = Arc::new(AtomicBool::new(false));
-    let (announce, mut second_reads) = mpsc::unbounded_channel();
-    let held = async move |request: Request| {
-        if request.uri().path() == "/api/v1/nodes/returns" && !was_held.swap(true, SeqCst) {
-            let (resume, resumed) = oneshot::channel();
-            announce.send(resume).expect("awaited");
-            resumed.await.expect("resumed");
-        }
-        server.forward(request).await
+    let change = async {
+        let node = json!({"metadata": {"name": "returns"}});
+        create(&lab.plane.client().await, "/api/v1/nodes", &node).await;
+        let written = json!({"spec": {"sequenceNumber": 77}});
+        lab.patch(&format!("{CALICO}/ipamblocks/10-1-0-8-29"), written)
+            .await;
     };
-    let mut tasks = JoinSet::new();
-    let kubeconfig = serve(Router::new().fallback(held), &mut tasks).await;
-    let mut program =
-        spawn_blocking(move || session(&[RELEASE], &["--kubeconfig", name(&kubeconfig)], None));
-    let resume = tokio::select! {
-        resume = second_reads.recv() => resume.expect("announced"),
-        text = &mut program => panic!("no second read: {text:?}"),
-    };
-    let node = json!({"metadata": {"name": "returns"}});
-    create(&lab.plane.client().await, "/api/v1/nodes", &node).await;
-    let written = json!({"spec": {"sequenceNumber": 77}});
-    lab.patch(&format!("{CALICO}/ipamblocks/10-1-0-8-29"), written)
-        .await;
-    resume.send(()).expect("held");
-    let text = words(&program.await.expect("ends"));
+    let release = |kubeconfig: &str| session(&[RELEASE], &["--kubeconfig", kubeconfig], None);
+    let second_read = hold("/api/v1/nodes/returns", 0);
+    let text = words(&while_held(&lab, second_read, release, change).await);
     for resource in ["ipamblocks", "blockaffinities"] {
         let left = in_legacy(&lab, resource).await;
         assert_eq!(left, ["10.1.0.0/29", "10.1.0.8/29"], "{text}");
@@ -212,7 +189,7 @@ async fn a_node_that_returns_and_a_block_that_changes_are_kept() {
 
 #[test]
 fn explain_says_what_keeps_an_empty_block_or_how_to_release_it() {
-    let file = dump(&with_every_case().0);
+    let cluster = with_every_case();
     for (node, want) in [
         (
             "free",
@@ -221,15 +198,7 @@ fn explain_says_what_keeps_an_empty_block_or_how_to_release_it() {
         ("reported", "10.1.0.40/29, because a pod or node uses"),
         ("cooling", "10.1.0.80/29, because a released address"),
     ] {
-        let input = [
-            "--from",
-            name(&file),
-            "--now",
-            NOW,
-            "--complete",
-            "Pod,Node",
-        ];
-        let (out, err, _) = run(&[&["explain", node], &input[..]].concat());
+        let (out, err) = on_dump(&cluster, &["explain", node]);
         assert!(words(&out).contains(want), "{out}{err}");
     }
 }

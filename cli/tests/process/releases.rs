@@ -66,7 +66,7 @@ pub fn words(text: &str) -> String {
 }
 
 /// Runs a command on the dump of a cluster, and returns its standard output and error.
-fn on_dump(cluster: &Cluster, command: &[&str]) -> (String, String) {
+pub fn on_dump(cluster: &Cluster, command: &[&str]) -> (String, String) {
     let file = dump(&cluster.0);
     let input = [
         "--from",
