@@ -137,6 +137,7 @@ impl ClusterArgs {
             api_group: named_group.map(|group| group.api_version().into()),
             files: Vec::new(),
             config: None,
+            assigned_by: None,
         }
     }
 }

@@ -17,6 +17,7 @@
 //! | [`command_line`] | the list of commands |
 //! | [`help`] | the groups and examples of the help |
 //! | [`args`] | arguments that several commands share |
+//! | `assigner` | what the user states about who assigns the addresses |
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
 //! | `datastore_lock` | who has locked the datastore, and whether it may be unlocked |
 //! | `write_guard` | the API group to which a command may write |
@@ -36,6 +37,7 @@
 
 pub mod args;
 mod as_of;
+mod assigner;
 mod checked;
 pub mod command_line;
 mod commands;

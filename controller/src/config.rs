@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chrono::TimeDelta;
+use ipam::audit::Assigner;
 use ipam_accounting::Time;
 use ipam_objects::ApiGroup;
 use ipam_objects::text::go_duration;
@@ -79,6 +80,8 @@ pub struct OperatorConfig {
     pub api_group: Option<ApiGroup>,
     /// GUID of the only cluster to work on; empty: any cluster.
     pub cluster_guid: String,
+    /// Who assigns the addresses of pods; `None`: what the objects show.
+    pub assigned_by: Option<Assigner>,
     /// Maximum number of concurrent requests.
     pub max_in_flight: usize,
     /// Grace period for leaked addresses; `None`: the setting of the cluster, else 15 minutes.
@@ -158,6 +161,7 @@ impl OperatorConfig {
             paused: v.flag("paused") || !values.opt_outs.mistakes.is_empty(),
             api_group: keys::group(&v.text("datastore.apiGroup")).flatten(),
             cluster_guid: v.text("datastore.clusterGUID"),
+            assigned_by: Assigner::named(&v.text("datastore.assignedBy")),
             max_in_flight: v.integer("datastore.maxInFlight") as usize,
             leak_grace: v.duration("gc.leakGracePeriod"),
             vm_floor: v.duration("gc.vmGracePeriod").unwrap_or_default(),

@@ -6,6 +6,7 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use chrono::TimeDelta;
+use ipam::audit::Assigner;
 use ipam::{Clock, Datastore, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
@@ -89,6 +90,8 @@ pub struct Operator {
     audit_backoff: Option<TimeDelta>,
     tenancies: Option<Tenancies>,
     adoption: AdoptionWork,
+    /// Who assigned the addresses of pods when that was last decided; `None` if it was uncertain.
+    assigner: Option<Assigner>,
 }
 
 impl Operator {
@@ -105,8 +108,10 @@ impl Operator {
             audit_backoff: None,
             tenancies: None,
             adoption: AdoptionWork::default(),
+            assigner: Some(Assigner::Calico),
         };
         new.view.cluster_guid.clone_from(&config.cluster_guid);
+        new.view.hints.stated = config.assigned_by;
         new
     }
 
@@ -118,6 +123,11 @@ impl Operator {
         }
         self.config = config.clone();
         self.view.cluster_guid.clone_from(&config.cluster_guid);
+        if self.view.hints.stated != config.assigned_by {
+            self.view.hints.stated = config.assigned_by;
+            self.follow_assigner();
+            self.index_repair.expire();
+        }
         self.view.cache.mark_all();
     }
 

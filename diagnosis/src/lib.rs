@@ -9,6 +9,7 @@
 //! | `problem`, `step`, `figures` | the output: [`Diagnosis`], [`Problem`], [`Step`] and [`Command`] |
 //! | `leaks` | [`Forecast`]: what will happen to the leaks |
 //! | `findings` | [`Remedies`]: the causes of findings, and their steps |
+//! | `assigner` | the problem that it is uncertain who assigns the addresses |
 //! | `unprotected` | addresses that are in use without an allocation |
 //! | `restarts` | the steps that give pods and tunnels new addresses |
 //! | `waiting` | [`Waiting`]: why pods have no address |
@@ -19,6 +20,7 @@
 //! | [`drain`] | how to move everything out of a pool |
 //! | `symptoms` | which findings and waiting pods have the same cause |
 
+mod assigner;
 mod balancers;
 pub mod drain;
 mod facts;
@@ -98,6 +100,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     };
     let of_leaks = forecast.problems(&mut problems, is_missed);
     problems.extend(of_leaks);
+    problems.extend(assigner::problem(facts));
     problems.extend(unprotected::problems(facts));
     problems.extend(findings::problems(&Facts {
         findings: Some(&findings),

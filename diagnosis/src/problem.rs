@@ -282,7 +282,8 @@ impl Verdict {
 
 /// Kinds of the problems that come before all others, because IPAM can assign addresses that are in
 /// use. Each step that starts or restarts a pod may hand out one of them.
-const PROTECTIONS: [&str; 6] = [
+const PROTECTIONS: [&str; 7] = [
+    crate::assigner::KIND,
     crate::unprotected::KIND,
     "block-size-mismatch",
     "pool-contains-nodes",

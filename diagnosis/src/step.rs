@@ -1,5 +1,6 @@
 //! What to do about a problem, and the one place that turns a command into a line for a shell.
 
+use ipam::audit::Assigner;
 use ipam_objects::text::{one_line, quoted};
 use serde::{Deserialize, Serialize};
 
@@ -84,6 +85,8 @@ pub struct Target {
     pub files: Vec<String>,
     /// Value of `--config`, without which a command would not know the opt-outs of that file.
     pub config: Option<String>,
+    /// Value of `--assigned-by`.
+    pub assigned_by: Option<Assigner>,
 }
 
 /// A command of `ipamctl` or `kubectl`. It never has `--yes` or `--force`.
@@ -111,6 +114,9 @@ const READERS: [&str; 10] = [
 const CONFIGURED: [&str; 7] = [
     "check", "doctor", "drain", "explain", "release", "repair", "split",
 ];
+
+/// The commands of `ipamctl` that have the option `--assigned-by`.
+const TOLD_THE_ASSIGNER: [&str; 4] = ["adopt", "check", "doctor", "simulate"];
 
 impl Command {
     /// Returns a command of `ipamctl` with fixed words between spaces: `"check --only leaked"`.
@@ -198,9 +204,13 @@ impl Command {
         add("--context", &target.context);
         if self.is_ipamctl() {
             add("--api-group", &target.api_group);
-            let is_configured = |name: &String| CONFIGURED.contains(&name.as_str());
-            if self.argv.get(1).is_some_and(is_configured) {
+            let name = self.argv.get(1).map_or("", String::as_str);
+            if CONFIGURED.contains(&name) {
                 add("--config", &target.config);
+            }
+            if TOLD_THE_ASSIGNER.contains(&name) {
+                let assigner = target.assigned_by.map(|one| one.name().into());
+                add("--assigned-by", &assigner);
             }
         }
         if !self.needs_cluster() {

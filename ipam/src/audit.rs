@@ -6,6 +6,7 @@
 
 mod again;
 mod any_finding;
+mod assigner;
 pub(crate) mod confirm;
 mod finding;
 mod handle_ids;
@@ -27,6 +28,7 @@ use ipam_accounting::Inventory;
 
 pub use self::again::{CurrentRows, WantedRows};
 pub use self::any_finding::{AnyFinding, AnyFindingKind};
+pub use self::assigner::{Assigner, AssignerHints};
 pub use self::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity, SubjectRow};
 pub use self::nodes::{Installation, TunnelPools};
 pub use self::read::AuditSnapshot;
@@ -72,7 +74,7 @@ pub fn audit_all(
     now: Time,
 ) -> Vec<AnyFinding> {
     let mut basic = row_findings(snapshot, now);
-    let scope = IpamScope::of(cluster, snapshot.missing, installation.is_canal);
+    let scope = IpamScope::of_installation(cluster, snapshot.missing, installation);
     check_cluster(snapshot, cluster, &scope, &mut basic);
     let mut all: BTreeSet<AnyFinding> = basic.into_iter().map(AnyFinding::from).collect();
     all.extend(nodes::node_findings(
@@ -82,6 +84,7 @@ pub fn audit_all(
         installation,
         now,
     ));
+    all.extend(unknown_assigner(&scope));
     all.extend(hosts::unready_nodes(cluster, now));
     all.extend(hosts::nodes_of_other_plugins(
         snapshot,
@@ -135,6 +138,16 @@ fn check_cluster(
     }
     used::check_used_addresses(snapshot, cluster, scope, findings);
     pods::check_pods(cluster, findings);
+}
+
+/// Returns a finding if it is uncertain who assigns the addresses of pods.
+fn unknown_assigner(scope: &IpamScope) -> Option<AnyFinding> {
+    let message = "no pod has an allocation; if Calico's IPAM serves the pods, it may give their \
+                   addresses to new ones";
+    scope.assigner().is_none().then(|| {
+        let object = ObjectName::new(ClusterKind::NAME, "default");
+        AnyFinding::new(AnyFindingKind::AssignerUnknown, object, message.into())
+    })
 }
 
 /// Joins the first names with commas, and counts the others.

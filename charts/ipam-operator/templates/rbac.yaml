@@ -21,6 +21,10 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [calico-config]
+    verbs: [get] # which IPAM the CNI configuration names
   - apiGroups: {{ toJson $groups }}
     resources: [ipamblocks, blockaffinities]
     verbs: [list, watch, get{{ if $enforce }}, update, delete{{ end }}] # get: an audit reads suspect objects again

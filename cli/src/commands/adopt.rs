@@ -19,6 +19,7 @@ use self::result::Results;
 pub use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
 use crate::Error;
 use crate::args::{InputArgs, WriteArgs};
+use crate::assigner::AssignerArgs;
 use crate::checked::FilterArgs;
 use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
 use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
@@ -39,6 +40,10 @@ pub struct AdoptArgs {
     /// Confirmation.
     #[command(flatten)]
     pub write: WriteArgs,
+
+    /// Who assigns the addresses.
+    #[command(flatten)]
+    pub assigner: AssignerArgs,
 
     /// The cluster, or files for a dry run.
     #[command(flatten)]
@@ -76,16 +81,20 @@ fn read(args: &AdoptArgs) -> Result<Loaded, Error> {
         order: Order::Any,
         leaks: Leaks::Unconfirmed,
     };
-    Loaded::read(source, read)
+    let mut loaded = Loaded::read(source, read)?;
+    loaded.state_assigner(args.assigner.assigned_by);
+    Ok(loaded)
 }
 
 /// Runs the command.
 ///
 /// # Errors
-/// The objects cannot be read, or the adoption cannot be confirmed.
+/// The objects cannot be read, it is uncertain who assigns the addresses, or the adoption cannot be
+/// confirmed.
 pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     let loaded = read(args)?;
     args.filter.require_known(&loaded)?;
+    loaded.require_assigner()?;
     loaded.note_scope();
     if loaded.pools().is_empty() {
         note("note: there is no IP pool, and only the addresses of a pool can be adopted");

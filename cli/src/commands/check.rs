@@ -13,7 +13,7 @@ use ipam::model::BlockKind;
 use ipam::{Clock as _, Row};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
-use ipam_diagnosis::{Facts, Lock, Operator};
+use ipam_diagnosis::{Facts, Lock, Operator, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use serde::Serialize;
 use self::remedies::{AddressRemedy, Adviser, FindingRemedy};
 use crate::Error;
 use crate::args::CommonArgs;
+use crate::assigner::AssignerArgs;
 pub use crate::checked::report::{Report, read_report};
 pub use crate::checked::{CheckSummary, CheckedAllocation, Problem};
 use crate::checked::{
@@ -56,6 +57,10 @@ pub struct CheckArgs {
     /// -o`. The command `release` of both programs accepts the file.
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
+
+    /// Who assigns the addresses.
+    #[command(flatten)]
+    pub assigner: AssignerArgs,
 
     /// What is read, how it is judged, and how the result is printed.
     #[command(flatten)]
@@ -105,6 +110,14 @@ pub fn check(loaded: &mut Loaded, limits: &GracePeriods, now: Time) -> Result<Ch
     })
 }
 
+impl CheckArgs {
+    /// Returns the options that a suggested command needs to judge the same objects in the same way.
+    fn target(&self) -> Target {
+        let target = self.common.opt_outs.target(&self.common.source);
+        self.assigner.pass_on(target)
+    }
+}
+
 /// Runs the command.
 ///
 /// # Errors
@@ -118,12 +131,7 @@ pub fn run(args: &CheckArgs) -> Result<CommandResult, Error> {
             .common
             .output
             .render_with(&listed, Some(summary), |screen| {
-                text::Layout::new(
-                    screen,
-                    &args.common.opt_outs.target(&args.common.source),
-                    args.limit,
-                )
-                .text(&checked)
+                text::Layout::new(screen, &args.target(), args.limit).text(&checked)
             })?;
         let problems = checked.has_problems();
         Ok(CommandResult { text, problems })
@@ -165,6 +173,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         leaks: Leaks::Unconfirmed,
     };
     let mut loaded = Loaded::read(args.common.input(), read)?;
+    loaded.state_assigner(args.assigner.stated(args.common.opt_outs.config.as_deref()));
     let now = args
         .common
         .judging
@@ -231,7 +240,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let adviser = Adviser {
         facts,
         filter: &args.filter,
-        target: &args.common.opt_outs.target(&args.common.source),
+        target: &args.target(),
     };
     let address_remedies = adviser.advise_addresses(&mut problems);
     let finding_remedies = adviser.advise_findings(&selected, &mut problems);

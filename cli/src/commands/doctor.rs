@@ -8,7 +8,7 @@ mod text;
 use chrono::{DateTime, Utc};
 use clap::{ArgAction, Args};
 use ipam::Clock as _;
-use ipam_diagnosis::{Diagnosis, Facts, Verdict, diagnose_with};
+use ipam_diagnosis::{Diagnosis, Facts, Target, Verdict, diagnose_with};
 use ipam_dump::CompleteKind;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::time;
@@ -17,6 +17,7 @@ use self::contexts::Contexts;
 use self::gaps::gaps;
 pub use self::report::DiagnosedCluster;
 use crate::args::InputArgs;
+use crate::assigner::AssignerArgs;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs};
@@ -34,7 +35,7 @@ pub struct DoctorArgs {
     pub contexts: Contexts,
 
     /// Compare the clusters of all contexts of the kubeconfig.
-    #[arg(long, conflicts_with_all = ["context", "from"])]
+    #[arg(long, conflicts_with_all = ["context", "from", "assigned_by"])]
     pub all_contexts: bool,
 
     /// Treat the files as complete for this kind, even if they contain no such objects, or none of
@@ -45,6 +46,10 @@ pub struct DoctorArgs {
     /// Time as of which the addresses are judged, in RFC 3339 format. Default: the current time.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub now: Option<DateTime<Utc>>,
+
+    /// Who assigns the addresses.
+    #[command(flatten)]
+    pub assigner: AssignerArgs,
 
     /// Further opt-outs.
     #[command(flatten)]
@@ -59,6 +64,13 @@ pub struct DoctorArgs {
     pub output: OutputArgs,
 }
 
+impl DoctorArgs {
+    /// Returns the options that a suggested command needs to judge `source` in the same way.
+    fn target(&self, source: &InputArgs) -> Target {
+        self.assigner.pass_on(self.opt_outs.target(source))
+    }
+}
+
 /// Runs the command.
 ///
 /// # Errors
@@ -68,7 +80,7 @@ pub fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
         return contexts::run(args);
     }
     let (name, diagnosis) = examine(args, &args.source)?;
-    let target = args.opt_outs.target(&args.source);
+    let target = args.target(&args.source);
     let item = DiagnosedCluster::new(name, &diagnosis, &target);
     Ok(CommandResult {
         text: args
@@ -88,6 +100,7 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
         leaks: Leaks::Unconfirmed,
     };
     let mut loaded = Loaded::read(Source::input(source, &args.complete), read)?;
+    loaded.state_assigner(args.assigner.stated(args.opt_outs.config.as_deref()));
     let now = args.now.unwrap_or_else(|| loaded.clock().now());
     let findings = loaded.audit_and_confirm(now, false)?;
     args.opt_outs.apply(&mut loaded)?.warn();

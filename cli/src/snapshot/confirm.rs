@@ -60,8 +60,7 @@ impl Loaded {
 
     /// Corrects the findings about addresses by what only their pods say.
     fn reviewed(&self, findings: Vec<AnyFinding>) -> Result<Vec<AnyFinding>, StoreError> {
-        let is_canal = self.dump.capabilities().is_canal();
-        let review = FindingReview::new(&findings, &self.cache, self.dump.missing, is_canal);
+        let review = FindingReview::new(&findings, &self.cache, self.dump.missing, &self.scope());
         let rows = self.rows();
         let reviewed = match &self.cluster {
             Some(cluster) => cluster.wait(review.read(&rows, &cluster.store, &findings))?,
@@ -83,7 +82,8 @@ impl Loaded {
         let calico = self.capabilities();
         let config = self.known_config();
         let named = NamedPools::of(&self.dump.requests);
-        let mut findings = all_findings(&snapshot, &self.cache, &named, calico, config, now);
+        let hints = self.hints();
+        let mut findings = all_findings(&snapshot, &self.cache, &named, calico, hints, config, now);
         let is_unallocated = |f: &AnyFinding| f.kind.basic() == Some(FindingKind::UsedUnallocated);
         if findings.iter().any(is_unallocated) {
             let unallocated = findings.iter().filter(|f| is_unallocated(f));

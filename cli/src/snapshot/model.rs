@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
+use ipam::audit::AssignerHints;
 use ipam::capacity::Capacity;
 use ipam::model::{ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
 use ipam::{HandleId, Row};
@@ -54,6 +55,8 @@ pub struct Loaded {
     pub(crate) installed: Option<InstalledOperators>,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
+    /// What else shows who assigns the addresses.
+    pub(super) hints: OnceLock<AssignerHints>,
     capabilities: OnceLock<Capabilities>,
     /// What assignments read, if an audit has read it.
     pub(super) audited: OnceLock<Capacity>,
@@ -75,6 +78,7 @@ impl Loaded {
             configured_partly: false,
             installed: None,
             review: OptOutReview::default(),
+            hints: OnceLock::new(),
             capabilities: OnceLock::new(),
             audited: OnceLock::new(),
             reviewed: OnceLock::new(),

@@ -222,11 +222,14 @@ fn read_files(
     Ok(builder.finish(dump, print_note))
 }
 
-/// Returns whether a dump has IPAM objects, or shows that its cluster needs none.
+/// Returns whether a dump has IPAM objects, or shows that its cluster has or needs none.
 fn shows_ipam(dump: &Dump, cache: &Inventory) -> bool {
     let has = |kind: &str| dump.counts.contains_key(kind);
     let ipam_kinds = ["IPAMBlock", "BlockAffinity", "IPAMHandle", "IPPool"];
-    if ipam_kinds.into_iter().any(has) {
+    if ipam_kinds
+        .into_iter()
+        .any(|kind| has(kind) || dump.is_complete(kind))
+    {
         return true;
     }
     // Calico may be installed, and leave the addresses to another plugin.

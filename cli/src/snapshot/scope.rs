@@ -1,20 +1,26 @@
 //! What Calico's IPAM does in the loaded cluster: whether it assigns the addresses, and to whom it
 //! can give one.
 
+use std::collections::BTreeSet;
+
 use futures::executor::block_on;
-use ipam::StoreError;
-use ipam::audit::IpamScope;
+use ipam::audit::{Assigner, AssignerHints, IpamScope};
 use ipam::capacity::Capacity;
-use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
-use ipam::store::Kind as _;
+use ipam::model::{BlockKind, Config, ConfigKind, HandleKind, PoolKind};
+use ipam::store::{Kind as _, Scanned, Table};
+use ipam::{BlockCidr, StoreError};
 use ipam_accounting::facts::{Lookup, NodeId, PodFacts};
 use ipam_accounting::{Evidence as _, Time};
+use ipam_client::networks::configured_assigner;
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
+use ipam_inspect::scope_of;
 use ipam_objects::capabilities::Feature;
+use ipam_objects::networks::networks_in_files;
 
 use super::{ClusterClient, Loaded};
 use crate::Error;
+use crate::opt_outs::find_operators;
 use crate::output::{CommandResult, Item, OutputArgs, note};
 
 /// A pod that has no address yet.
@@ -35,8 +41,56 @@ impl WaitingPod<'_> {
 impl Loaded {
     /// Returns which pods get their addresses from Calico's IPAM.
     pub(crate) fn scope(&self) -> IpamScope {
-        let is_canal = self.dump.capabilities().is_canal();
-        IpamScope::of(&self.cache, self.dump.missing, is_canal)
+        self.scope_with(self.hints())
+    }
+
+    fn scope_with(&self, hints: &AssignerHints) -> IpamScope {
+        let calico = self.dump.capabilities();
+        scope_of(&self.cache, self.dump.missing, &calico, hints)
+    }
+
+    /// Takes the user's word for who assigns the addresses, if there is one.
+    pub(crate) fn state_assigner(&mut self, stated: Option<Assigner>) {
+        if stated.is_some() {
+            let mut hints = AssignerHints::default();
+            hints.stated = stated;
+            self.hints = hints.into();
+        }
+    }
+
+    /// Requires that it is known who assigns the addresses.
+    pub(crate) fn require_assigner(&self) -> Result<(), Error> {
+        if self.scope().assigner().is_some() {
+            return Ok(());
+        }
+        let why = "it is uncertain who assigns the addresses of pods: if the first file in \
+                   /etc/cni/net.d on a node has the IPAM type calico-ipam, add --assigned-by \
+                   calico, otherwise --assigned-by other";
+        Err(Error::Refused(why.into()))
+    }
+
+    /// Returns what else shows who assigns the addresses. The first call reads it, unless the
+    /// allocations of the pods leave no doubt. What cannot be read shows nothing.
+    pub(super) fn hints(&self) -> &AssignerHints {
+        self.hints.get_or_init(|| {
+            let mut hints = AssignerHints::default();
+            if self.is_narrow() || !AssignerHints::are_needed(&self.cache) {
+                return hints;
+            }
+            hints.configured = networks_in_files(&self.dump.requests).assigner();
+            if let Some(cluster) = &self.cluster {
+                let configured = cluster.wait(configured_assigner(&cluster.store));
+                hints.configured = configured.unwrap_or_default();
+                hints.stated = stated_by_operator(cluster);
+            }
+            if hints.stated.is_none() && self.scope_with(&hints).of_cluster().is_some() {
+                hints.blocks_of_handles = match &self.cluster {
+                    Some(cluster) => cluster.wait(blocks_of_handles(&cluster.store)),
+                    None => block_on(blocks_of_handles(&self.rows())),
+                };
+            }
+            hints
+        })
     }
 
     /// Prints a note if some pods do not get their addresses from Calico's IPAM.
@@ -88,6 +142,25 @@ impl Loaded {
             .with_config(self.config())
             .with_take_over(takes_over))
     }
+}
+
+/// Returns what the configuration of an installed operator states.
+fn stated_by_operator(cluster: &ClusterClient) -> Option<Assigner> {
+    let installations = cluster.wait(find_operators(cluster)).installations;
+    let mut operators = installations.iter();
+    operators.find_map(|operator| operator.values.assigned_by())
+}
+
+/// Returns the blocks to which handles refer, as far as these can be read.
+async fn blocks_of_handles(store: &impl Table<HandleKind>) -> BTreeSet<BlockCidr> {
+    let mut blocks = BTreeSet::new();
+    let mut take = |scanned: Scanned<HandleKind>| {
+        if let Scanned::Row(handle) = scanned {
+            blocks.extend(handle.value.blocks.into_keys());
+        }
+    };
+    drop(store.scan(&mut take).await);
+    blocks
 }
 
 /// Returns the error of a read, or what kind of cluster it is if the server has no blocks at all.

@@ -49,14 +49,12 @@ fn finding_of(case: &Case) -> AnyFinding {
 impl Loaded {
     /// Returns the reported addresses that are not allocated to their user, without a second read.
     pub(crate) fn survey_users(&self) -> Survey {
-        let is_canal = self.dump.capabilities().is_canal();
-        adoption::survey(&self.cache, self.dump.missing, is_canal)
+        adoption::survey(&self.cache, self.dump.missing, &self.scope())
     }
 
     /// Does the same for some addresses.
     fn survey_users_of(&self, ips: impl IntoIterator<Item = IpAddr>) -> Survey {
-        let is_canal = self.dump.capabilities().is_canal();
-        adoption::survey_of(&self.cache, self.dump.missing, is_canal, ips)
+        adoption::survey_of(&self.cache, self.dump.missing, &self.scope(), ips)
     }
 
     /// Returns the addresses that are in use without an allocation. On a cluster, a second read

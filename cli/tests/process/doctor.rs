@@ -388,7 +388,7 @@ fn screens_are_as_stored() {
 /// Returns a cluster whose pod `w` waits on a node with the plugin host-local.
 pub fn waiting_for_host_local() -> Cluster {
     let cluster = Cluster::new("v3.31.0")
-        .pool("p", "10.0.0.0/16")
+        .pool("p", "10.9.0.0/16")
         .node("a")
         .with(json!({"spec": {"podCIDR": "10.0.0.0/29", "podCIDRs": ["10.0.0.0/29"]}}));
     let running = |all: Cluster, n: u8| {

@@ -3,6 +3,7 @@
 mod adopt;
 mod advice;
 mod all_leaked;
+mod assigner;
 mod batches;
 mod calico;
 mod check_text;

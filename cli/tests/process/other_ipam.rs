@@ -30,11 +30,16 @@ fn host_local() -> Cluster {
     unallocated().change("Node", json!({"spec": {"podCIDRs": ["10.0.1.0/24"]}}))
 }
 
+/// Returns the same cluster with a `calico-config` that names host-local.
+fn known_host_local() -> Cluster {
+    host_local().configured("host-local")
+}
+
 #[test]
 fn host_local_is_named_once_and_is_no_problem() {
     let tunnel =
         json!({"metadata": {"annotations": {"projectcalico.org/IPv4IPIPTunnelAddr": "10.0.1.1"}}});
-    let cluster = host_local().change("Node", tunnel);
+    let cluster = known_host_local().change("Node", tunnel);
     cluster.finds(0, &[HOST_LOCAL]);
     for command in [&["show"][..], &["top", "pools"], &["stuck"]] {
         let (_, notes, code) = cluster.run(command);
@@ -53,7 +58,7 @@ fn host_local_is_named_once_and_is_no_problem() {
 #[test]
 fn a_collision_is_named_beside_host_local() {
     let twice = "used-twice IP/10.0.1.8: reported by pod ns/hit and node b";
-    let cluster = host_local().pod("hit", "a", "10.0.1.8");
+    let cluster = known_host_local().pod("hit", "a", "10.0.1.8");
     cluster.finds(2, &[twice, HOST_LOCAL]);
 }
 

@@ -105,6 +105,10 @@ keys! {
     "datastore.clusterGUID" ValueKind::Text, "\"\"", live, Some("cluster-guid"),
         "`clusterGUID` of the only cluster in which the operator may act, as in its \
          ClusterInformation. Empty: any cluster.";
+    "datastore.assignedBy" ValueKind::OneOf(&["auto", "calico", "other"]), "auto", live,
+        Some("assigned-by"),
+        "Who assigns the addresses of pods. calico: Calico's IPAM. other: another, such as \
+         host-local. auto: what the objects show, which may be uncertain.";
     "datastore.maxInFlight" ValueKind::Whole(1, 64), "16", restart, Some("max-in-flight"),
         "Maximum number of concurrent API requests during rechecks and releases.";
     "gc.leakGracePeriod" ValueKind::Duration(Span { zero: true, none: true, short: 60, ..span(1,

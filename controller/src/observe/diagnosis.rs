@@ -51,12 +51,11 @@ impl<'a> Known<'a> {
     /// Collects what is known.
     pub fn of(state: &StateSnapshot<'a>, report: &PassSummary) -> Self {
         let view = state.view;
-        let is_canal = view.capabilities().is_canal();
         Self {
             state: *state,
             pools: view.pools().cloned().collect(),
             config: view.known_config(),
-            scope: IpamScope::of(&view.cache, view.missing, is_canal),
+            scope: view.scope(),
             lock: lock(view),
             operator: Operator::Present(operator_state(state, report)),
             findings: findings(state),

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::audit::{IpamScope, MissingKinds};
 use ipam::capacity::{
     Contest, Demand, NamespaceRequest, NodeRoom, PoolRoom, Survey, contests, pod_request,
 };
@@ -89,8 +88,7 @@ impl<'a> Rooms<'a> {
         let cache = &state.view.cache;
         let now = state.policy.server_time(state.now);
         let mut survey = view.survey(now.unwrap_or(state.now.wall))?;
-        let is_canal = view.capabilities().is_canal();
-        let scope = IpamScope::of(cache, MissingKinds::default(), is_canal);
+        let scope = view.scope();
         let demand = Demand::of(cache, &scope, &Vec::from_iter(view.pools().cloned()));
         let threshold = u128::from(state.low_room);
         let namespace = NamespaceRequest::default();

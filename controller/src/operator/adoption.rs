@@ -74,8 +74,18 @@ impl Operator {
     }
 
     fn survey(&self, ips: impl Iterator<Item = IpAddr>) -> Survey {
-        let is_canal = self.view.capabilities().is_canal();
-        adoption::survey_of(&self.view.cache, self.view.missing, is_canal, ips)
+        adoption::survey_of(&self.view.cache, self.view.missing, &self.view.scope(), ips)
+    }
+
+    /// Looks at all addresses again if the decision about who assigns them has changed. An audit
+    /// reports that it is uncertain, or reads the handles that decide it.
+    pub(super) fn follow_assigner(&mut self) {
+        let assigner = self.view.scope().assigner();
+        if std::mem::replace(&mut self.assigner, assigner) != assigner {
+            self.view.unallocated.mark_all();
+            self.view.unallocated.expire();
+            self.index_repair.expire();
+        }
     }
 
     /// Returns the addresses that are due for a second read, as the cache shows them.
@@ -94,6 +104,7 @@ impl Operator {
         if due.is_empty() && !finishes {
             return None;
         }
+        self.follow_assigner();
         let mut survey = self.survey(due.iter().copied());
         survey
             .cases

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use futures::{FutureExt as _, TryFutureExt as _};
-use ipam::audit::{AnyFinding, AuditSnapshot, Severity};
+use ipam::audit::{AnyFinding, Assigner, AuditSnapshot, Severity};
 use ipam::error::chain;
 use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_client::KubeStore;
+use ipam_client::networks::configured_assigner;
 use ipam_inspect::adoption::FindingReview;
 use ipam_inspect::confirm::{Confirmed, Suspects};
 use ipam_inspect::named_pools::NamedPools;
@@ -49,8 +50,8 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 pub(super) enum AuditStep {
     /// The rows were read from memory.
     Read(Box<AuditSnapshot>),
-    /// The rows and the namespaces of this cluster were read.
-    ReadLive(Box<AuditSnapshot>, NamedPools, KubeStore),
+    /// The rows, the namespaces and `calico-config` of this cluster were read.
+    ReadLive(Box<AuditSnapshot>, NamedPools, Option<Assigner>, KubeStore),
     /// The objects of the findings were read again.
     Confirmed(Confirmed),
 }
@@ -98,13 +99,15 @@ impl Operator {
             Ok(AuditStep::Read(snapshot)) => {
                 self.observe_audit(&snapshot, now, &mut context.observer)
             }
-            Ok(AuditStep::ReadLive(snapshot, named_pools, cluster)) => {
+            Ok(AuditStep::ReadLive(snapshot, named_pools, configured, cluster)) => {
                 self.view.named_pools = named_pools;
+                self.view.hints.configured = configured;
+                self.learn_handles(&snapshot);
                 // Each watch lags by another time, so the cache shows no single moment either.
                 let found = self.view.findings(&snapshot, now.wall);
                 let cache = &self.view.cache;
-                let is_canal = self.view.capabilities().is_canal();
-                let review = FindingReview::new(&found, cache, snapshot.missing, is_canal);
+                let review =
+                    FindingReview::new(&found, cache, snapshot.missing, &self.view.scope());
                 let suspects = Suspects::of_any(found, cache, &snapshot.pools, now.wall);
                 let confirm = confirm_findings(suspects, review, cluster);
                 self.start_audit_step(confirm.map_ok(AuditStep::Confirmed), context);
@@ -147,7 +150,14 @@ impl Operator {
 
     /// Replaces the findings by those of an audit, and schedules the next one.
     pub fn observe_audit(&mut self, snapshot: &AuditSnapshot, now: Now, observer: &mut Observer) {
+        self.learn_handles(snapshot);
         self.observe_findings(self.view.findings(snapshot, now.wall), now, observer);
+    }
+
+    /// Keeps what the handles show about who assigns the addresses. No watch reports them.
+    fn learn_handles(&mut self, snapshot: &AuditSnapshot) {
+        self.view.hints = self.view.hints.with_handles_of(snapshot);
+        self.follow_assigner();
     }
 
     fn observe_findings(&mut self, found: Vec<AnyFinding>, now: Now, observer: &mut Observer) {
@@ -200,8 +210,14 @@ impl Operator {
                     let calico = self.view.capabilities().clone();
                     async move {
                         let named_pools = NamedPools::read(&cluster, &calico).await?;
+                        let configured = configured_assigner(&cluster).await?;
                         let snapshot = AuditSnapshot::read_once(&store, bad, missing).await?;
-                        Ok(AuditStep::ReadLive(snapshot.into(), named_pools, cluster))
+                        Ok(AuditStep::ReadLive(
+                            snapshot.into(),
+                            named_pools,
+                            configured,
+                            cluster,
+                        ))
                     }
                     .boxed()
                 }

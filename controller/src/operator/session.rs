@@ -13,6 +13,7 @@ use ipam_accounting::{VerdictKind, judge};
 use ipam_diagnosis::Target;
 use ipam_dump::{CompleteKind, Dump, DumpError, load};
 use ipam_inspect::named_pools::NamedPools;
+use ipam_objects::networks::networks_in_files;
 use ipam_objects::text::to_rfc3339;
 
 use crate::clocks::{Now, SimClock};
@@ -67,6 +68,7 @@ impl Session {
         )?;
         view.cache.set_services(dump.services.clone());
         view.named_pools = NamedPools::of(&dump.requests);
+        view.hints.configured = networks_in_files(&dump.requests).assigner();
         view.group = dump.group;
         view.missing = dump.missing;
         let feed = MemFeed::of(&dump);

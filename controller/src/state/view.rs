@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, AuditSnapshot, MissingKinds};
+use ipam::audit::{AnyFinding, AssignerHints, AuditSnapshot, IpamScope, MissingKinds};
 use ipam::capacity::{RoomCache, Survey};
 use ipam::model::{ClusterInfo, Config, PoolKind};
 use ipam::store::{Kind, Row, RowEvent};
@@ -11,8 +11,8 @@ use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
-use ipam_inspect::all_findings;
 use ipam_inspect::named_pools::NamedPools;
+use ipam_inspect::{all_findings, scope_of};
 use ipam_objects::capabilities::{Capabilities, Feature};
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
@@ -167,6 +167,8 @@ pub struct View {
     pub review: OptOutReview,
     /// The pools that namespaces name. No watch reports them, so each audit reads them.
     pub named_pools: NamedPools,
+    /// What else shows who assigns the addresses: the configuration, and what each audit reads.
+    pub hints: AssignerHints,
     /// Addresses that pods and nodes report without an allocation.
     pub unallocated: Unallocated,
     /// Nodes that were opted out when they were last seen.
@@ -360,6 +362,11 @@ impl View {
         }
     }
 
+    /// Returns which pods get their addresses from Calico's IPAM.
+    pub(crate) fn scope(&self) -> IpamScope {
+        scope_of(&self.cache, self.missing, &self.capabilities, &self.hints)
+    }
+
     /// Returns the findings of an audit.
     pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<AnyFinding> {
         all_findings(
@@ -367,6 +374,7 @@ impl View {
             &self.cache,
             &self.named_pools,
             &self.capabilities,
+            &self.hints.with_handles_of(snapshot),
             self.known_config(),
             now,
         )

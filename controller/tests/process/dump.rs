@@ -450,6 +450,49 @@ metadata: {annotations: {ipam-operator/objects: 'IPAMBlock=0'}}
 }
 
 #[test]
+fn an_uncertain_assigner_is_reported_until_something_decides() {
+    let objects = "\
+kind: List
+metadata: {annotations: {ipam-operator/objects: 'IPAMBlock=0'}}
+items:
+- {apiVersion: crd.projectcalico.org/v1, kind: IPPool, metadata: {name: p}, spec: {cidr: 10.0.0.0/16}}
+- {apiVersion: v1, kind: Node, spec: {podCIDR: 10.0.0.0/24},
+   metadata: {name: a, annotations: {projectcalico.org/IPv4Address: 192.0.2.1/24}}}
+- {apiVersion: v1, kind: Pod, metadata: {namespace: ns, name: p}, spec: {nodeName: a},
+   status: {phase: Running, podIP: 10.0.0.2}}
+";
+    let config = r#"- {apiVersion: v1, kind: ConfigMap, metadata: {name: calico-config},
+   data: {cni_network_config: '{"ipam": {"type": "host-local"}}'}}
+"#;
+    let handle = "\
+- {apiVersion: crd.projectcalico.org/v1, kind: IPAMHandle, metadata: {name: h},
+   spec: {handleID: h, block: {10.0.0.0/26: 1}}}
+";
+    for (further, answer, want) in [
+        ("", "auto", &["assigner-unknown", "other-ipam"][..]),
+        ("", "other", &["other-ipam"]),
+        ("", "calico", &["used-unallocated"]),
+        (config, "auto", &["other-ipam"]),
+        (handle, "auto", &["handle-orphan", "used-unallocated"]),
+    ] {
+        let dump = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&dump, [objects, further].concat()).expect("written");
+        let path = dump.path().to_str().expect("text");
+        let mut command = operator(&["run", "--load", path, "--listen", "127.0.0.1:0"]);
+        let mut running = Running::start(command.args(["--assigned-by", answer]));
+        let address = running.address();
+        let mut pages = (0..100_000).filter_map(|_| Some(get(&address, "/metrics")?.1));
+        let page = pages.find(|page| page.contains("ipam_findings{"));
+        let page = page.expect("an audit");
+        let found = page.lines().filter(|line| !line.ends_with(" 0"));
+        let kinds =
+            found.filter_map(|l| l.strip_prefix("ipam_findings{kind=\"")?.split('"').next());
+        assert_eq!(Vec::from_iter(kinds), want, "{answer} {further}");
+        running.stop("-TERM");
+    }
+}
+
+#[test]
 fn a_closed_pipe_is_no_panic() {
     let example = "examples/leaky-cluster.yaml";
     for args in [

@@ -1,6 +1,7 @@
 //! The CNI configurations that a cluster stores.
 
 use ipam::StoreError;
+use ipam::audit::Assigner;
 use ipam::store::Freshness;
 use ipam_objects::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONFIG_MAP, Networks};
 use serde_json::{Map, Value};
@@ -35,6 +36,18 @@ pub async fn readable_networks(store: &KubeStore) -> (Networks, Vec<StoreError>)
         }
     }
     (all, errors)
+}
+
+/// Returns who assigns the addresses according to the ConfigMap of Calico's manifests.
+///
+/// # Errors
+/// It exists, and cannot be read for another reason than a missing permission.
+pub async fn configured_assigner(store: &KubeStore) -> Result<Option<Assigner>, StoreError> {
+    match calico_config(store).await {
+        Ok(found) => Ok(found.assigner()),
+        Err(StoreError::Absent | StoreError::NotServed(_) | StoreError::Forbidden(_)) => Ok(None),
+        Err(e) => Err(e),
+    }
 }
 
 async fn calico_config(store: &KubeStore) -> Result<Networks, StoreError> {

@@ -1,13 +1,14 @@
 //! Audits of a cluster that take its version of Calico and the modes of its pools into account.
 
 use ipam::audit::{
-    AnyFinding, AuditSnapshot, Finding, Installation, IpamScope, TunnelPools, audit_all,
+    AnyFinding, AssignerHints, AuditSnapshot, Finding, IpamScope, TunnelPools, audit_all,
 };
 use ipam::model::{Config, PoolKind};
 use ipam::{Inventory, Row, Time};
-use ipam_objects::capabilities::{Capabilities, Feature, uses_bgp};
+use ipam_objects::capabilities::{Capabilities, Feature};
 use serde_json::Value;
 
+use crate::assigner::installation;
 use crate::named_pools::{NamedPools, NamespaceRoom};
 
 /// Returns those of [`all_findings`] that have a [`FindingKind`](ipam::audit::FindingKind).
@@ -18,7 +19,9 @@ pub fn audit_cluster(
     config: Option<Config>,
     now: Time,
 ) -> Vec<Finding> {
-    let all = all_findings(snapshot, cache, &NamedPools::default(), calico, config, now);
+    let named = NamedPools::default();
+    let hints = AssignerHints::default().with_handles_of(snapshot);
+    let all = all_findings(snapshot, cache, &named, calico, &hints, config, now);
     all.iter().filter_map(AnyFinding::to_basic).collect()
 }
 
@@ -28,24 +31,23 @@ pub fn all_findings(
     cache: &Inventory,
     named: &NamedPools,
     calico: &Capabilities,
+    hints: &AssignerHints,
     config: Option<Config>,
     now: Time,
 ) -> Vec<AnyFinding> {
-    let mut installation = Installation::default();
+    let mut installation = installation(calico, hints);
     installation.config = config;
-    installation.is_canal = calico.is_canal();
-    installation.uses_bgp = uses_bgp(calico);
     installation.takes_over = calico.has(Feature::EmptyBlockTakeOver);
     installation.tunnel_pools = tunnel_pools(&snapshot.pools);
     let mut findings = audit_all(snapshot, cache, &installation, now);
     if !named.is_empty()
         && let Some(capacity) = snapshot.capacity()
     {
+        let scope = IpamScope::of_installation(cache, snapshot.missing, &installation);
         let mut survey = capacity
             .with_config(installation.config.unwrap_or_default())
             .with_take_over(installation.takes_over)
             .survey(now);
-        let scope = IpamScope::of(cache, snapshot.missing, installation.is_canal);
         let rooms = named.rooms(&mut survey, cache, &scope, &snapshot.pools);
         findings.extend(rooms.into_iter().filter_map(NamespaceRoom::into_finding));
         findings.sort();

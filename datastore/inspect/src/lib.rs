@@ -23,10 +23,12 @@
 //! | [`named_pools`] | the room of namespaces that name their pools |
 //! | [`sandboxes`] | the events of pods without a network |
 //! | [`tenancy`] | who had an address when: the lines of the operator's log, and what they prove |
+//! | `assigner` | what shows who assigns the addresses of pods |
 //! | `audit` | the findings about a cluster |
 //! | `explained` | the explanation of an address as JSON |
 
 pub mod adoption;
+mod assigner;
 mod audit;
 pub mod brake;
 pub mod by_unit;
@@ -47,6 +49,7 @@ mod selection;
 pub mod snapshot;
 pub mod tenancy;
 
+pub use assigner::scope_of;
 pub use audit::{all_findings, audit_cluster, tunnel_pools};
 pub use brake::brake_allowance;
 pub use explained::compat::restore_251a9ad;

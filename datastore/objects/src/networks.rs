@@ -1,8 +1,10 @@
-//! The pools that CNI configurations name, and the addresses that pods request on secondary networks.
+//! The IPAM and the pools that CNI configurations name, and the addresses that pods request on
+//! secondary networks.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ipam::audit::Assigner;
 use serde_json::{Deserializer, Map, Value, json};
 
 use crate::facts::{NETWORKS, address};
@@ -22,6 +24,11 @@ const CONFIG_KEY: &str = "cni_network_config";
 pub const ASSIGN: [&str; 2] = ["assign_ipv4", "assign_ipv6"];
 /// Name of the ConfigMap by which a dump says which kinds `collect` was not allowed to read.
 const UNREAD: &str = "ipamctl-unread";
+/// The types of IPAM that Calico's manifests configure.
+const IPAM_TYPES: [(&str, Assigner); 2] = [
+    ("calico-ipam", Assigner::Calico),
+    ("host-local", Assigner::Other),
+];
 
 /// A CNI configuration that the cluster stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +44,8 @@ pub struct NetworkConfig {
     pub pools: Option<Vec<String>>,
     /// Whether pods get IPv4, and IPv6; `None` if `assign_ipv4` and `assign_ipv6` do not say.
     pub families: Option<[bool; 2]>,
+    /// The type of its IPAM, if that is one of [`IPAM_TYPES`].
+    ipam_type: Option<&'static str>,
 }
 
 /// The CNI configurations of a cluster.
@@ -77,6 +86,15 @@ fn named_pools(config: &str) -> Option<Vec<String>> {
     (!has_placeholder).then_some(pools)
 }
 
+/// Returns the one of [`IPAM_TYPES`] that a configuration names, unless it names several.
+fn ipam_type(config: &str) -> Option<&'static str> {
+    let config = String::from_iter(config.split_whitespace()).to_ascii_lowercase();
+    let names = IPAM_TYPES.into_iter().map(|(name, _)| name);
+    let mut named = names.filter(|name| config.contains(&format!(r#""type":"{name}""#)));
+    let first = named.next()?;
+    named.next().is_none().then_some(first)
+}
+
 /// Returns the families that a configuration assigns. One without both keys says nothing, because
 /// earlier versions left them out of their dumps.
 fn assigned_families(config: &str) -> Option<[bool; 2]> {
@@ -100,7 +118,7 @@ fn assigned_families(config: &str) -> Option<[bool; 2]> {
 }
 
 impl NetworkConfig {
-    /// Returns an object for a dump, which has nothing of the configuration but its pools and
+    /// Returns an object for a dump, which has nothing of the configuration but its IPAM, pools and
     /// families.
     fn to_object(&self) -> Value {
         let pools = match &self.pools {
@@ -111,6 +129,9 @@ impl NetworkConfig {
         let mut config = json!({"ipam": {"ipv4_pools": pools}});
         for (key, is_assigned) in ASSIGN.into_iter().zip(self.families.into_iter().flatten()) {
             config["ipam"][key] = is_assigned.to_string().into();
+        }
+        if let Some(name) = self.ipam_type {
+            config["ipam"]["type"] = name.into();
         }
         let config = config.to_string();
         let metadata = json!({"namespace": self.namespace, "name": self.name});
@@ -141,17 +162,29 @@ impl Networks {
             (ATTACHMENT_VERSION, ATTACHMENT) => (ATTACHMENT, &field("spec")["config"]),
             _ => return None,
         };
-        let pools = named_pools(config.as_str()?);
+        let config = config.as_str()?;
+        let pools = named_pools(config);
         if kind == CONFIG_MAP || pools != Some(Vec::new()) {
             found.configs.insert(NetworkConfig {
                 kind,
                 namespace: metadata["namespace"].as_str().unwrap_or_default().into(),
                 name: name.into(),
                 pools,
-                families: assigned_families(config.as_str()?),
+                families: assigned_families(config),
+                ipam_type: ipam_type(config),
             });
         }
         Some(found)
+    }
+
+    /// Returns who assigns the addresses according to [`CALICO_CONFIG`]. A dump may have several
+    /// ConfigMaps of that name, which must then agree.
+    pub fn assigner(&self) -> Option<Assigner> {
+        let maps = self.configs.iter().filter(|c| c.kind == CONFIG_MAP);
+        let named = Vec::from_iter(maps.map(|config| config.ipam_type));
+        let is_agreed = |name| !named.is_empty() && named.iter().all(|n| *n == Some(name));
+        let agreed = IPAM_TYPES.into_iter().find(|(name, _)| is_agreed(*name));
+        agreed.map(|(_, assigner)| assigner)
     }
 
     /// Adds what further objects say.
@@ -247,7 +280,7 @@ mod tests {
         };
         let mut whole = read(&[
             json!({"apiVersion": "v1", "kind": CONFIG_MAP, "metadata": {"name": CALICO_CONFIG},
-                "data": {CONFIG_KEY: r#"{"token": "secret", "assign_ipv6": "true"}"#,
+                "data": {CONFIG_KEY: r#"{"token": "secret", "assign_ipv6": "true", "type" : "host-local"}"#,
                     "other": "secret"}}),
             attachment("named", r#"{"ipv6_pools": ["p"], "token": "secret"}"#),
             attachment("invalid", r#"{"ipv4_pools": secret}"#),
@@ -257,6 +290,7 @@ mod tests {
         let objects = whole.to_objects();
         assert!(!json!(objects).to_string().contains("secret"));
         assert_eq!(whole.configs.len(), 3);
+        assert_eq!(whole.assigner(), Some(Assigner::Other));
         assert_eq!(read(&objects), whole);
     }
 }

@@ -12,6 +12,8 @@ use super::{Remedies, is_problem};
 /// A cause, the worst first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
+    /// Any address of a pod may be one that is `Unallocated`.
+    AssignerUnknown,
     /// Comes before every restart, which may hand out one of these addresses.
     Unallocated,
     /// A pool would create blocks over existing ones, also for a restarted pod.
@@ -106,6 +108,7 @@ impl Remedies<'_> {
             TunnelMissing if finding.nodes.is_empty() => Cause::TunnelMissing,
             TunnelMissing => Cause::NodeAddressTaken,
             OtherPlugin => Cause::OtherPlugin,
+            AssignerUnknown => Cause::AssignerUnknown,
             NodeNotReady if self.twins.contains(finding.object.name.as_str()) => {
                 Cause::NodeAddressTaken
             }
@@ -145,6 +148,7 @@ impl Remedies<'_> {
             OutsidePools => self.cause_outside_pools(finding),
             SandboxesLeft => Cause::SandboxesLeft,
             NodeNameUnknown => Cause::NodeNameUnknown,
+            OtherIpam if self.facts.scope.assigner().is_none() => Cause::AssignerUnknown,
             OtherIpam if self.is_all_foreign() => Cause::OtherPlugin,
             OtherIpam => Cause::OtherIpam,
             UsedUnreserved => Cause::Unreserved,

@@ -31,7 +31,8 @@ macro_rules! wording {
 /// Returns `None` for a cause that is no problem, or that another part of the diagnosis reports.
 fn wording(cause: &Cause) -> Option<Wording> {
     Some(match cause {
-        Cause::Unallocated
+        Cause::AssignerUnknown
+        | Cause::Unallocated
         | Cause::Room(_)
         | Cause::ReservedAllocated
         | Cause::OtherIpam

@@ -30,6 +30,8 @@ pub enum AnyFindingKind {
     NodeBorrows,
     /// An enabled pool shares addresses with a block whose size is not that of its own blocks.
     BlockSizeMismatch,
+    /// It is uncertain whether another IPAM serves the pods, or Calico's has lost its blocks.
+    AssignerUnknown,
 }
 
 impl AnyFindingKind {
@@ -46,6 +48,7 @@ impl AnyFindingKind {
             Self::NodeNotReady,
             Self::NodeBorrows,
             Self::BlockSizeMismatch,
+            Self::AssignerUnknown,
         ])
     }
 
@@ -70,6 +73,7 @@ impl AnyFindingKind {
             Self::NodeNotReady => "node-not-ready",
             Self::NodeBorrows => "node-borrows",
             Self::BlockSizeMismatch => "block-size-mismatch",
+            Self::AssignerUnknown => "assigner-unknown",
         }
     }
 
@@ -82,7 +86,8 @@ impl AnyFindingKind {
             | Self::NoPool
             | Self::NamespaceWithoutRoom
             | Self::TunnelMissing
-            | Self::OtherPlugin => Severity::Warning,
+            | Self::OtherPlugin
+            | Self::AssignerUnknown => Severity::Warning,
             Self::NodeNotReady | Self::NodeBorrows => Severity::Info,
         }
     }

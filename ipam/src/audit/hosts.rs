@@ -130,7 +130,7 @@ fn is_calico_meant(
     installation: &Installation,
 ) -> bool {
     let has_pool = snapshot.pools.iter().any(|pool| !pool.value.disabled);
-    if !has_pool || installation.is_canal {
+    if !has_pool || installation.is_canal || scope.is_stated_other() {
         return false;
     }
     match scope.of_cluster() {

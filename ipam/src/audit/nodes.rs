@@ -12,6 +12,7 @@ use ipnet::IpNet;
 
 use super::any_finding::AnyFindingKind::Basic;
 use super::any_finding::{AnyFinding, AnyFindingKind};
+use super::assigner::AssignerHints;
 use super::finding::{Finding, FindingKind};
 use super::hosts::{has_joined, node_finding};
 use super::join_first_names;
@@ -40,6 +41,8 @@ pub struct Installation {
     pub takes_over: bool,
     /// The pools that need tunnels; `None` if they are unknown.
     pub tunnel_pools: Option<TunnelPools>,
+    /// What else shows who assigns the addresses of pods.
+    pub hints: AssignerHints,
 }
 
 /// Names of the pools by their encapsulation.

@@ -1,8 +1,6 @@
 //! Which pods get their addresses from Calico's IPAM.
 //!
-//! The CNI configuration decides that, and is a file on each node, so it is inferred from the
-//! addresses of the pods. A cluster that has lost its blocks must not pass for one that never had
-//! any: addresses in a pool count as Calico's unless something shows another source.
+//! The module `assigner` decides that for the cluster as a whole. Single nodes and pods may differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,7 +9,9 @@ use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::set::Ranges;
 
+use super::assigner::{Assigner, Decision, Inquiry};
 use super::join_first_names;
+use super::nodes::Installation;
 use super::unclear::MissingKinds;
 
 /// What assigns the addresses of pods instead of Calico's IPAM.
@@ -40,8 +40,8 @@ impl OtherIpam {
 /// The pods that get their addresses from Calico's IPAM. By default, all do.
 #[derive(Clone, Debug, Default)]
 pub struct IpamScope {
-    /// What assigns the addresses on all other nodes, if Calico's IPAM does not.
-    other: Option<OtherIpam>,
+    /// Who assigns the addresses on all other nodes.
+    decision: Decision,
     virtual_nodes: BTreeSet<NodeId>,
     /// Nodes that another plugin serves, also where Calico's IPAM serves the rest of the cluster.
     foreign_nodes: BTreeSet<NodeId>,
@@ -50,7 +50,7 @@ pub struct IpamScope {
     records_addresses: bool,
     /// Addresses of all pools; `None` if some may be unknown.
     pools: Option<Ranges>,
-    /// Whether nodes have tunnel addresses, although there is neither a pool nor a block.
+    /// Whether addresses of Calico's IPAM are in use, although there is neither a pool nor a block.
     pub(super) is_lost: bool,
 }
 
@@ -123,6 +123,19 @@ impl IpamScope {
     /// Infers the scope. `missing` are the kinds that the cache may lack, and `is_canal` says
     /// whether Calico was installed as Canal.
     pub fn of(cluster: &Inventory, missing: MissingKinds, is_canal: bool) -> Self {
+        let installation = Installation {
+            is_canal,
+            ..Installation::default()
+        };
+        Self::of_installation(cluster, missing, &installation)
+    }
+
+    /// Does the same as [`Self::of`] with all that is known about the installation.
+    pub fn of_installation(
+        cluster: &Inventory,
+        missing: MissingKinds,
+        installation: &Installation,
+    ) -> Self {
         let is_virtual = |node: &NodeId| {
             let mut slots = cluster.allocations_of(*node);
             cluster.node_facts(*node).is_some_and(|f| f.host.is_virtual)
@@ -138,58 +151,36 @@ impl IpamScope {
         };
         let are_pools_known = !missing.pools && !cluster.holds.unknown_pools;
         let pools = if are_pools_known { pools } else { None };
-        let is_lost = pools.is_some()
+        let is_empty = pools.is_some()
             && cluster.tracker.pools().next().is_none()
-            && cluster.blocks().next().is_none()
-            && cluster.live_nodes().any(has_tunnel);
+            && cluster.blocks().next().is_none();
+        let is_lost = is_empty && cluster.live_nodes().any(has_tunnel);
         let mut nodes = cluster.live_nodes().filter_map(|n| cluster.node_facts(n));
         let mut scope = Self {
-            other: None,
+            decision: Decision::default(),
             virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
             foreign_nodes: foreign_nodes(cluster, missing),
-            is_canal,
+            is_canal: installation.is_canal,
             records_addresses: nodes.any(|facts| facts.host.has_calico_node),
             pools: if is_lost { None } else { pools },
             is_lost,
         };
-        scope.other = scope.infer_other_ipam(cluster);
+        let inquiry = Inquiry {
+            cluster,
+            missing,
+            installation,
+            scope: &scope,
+        };
+        scope.decision = inquiry.decide();
+        if is_empty && scope.of_cluster().is_none() && cluster.reported().next().is_some() {
+            scope.is_lost = true;
+            scope.pools = None;
+        }
         scope
     }
 
-    /// Returns what has given most pods their addresses, if no pod has one from Calico's IPAM.
-    fn infer_other_ipam(&self, cluster: &Inventory) -> Option<OtherIpam> {
-        let running = || cluster.live_pods().filter(|(_, pod)| pod.vouches());
-        let may_be_served = cluster.holds.all_blocks || !cluster.holds.blocks.is_empty();
-        if may_be_served || running().any(|(pod, facts)| is_served(cluster, pod, facts)) {
-            return None;
-        }
-        let mut all = 0;
-        let mut host_local = 0;
-        let mut plugin = 0;
-        for (_, pod) in running().filter(|(_, pod)| !self.is_exempt(pod)) {
-            let Some(ip) = primary(pod).first() else {
-                continue;
-            };
-            all += 1;
-            match self.other_source(cluster, pod.node, *ip) {
-                Some(OtherIpam::HostLocal) => host_local += 1,
-                Some(_) => plugin += 1,
-                None => {}
-            }
-        }
-        if all == 0 {
-            self.is_canal.then_some(OtherIpam::HostLocal)
-        } else if 2 * (host_local + plugin) <= all {
-            None
-        } else if host_local >= plugin {
-            Some(OtherIpam::HostLocal)
-        } else {
-            Some(OtherIpam::Plugin)
-        }
-    }
-
     /// Returns the other source to which an address on a node points.
-    fn other_source(
+    pub(super) fn other_source(
         &self,
         cluster: &Inventory,
         node: Option<NodeId>,
@@ -208,9 +199,17 @@ impl IpamScope {
     pub fn is_foreign(&self, cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
         // A pod keeps its address when its Node is deleted, or registers again with another pod
         // CIDR. If that address were adopted, all other pods would pass for Calico's.
-        let is_of_host_local =
-            self.other == Some(OtherIpam::HostLocal) && cluster.node_reporters(ip).is_empty();
-        is_of_host_local || (self.other.is_some() && self.other_source(cluster, node, ip).is_some())
+        let Some(other) = self.of_cluster() else {
+            return false;
+        };
+        let serves_all_pods = other == OtherIpam::HostLocal || self.is_stated_other();
+        (serves_all_pods && cluster.node_reporters(ip).is_empty())
+            || self.other_source(cluster, node, ip).is_some()
+    }
+
+    /// Returns whether the user has stated that another IPAM assigns the addresses.
+    pub(super) fn is_stated_other(&self) -> bool {
+        matches!(self.decision, Decision::StatedOther(_))
     }
 
     /// Returns whether a node itself shows that Calico's IPAM does not serve its pods: it is virtual,
@@ -260,9 +259,24 @@ impl IpamScope {
         self.virtual_nodes.contains(&node)
     }
 
-    /// Returns what assigns the addresses of the cluster's pods, if Calico's IPAM does not.
+    /// Returns who assigns the addresses of the cluster's pods; `None` if that is uncertain.
+    pub fn assigner(&self) -> Option<Assigner> {
+        match self.decision {
+            Decision::Calico => Some(Assigner::Calico),
+            Decision::Other(_) | Decision::StatedOther(_) => Some(Assigner::Other),
+            Decision::Uncertain(_) => None,
+        }
+    }
+
+    /// Returns what assigns the addresses of the cluster's pods, if Calico's IPAM does not. If the
+    /// [assigner](Self::assigner) is uncertain, this is what seems to.
     pub fn of_cluster(&self) -> Option<OtherIpam> {
-        self.other
+        match self.decision {
+            Decision::Calico => None,
+            Decision::Other(other) | Decision::StatedOther(other) | Decision::Uncertain(other) => {
+                Some(other)
+            }
+        }
     }
 
     /// Returns what assigns the addresses of the pods on a node, if Calico's IPAM does not.
@@ -270,14 +284,21 @@ impl IpamScope {
         if self.is_virtual(node) {
             Some(OtherIpam::VirtualNode)
         } else {
-            self.other
+            self.of_cluster()
         }
     }
 
     /// Returns one sentence that says which pods are outside the scope and what follows from that;
     /// `None` if there are none.
     pub fn describe(&self, cluster: &Inventory) -> Option<String> {
-        if let Some(other) = self.other {
+        if let Decision::Uncertain(other) = self.decision {
+            return Some(format!(
+                "pods seem to get their addresses from {}, but that is uncertain: it looks the \
+                 same if Calico's IPAM has lost its blocks",
+                other.name()
+            ));
+        }
+        if let Some(other) = self.of_cluster() {
             let cluster = match other {
                 OtherIpam::HostLocal if self.is_canal => "this is a Canal cluster: ",
                 _ => "",

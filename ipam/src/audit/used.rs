@@ -129,7 +129,11 @@ impl UsageCheck<'_> {
             for slot in &block.slots {
                 let allocation = self.cluster.allocation(block, slot);
                 let foreign = match judge(&allocation, self.cluster) {
-                    Verdict::InUse(InUse::ReportedByOther) => true,
+                    // Another IPAM does not look at the allocations that are left of earlier pods.
+                    Verdict::InUse(InUse::ReportedByOther) => {
+                        !(matches!(slot.class(), OwnerClass::Pod(_))
+                            && self.is_foreign(allocation.ip))
+                    }
                     Verdict::InUse(InUse::ReportedByNode) => self.is_of_somebody_else(slot),
                     _ => false,
                 };
@@ -381,8 +385,8 @@ impl UsageCheck<'_> {
         let place = match disabled {
             Some(pool) => format!("in pool {}, which is disabled", pool.key),
             None if self.scope.is_lost => {
-                "in no pool; nodes have tunnel addresses, so pools and blocks may have been \
-                 lost: restore them before you restart any pod"
+                "in no pool; pools and blocks may have been lost: restore them before you restart \
+                 any pod"
                     .into()
             }
             None => "in no pool".into(),

@@ -334,7 +334,7 @@ impl Results {
     }
 
     pub fn render(&self, args: &AdoptArgs, not_judged: NotJudged) -> Result<CommandResult, Error> {
-        let target = args.source.target();
+        let target = args.assigner.pass_on(args.source.target());
         let step = |step: &Step| RestartStep {
             description: step.instruction(),
             command: step.command.as_ref().map(|command| command.line(&target)),

@@ -70,7 +70,7 @@ pub(super) fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
         return Err(Error::Refused("the kubeconfig has no context".into()));
     }
     let clusters = examine_all(args, &names);
-    let target = args.opt_outs.target(&args.source);
+    let target = args.target(&args.source);
     Ok(CommandResult {
         text: args
             .output
@@ -114,7 +114,7 @@ fn examine_one(args: &DoctorArgs, context: &str) -> DiagnosedCluster {
     source.cluster.context = Some(context.into());
     match examine(args, &source) {
         Ok((_, diagnosis)) => {
-            DiagnosedCluster::new(context.into(), &diagnosis, &args.opt_outs.target(&source))
+            DiagnosedCluster::new(context.into(), &diagnosis, &args.target(&source))
         }
         Err(e) => DiagnosedCluster::unreadable(context.into(), ipam::error::chain(&e)),
     }

@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use super::refused;
 use crate::Error;
 use crate::args::{GracePeriodArgs, InputArgs};
+use crate::assigner::AssignerArgs;
 use crate::output::OutputArgs;
 use crate::snapshot::has_configuration;
 
@@ -127,6 +128,10 @@ pub struct SimulateArgs {
     /// Options for verdicts and grace periods.
     #[command(flatten)]
     pub judging: GracePeriodArgs,
+
+    /// Who assigns the addresses.
+    #[command(flatten)]
+    pub assigner: AssignerArgs,
 
     /// Source of the objects.
     #[command(flatten)]

@@ -336,7 +336,7 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
         order: Order::Any,
         leaks: Leaks::Confirmed,
     };
-    let loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
+    let mut loaded = Loaded::read(Source::input(&args.source, &args.judging.complete), read)?;
     let missing = loaded.dump.missing;
     if missing.pools || missing.blocks {
         let kind = if missing.pools { "IPPool" } else { "IPAMBlock" };
@@ -345,6 +345,8 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
              write it with `ipamctl collect FILE`, or plan without a cluster with --new-cluster"
         ));
     }
+    loaded.state_assigner(args.assigner.assigned_by);
+    loaded.require_assigner()?;
     if let Some(other) = loaded.scope().of_cluster() {
         return refused(format!(
             "pods get their addresses from {}, not from Calico's IPAM: plan without a cluster \
@@ -412,7 +414,7 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     check_size(nodes, added, host_bits, &args.config(loaded.config())?)?;
 
     let creation = Creation::of(&loaded, facts, &changed.added_pools(), &args.reserve);
-    let target = args.source.target();
+    let target = args.assigner.pass_on(args.source.target());
     let allocations = changed.free(args, &loaded, now);
     let progress = Progress::new("addresses assigned");
     let mut placement = Placement::new(changed.capacity, changed.tunnels, now)

@@ -120,6 +120,29 @@ fn operator() -> (Loop, MemStore) {
     (test, store)
 }
 
+#[tokio::test]
+async fn addresses_that_were_dismissed_return_when_calico_is_stated() {
+    let script = "node a cidr 10.0.0.0/24\npool p 10.0.0.0/24\npod ns/p0 on a ips 10.0.0.2";
+    let mut test = Loop::new(script, |_| {});
+    test.pass().await;
+    let due = |test: &mut Loop| {
+        let mut found = Vec::new();
+        for _ in 0..3 {
+            let now = test.context.clocks.both().steady;
+            let suspects = test.operator.due_suspects(now).unwrap_or_default();
+            found.extend(addresses(&suspects.cases).map(|ip| ip.to_string()));
+            test.later(RETRY);
+        }
+        found.dedup();
+        found
+    };
+    assert_eq!(due(&mut test), [""; 0]);
+    let mut config = test.operator.config.clone();
+    config.assigned_by = Some(ipam::audit::Assigner::Calico);
+    test.operator.apply_config(&config);
+    assert_eq!(due(&mut test), ["10.0.0.2"]);
+}
+
 /// Runs a pass, lets the suspects settle, and reads them again. Returns what is to be adopted.
 async fn due_adoption(test: &mut Loop) -> Option<DueAdoption> {
     test.pass().await;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, MissingKinds};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, MissingKinds};
 use ipam::model::{HandleKind, ReservationKind};
 use ipam::{StoreError, Table};
 use ipam_accounting::Inventory;
@@ -82,13 +82,13 @@ impl FindingReview {
         findings: &[AnyFinding],
         cache: &Inventory,
         missing: MissingKinds,
-        is_canal: bool,
+        scope: &IpamScope,
     ) -> Self {
         let ips = Vec::from_iter(findings.iter().filter_map(used_address));
         if ips.is_empty() {
             return Self::default();
         }
-        let mut survey = survey_of(cache, missing, is_canal, ips);
+        let mut survey = survey_of(cache, missing, scope, ips);
         survey.cases.retain(|case| {
             let may_change =
                 case.is_in_doubt() || case.is_only_secondary() || !case.needs_only_reservation();

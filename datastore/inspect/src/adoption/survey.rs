@@ -69,27 +69,25 @@ impl Survey {
     }
 }
 
-/// Finds the cases among all reported addresses. `missing` are the kinds that the cache may lack, and
-/// `is_canal` says whether Calico was installed as Canal.
-pub fn survey(cache: &Inventory, missing: MissingKinds, is_canal: bool) -> Survey {
+/// Finds the cases among all reported addresses. `missing` are the kinds that the cache may lack.
+pub fn survey(cache: &Inventory, missing: MissingKinds, scope: &IpamScope) -> Survey {
     if missing.blocks {
         return Survey::default();
     }
-    Survey::in_scope(cache, &IpamScope::of(cache, missing, is_canal))
+    Survey::in_scope(cache, scope)
 }
 
 /// Does the same as [`survey`] for some addresses.
 pub fn survey_of(
     cache: &Inventory,
     missing: MissingKinds,
-    is_canal: bool,
+    scope: &IpamScope,
     ips: impl IntoIterator<Item = IpAddr>,
 ) -> Survey {
     if missing.blocks {
         return Survey::default();
     }
-    let scope = IpamScope::of(cache, missing, is_canal);
-    Survey::of(cache, &scope, ips.into_iter())
+    Survey::of(cache, scope, ips.into_iter())
 }
 
 /// Returns the case of an address, if it has one. The cache must have its block, if there is one.
@@ -153,6 +151,14 @@ fn case_with(
             .iter()
             .filter_map(|node| node_user(cache, scope, ip, *node)),
     );
+    // Another IPAM does not look at the allocations that are left of earlier pods.
+    if slot.is_some_and(|slot| matches!(slot.class(), OwnerClass::Pod(_)))
+        && let [user] = &users[..]
+        && user.pod().is_some()
+        && user.is_foreign
+    {
+        return None;
+    }
     let holder = slot.map(|slot| holder(cache, slot));
     Case::decide(ip, pool(), users, holder)
 }

@@ -1,6 +1,7 @@
 //! The values of an operator's configuration, as far as others can see them.
 
 use chrono::TimeDelta;
+use ipam::audit::Assigner;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_objects::text::{boolean, duration, integer, listen_address, share, time};
 use ipam_objects::update::ControllerSettings;
@@ -61,6 +62,11 @@ impl ConfiguredValues {
     pub fn admin_port(&self) -> u16 {
         let address = self.parsed("admin-listen", "server.adminListen", listen_address);
         address.ok().flatten().map_or(ADMIN_PORT, |a| a.port())
+    }
+
+    /// Returns who is stated to assign the addresses of pods.
+    pub fn assigned_by(&self) -> Option<Assigner> {
+        Assigner::named(&self.text("assigned-by", "datastore.assignedBy")?)
     }
 
     /// Returns the state of a working operator with these values. `calico` has the grace period

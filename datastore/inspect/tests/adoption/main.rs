@@ -8,7 +8,7 @@ mod reviews;
 use std::sync::Mutex;
 
 use futures::executor::block_on;
-use ipam::audit::MissingKinds;
+use ipam::audit::{IpamScope, MissingKinds};
 use ipam::model::{AffinityKind, BlockKind, PoolKind};
 use ipam::{AssignIp, Attrs, Inventory, RowEvent, StoreError};
 use ipam_accounting::facts::Lookup;
@@ -142,7 +142,11 @@ impl Cluster {
     }
 
     fn survey(&self) -> Survey {
-        survey(&self.cache(), MissingKinds::default(), false)
+        survey(&self.cache(), MissingKinds::default(), &self.scope())
+    }
+
+    fn scope(&self) -> IpamScope {
+        IpamScope::of(&self.cache(), MissingKinds::default(), false)
     }
 
     /// Adopts everything, while the reads after the first find these pods and nodes.

@@ -49,7 +49,8 @@ fn corrected(cluster: &Cluster, kinds: &[FindingKind], later: &[Value]) -> Vec<S
         AnyFinding::new(AnyFindingKind::Basic(*kind), object, "as audited".into())
     };
     let findings = Vec::from_iter(kinds.iter().map(finding));
-    let review = FindingReview::new(&findings, &cluster.cache(), MissingKinds::default(), false);
+    let missing = MissingKinds::default();
+    let review = FindingReview::new(&findings, &cluster.cache(), missing, &cluster.scope());
     let reviewed = block_on(review.read(&cluster.lab.store, &decoded(later), &findings));
     let left = reviewed.expect("readable").correct(findings);
     let line = |finding: &AnyFinding| format!("{}: {}", finding.kind.name(), finding.message);

@@ -23,7 +23,9 @@ async fn confirmed(first: &World, later: &World, after: Duration) -> Vec<String>
         let snapshot = AuditSnapshot::read_once(&dump.store, Vec::new(), dump.missing).await;
         let snapshot = snapshot.expect("read");
         let named = NamedPools::of(&dump.requests);
-        let mut found = all_findings(&snapshot, &cache, &named, &dump.capabilities(), None, now());
+        let calico = dump.capabilities();
+        let hints = ipam::audit::AssignerHints::default();
+        let mut found = all_findings(&snapshot, &cache, &named, &calico, &hints, None, now());
         found.retain(|finding| finding.kind.basic().is_none());
         let suspects = Suspects::of_any(found, &cache, &snapshot.pools, now());
         suspects

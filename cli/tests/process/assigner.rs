@@ -1,0 +1,288 @@
+//! Who assigns the addresses of pods: the evidence, and what a user can state.
+
+use ipam_objects::ApiGroup;
+use ipam_tests::control_plane::{ControlPlane, create};
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, text};
+use crate::doctor::{Diagnosed, with_operator};
+use crate::live::Lab;
+use crate::shell::{dump, name, run};
+
+const UNKNOWN: &str = "assigner-unknown";
+const UNALLOCATED: &str = "used-unallocated";
+
+/// Returns a node of Calico whose two pods have addresses of its pod CIDR, and no allocations.
+fn without_pool() -> Cluster {
+    let address = json!({"projectcalico.org/IPv4Address": "192.0.2.1/24"});
+    let container = json!({"spec": {"containers": [{"name": "c", "image": "i"}]}});
+    Cluster::new("v3.31.0")
+        .node("a")
+        .with(json!({"metadata": {"annotations": address}, "spec": {"podCIDR": "10.0.1.0/24"}}))
+        .pod("one", "a", "10.0.1.2")
+        .with(container.clone())
+        .pod("two", "a", "10.0.1.3")
+        .with(container)
+}
+
+/// Adds a pool over those addresses, and a block elsewhere, so that a dump does not lack blocks.
+fn ambiguous() -> Cluster {
+    let owner = json!({"node": "a", "type": "wireguardTunnelAddress"});
+    let tunnel = json!({"projectcalico.org/IPv4WireguardInterfaceAddr": "10.0.9.0"});
+    without_pool()
+        .change("Node", json!({"metadata": {"annotations": tunnel}}))
+        .pool("p", "10.0.0.0/16")
+        .block("10.0.9.0/29", "a", &[owner])
+}
+
+impl Cluster {
+    /// Adds a `calico-config` with this type of IPAM.
+    pub fn configured(self, ipam: &str) -> Self {
+        let config =
+            format!(r#"{{"plugins": [{{"mtu": __CNI_MTU__, "ipam": {{"type": "{ipam}"}}}}]}}"#);
+        self.core("ConfigMap", "calico-config")
+            .with(json!({"metadata": {"namespace": "kube-system"},
+                "data": {"cni_network_config": config}}))
+    }
+
+    fn with_affinity(self, cidr: &str, state: &str) -> Self {
+        let spec = json!({"cidr": cidr, "node": "a", "state": state, "deleted": "false"});
+        let name = format!("a-{}", cidr.replace(['.', '/'], "-"));
+        self.calico("BlockAffinity", &name, spec)
+    }
+
+    fn with_handle_of(self, cidr: &str) -> Self {
+        let spec = json!({"handleID": "k8s-pod-network.one", "block": {cidr: 1}});
+        self.calico("IPAMHandle", "k8s-pod-network.one", spec)
+    }
+
+    fn with_tunnel_at(self, ip: &str) -> Self {
+        let tunnel = json!({"projectcalico.org/IPv4IPIPTunnelAddr": ip});
+        self.change("Node", json!({"metadata": {"annotations": tunnel}}))
+    }
+
+    fn of_type(self, words: &str) -> Self {
+        let spec = json!({"spec": {"clusterType": words}});
+        self.change("ClusterInformation", spec)
+    }
+}
+
+/// Returns whom `doctor`, `check` and `adopt` take for the assigner of pod `two`, if they agree.
+#[track_caller]
+fn assigner(cluster: &Cluster) -> &'static str {
+    let of_kinds = |items: &[Value]| {
+        let has = |kind: &str| items.iter().any(|item| item["kind"] == kind);
+        match (has(UNKNOWN), has(UNALLOCATED)) {
+            (true, _) => "uncertain",
+            (false, true) => "calico",
+            (false, false) => "other",
+        }
+    };
+    let diagnosis = Diagnosed::of(cluster, &[]).item;
+    let of_doctor = of_kinds(diagnosis["problems"].as_array().expect("a list"));
+    let of_check = of_kinds(&cluster.complete().run(&["check"]).0);
+    let file = dump(&cluster.complete().0);
+    let (plan, notes, status) = run(&["adopt", "--dry-run", "--from", name(&file)]);
+    let of_adopt = match status {
+        Some(1) if notes.contains("--assigned-by") => "uncertain",
+        _ if plan.contains("ns/two") => "calico",
+        _ => "other",
+    };
+    assert_eq!([of_check, of_adopt], [of_doctor; 2], "{plan}{notes}");
+    of_doctor
+}
+
+#[test]
+fn pods_in_a_pool_without_any_evidence_are_not_healthy() {
+    assert_eq!(assigner(&ambiguous()), "uncertain");
+    let found = Diagnosed::of(&ambiguous(), &[]);
+    found.needs(&[UNKNOWN]);
+    for area in ["pools", "conflicts", "nodes"] {
+        assert_eq!(found.area(area), "problem", "{area}");
+    }
+    let findings = ambiguous().finds(2, &["other-ipam", UNKNOWN]);
+    for finding in findings {
+        assert!(text(&finding["advice"]).contains("--assigned-by calico"));
+    }
+}
+
+#[test]
+fn what_is_left_of_a_block_in_use_outweighs_calico_config() {
+    let host_local = || ambiguous().configured("host-local");
+    let (used, unused) = ("10.0.1.0/29", "10.0.1.8/29");
+    let affinity = |cidr, state| assigner(&host_local().with_affinity(cidr, state));
+    assert_eq!(affinity(used, "confirmed"), "calico");
+    assert_eq!(affinity(used, "pending"), "other");
+    assert_eq!(affinity(unused, "confirmed"), "other");
+    assert_eq!(assigner(&host_local().with_handle_of(used)), "calico");
+    assert_eq!(assigner(&host_local().with_handle_of(unused)), "other");
+}
+
+#[test]
+fn calico_config_counts_except_with_the_tigera_operator() {
+    for (ipam, want) in [("host-local", "other"), ("calico-ipam", "calico")] {
+        let cluster = ambiguous().configured(ipam);
+        assert_eq!(assigner(&cluster), want);
+        assert_eq!(assigner(&cluster.of_type("k8s,operator")), "uncertain");
+    }
+    let found = Diagnosed::of(&ambiguous().configured("host-local"), &[]);
+    assert_eq!(found.needs(&[]).item["verdict"], "healthy");
+}
+
+#[test]
+fn a_tunnel_without_its_block_shows_calico_unless_host_local_has_that_address() {
+    assert_eq!(assigner(&ambiguous().with_tunnel_at("10.0.1.0")), "calico");
+    let of_host_local = ambiguous().with_tunnel_at("10.0.1.1");
+    assert_eq!(assigner(&of_host_local), "uncertain");
+    assert_eq!(assigner(&of_host_local.of_type("k8s,canal")), "other");
+}
+
+/// `upgrade-ipam` has recorded two pods. One has ended, and host-local has reused its address.
+#[test]
+fn a_block_left_by_upgrade_ipam_does_not_outweigh_calico_config() {
+    let with_block = |kept: Value| {
+        let gone = json!({"namespace": "ns", "pod": "gone", "node": "a"});
+        ambiguous()
+            .configured("host-local")
+            .block("10.0.1.8/29", "a", &[kept, gone])
+            .pod("kept", "a", "10.0.1.8")
+            .pod("new", "a", "10.0.1.9")
+    };
+    let mut kept = json!({"namespace": "ns", "pod": "kept", "node": "a"});
+    let upgraded = with_block(kept.clone());
+    assert_eq!(assigner(&upgraded), "other");
+    Diagnosed::of(&upgraded, &[]).needs(&[]);
+    let file = dump(&upgraded.0);
+    let (plan, _, status) = run(&["adopt", "--dry-run", "--from", name(&file)]);
+    assert_eq!(status, Some(0), "{plan}");
+
+    // Only Calico's plugin records the time.
+    kept["timestamp"] = "2026-01-01 00:00:00 +0000 UTC".into();
+    assert_eq!(assigner(&with_block(kept)), "calico");
+}
+
+#[test]
+fn the_configuration_of_the_operator_states_the_answer() {
+    with_operator(&ambiguous(), "datastore: {assignedBy: other}").needs(&[]);
+    with_operator(&ambiguous(), "datastore: {assignedBy: auto}").needs(&[UNKNOWN]);
+    let found = with_operator(&ambiguous(), "datastore: {assignedBy: calico}");
+    let commands = found.needs(&[UNALLOCATED]).commands();
+    assert_eq!(commands, ["ipamctl adopt --assigned-by=calico"]);
+}
+
+#[test]
+fn a_dump_that_records_empty_kinds_is_examined() {
+    let objects = Cluster::new("v3.31.0").node("a").waiting("w", "a").0;
+    let examine = |annotations: Value| {
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
+            "metadata": {"annotations": annotations}});
+        let file = dump(&[]);
+        std::fs::write(&file, list.to_string()).expect("written");
+        run(&["doctor", "--from", name(&file)])
+    };
+    let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=1";
+    let (diagnosis, notes, status) = examine(json!({"ipam-operator/objects": counts}));
+    assert_eq!(status, Some(2), "{notes}");
+    assert!(diagnosis.contains("ns/w"), "{diagnosis}");
+    assert_eq!(examine(json!({})).2, Some(1));
+}
+
+async fn lab(cluster: &Cluster) -> Lab {
+    let plane = ControlPlane::start(ApiGroup::V1).await;
+    plane.fill(name(&dump(&cluster.complete().0))).await;
+    Lab::over(plane).await
+}
+
+/// Runs a printed command, and returns its result.
+#[track_caller]
+fn follow(line: &str, further: &[&str]) -> Value {
+    let words = shlex::split(line).expect("a command");
+    let words = Vec::from_iter(words[1..].iter().map(String::as_str));
+    let (json, notes, _) = run(&[&words, further, &["-o", "json"]].concat());
+    serde_json::from_str(&json).unwrap_or_else(|_| panic!("{line}: {notes}"))
+}
+
+fn diagnose(lab: &Lab) -> Value {
+    follow("ipamctl doctor", &["--kubeconfig", &lab.kubeconfig])
+}
+
+/// Returns the command of the first step whose condition has a text, in a first problem of a kind.
+#[track_caller]
+fn step(result: &Value, kind: &str, condition: &str) -> String {
+    let problem = &result["items"][0]["problems"][0];
+    assert_eq!(problem["kind"], kind, "{result:#}");
+    let mut steps = problem["steps"].as_array().expect("a list").iter();
+    let step = steps.find(|step| text(&step["makeSure"]).contains(condition));
+    text(&step.expect("a step")["command"]).into()
+}
+
+#[track_caller]
+fn assert_healthy(result: &Value) {
+    assert_eq!(result["items"][0]["verdict"], "healthy", "{result:#}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn the_step_for_each_answer_leads_to_a_healthy_cluster() {
+    let lab = lab(&ambiguous()).await;
+    let allocated = async || Vec::from_iter(lab.allocated().await.iter().map(ToString::to_string));
+    let uncertain = diagnose(&lab);
+
+    assert_healthy(&follow(&step(&uncertain, UNKNOWN, "host-local"), &[]));
+    lab.session(&["adopt --yes", "adopt --yes --assigned-by other"]);
+    assert_eq!(allocated().await, ["10.0.9.0"]);
+
+    let of_calico = follow(&step(&uncertain, UNKNOWN, "calico-ipam"), &[]);
+    follow(&step(&of_calico, UNALLOCATED, ""), &["--yes"]);
+    assert_eq!(allocated().await, ["10.0.1.2", "10.0.1.3", "10.0.9.0"]);
+    assert_healthy(&diagnose(&lab));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_cluster_answers_through_calico_config_or_its_operator() {
+    let lab = lab(&ambiguous()).await;
+    let client = lab.plane.client().await;
+    let config = Cluster(Vec::new()).configured("host-local").0.remove(0);
+    let path = "/api/v1/namespaces/kube-system/configmaps";
+    create(&client, path, &config).await;
+    assert_healthy(&diagnose(&lab));
+    let plan = lab.session(&["adopt --dry-run"]);
+    assert!(plan.contains("Nothing to adopt"), "{plan}");
+
+    let labels = json!({"app": "o"});
+    let container = json!({"name": "ipam-operator", "image": "i",
+        "args": ["run", "--assigned-by=calico"]});
+    let operator = json!({"metadata": {"name": "o"}, "spec": {"selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}}});
+    let path = "/apis/apps/v1/namespaces/kube-system/deployments";
+    create(&client, path, &operator).await;
+    let plan = follow(&step(&diagnose(&lab), UNALLOCATED, ""), &["--dry-run"]);
+    assert_eq!(plan["items"][0]["result"], "would-adopt", "{plan:#}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_lost_pool_without_blocks_and_tunnels_is_restored_after_the_answer() {
+    let without_ranges = without_pool().change("Node", json!({"spec": {"podCIDR": ""}}));
+    let lab = lab(&without_ranges).await;
+    let uncertain = diagnose(&lab);
+    assert_healthy(&follow(&step(&uncertain, UNKNOWN, "host-local"), &[]));
+
+    let of_calico = follow(&step(&uncertain, UNKNOWN, "calico-ipam"), &[]);
+    let simulate = step(&of_calico, "no-pool", "").replace("CIDR", "10.0.0.0/16");
+    let simulated = follow(&simulate, &[]);
+    let steps = simulated["summary"]["steps"].as_array().expect("a list");
+    let commands = Vec::from_iter(steps.iter().map(|step| text(&step["command"])));
+    let [creation, adoption, ..] = commands[..] else {
+        panic!("{simulated:#}");
+    };
+    let pool = &shlex::split(creation).expect("a command")[1];
+    let pool: Value = serde_json::from_str(pool).expect("a pool");
+    assert_eq!(pool["spec"]["disabled"], true);
+    let path = "/apis/crd.projectcalico.org/v1/ippools";
+    create(&lab.plane.client().await, path, &pool).await;
+    follow(adoption, &["--yes"]);
+    let allocated = Vec::from_iter(lab.allocated().await.iter().map(ToString::to_string));
+    assert_eq!(allocated, ["10.0.1.2", "10.0.1.3"]);
+}

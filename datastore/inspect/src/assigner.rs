@@ -1,0 +1,30 @@
+//! Who assigns the addresses of a cluster's pods: the input of the decision that both programs
+//! leave to [`IpamScope`].
+
+use ipam::Inventory;
+use ipam::audit::{AssignerHints, Installation, IpamScope, MissingKinds};
+use ipam_objects::capabilities::{Capabilities, uses_bgp};
+
+/// Returns which pods get their addresses from Calico's IPAM. `missing` are the kinds that the cache
+/// may lack.
+pub fn scope_of(
+    cache: &Inventory,
+    missing: MissingKinds,
+    calico: &Capabilities,
+    hints: &AssignerHints,
+) -> IpamScope {
+    IpamScope::of_installation(cache, missing, &installation(calico, hints))
+}
+
+/// Returns the part of an installation that shows who assigns the addresses.
+pub(crate) fn installation(calico: &Capabilities, hints: &AssignerHints) -> Installation {
+    let mut installation = Installation::default();
+    installation.is_canal = calico.is_canal();
+    installation.uses_bgp = uses_bgp(calico);
+    installation.hints = hints.clone();
+    // The Tigera operator does not use `calico-config`, but manifests may have left one.
+    if calico.is_operator_managed() {
+        installation.hints.configured = None;
+    }
+    installation
+}

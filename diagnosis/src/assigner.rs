@@ -1,0 +1,42 @@
+//! The problem that it is uncertain who assigns the addresses of pods.
+
+use crate::{Area, Command, Facts, Problem, Severity, Step};
+
+/// Kind of the problem, which comes before all others: their steps depend on the answer.
+pub(crate) const KIND: &str = "assigner-unknown";
+
+/// Returns the problem, if the cluster has it.
+pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
+    if facts.scope.assigner().is_some() {
+        return None;
+    }
+    let cause = "it is uncertain who assigns the addresses of pods";
+    let danger = "in that case, a new pod may get the address of a running one";
+    let mut evidence = Vec::from_iter(facts.scope.describe(facts.cache));
+    evidence.push(danger.into());
+    Some(Problem {
+        evidence,
+        steps: steps(),
+        // Their checks are skipped for the pods of another IPAM.
+        also: vec![Area::Pools, Area::Nodes],
+        ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause.to_owned())
+    })
+}
+
+/// Returns one step for each answer.
+pub(crate) fn steps() -> Vec<Step> {
+    let of_calico = Step::run(
+        "see how to protect the addresses, before any pod is restarted",
+        Command::ipamctl("doctor --assigned-by calico"),
+    );
+    let of_other = Step::run(
+        "state that in every run, and for an operator with `datastore.assignedBy: other`",
+        Command::ipamctl("doctor --assigned-by other"),
+    );
+    vec![
+        of_calico.after_checking(
+            "the first file in /etc/cni/net.d on a node has the IPAM type calico-ipam",
+        ),
+        of_other.after_checking("that file has another type instead, such as host-local"),
+    ]
+}

@@ -1,0 +1,282 @@
+//! Decides who assigns the addresses of a cluster's pods.
+//!
+//! The CNI configuration decides that, and is a file on each node. Pods without allocations look
+//! the same whether another IPAM serves them or Calico's has lost its blocks, so the evidence is
+//! weighed in this order:
+//!
+//! 1. What the user states.
+//! 2. A handle or confirmed affinity of a missing block whose addresses pods use: Calico.
+//! 3. `calico-config` names host-local, and the pods agree: host-local. Allocations that
+//!    `upgrade-ipam` has copied from host-local do not contradict it.
+//! 4. A pod has an allocation, or most addresses point to no other source: Calico.
+//! 5. No lost block can have held the addresses: the other source.
+//! 6. `calico-config` names Calico's IPAM, or a tunnel has lost its block in a pod CIDR: Calico.
+//! 7. Canal: the other source.
+//!
+//! Otherwise, it is uncertain. No answer changes which addresses are leaked.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipam_accounting::Inventory;
+use ipam_accounting::facts::{NodeId, PodFacts, PodId};
+use ipam_accounting::inventory::RowState;
+use ipam_accounting::set::{Ranges, addr_at};
+use ipnet::IpNet;
+
+use super::finding::SubjectRow;
+use super::nodes::Installation;
+use super::read::AuditSnapshot;
+use super::scope::{IpamScope, OtherIpam, is_served, primary};
+use super::unclear::MissingKinds;
+use crate::ids::BlockCidr;
+
+/// Who assigns the addresses of pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Assigner {
+    /// Calico's IPAM.
+    Calico,
+    /// Another IPAM, such as host-local.
+    Other,
+}
+
+impl Assigner {
+    /// Returns the word by which users state it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Calico => "calico",
+            Self::Other => "other",
+        }
+    }
+
+    /// Returns the one that has this [name](Self::name), in any case.
+    pub fn named(name: &str) -> Option<Self> {
+        let mut all = [Self::Calico, Self::Other].into_iter();
+        all.find(|one| one.name().eq_ignore_ascii_case(name))
+    }
+}
+
+/// What shows who assigns the addresses, beside the objects of a cache.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct AssignerHints {
+    /// What the user has stated.
+    pub stated: Option<Assigner>,
+    /// What the ConfigMap `calico-config` names, if the installation uses it.
+    pub configured: Option<Assigner>,
+    /// Blocks to which handles refer. Only those that do not exist matter.
+    pub blocks_of_handles: BTreeSet<BlockCidr>,
+}
+
+impl AssignerHints {
+    /// Returns whether hints are worth reading: pods run, and none has an allocation, or one
+    /// without has an address of its pod CIDR.
+    pub fn are_needed(cluster: &Inventory) -> bool {
+        let mut has_pods = false;
+        let mut has_served = false;
+        for (pod, facts, ip) in running(cluster) {
+            has_pods = true;
+            let fits_host_local = is_in_pod_cidr(cluster, facts.node, ip);
+            if fits_host_local && !is_served(cluster, pod, facts) {
+                return true;
+            }
+            has_served = has_served || is_served(cluster, pod, facts);
+        }
+        has_pods && !has_served
+    }
+
+    /// Returns the same hints with the handles that an audit has read.
+    #[must_use]
+    pub fn with_handles_of(&self, snapshot: &AuditSnapshot) -> Self {
+        let mut blocks_of_handles = BTreeSet::new();
+        for subject in snapshot.findings.iter().flat_map(|f| &f.subject) {
+            if let SubjectRow::Handle(_, blocks) = &subject.row {
+                blocks_of_handles.extend(blocks);
+            }
+        }
+        Self {
+            blocks_of_handles,
+            ..*self
+        }
+    }
+}
+
+/// What follows from the evidence.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Decision {
+    #[default]
+    Calico,
+    Other(OtherIpam),
+    /// The user has said so, which holds for all addresses of pods.
+    StatedOther(OtherIpam),
+    /// The addresses fit this source, but also Calico's IPAM after the loss of its blocks.
+    Uncertain(OtherIpam),
+}
+
+/// Returns the pods that have a network, each with its first address.
+fn running(cluster: &Inventory) -> impl Iterator<Item = (PodId, &PodFacts, IpAddr)> {
+    let pods = cluster.live_pods().filter(|(_, facts)| facts.vouches());
+    pods.filter_map(|(pod, facts)| Some((pod, facts, *primary(facts).first()?)))
+}
+
+fn is_in_pod_cidr(cluster: &Inventory, node: Option<NodeId>, ip: IpAddr) -> bool {
+    let facts = node.and_then(|node| cluster.node_facts(node));
+    facts.is_some_and(|facts| facts.host.pod_cidrs.iter().any(|cidr| cidr.contains(&ip)))
+}
+
+/// Numbers of pods by the source to which their addresses point.
+#[derive(Default)]
+struct Census {
+    all: usize,
+    host_local: usize,
+    plugin: usize,
+}
+
+impl Census {
+    fn commonest(&self) -> OtherIpam {
+        if self.host_local > 0 && self.host_local >= self.plugin {
+            OtherIpam::HostLocal
+        } else {
+            OtherIpam::Plugin
+        }
+    }
+}
+
+/// All that is known about who assigns the addresses. `scope` lacks only the decision.
+pub(super) struct Inquiry<'a> {
+    pub cluster: &'a Inventory,
+    pub missing: MissingKinds,
+    pub installation: &'a Installation,
+    pub scope: &'a IpamScope,
+}
+
+impl Inquiry<'_> {
+    pub fn decide(&self) -> Decision {
+        let hints = &self.installation.hints;
+        match hints.stated {
+            Some(Assigner::Calico) => return Decision::Calico,
+            Some(Assigner::Other) => return Decision::StatedOther(self.census().commonest()),
+            None => {}
+        }
+        let holds = &self.cluster.holds;
+        if holds.all_blocks || !holds.blocks.is_empty() || self.do_pods_use_lost_blocks() {
+            return Decision::Calico;
+        }
+        if hints.configured == Some(Assigner::Other) && self.do_pods_fit_host_local() {
+            return Decision::Other(OtherIpam::HostLocal);
+        }
+        let Some(other) = self.apparent_source() else {
+            return Decision::Calico;
+        };
+        if !self.may_blocks_be_lost() {
+            Decision::Other(other)
+        } else if hints.configured == Some(Assigner::Calico) || self.has_tunnel_lost_its_block() {
+            Decision::Calico
+        } else if self.installation.is_canal {
+            Decision::Other(other)
+        } else {
+            Decision::Uncertain(other)
+        }
+    }
+
+    /// Returns the running pods that need an allocation if Calico's IPAM serves the cluster.
+    fn pods(&self) -> impl Iterator<Item = (PodId, &PodFacts, IpAddr)> {
+        running(self.cluster).filter(|(_, facts, _)| !self.scope.is_exempt(facts))
+    }
+
+    fn census(&self) -> Census {
+        let mut census = Census::default();
+        for (_, facts, ip) in self.pods() {
+            census.all += 1;
+            match self.scope.other_source(self.cluster, facts.node, ip) {
+                Some(OtherIpam::HostLocal) => census.host_local += 1,
+                Some(_) => census.plugin += 1,
+                None => {}
+            }
+        }
+        census
+    }
+
+    /// Returns whether a pod has an address of a missing block that a handle or affinity names.
+    fn do_pods_use_lost_blocks(&self) -> bool {
+        let cluster = self.cluster;
+        let of_handles = self.installation.hints.blocks_of_handles.iter();
+        let rows = cluster.concerned_nodes().flat_map(|n| cluster.rows(n));
+        let confirmed = rows.filter(|(_, row)| row.state == RowState::Confirmed);
+        let mut lost = Vec::from_iter(of_handles.map(|cidr| cidr.net()));
+        lost.extend(confirmed.map(|(cidr, _)| cidr));
+        lost.retain(|cidr| cluster.block_of(*cidr).is_none());
+        if lost.is_empty() {
+            return false;
+        }
+        let lost = Ranges::from_iter(lost);
+        self.pods().any(|(_, _, ip)| lost.contains(ip))
+    }
+
+    /// Returns whether most pods have addresses of their pod CIDRs, some of them without an
+    /// allocation, and Calico's plugin has allocated none. The plugin records the time, which
+    /// `upgrade-ipam` does not.
+    fn do_pods_fit_host_local(&self) -> bool {
+        let cluster = self.cluster;
+        let mut has_unserved = false;
+        for (pod, facts, ip) in self.pods() {
+            let mut slots = cluster.allocations_at(ip);
+            if !is_served(cluster, pod, facts) {
+                has_unserved = true;
+            } else if !is_in_pod_cidr(cluster, facts.node, ip)
+                || slots.any(|(_, _, slot)| slot.recorded().is_some())
+            {
+                return false;
+            }
+        }
+        let census = self.census();
+        has_unserved && 2 * census.host_local > census.all
+    }
+
+    /// Returns what seems to have given most pods their addresses, if no pod has an allocation.
+    fn apparent_source(&self) -> Option<OtherIpam> {
+        let cluster = self.cluster;
+        if running(cluster).any(|(pod, facts, _)| is_served(cluster, pod, facts)) {
+            return None;
+        }
+        let census = self.census();
+        if census.all == 0 {
+            return self.installation.is_canal.then_some(OtherIpam::HostLocal);
+        }
+        let is_majority = 2 * (census.host_local + census.plugin) > census.all;
+        is_majority.then(|| census.commonest())
+    }
+
+    /// Returns whether the address of a pod that points to another source may be Calico's all the
+    /// same: it lies in a pool, or Calico routes although the family has no pool.
+    fn may_blocks_be_lost(&self) -> bool {
+        let cluster = self.cluster;
+        let pools: Vec<IpNet> = cluster.tracker.pools().filter_map(|p| p.2).collect();
+        let mut nodes = cluster.live_nodes().filter_map(|n| cluster.node_facts(n));
+        let routes = self.installation.uses_bgp
+            || nodes.any(|node| node.host.has_calico_node || !node.tunnels.is_empty());
+        self.pods().any(|(_, facts, ip)| {
+            let is_in_pool = pools.iter().any(|pool| pool.contains(&ip));
+            let has_pool = pools.iter().any(|p| p.addr().is_ipv4() == ip.is_ipv4());
+            let looks_foreign = self.scope.other_source(cluster, facts.node, ip).is_some();
+            looks_foreign && (is_in_pool || (routes && !has_pool))
+        })
+    }
+
+    /// Returns whether a tunnel has an address of its node's pod CIDR that lies in no block. With
+    /// host-local, Calico gives a tunnel only the address after the first of that range.
+    fn has_tunnel_lost_its_block(&self) -> bool {
+        let cluster = self.cluster;
+        let is_from_block = |cidr: &IpNet, ip| cidr.contains(&ip) && addr_at(*cidr, 1) != Some(ip);
+        let mut nodes = cluster.live_nodes().filter_map(|n| cluster.node_facts(n));
+        !self.missing.blocks
+            && nodes.any(|node| {
+                let cidrs = &node.host.pod_cidrs;
+                node.tunnels.iter().any(|tunnel| {
+                    cidrs.iter().any(|cidr| is_from_block(cidr, tunnel.ip))
+                        && cluster.blocks_with(tunnel.ip).next().is_none()
+                })
+            })
+    }
+}
