@@ -172,7 +172,9 @@ fn the_configuration_of_the_operator_states_the_answer() {
 
 #[test]
 fn a_dump_that_records_empty_kinds_is_examined() {
-    let objects = Cluster::new("v3.31.0").node("a").waiting("w", "a").0;
+    let error = "stat /var/lib/calico/nodename: no such file or directory";
+    let waiting = Cluster::new("v3.31.0").node("a").waiting("w", "a");
+    let objects = waiting.failing("w", error).0;
     let examine = |annotations: Value| {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
             "metadata": {"annotations": annotations}});
@@ -183,7 +185,9 @@ fn a_dump_that_records_empty_kinds_is_examined() {
     let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=1";
     let (diagnosis, notes, status) = examine(json!({"ipam-operator/objects": counts}));
     assert_eq!(status, Some(2), "{notes}");
-    assert!(diagnosis.contains("ns/w"), "{diagnosis}");
+    let logs = "kubectl -n kube-system logs daemonset/calico-node";
+    assert!(diagnosis.contains(logs), "{diagnosis}");
+    assert!(!diagnosis.contains("--add-pool"), "{diagnosis}");
     assert_eq!(examine(json!({})).2, Some(1));
 }
 

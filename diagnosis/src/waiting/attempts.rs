@@ -13,6 +13,7 @@ use ipam_objects::requests::{NO_IPAM, POOLS, PodGroup, PodRequest};
 use super::Pod;
 use super::cause::Cause;
 use super::fixed::FixedAddresses;
+use super::message::lacks_calico_node;
 use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, index_of, usual_families};
 use crate::placement::{FAMILIES, Host, Placement};
@@ -120,6 +121,12 @@ impl<'a> Attempts<'a> {
         if attempts > 1 {
             let refusal = self.refusal_now(pod);
             return Tried::Other(Cause::failing_sandbox(pod, attempts, refusal));
+        }
+        if self.facts.pools.is_empty()
+            && !self.requests.dump.missing.pools
+            && pod.failure().is_some_and(lacks_calico_node)
+        {
+            return Tried::Other(Cause::before_calico_node(self.facts, pod));
         }
         if let Some(other) = self.facts.scope.of_node(pod.node) {
             let refusal = self.refusal_beside(pod, other);

@@ -10,7 +10,7 @@ use ipam_objects::text::to_rfc3339;
 use super::Pod;
 use super::message::is_ipam_error;
 use crate::restarts::end_pod;
-use crate::{Command, Facts, Forecast, Step};
+use crate::{CalicoNodes, Command, Facts, Forecast, Step};
 
 /// What a diagnosis cannot see, although it decides whether a pod gets an address.
 const UNSEEN: &str = "the CNI configuration of the node cannot be seen from here, and may name \
@@ -126,6 +126,17 @@ impl Cause {
         let reason = "IPAM has free addresses, but calico-node has not set up the node";
         Self {
             kind: WAITS_FOR_CALICO_NODE,
+            ..Self::unknown(pod, reason.into())
+        }
+    }
+
+    /// Returns the cause for a pod of an installation that calico-node has not completed.
+    pub fn before_calico_node(facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
+        let reason = "calico-node has not started on the node, and there is no pool yet";
+        let text = "see why calico-node fails; its first start usually creates the pool";
+        Self {
+            kind: WAITS_FOR_CALICO_NODE,
+            steps: vec![Step::run(text, CalicoNodes::of(facts).daemon_set("logs"))],
             ..Self::unknown(pod, reason.into())
         }
     }

@@ -1,7 +1,8 @@
 //! The message with which the kubelet reports a failed sandbox.
 //!
 //! It is the error of a network plugin, within those of the kubelet, the container runtime and, if
-//! it runs, Multus. Only errors of IPAM are recognised. Any other message is unknown, and so never
+//! it runs, Multus. Only errors of IPAM and a missing calico-node are recognised.
+//! Any other message is unknown, and so never
 //! shows that IPAM is not the cause.
 
 /// What the error of a plugin begins with, the most telling first. The first two are written by
@@ -45,6 +46,11 @@ pub(super) fn of_plugin(message: &str) -> &str {
     let error = &message[start.unwrap_or_default()..];
     let end = error.find(CONFIGURATION);
     error[..end.unwrap_or(error.len())].trim()
+}
+
+/// Returns whether Calico's plugin misses the file that calico-node writes when it starts.
+pub(super) fn lacks_calico_node(error: &str) -> bool {
+    error.contains("/var/lib/calico/nodename")
 }
 
 /// Returns whether the error of a plugin is known to be about an address.
