@@ -68,6 +68,7 @@ impl<'a> Known<'a> {
             pools: &self.pools,
             config: self.config.as_ref(),
             calico: loaded.capabilities(),
+            calico_controller: loaded.dump.settings,
             group: loaded.dump.group.unwrap_or(ApiGroup::V1),
             scope: &self.scope,
             opt_outs: loaded.active_opt_outs(),

@@ -334,6 +334,7 @@ fn add_status(state: &mut OperatorState, status: &Value) {
     let abnormal = conditions.filter(|condition| condition["reason"] != "AsExpected");
     state.conditions = Vec::from_iter(abnormal.map(|condition| Condition {
         name: text(&condition["type"]),
+        is_true: condition["status"] == "True",
         message: text(&condition["message"]),
     }));
     state.health = Health::of_leader(status["unready"].as_str(), &state.conditions);

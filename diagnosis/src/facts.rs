@@ -17,6 +17,7 @@ use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
 use ipam_objects::networks::{CONFIG_MAP, NetworkConfig, networks_in_files};
+use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
 
 use crate::{Area, Forecast, Lock, Operator};
@@ -34,6 +35,8 @@ pub struct Facts<'a> {
     pub config: Option<&'a Config>,
     /// What the cluster's Calico can do.
     pub calico: &'a Capabilities,
+    /// The settings of Calico's own controller; `None` if the cluster has none.
+    pub calico_controller: Option<ControllerSettings>,
     /// API group of the IPAM objects.
     pub group: ApiGroup,
     /// Which pods get their addresses from Calico's IPAM.
@@ -65,7 +68,9 @@ impl<'a> Facts<'a> {
         let mut bad = self.requests.iter().flat_map(|requests| &requests.dump.bad);
         let is_invalid = self.config.is_some_and(|config| config.validate().is_err())
             || bad.any(|object| object.kind.starts_with(ConfigKind::NAME));
-        Forecast::new(self.cache, rules, self.operator, self.now).with_invalid_config(is_invalid)
+        Forecast::new(self.cache, rules, self.operator, self.now)
+            .with_calico(self.cache, self.calico_controller, self.now)
+            .with_invalid_config(is_invalid)
     }
 
     /// Returns whether the pods can be placed in the copy. The operator knows no requests, and its
@@ -161,12 +166,17 @@ pub struct Gap {
     pub area: Area,
     /// The reason, as a clause such as "the dump may lack pods".
     pub why: String,
+    /// Whether the cluster can be called healthy all the same.
+    pub(crate) is_harmless: bool,
 }
 
 impl Gap {
     /// Returns a gap of an area.
     pub fn new(area: Area, why: impl Into<String>) -> Self {
-        let why = why.into();
-        Self { area, why }
+        Self {
+            area,
+            why: why.into(),
+            is_harmless: false,
+        }
     }
 }

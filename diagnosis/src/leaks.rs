@@ -1,5 +1,8 @@
 //! What will happen to the leaks of a cluster, and what a user must do about them.
 
+mod calico;
+mod fate;
+mod problems;
 mod unready;
 mod young;
 
@@ -10,7 +13,6 @@ use std::sync::OnceLock;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::judge::Unknown;
-use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::{GracePeriods, Wait};
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_inspect::brake::{self, Counted};
@@ -18,11 +20,12 @@ use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::departures::mass_departure;
 use ipam_inspect::recheck::YoungUnits;
 use ipam_inspect::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
+use ipam_objects::update::ControllerSettings;
 
+use self::calico::CalicoController;
+pub use self::fate::Fate;
 use self::young::Young;
-use crate::{
-    Affected, Area, Command, Health, Operator, OperatorState, Problem, Severity, Step, Target,
-};
+use crate::{Command, Health, Operator, OperatorState, Step, Target};
 
 /// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
 pub const LACKS_OWNER: [Unknown; 4] = [
@@ -31,60 +34,6 @@ pub const LACKS_OWNER: [Unknown; 4] = [
     Unknown::NodeUnsure,
     Unknown::VmUnsure,
 ];
-
-/// What happens to a leak if nobody acts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fate {
-    /// The operator releases it.
-    Released,
-    /// The operator's circuit breaker holds it back, or will.
-    Breaker,
-    /// The operator keeps it, because its grace period is 0.
-    NoGracePeriod,
-    /// The operator is in audit mode.
-    Audit,
-    /// The operator is paused.
-    Paused,
-    /// The operator does not work.
-    Stopped,
-    /// No operator is installed.
-    NoOperator,
-    /// It is unknown whether there is an operator.
-    UnknownOperator,
-    /// The same, but the circuit breaker of an operator would by default hold it back.
-    UnknownOperatorBreaker,
-    /// No operator releases it, and so many nodes are gone with its own that `release
-    /// --all-leaked` does not either.
-    MassDeparture,
-    /// Its node is not ready, which keeps it from the operator and from `ipamctl`.
-    NodeNotReady,
-    /// Another [`Obstacle`] keeps it from the operator and from `ipamctl`.
-    Kept,
-}
-
-impl Fate {
-    /// Returns what happens and why, as a clause that fits one leak as well as many.
-    pub fn reason(self) -> &'static str {
-        match self {
-            Self::Released => "the operator releases leaks after their grace period",
-            Self::Breaker => "the operator's circuit breaker holds back releases",
-            Self::NoGracePeriod => "with a leak grace period of 0, the operator keeps leaks",
-            Self::Audit => "the operator is in audit mode, and releases nothing",
-            Self::Paused => "the operator is paused, and releases nothing",
-            Self::Stopped => "the operator does not work, and releases nothing",
-            Self::NoOperator => "no operator is installed that would release leaks",
-            Self::UnknownOperator => "leaks stay unless an operator runs in enforce mode",
-            Self::UnknownOperatorBreaker => {
-                "even in enforce mode, an operator's circuit breaker holds back so many releases"
-            }
-            Self::MassDeparture => "so many nodes are gone that it may be a mistake",
-            Self::NodeNotReady => {
-                "a node that is not ready keeps its leaks, as their containers may still run"
-            }
-            Self::Kept => "a rule or an opt-out forbids the release",
-        }
-    }
-}
 
 /// A leaked address.
 #[derive(Clone, Copy, Debug)]
@@ -101,6 +50,8 @@ pub struct Leak {
     pub fate_if_enforced: Fate,
     /// The time from which `ipamctl` releases it, if that lies in the future.
     pub young_until: Option<Time>,
+    /// Whether Calico's controller releases it although the operator or `ipamctl` holds it back.
+    pub is_released_despite_hold: bool,
     /// Whether its node has left in a mass departure.
     has_left_en_masse: bool,
 }
@@ -153,11 +104,14 @@ impl<'a> Forecast<'a> {
             enforces: true,
             paused: false,
             health: Health::Working,
+            conditions_unread: None,
             ..operator.state().cloned().unwrap_or_default()
         });
         let holds = breaker.is_some();
         let fate_under = |leak: &Found, operator: &Operator| match leak.fate(operator, holds, now) {
-            fate @ (Fate::Released | Fate::NodeNotReady | Fate::Kept) => fate,
+            fate @ (Fate::Released | Fate::UnreadOperator | Fate::NodeNotReady | Fate::Kept) => {
+                fate
+            }
             _ if leak.has_left_en_masse => Fate::MassDeparture,
             fate => fate,
         };
@@ -169,6 +123,7 @@ impl<'a> Forecast<'a> {
             fate: fate_under(&leak, operator),
             fate_if_enforced: fate_under(&leak, &enforcing),
             young_until: young.until(cache, leak.at).filter(|until| now < *until),
+            is_released_despite_hold: false,
             has_left_en_masse: leak.has_left_en_masse,
         });
         let mut leaks = Vec::from_iter(leaks);
@@ -191,6 +146,25 @@ impl<'a> Forecast<'a> {
     #[must_use]
     pub fn with_invalid_config(mut self, is_invalid: bool) -> Self {
         self.has_invalid_config = is_invalid;
+        self
+    }
+
+    /// Adds what Calico's own controller does, if it runs. `cache` and `now` are those of
+    /// [`Self::new`].
+    #[must_use]
+    pub fn with_calico(
+        mut self,
+        cache: &Inventory,
+        settings: Option<ControllerSettings>,
+        now: Time,
+    ) -> Self {
+        if !self.leaks.is_empty()
+            && let Some(controller) = CalicoController::find(cache, settings, now)
+        {
+            for leak in &mut self.leaks {
+                controller.revise(leak);
+            }
+        }
         self
     }
 
@@ -293,8 +267,9 @@ impl<'a> Forecast<'a> {
             let text = format!("release {them}{alternative}");
             vec![self.release_of(text, leaks, Self::release_all())]
         };
-        match fate {
-            Fate::Released => Vec::new(),
+        let mut steps = match fate {
+            Fate::Released | Fate::UnreadOperator => Vec::new(),
+            Fate::Calico => release(" if you cannot wait"),
             Fate::NodeNotReady => unready::steps(&self.unready_nodes(leaks)),
             Fate::Kept => vec![Step::run(
                 "see what keeps each of them",
@@ -317,7 +292,11 @@ impl<'a> Forecast<'a> {
                 release(", or set the operator's `mode` to `enforce`")
             }
             _ => release(""),
+        };
+        if leaks.iter().any(|leak| leak.is_released_despite_hold) {
+            steps.insert(0, calico::switch_off());
         }
+        steps
     }
 
     /// Returns the names of the nodes that keep these leaks because they are not ready.
@@ -333,79 +312,6 @@ impl<'a> Forecast<'a> {
             "" => fate.reason().into(),
             steps => format!("{}; {steps}", fate.reason()),
         }
-    }
-
-    /// Returns one problem for each fate, without the leaks that a step of the `others` releases.
-    /// Such a problem then counts on the line of the leaks. `is_missed` says whether pods lack room
-    /// in the pool of a leak.
-    pub(crate) fn problems(
-        &self,
-        others: &mut [Problem],
-        is_missed: impl Fn(&Leak) -> bool,
-    ) -> Vec<Problem> {
-        let mut are_released = false;
-        let mut named = BTreeSet::new();
-        for problem in others {
-            let commands = problem.steps.iter().flat_map(|step| &step.command);
-            let ips = Vec::from_iter(commands.clone().filter_map(released_address));
-            let releases_all = commands.clone().any(|c| *c == Self::release_all());
-            if releases_all || !ips.is_empty() {
-                problem.also.push(Area::Leaks);
-            }
-            are_released |= releases_all;
-            named.extend(ips);
-        }
-        let mut by_fate = BTreeMap::<Fate, Vec<&Leak>>::new();
-        let is_left =
-            |leak: &&Leak| !(named.contains(&leak.ip) || are_released && leak.can_be_released());
-        for leak in self.leaks.iter().filter(is_left) {
-            by_fate.entry(leak.fate).or_default().push(leak);
-        }
-        let mut problems = Vec::new();
-        for (fate, mut leaks) in by_fate {
-            leaks.sort_by_key(|leak| leak.ip);
-            let mut problem = self.problem(fate, &leaks);
-            if fate == Fate::NodeNotReady {
-                let nodes = Affected::of(self.unready_nodes(&leaks));
-                problem.evidence = vec![format!("not ready: {}", nodes.phrase(3))];
-                // Most nodes return by themselves.
-                problem.needs_person = leaks.iter().copied().any(&is_missed);
-                if problem.needs_person {
-                    let why = "pods lack room in the pool of these addresses";
-                    problem.evidence.push(why.into());
-                }
-            }
-            problems.push(problem);
-        }
-        problems
-    }
-
-    fn problem(&self, fate: Fate, leaks: &[&Leak]) -> Problem {
-        let are_leaked = quantity(leaks.len(), "address is leaked", "addresses are leaked");
-        let cause = format!("{are_leaked}: {}", fate.reason());
-        let obstacles = BTreeSet::from_iter(
-            leaks
-                .iter()
-                .filter_map(|leak| leak.obstacle)
-                .map(Obstacle::reason),
-        );
-        Problem {
-            // An obstacle is an opt-out, ends with a pod, or has a finding of its own.
-            needs_person: !matches!(fate, Fate::Released | Fate::Kept),
-            evidence: obstacles.into_iter().take(3).collect(),
-            affected: Affected::of(leaks.iter().map(|leak| leak.ip)),
-            steps: self.steps_for(fate, leaks),
-            ..Problem::new("leaks", Area::Leaks, Severity::Leak, cause)
-        }
-    }
-}
-
-/// Returns the address if a command releases a single one.
-fn released_address(command: &Command) -> Option<IpAddr> {
-    let release = Command::ipamctl("release").argv;
-    match command.argv.strip_prefix(&release[..])? {
-        [address] => address.parse().ok(),
-        _ => None,
     }
 }
 
@@ -442,6 +348,8 @@ impl Found {
             Fate::NoGracePeriod
         } else if is_held {
             Fate::Breaker
+        } else if !state.is_read() {
+            Fate::UnreadOperator
         } else {
             Fate::Released
         }

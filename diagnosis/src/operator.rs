@@ -3,7 +3,9 @@
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
 use crate::figures::Figure;
-use crate::{Affected, Area, Command, Gap, Problem, Severity, Step, Waiting, WaitingPod};
+use crate::{
+    Affected, Area, Command, Fate, Forecast, Gap, Problem, Severity, Step, Waiting, WaitingPod,
+};
 
 /// Kind of the problem of an operator that releases nothing.
 const STOPPED: &str = "operator-stopped";
@@ -53,26 +55,43 @@ impl Operator {
         }
         match &state.health {
             Health::Stopped(_) => parts.push("does not work".into()),
-            Health::Adrift { although, .. } => parts.push(format!("leads, although {although}")),
             Health::Unverified(why) => parts.push(why.clone()),
-            Health::Working if state.conditions_unread.is_some() => {
-                parts.push("leads; its conditions cannot be read".into());
+            Health::Working => {
+                if let Some(why) = &state.conditions_unread {
+                    parts.push(format!("leads; its conditions cannot be read: {why}"));
+                }
             }
-            Health::Working => {}
+            // The line also has the cause of its problem.
+            Health::Adrift { .. } => {}
         }
         Figure::fine(format!("{mode} mode")).with_bad(&parts)
     }
 
-    /// Returns what could not be checked of it.
+    /// Returns what could not be checked of it. IPAM needs no operator, and a dump never shows one,
+    /// so that does not decide the verdict.
     pub(crate) fn gap(&self) -> Option<Gap> {
         let is_checked = match self {
             Self::Unknown(_) => false,
             Self::Absent => true,
-            Self::Present(state) => {
-                !matches!(state.health, Health::Unverified(_)) && state.conditions_unread.is_none()
-            }
+            Self::Present(state) => state.is_read(),
         };
-        (!is_checked).then(|| Gap::new(Area::Operator, self.summary().text))
+        (!is_checked).then(|| Gap {
+            is_harmless: true,
+            ..Gap::new(Area::Operator, self.summary().text)
+        })
+    }
+
+    /// Returns what keeps a live cluster from being healthy, because a monitor relies on that: the
+    /// operator may have stopped unnoticed, or leaks wait for one that may not release them.
+    pub fn gap_in_cluster(&self, forecast: &Forecast<'_>) -> Option<Gap> {
+        let may_have_stopped = match self {
+            Self::Unknown(_) => true,
+            Self::Absent => false,
+            Self::Present(state) => matches!(state.health, Health::Unverified(_)),
+        };
+        let mut leaks = forecast.leaks().iter();
+        let is_awaited = leaks.any(|leak| leak.fate == Fate::UnreadOperator);
+        (may_have_stopped || is_awaited).then(|| Gap::new(Area::Operator, self.summary().text))
     }
 
     /// Returns what is wrong with it, apart from the leaks that it keeps.
@@ -98,7 +117,12 @@ impl Operator {
                 ..problem("operator-paused", "the operator is paused".into())
             });
         }
-        for Condition { name, message } in &state.conditions {
+        for Condition {
+            name,
+            is_true,
+            message,
+        } in &state.conditions
+        {
             if name == "ConfigNeedsRestart" {
                 let cause = format!("a setting of the operator is not in force: {message}");
                 problems.push(Problem {
@@ -106,7 +130,7 @@ impl Operator {
                     ..problem("operator-needs-restart", cause)
                 });
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str()) {
-                let cause = format!("the operator reports {name}: {message}");
+                let cause = format!("the operator's condition {name} is {is_true}: {message}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
                     ..problem("operator-condition", cause)

@@ -261,7 +261,7 @@ pub struct Line {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// Nothing needs a person. IPAM needs no operator, so that one may be unchecked.
+    /// Nothing needs a person. The operator may be unchecked, as in a dump.
     Healthy,
     /// Nothing that was checked needs a person, but a part of IPAM was not checked.
     Incomplete,
@@ -334,7 +334,7 @@ impl Diagnosis {
         };
         let verdict = if problems.iter().any(|problem| problem.needs_person) {
             Verdict::Unhealthy
-        } else if gaps.iter().any(|gap| gap.area != Area::Operator) {
+        } else if gaps.iter().any(|gap| !gap.is_harmless) {
             Verdict::Incomplete
         } else {
             Verdict::Healthy

@@ -110,12 +110,17 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     let operator = operator_state::read(&loaded, args.opt_outs.config.as_deref());
     let _progress = Progress::new("trying remedies");
     let known = Known::of(&loaded, now, operator).with_requests(events)?;
-    let forecast = known.facts().forecast();
+    let mut facts = known.facts();
+    let mut forecast = facts.forecast();
+    let operator = operator_state::with_overdue(&loaded, facts.operator, &forecast);
+    if operator != *facts.operator {
+        facts.operator = &operator;
+        forecast = facts.forecast();
+    }
     let facts = Facts {
         findings: Some(&findings),
-        gaps: &gaps(&loaded, &forecast),
-        operator: &operator_state::with_overdue(&loaded, known.facts().operator, &forecast),
-        ..known.facts()
+        gaps: &gaps(&loaded, &operator, &forecast),
+        ..facts
     };
     let connection = loaded.cluster.as_ref().map(|c| c.store.connection());
     let name = connection.map(|connection| connection.endpoint().context.clone());

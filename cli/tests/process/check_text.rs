@@ -95,7 +95,7 @@ fn the_totals_count_all_verdicts_and_the_remedy_keeps_to_the_filters() {
 fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
     for (mode, blocks, outlook, is_for_the_user) in [
         ("audit", 1, "audit mode", true),
-        ("enforce", 1, "the operator releases", false),
+        ("enforce", 1, "the operator is set to release", false),
         ("enforce", 15, "circuit breaker", true),
     ] {
         let config = config(&format!("mode: {mode}"));

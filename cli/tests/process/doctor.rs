@@ -154,6 +154,7 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
     let cluster = roomy().leaking("10.0.0.8/29", "a", 3);
     let found = with_operator(&cluster, "mode: enforce");
     assert_eq!(found.needs(&[]).area("leaks"), "attention");
+    found.says("it is unknown whether it does");
     for (config, why) in [
         ("mode: audit", "audit mode"),
         ("mode: enforce\npaused: true", "paused"),

@@ -153,9 +153,10 @@ async fn each_refused_read_leaves_its_lines_unchecked() {
 
 #[tokio::test]
 async fn an_operator_that_cannot_be_looked_for_is_not_checked() {
-    for (refused, status) in [("nothing", "ok"), ("/deployments", "not-checked")] {
+    for (refused, line, status) in [("nothing", "ok", 0), ("/deployments", "not-checked", 2)] {
         let found = live(&roomy(), refused, StatusCode::FORBIDDEN).await;
-        assert_eq!(found.expect("a diagnosis").area("operator"), status);
+        let found = found.expect("a diagnosis");
+        assert_eq!((found.area("operator"), found.status), (line, status));
     }
 }
 

@@ -74,12 +74,12 @@ fn with_leaks(blocks: u32) -> Cluster {
 fn the_forecast_of_a_release_counts_in_mode_pause_and_circuit_breaker() {
     let enforce = "mode: enforce\ngc: {leakGracePeriod: 7m}";
     for (blocks, settings, release, needs_user) in [
-        (1, enforce, "by the operator, 7 min after", false),
+        (1, enforce, "if the operator works, 7 min", false),
         (1, "mode: audit", "audit mode", true),
         (1, "mode: enforce\npaused: true", "paused", true),
         (1, "mode: enforce\ngc: {leakGracePeriod: 0s}", "of 0", true),
         (1, "", "only by an operator in enforce mode, 15 min", true),
-        (12, enforce, "by the operator, 7 min after", false),
+        (12, enforce, "if the operator works, 7 min", false),
         (13, enforce, "circuit breaker", true),
         (13, "", "circuit breaker", true),
     ] {

@@ -4,6 +4,7 @@
 //! Then all pods must run, and `doctor` must find the cluster healthy. The variable `INCIDENT`
 //! selects the incidents whose name contains its value.
 
+mod cronjob;
 mod stage;
 mod user;
 

@@ -6,6 +6,7 @@ mod all_leaked;
 mod assigner;
 mod batches;
 mod calico;
+mod calico_controller;
 mod check_text;
 mod clients;
 mod cluster;

@@ -124,7 +124,7 @@ async fn each_stage_of_an_installation_is_recognised() {
 
     let enforce = "config.mode=enforce,config.gc.leakGracePeriod=15m";
     install(&lab, enforce);
-    assert_diagnosis(&lab, "not-checked", &["the operator releases leaks"]);
+    assert_diagnosis(&lab, "not-checked", &["it is unknown whether it does"]);
     let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
     install(&lab, &format!("{enforce},{tight}"));
     assert_diagnosis(&lab, "not-checked", &["circuit breaker holds back"]);
@@ -134,7 +134,7 @@ async fn each_stage_of_an_installation_is_recognised() {
 
     install(&lab, enforce);
     serve_leaks(&lab, Some("2026-01-01T11:59:00Z")).await;
-    assert_diagnosis(&lab, "ok", &[]);
+    assert_diagnosis(&lab, "ok", &["the operator releases leaks"]);
     serve_leaks(&lab, Some("2026-01-01T11:20:00Z")).await;
     let failing = [
         "operator-releases-fail",
@@ -143,7 +143,8 @@ async fn each_stage_of_an_installation_is_recognised() {
     ];
     assert_diagnosis(&lab, "problem", &failing);
     serve_leaks(&lab, None).await;
-    assert_diagnosis(&lab, "not-checked", &["its releases cannot be checked"]);
+    let unchecked = ["its releases cannot be checked", "unknown whether it does"];
+    assert_diagnosis(&lab, "not-checked", &unchecked);
 
     install(&lab, "replicaCount=0");
     assert_diagnosis(&lab, "problem", &["scaled to 0"]);
@@ -194,14 +195,24 @@ async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
     let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     lab.patch(&format!("{LEADER}/status"), unready).await;
     assert_diagnosis(&lab, "problem", &["leader still leads, although its node"]);
+    let screen = words(&lab.session(&["doctor"]));
+    let (_, row) = screen.split_once("Operator PROBLEM").expect("a row");
+    let (row, _) = row.split_once(" 1. ").expect("a problem");
+    assert_eq!(row.matches("although").count(), 1, "{row}");
     let text = release_of_a_leak();
-    assert!(text.contains("Released: by the operator"), "{text}");
+    assert!(
+        text.contains("Released: only if the operator works"),
+        "{text}"
+    );
 
     lab.patch(DEPLOYMENT, json!({"spec": {"replicas": 0}}))
         .await;
     assert_diagnosis(&lab, "problem", &["still leads, although its Deployment"]);
     let text = release_of_a_leak();
-    assert!(text.contains("Released: by the operator"), "{text}");
+    assert!(
+        text.contains("Released: only if the operator works"),
+        "{text}"
+    );
 
     // The tests of the operator show that it then gives up the Lease.
     follow(&lab, &problems(&lab)["operator-adrift"]);

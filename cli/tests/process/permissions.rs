@@ -1,78 +1,97 @@
-//! The permissions that each command needs, from the audit log of an API server.
+//! The commands run with exactly the roles that the manual shows.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use clap::CommandFactory as _;
 use ipam_objects::ApiGroup;
-use ipam_tests::control_plane::{ControlPlane, create};
+use ipam_tests::control_plane::{ControlPlane, create, tool};
 use ipam_tests::golden::golden_tables;
 use ipamctl::command::Cli;
 use serde_json::json;
 use tokio::time::interval;
 
-use crate::shell::{GROUPS, session};
+use crate::live::Lab;
+use crate::shell::{repo, session};
 
-/// Commands with their names in the table. Each finds something to do.
-const COMMANDS: [(&str, &str); 20] = [
-    ("check", "check"),
-    ("collect", "collect /dev/null"),
-    ("diff", "diff examples/leaky-cluster.v3.yaml"),
-    ("explain", "explain 10.48.7.10"),
-    ("history", "history 10.48.7.10"),
-    ("show", "show"),
-    ("stuck", "stuck"),
-    ("doctor", "doctor"),
-    ("room", "room -n shop"),
-    ("top", "top pools"),
-    ("simulate", "simulate --add-pods 1 --reclaim-leaks"),
-    ("drain", "drain default-v4"),
-    ("version", "version"),
-    ("configure", "configure --ip-cooldown-seconds 5"),
-    ("adopt", "adopt --yes"),
-    ("release", "release 10.48.7.10 --yes"),
-    ("lock", "lock --reason test"),
-    ("repair", "repair --yes --wait 0s"),
-    ("split", "split default-v4 4"),
-    ("unlock", "unlock"),
+pub const ROLES: &str = "examples/ipamctl/roles.yaml";
+pub const OPERATOR_ROLE: &str = "examples/ipamctl/operator-role.yaml";
+pub const CRONJOB: &str = "examples/ipamctl/cronjob.yaml";
+
+/// Commands for which the role to read is enough.
+const READING: [&str; 16] = [
+    "check",
+    "collect /dev/null",
+    "diff examples/leaky-cluster.v3.yaml",
+    "explain 10.48.7.10",
+    "history 10.48.7.10",
+    "show",
+    "show --ip 10.48.7.13",
+    "show -n shop",
+    "stuck",
+    "doctor",
+    "room -n shop",
+    "top pools",
+    "simulate --add-pods 1 --reclaim-leaks",
+    "drain default-v4",
+    "version",
+    "release --all-leaked --dry-run",
 ];
 
-/// Commands that are not in the table: one needs no cluster, the other is described below the table.
+/// Commands that also need the role to write. In this order, each finds something to do.
+const WRITING: [&str; 8] = [
+    "configure --ip-cooldown-seconds 5",
+    "adopt --yes",
+    "release 10.48.7.10 --yes",
+    "release --all-leaked --yes",
+    "lock --reason test",
+    "repair --yes --wait 0s",
+    "split default-v4 4",
+    "unlock",
+];
+
+/// One needs no cluster, and the other runs in the test of the CronJob, which has an operator.
 const OTHERS: [&str; 2] = ["completion", "status"];
 
 #[test]
 fn every_command_is_tried() {
+    let tried = [&READING[..], &WRITING, &OTHERS].concat();
+    let tried = Vec::from_iter(tried.iter().filter_map(|line| line.split(' ').next()));
     let root = Cli::command();
     for command in root.get_subcommands().filter(|c| !c.is_hide_set()) {
-        let name = command.get_name();
-        let known = COMMANDS.iter().any(|(tried, _)| *tried == name);
-        assert!(known || OTHERS.contains(&name), "{name}");
+        assert!(tried.contains(&command.get_name()), "{command}");
     }
 }
 
-/// Waits until the audit log has all requests, and returns their verbs and resources.
-async fn requests(plane: &ControlPlane, known: &mut usize) -> BTreeMap<String, BTreeSet<String>> {
-    let mut ticks = interval(Duration::from_millis(200));
-    // Without this, the first tick would come at once.
-    ticks.reset();
-    let mut all = plane.audited();
-    loop {
-        ticks.tick().await;
-        let now = plane.audited();
-        if now.len() == all.len() && now.len() > *known {
-            break;
-        }
-        all = now;
-    }
-    let mut verbs = BTreeMap::<String, BTreeSet<String>>::new();
-    for (verb, _, resource, code) in all.drain(std::mem::replace(known, all.len())..) {
-        assert_ne!(code, 403, "{verb} {resource}");
-        if !resource.is_empty() {
-            verbs.entry(verb).or_default().insert(resource);
-        }
-    }
-    verbs
+#[test]
+fn the_manual_shows_the_files() {
+    let block = |path| {
+        let text = std::fs::read_to_string(repo(path)).expect("found");
+        (path, format!("```yaml\n{text}```\n"))
+    };
+    golden_tables("docs/security.md", &[ROLES, OPERATOR_ROLE].map(block));
+    golden_tables("docs/operations.md", &[block(CRONJOB)]);
+}
+
+/// Runs kubectl as an administrator.
+pub fn kubectl(plane: &ControlPlane, line: &str) -> Output {
+    let mut kubectl = Command::new(tool("kubectl"));
+    kubectl.args(line.split(' ')).current_dir(repo("."));
+    kubectl.arg("--kubeconfig").arg(plane.file("kubeconfig"));
+    kubectl.arg("--cache-dir").arg(plane.file("kubectl"));
+    kubectl.output().expect("runs")
+}
+
+/// Does the same with a command that must succeed without a warning.
+pub fn administer(plane: &ControlPlane, line: &str) {
+    let done = kubectl(plane, &format!("{line} --warnings-as-errors"));
+    assert!(done.status.success(), "{line}: {done:?}");
+}
+
+/// Returns a kubeconfig of a service account.
+pub async fn kubeconfig_of(plane: &ControlPlane, namespace: &str, account: &str) -> String {
+    let access = plane.access_as(&plane.token_of(namespace, account).await);
+    access.kubeconfig.expect("a file").display().to_string()
 }
 
 /// Waits until a user may list pods. The API server applies a new role binding with a delay.
@@ -91,54 +110,99 @@ pub async fn authorized(plane: &ControlPlane, user: &str) {
     panic!("{user} is not authorized after one minute");
 }
 
+/// Creates a service account with these roles, and returns its kubeconfig. The last role must be
+/// that to read.
+async fn account(plane: &ControlPlane, name: &str, roles: &[&str]) -> String {
+    administer(plane, &format!("-n default create serviceaccount {name}"));
+    for role in roles {
+        let bind = format!("create clusterrolebinding {name}-{role} --clusterrole={role}");
+        administer(plane, &format!("{bind} --serviceaccount=default:{name}"));
+    }
+    authorized(plane, &format!("system:serviceaccount:default:{name}")).await;
+    kubeconfig_of(plane, "default", name).await
+}
+
+/// The requests of service accounts for resources, from the audit log.
+#[derive(Debug, Default)]
+struct Requests {
+    refused: Vec<String>,
+    /// The writes that have succeeded.
+    written: Vec<String>,
+}
+
+/// Runs a command, and returns what the user sees, and its requests.
+async fn observed(plane: &ControlPlane, command: &str, kubeconfig: &str) -> (String, Requests) {
+    let known = plane.audited().len();
+    let text = session(&[command], &["--kubeconfig", kubeconfig], None);
+    let mut ticks = interval(Duration::from_millis(200));
+    // Without this, the first tick would come at once.
+    ticks.reset();
+    let mut all = plane.audited();
+    loop {
+        ticks.tick().await;
+        let now = plane.audited();
+        if now.len() == all.len() && now.len() > known {
+            break;
+        }
+        all = now;
+    }
+    let mut requests = Requests::default();
+    for (verb, _, resource, code) in all.drain(known..) {
+        let is_read = matches!(&*verb, "get" | "list" | "watch") || resource.ends_with("reviews");
+        if code == 403 {
+            requests.refused.push(format!("{verb} {resource}"));
+        } else if code < 300 && !is_read {
+            requests.written.push(format!("{verb} {resource}"));
+        }
+    }
+    (text, requests)
+}
+
+/// Runs a command that must get all that it asks for. Returns its writes.
+async fn permitted(plane: &ControlPlane, command: &str, kubeconfig: &str) -> Vec<String> {
+    let (text, requests) = observed(plane, command, kubeconfig).await;
+    assert!(requests.refused.is_empty(), "{requests:?}\n{text}");
+    assert!(!text.contains("[exit status 1]"), "{text}");
+    requests.written
+}
+
+async fn the_roles_are_enough(group: ApiGroup) {
+    let plane = Lab::new(group).await.plane;
+    let _calico = ipam_tests::calico::pool_controller(&plane).await;
+    administer(&plane, &format!("apply -f {ROLES}"));
+    let reader = account(&plane, "reader", &["ipamctl-read"]).await;
+    let writer = account(&plane, "writer", &["ipamctl-write", "ipamctl-read"]).await;
+    for command in READING {
+        let written = permitted(&plane, command, &reader).await;
+        assert!(written.is_empty(), "{command}: {written:?}");
+    }
+    crate::adopt::add_unallocated_pods(&plane).await;
+    for command in WRITING {
+        let (text, requests) = observed(&plane, command, &reader).await;
+        assert!(requests.written.is_empty(), "{requests:?}\n{text}");
+        assert!(!requests.refused.is_empty(), "{text}");
+        assert!(!text.contains("[exit status 0]"), "{text}");
+        let written = permitted(&plane, command, &writer).await;
+        assert!(!written.is_empty(), "{command}");
+    }
+    // Both list the workloads once a pool is disabled.
+    let pools = format!("/apis/{}/ippools", group.api_version());
+    let disabled = json!({"apiVersion": group.api_version(), "kind": "IPPool",
+        "metadata": {"name": "old"}, "spec": {"cidr": "10.99.0.0/24", "disabled": true}});
+    create(&plane.client().await, &pools, &disabled).await;
+    for command in ["collect /dev/null", "drain old"] {
+        permitted(&plane, command, &reader).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
-async fn permissions_of_every_command_are_documented() {
-    let plane = ControlPlane::start(ApiGroup::V3).await;
-    plane.fill(GROUPS[1]).await;
-    let client = plane.client().await;
-    let _calico = ipam_tests::calico::pool_controller(&plane).await;
-    let account = json!({ "metadata": { "name": "user" } });
-    let path = "/api/v1/namespaces/default/serviceaccounts";
-    create(&client, path, &account).await;
-    let binding = json!({ "metadata": { "name": "user" },
-        "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole",
-            "name": "cluster-admin" },
-        "subjects": [{ "kind": "ServiceAccount", "name": "user", "namespace": "default" }] });
-    let path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
-    create(&client, path, &binding).await;
-    authorized(&plane, "system:serviceaccount:default:user").await;
-    let access = plane.access_as(&plane.token_of("default", "user").await);
-    let kubeconfig = access.kubeconfig.expect("a file").display().to_string();
+async fn the_roles_are_enough_in_v1() {
+    the_roles_are_enough(ApiGroup::V1).await;
+}
 
-    let mut table = String::from("| Command | Permissions |\n|---|---|\n");
-    // Several commands read the whole cluster, as `check` does.
-    let (mut known, mut all) = (0, BTreeSet::new());
-    for (name, command) in COMMANDS {
-        if name == "adopt" {
-            crate::adopt::add_unallocated_pods(&plane).await;
-        }
-        let text = session(&[command], &["--kubeconfig", &kubeconfig], None);
-        assert!(!text.contains("[exit status 1]"), "{text}");
-        let mut verbs = requests(&plane, &mut known).await;
-        let mut texts = Vec::new();
-        if let Some(listed) = verbs.get_mut("list") {
-            if name == "check" {
-                all.clone_from(listed);
-            } else if listed.is_superset(&all) {
-                texts.push("the lists of `check`".to_owned());
-                listed.retain(|resource| !all.contains(resource));
-            }
-        }
-        verbs.retain(|_, resources| !resources.is_empty());
-        texts.extend(verbs.into_iter().map(|(verb, resources)| {
-            let resources: Vec<String> = resources.into_iter().collect();
-            format!("{verb} {}", resources.join(", "))
-        }));
-        let _ = writeln!(table, "| `{name}` | {} |", texts.join("; "));
-    }
-    golden_tables(
-        "docs/security.md",
-        &[("the audit log of an API server", table)],
-    );
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn the_roles_are_enough_in_v3() {
+    the_roles_are_enough(ApiGroup::V3).await;
 }

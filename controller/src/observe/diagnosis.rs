@@ -76,6 +76,7 @@ impl<'a> Known<'a> {
             pools: &self.pools,
             config: self.config.as_ref(),
             calico: view.capabilities(),
+            calico_controller: view.settings(),
             group: view.group.unwrap_or(ApiGroup::V1),
             scope: &self.scope,
             opt_outs: ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs),
@@ -187,6 +188,7 @@ fn operator_state(state: &StateSnapshot<'_>, report: &PassSummary) -> OperatorSt
     let brake = &state.ledger.brake;
     let abnormal = report.conditions.bad().map(|(kind, condition)| Condition {
         name: kind.as_str().into(),
+        is_true: condition.status,
         message: condition.message.clone(),
     });
     let conditions = Vec::from_iter(abnormal);

@@ -104,6 +104,7 @@ fn one_command_changes_every_copy_of_the_version() {
     let copies = r#"
         release/version
         sed -nE 's/^(version|appVersion): //p' charts/ipam-operator/Chart.yaml
+        sed -n 's/.*image: ipam-operator://p' examples/ipamctl/cronjob.yaml
         cargo metadata --locked --no-deps --format-version 1 |
           grep -oP '("version":"|"req":"=)\K[^"]+'
         grep -A1 '^name = .ipam' Cargo.lock | grep -oP '\d+\.[\w.-]+'"#;

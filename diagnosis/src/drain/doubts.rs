@@ -57,7 +57,7 @@ pub(super) fn unseen_requests(
     if !unread.is_empty() {
         doubts.push(format!(
             "objects of kind {} may use or name the pool, and reading them was forbidden: read the \
-             cluster with the permissions that docs/security.md lists for `drain`",
+             cluster with the role ipamctl-read of docs/security.md",
             unread.join(", ")
         ));
     }

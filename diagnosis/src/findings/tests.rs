@@ -28,6 +28,7 @@ fn with_facts<T>(findings: &[AnyFinding], test: impl FnOnce(&Facts<'_>) -> T) ->
         pools: &[],
         config: None,
         calico: &Capabilities::default(),
+        calico_controller: None,
         group: ApiGroup::V1,
         scope: &IpamScope::default(),
         opt_outs: ActiveOptOuts::new(&cache, &annotations, &configured),

@@ -18,7 +18,7 @@ use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
-use crate::{Command, Facts, Fate, Forecast, Step};
+use crate::{Command, Facts, Forecast, Step};
 
 /// What to do about a shortage.
 #[derive(Clone, Debug, Default)]
@@ -187,8 +187,8 @@ impl<'a> Planner<'a> {
         self.plan.evidence.extend(evidence);
         let leaks = &self.unused.leaks;
         let operator = self.facts.operator.state();
-        let by_operator = (!releases || leaks.iter().all(|l| l.fate == Fate::Released))
-            && (!frees_blocks || operator.is_some_and(|state| state.writes()));
+        let by_operator = (!releases || leaks.iter().all(|l| l.fate.is_left_to_operator()))
+            && (!frees_blocks || operator.is_some_and(|state| state.writes() && state.is_read()));
         self.plan.ends_by_itself = is_enough && by_operator && !self.own.shortage.has_stuck_pod;
         is_enough
     }

@@ -2,7 +2,7 @@
 
 use ipam_accounting::inventory::{ServiceState, Trust};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Area, Forecast, Gap};
+use ipam_diagnosis::{Area, Forecast, Gap, Operator};
 use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
 
 use crate::snapshot::{Loaded, NotJudged};
@@ -22,7 +22,7 @@ const OF_VERDICTS: &[&str] = &["Pod", "Node", "IPAMBlock"];
 const OF_FATES: &[&str] = &["Pod", "Node", "Namespace", "IPAMBlock", "IPPool"];
 
 /// Returns the areas that depend on objects that are missing, refused or cannot be decoded.
-pub(super) fn gaps(loaded: &Loaded, forecast: &Forecast<'_>) -> Vec<Gap> {
+pub(super) fn gaps(loaded: &Loaded, operator: &Operator, forecast: &Forecast<'_>) -> Vec<Gap> {
     let areas = [
         (Area::Pools, of_pools(loaded)),
         (Area::Pods, loaded.not_judged(&["Pod"])),
@@ -35,6 +35,9 @@ pub(super) fn gaps(loaded: &Loaded, forecast: &Forecast<'_>) -> Vec<Gap> {
         if !phrases.is_empty() {
             gaps.push(Gap::new(area, phrases.join("; ")));
         }
+    }
+    if loaded.cluster.is_some() {
+        gaps.extend(operator.gap_in_cluster(forecast));
     }
     gaps
 }

@@ -28,6 +28,7 @@ impl<'a> Outlook<'a> {
     pub fn new(loaded: &Loaded, operator: &'a Operator, given: GracePeriods, now: Time) -> Self {
         Self {
             forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
+                .with_calico(&loaded.cache, loaded.dump.settings, now)
                 .with_invalid_config(loaded.has_invalid_config()),
             limits: operator.state().map_or(given, |state| state.grace),
         }
@@ -37,6 +38,7 @@ impl<'a> Outlook<'a> {
     pub fn of(&self, at: AllocRef, wait: Wait) -> Option<Prospect> {
         let leak = self.forecast.leak(at)?;
         if leak.fate != Fate::NodeNotReady
+            && !leak.is_released_despite_hold
             && let Some(obstacle) = leak.obstacle
         {
             return Some(Prospect {
@@ -46,6 +48,12 @@ impl<'a> Outlook<'a> {
             });
         }
         let release = match (leak.fate, self.time_of_release(wait)) {
+            (fate, _) if leak.is_released_despite_hold => {
+                format!("by Calico's own controller, although {}", fate.reason())
+            }
+            (Fate::Calico, _) => "by Calico's own controller, after its grace period".into(),
+            (Fate::CalicoAgeUnknown, _) => format!("not certainly: {}", leak.fate.reason()),
+            (Fate::UnreadOperator, Some(time)) => format!("only if the operator works, {time}"),
             (Fate::NodeNotReady, _) => format!("not at present: {}", leak.fate.reason()),
             (Fate::Released, Some(time)) => format!("by the operator, {time}"),
             (Fate::UnknownOperator, Some(time)) => {

@@ -65,6 +65,11 @@ impl OperatorState {
     pub fn writes(&self) -> bool {
         self.enforces && !self.paused && !matches!(self.health, Health::Stopped(_))
     }
+
+    /// Returns whether more than its settings could be read: its health and its conditions.
+    pub fn is_read(&self) -> bool {
+        !matches!(self.health, Health::Unverified(_)) && self.conditions_unread.is_none()
+    }
 }
 
 /// The settings and the state of the circuit breaker.
@@ -117,6 +122,8 @@ impl Health {
 pub struct Condition {
     /// Its type, as `/status` names it.
     pub name: String,
+    /// Whether it is true. For some types, that is the normal status.
+    pub is_true: bool,
     /// Its message.
     pub message: String,
 }

@@ -1,0 +1,131 @@
+//! What the node controller of calico-kube-controllers does with the leaks.
+//!
+//! It releases most of what is leaked by our rules, a grace period after it has first seen the leak,
+//! and at once on a deleted node. It knows nothing of nodes that are not ready, opt-outs or the
+//! circuit breaker. `docs/rules.md` lists what it keeps.
+//!
+//! No object shows whether it works, or since when an address is leaked. But a leak is never older
+//! than its allocation, so only a recent allocation proves that the controller is not late.
+
+use chrono::TimeDelta;
+use ipam_accounting::facts::{Finished, Lookup, OwnerClass};
+use ipam_accounting::inventory::{CachedBlock, Slot};
+use ipam_accounting::judge::Leak as Rule;
+use ipam_accounting::schedule::HeldBy;
+use ipam_accounting::{Evidence as _, Inventory, Time};
+use ipam_inspect::release_rules::{Obstacle, keeps_leaks};
+use ipam_objects::update::ControllerSettings;
+
+use super::{Fate, Leak};
+use crate::Step;
+
+/// Start of the names of its pods.
+const POD: &str = "calico-kube-controllers-";
+/// Its namespaces with the Tigera operator, and with Calico's manifests.
+const NAMESPACES: [&str; 2] = ["calico-system", "kube-system"];
+
+/// A controller that is set to release leaks, and whose pod has started.
+pub(super) struct CalicoController<'a> {
+    cache: &'a Inventory,
+    grace: TimeDelta,
+    now: Time,
+}
+
+impl<'a> CalicoController<'a> {
+    /// Returns `None` unless it runs.
+    pub fn find(
+        cache: &'a Inventory,
+        settings: Option<ControllerSettings>,
+        now: Time,
+    ) -> Option<Self> {
+        let settings = settings?;
+        let grace = settings.leak_grace.unwrap_or_default();
+        (settings.other_collector && has_pod(cache)).then_some(Self { cache, grace, now })
+    }
+
+    /// Corrects the forecast of a leak, which so far knows only the operator.
+    pub fn revise(&self, leak: &mut Leak) {
+        let Some((block, slot)) = self.cache.slot(leak.at) else {
+            return;
+        };
+        if !self.releases(block, slot) {
+            return;
+        }
+        match leak.fate {
+            Fate::Released | Fate::UnreadOperator | Fate::Calico | Fate::CalicoAgeUnknown => {}
+            Fate::NoGracePeriod
+            | Fate::Audit
+            | Fate::Paused
+            | Fate::Stopped
+            | Fate::NoOperator
+            | Fate::UnknownOperator => leak.fate = self.fate(slot),
+            Fate::Breaker
+            | Fate::UnknownOperatorBreaker
+            | Fate::MassDeparture
+            | Fate::NodeNotReady => leak.is_released_despite_hold = true,
+            Fate::Kept => {
+                leak.is_released_despite_hold = matches!(
+                    leak.obstacle,
+                    Some(Obstacle::Unit(HeldBy::OptedOut) | Obstacle::NodeOptedOut)
+                );
+            }
+        }
+    }
+
+    /// Returns whether an allocation is leaked by its rules, too.
+    fn releases(&self, block: &CachedBlock, slot: &Slot) -> bool {
+        if slot.handle().is_none() || slot.node().is_none() {
+            return false;
+        }
+        let Some(rule) = self.cache.member(block, slot, self.now).verdict.leak() else {
+            return false;
+        };
+        match rule {
+            Rule::PodGone | Rule::PodOtherNode | Rule::NodeGone | Rule::VmGone => true,
+            Rule::PodOtherAddress | Rule::PodFinished(Finished::Succeeded | Finished::Failed) => {
+                self.pod_reports_an_address(slot)
+            }
+            Rule::PodFinished(Finished::NetworkGone)
+            | Rule::PodRecreated
+            | Rule::PodUnscheduled
+            | Rule::SandboxReplaced => false,
+        }
+    }
+
+    fn pod_reports_an_address(&self, slot: &Slot) -> bool {
+        let OwnerClass::Pod(pod) = slot.class() else {
+            return false;
+        };
+        matches!(self.cache.pod(pod), Lookup::Seen(facts) if facts.reported)
+    }
+
+    fn fate(&self, slot: &Slot) -> Fate {
+        // A time in the future comes from a wrong clock, and proves nothing.
+        let is_recent = |time: Time| time <= self.now && self.now - time < self.grace;
+        if slot.recorded().is_some_and(is_recent) {
+            Fate::Calico
+        } else {
+            Fate::CalicoAgeUnknown
+        }
+    }
+}
+
+/// Returns whether a pod of the controller has started on a node that is ready.
+fn has_pod(cache: &Inventory) -> bool {
+    cache.live_pods().any(|(id, pod)| {
+        let (namespace, name) = cache.pod_name(id);
+        name.starts_with(POD)
+            && NAMESPACES.contains(&namespace)
+            && pod.reported
+            && pod.finished.is_none()
+            && pod.node.is_some_and(|node| !keeps_leaks(cache, node))
+    })
+}
+
+/// Returns the step for leaks that it releases although they are held back.
+pub(super) fn switch_off() -> Step {
+    Step::say(
+        "stop Calico's own controller from releasing leaks, as docs/migration.md describes: it \
+         does not heed what holds them back",
+    )
+}
