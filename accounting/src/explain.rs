@@ -307,7 +307,7 @@ fn vm_lines(cache: &Inventory, vm: VmId) -> [String; 2] {
 }
 
 impl Verdict {
-    /// Returns the name of the rule that produced the verdict; `docs/rules.md` explains each rule.
+    /// Returns the name of the rule that produced the verdict; `docs/reference/rules.md` explains each rule.
     pub fn rule(self) -> &'static str {
         match self {
             Verdict::Cooling => "cooling-down",

@@ -288,7 +288,7 @@ impl Leak {
         Self::SandboxReplaced,
     ];
 
-    /// Returns the name of the rule that found the leak; `docs/rules.md` explains each rule.
+    /// Returns the name of the rule that found the leak; `docs/reference/rules.md` explains each rule.
     pub fn rule(self) -> &'static str {
         match self {
             Leak::NodeGone => "tunnel-of-departed-node",

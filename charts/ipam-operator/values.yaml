@@ -49,7 +49,7 @@ image:
   pullPolicy: IfNotPresent
 
 # -- Content of the operator's configuration file, described in
-# [docs/configuration.md](../../docs/configuration.md). If `mode` is not set, empty or `audit`,
+# [docs/reference/configuration.md](../../docs/reference/configuration.md). If `mode` is not set, empty or `audit`,
 # the operator reports leaked addresses and releases none. Check its reports, then set
 # `mode: enforce`. An [upgrade from the first version](../../docs/upgrading.md) without `mode` keeps
 # the mode that was in effect.
@@ -135,7 +135,7 @@ runtimeClassName: ""
 # -- Scheduler of the pods. Empty: the default scheduler of the cluster.
 schedulerName: ""
 # -- Resource requests and limits of the operator container. The memory that it needs by cluster
-# size is in [the manual](../../docs/configuration.md#large-clusters). There is no CPU limit by default.
+# size is in [the manual](../../docs/operations.md#large-clusters). There is no CPU limit by default.
 resources:
   requests:
     cpu: 50m
@@ -266,7 +266,7 @@ serviceMonitor:
   # Prometheus renames the label `node` to `exported_node`, which the dashboards do not use.
   honorLabels: true
   # -- Maximum number of samples per scrape; Prometheus rejects a scrape that exceeds it. 0: no
-  # limit. [docs/metrics.md](../../docs/metrics.md) shows the number of series by cluster size.
+  # limit. [docs/reference/metrics.md](../../docs/reference/metrics.md) shows the number of series by cluster size.
   sampleLimit: 0
   # -- Relabeling rules to apply to the targets before a scrape.
   relabelings: []
@@ -306,7 +306,7 @@ podMonitor:
   # Prometheus renames the label `node` to `exported_node`, which the dashboards do not use.
   honorLabels: true
   # -- Maximum number of samples per scrape; Prometheus rejects a scrape that exceeds it. 0: no
-  # limit. [docs/metrics.md](../../docs/metrics.md) shows the number of series by cluster size.
+  # limit. [docs/reference/metrics.md](../../docs/reference/metrics.md) shows the number of series by cluster size.
   sampleLimit: 0
   # -- Relabeling rules to apply to the targets before a scrape.
   relabelings: []

@@ -53,12 +53,12 @@ pub struct CheckedAllocation {
     #[serde(serialize_with = "as_text")]
     #[schemars(with = "String")]
     pub verdict: VerdictKind,
-    /// Name of the rule that led to the verdict; docs/rules.md explains the rules.
+    /// Name of the rule that led to the verdict; docs/reference/rules.md explains the rules.
     pub rule: &'static str,
     /// Reason for the verdict.
     pub why: String,
     /// State of the leak: `opted-out`, `handle-held`, `node-not-ready`, `with-node`, `grace`,
-    /// `gc-off` or `due`; docs/metrics.md explains the states. Missing if the address is not leaked.
+    /// `gc-off` or `due`; docs/reference/metrics.md explains the states. Missing if the address is not leaked.
     #[serde(
         skip_serializing_if = "Option::is_none",
         serialize_with = "as_optional_text"

@@ -56,7 +56,7 @@ pub enum Part {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "there is no verdict, rule or finding of this name, such as leaked, pod-gone or handle-count; \
-     docs/rules.md lists the rules"
+     docs/reference/rules.md lists the rules"
 )]
 struct UnknownKind;
 

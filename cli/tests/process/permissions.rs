@@ -69,7 +69,10 @@ fn the_manual_shows_the_files() {
         let text = std::fs::read_to_string(repo(path)).expect("found");
         (path, format!("```yaml\n{text}```\n"))
     };
-    golden_tables("docs/security.md", &[ROLES, OPERATOR_ROLE].map(block));
+    golden_tables(
+        "docs/reference/roles.md",
+        &[ROLES, OPERATOR_ROLE].map(block),
+    );
     golden_tables("docs/operations.md", &[block(CRONJOB)]);
 }
 

@@ -108,7 +108,7 @@ pub struct ActionEvent {
     /// Owner of the address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Rule by which the address is leaked, as `docs/rules.md` lists it.
+    /// Rule by which the address is leaked, as `docs/reference/rules.md` lists it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule: Option<&'static str>,
     /// Reason for the action.

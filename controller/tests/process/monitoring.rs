@@ -393,7 +393,7 @@ async fn dashboard_queries_return_data() {
     .await;
     let page = page();
     running.stop("-TERM");
-    // The limits that docs/metrics.md states.
+    // The limits that docs/reference/metrics.md states.
     let of_calico = |line: &str| {
         let mut names = ipam_metrics::ALL.iter();
         names.any(|(name, ..)| line.starts_with(&format!("{name}{{")))

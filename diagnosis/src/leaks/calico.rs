@@ -2,7 +2,7 @@
 //!
 //! It releases most of what is leaked by our rules, a grace period after it has first seen the leak,
 //! and at once on a deleted node. It knows nothing of nodes that are not ready, opt-outs or the
-//! circuit breaker. `docs/rules.md` lists what it keeps.
+//! circuit breaker. `docs/reference/rules.md` lists what it keeps.
 //!
 //! No object shows whether it works, or since when an address is leaked. But a leak is never older
 //! than its allocation, so only a recent allocation proves that the controller is not late.

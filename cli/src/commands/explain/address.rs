@@ -34,7 +34,7 @@ pub struct ExplainedAddress {
     #[serde(serialize_with = "as_text")]
     #[schemars(with = "String")]
     pub verdict: VerdictKind,
-    /// Name of the rule that led to the verdict; docs/rules.md explains the rules.
+    /// Name of the rule that led to the verdict; docs/reference/rules.md explains the rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule: Option<&'static str>,
     /// Reason for the verdict.

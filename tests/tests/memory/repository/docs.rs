@@ -51,7 +51,7 @@ fn every_metric_is_documented() {
         let _ = writeln!(conditions, "| `{name}` | {normal} | {meaning} |");
     }
     tables(
-        "docs/metrics.md",
+        "docs/reference/metrics.md",
         &[
             ("metrics/src/further.rs", out),
             ("controller/src/observe/conditions.rs", conditions),
@@ -63,7 +63,10 @@ fn every_metric_is_documented() {
 #[test]
 fn every_state_and_rule_is_documented() {
     let read = |path| std::fs::read_to_string(repo(path)).expect("found");
-    let (metrics, rules) = (read("docs/metrics.md"), read("docs/rules.md"));
+    let (metrics, rules) = (
+        read("docs/reference/metrics.md"),
+        read("docs/reference/rules.md"),
+    );
     let states = AnyLeakState::all().map(AnyLeakState::as_str);
     let nodes = DepartedState::ALL.iter().map(|state| state.as_str());
     let refusals = Refusal::ALL.iter().map(|refusal| refusal.as_str());
@@ -89,7 +92,7 @@ fn every_state_and_rule_is_documented() {
 #[test]
 fn every_label_value_in_a_documented_query_exists() {
     // The reasons of reclamations are the names of rules.
-    let pages = ["docs/metrics.md", "docs/rules.md"];
+    let pages = ["docs/reference/metrics.md", "docs/reference/rules.md"];
     let metrics = pages
         .map(|page| std::fs::read_to_string(repo(page)).expect("found"))
         .concat();
@@ -137,7 +140,7 @@ fn every_configuration_key_is_documented() {
         );
     }
     tables(
-        "docs/configuration.md",
+        "docs/reference/configuration.md",
         &[("controller/src/config/keys.rs", out)],
     );
 }
@@ -150,7 +153,7 @@ fn every_event_is_documented() {
         let _ = writeln!(out, "| `{name}` | {about} | {meaning} |");
     }
     tables(
-        "docs/events.md",
+        "docs/reference/events.md",
         &[("controller/src/observe/events.rs", out)],
     );
     let cases = std::fs::read_to_string(repo("tests/cases/reporting/kubernetes_events.txt"))
