@@ -31,12 +31,8 @@ const ADMIN_PORT: &str = "9095";
 const SET_VALUE: &str = "set_chart_value ";
 
 fn pages() -> Vec<PathBuf> {
-    let mut pages: Vec<PathBuf> = std::fs::read_dir(repo("docs"))
-        .expect("found")
-        .map(|e| e.expect("found").path())
-        .collect();
-    pages.retain(|p| p.extension().is_some_and(|e| e == "md"));
-    pages.sort();
+    let manual = ipam_tests::files("docs", &["md"]);
+    let mut pages = Vec::from_iter(manual.into_iter().map(|(page, _)| page));
     pages.extend([repo("README.md"), repo("charts/ipam-operator/README.md")]);
     pages
 }

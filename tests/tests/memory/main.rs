@@ -27,6 +27,7 @@ mod simulation {
 /// The documentation and the source code themselves.
 mod repository {
     mod docs;
+    mod links;
     mod releases;
     mod tidy;
 }

@@ -236,11 +236,19 @@ impl Programs {
         }
     }
 
+    /// Reads a file of the source. The probes name the pages of the reference by their first path.
+    fn file(&self, path: &str) -> String {
+        let read = |path: &str| std::fs::read_to_string(self.source.join(path));
+        read(&path.replace("docs/", "docs/reference/"))
+            .or_else(|_| read(path))
+            .unwrap_or_default()
+    }
+
     pub async fn output(&self, source: &str) -> Output {
         let text = match source.split(' ').collect::<Vec<_>>()[..] {
             ["GET", port, path] => return self.get(port, path, "*/*"),
             ["GET", port, path, accept] => return self.get(port, path, accept),
-            ["FILE", path] => std::fs::read_to_string(self.source.join(path)).unwrap_or_default(),
+            ["FILE", path] => self.file(path),
             ["UNTIL", actions, ref line @ ..] => self.log_until(actions, &line.join(" ")),
             ["LEASE"] => self.lease().await["spec"].to_string(),
             ["HISTORY"] => {
