@@ -1,6 +1,5 @@
 //! Test support for this crate: an in-memory cluster, a small API server, and log capture.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use axum::Router;
@@ -15,6 +14,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tracing_subscriber::fmt::MakeWriter;
 
+use crate::http::ports::{PortLimits, serve};
+use crate::http::tls::Certificate;
 use crate::state::ledger::Ledger;
 use crate::state::sources::{MemFeed, UpdateSource as _};
 use crate::state::view::View;
@@ -47,7 +48,8 @@ pub(crate) fn running_ledger() -> Ledger {
 /// An HTTP server with the given router. The server ends when it is dropped.
 pub(crate) struct Server {
     folder: TempDir,
-    address: SocketAddr,
+    /// The cluster of the kubeconfig.
+    cluster: Value,
     /// The task of the server, and other tasks that end with it.
     pub tasks: JoinSet<()>,
 }
@@ -59,9 +61,38 @@ impl Server {
         let mut tasks = JoinSet::new();
         tasks.spawn(async move { drop(axum::serve(listener, app).await) });
         let folder = tempfile::tempdir().expect("a folder");
+        Self::new(
+            folder,
+            json!({ "server": format!("http://{address}") }),
+            tasks,
+        )
+    }
+
+    /// Starts a server with TLS, without which a client sends no token.
+    pub(crate) async fn start_secure(app: Router) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a pair");
+        let cert = folder.path().join("cert");
+        let key = folder.path().join("key");
+        std::fs::write(&cert, pair.cert.pem()).expect("written");
+        std::fs::write(&key, pair.signing_key.serialize_pem()).expect("written");
+        let (tls, _) = Certificate::new((cert, key)).followed().expect("valid");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("https://{}", listener.local_addr().expect("bound"));
+        let mut tasks = JoinSet::new();
+        tasks
+            .spawn(async { match serve(listener, app, Some(tls), PortLimits::default()).await {} });
+        Self::new(
+            folder,
+            json!({ "server": url, "certificate-authority": "cert" }),
+            tasks,
+        )
+    }
+
+    fn new(folder: TempDir, cluster: Value, tasks: JoinSet<()>) -> Self {
         let server = Self {
             folder,
-            address,
+            cluster,
             tasks,
         };
         server.write(json!({}));
@@ -76,8 +107,7 @@ impl Server {
     fn write(&self, user: Value) {
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "clusters": [{ "name": "test", "cluster": { "server": format!("http://{}",
-                self.address) } }],
+            "clusters": [{ "name": "test", "cluster": self.cluster }],
             "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "none" } }],
             "users": [{ "name": "none", "user": user }],
         });

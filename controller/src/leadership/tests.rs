@@ -158,9 +158,12 @@ struct Server {
 
 impl Server {
     async fn start() -> Self {
+        Self::start_with(testing::Server::start).await
+    }
+
+    async fn start_with(start: impl AsyncFnOnce(Router) -> testing::Server) -> Self {
         let shared = Shared::default();
-        let server =
-            testing::Server::start(Router::new().fallback(serve).with_state(shared.clone())).await;
+        let server = start(Router::new().fallback(serve).with_state(shared.clone())).await;
         Self { shared, server }
     }
 
@@ -568,7 +571,7 @@ async fn second_process_with_the_same_identity_stays_standby() {
 /// Leader election has its own connection and must reload the credentials itself.
 #[tokio::test]
 async fn replaced_token_is_reloaded() {
-    let mut server = Server::start().await;
+    let mut server = Server::start_with(testing::Server::start_secure).await;
     server.server.set_token("old");
     server.shared.with(|inner| inner.token = Some("old"));
     let (leadership, _) = server.replica("a", Arc::default()).await;

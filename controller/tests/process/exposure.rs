@@ -1,10 +1,14 @@
 //! Tests what others can see of the operator, and what text of others can do to its output.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::process::Command;
 
-use ipam_operator::threads::spawn_with_runtime;
+use axum::Router;
+use http::{HeaderMap, StatusCode, header};
+use ipam_operator::http::ports::{PortLimits, serve};
+use ipam_operator::http::tls::Certificate;
+use ipam_operator::threads::{OwnThread, spawn_with_runtime};
 use serde_json::{Value, json};
 
 use super::page::start_on_example;
@@ -167,31 +171,41 @@ fn names_forge_neither_log_lines_nor_metrics_nor_pages() {
     }
 }
 
+/// Starts an API server with TLS that rejects every request: with 403 if it has the token
+/// `private-token`, and otherwise with 401. Its certificate is the file `cert` in the folder.
+fn start_rejecting_server(folder: &Path) -> (SocketAddr, OwnThread<()>) {
+    let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a pair");
+    let cert = folder.join("cert");
+    let key = folder.join("key");
+    std::fs::write(&cert, pair.cert.pem()).expect("written");
+    std::fs::write(&key, pair.signing_key.serialize_pem()).expect("written");
+    let (tls, _) = Certificate::new((cert, key)).followed().expect("valid");
+    let app = Router::new().fallback(async |headers: HeaderMap| {
+        match headers.get(header::AUTHORIZATION) {
+            Some(sent) if sent == "Bearer private-token" => StatusCode::FORBIDDEN,
+            _ => StatusCode::UNAUTHORIZED,
+        }
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    listener.set_nonblocking(true).expect("set");
+    let address = listener.local_addr().expect("bound");
+    let answers = move || async move {
+        let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
+        serve(listener, app, Some(tls), PortLimits::default()).await;
+    };
+    let thread = spawn_with_runtime("server", answers).expect("starts");
+    (address, thread)
+}
+
 /// The API server rejects every request, so that all errors are logged.
 #[test]
 fn credentials_appear_in_no_output() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let server = listener.local_addr().expect("bound");
-    let answers = move || async move {
-        for stream in listener.incoming() {
-            let mut stream = stream.expect("a connection");
-            let mut head = [0; 4096];
-            let n = stream.read(&mut head).unwrap_or_default();
-            let known = String::from_utf8_lossy(&head[..n]).contains("Bearer private-token");
-            let code = if known {
-                "403 Forbidden"
-            } else {
-                "401 Unauthorized"
-            };
-            let head = format!("HTTP/1.1 {code}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-            drop(stream.write_all(head.as_bytes()));
-        }
-    };
-    let _server = spawn_with_runtime("server", answers).expect("starts");
     let folder = tempfile::tempdir().expect("a folder");
+    let (server, _thread) = start_rejecting_server(folder.path());
+    let cluster = json!({ "server": format!("https://{server}"), "certificate-authority": "cert" });
     let path = folder.path().join("kubeconfig");
     let config = json!({ "apiVersion": "v1", "kind": "Config", "current-context": "test",
-        "clusters": [{ "name": "test", "cluster": { "server": format!("http://{server}") } }],
+        "clusters": [{ "name": "test", "cluster": cluster }],
         "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "user" } }],
         "users": [{ "name": "user", "user": { "token": "private-token" } }] });
     // The kubeconfig is a pipe, which can be read only once.
