@@ -1,17 +1,37 @@
 //! Verifies the certificate of a server against the authorities of a kubeconfig, as kubectl does.
 //!
 //! The verifier of rustls differs in both directions. It refuses a server whose own certificate is
-//! given as the authority, and it accepts an authority that has expired or may not sign.
+//! given as the authority or is for any purpose, and it accepts an authority that has expired, may
+//! not sign, or has an unknown critical extension.
+
+use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::verify_server_name;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, SignatureScheme};
+use webpki::{
+    EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, anchor_from_trusted_cert,
+};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Version;
+
+/// The extensions that kubectl accepts as critical.
+const KNOWN_EXTENSIONS: [&str; 10] = [
+    "2.5.29.15", // key usage
+    "2.5.29.17", // alternative names
+    "2.5.29.19", // basic constraints
+    "2.5.29.30", // name constraints
+    "2.5.29.31", // distribution points of revocation lists
+    "2.5.29.32", // policies
+    "2.5.29.33", // policy mappings
+    "2.5.29.36", // policy constraints
+    "2.5.29.37", // extended key usage
+    "2.5.29.54", // inhibit any policy
+];
 
 /// The certificates that a kubeconfig trusts.
 #[derive(Debug)]
@@ -24,35 +44,67 @@ impl Authorities {
     /// Checks that one of the authorities has signed a certificate, directly or through others.
     fn verify_chain(
         &self,
-        certificate: &ParsedCertificate<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Error> {
-        let unknown = Error::from(CertificateError::UnknownIssuer);
-        let mut refusal = unknown.clone();
+    ) -> Result<(), CertificateError> {
+        let certificate = EndEntityCert::try_from(presented).map_err(in_terms_of_rustls)?;
+        let mut refusal = CertificateError::UnknownIssuer;
         let mut intermediates = intermediates.to_vec();
         intermediates.retain(|der| parse(der).is_ok_and(|parsed| may_sign(&parsed)));
         for der in &self.certificates {
             let Ok(authority) = parse(der) else { continue };
-            let mut anchor = RootCertStore::empty();
-            if !may_sign(&authority) || anchor.add(der.clone()).is_err() {
+            let Ok(anchor) = anchor_from_trusted_cert(der) else {
+                continue;
+            };
+            if !may_sign(&authority) {
                 continue;
             }
+            let anchors = [anchor];
             let permitted = intermediates.len().min(most_intermediates(&authority));
-            let verified = verify_server_cert_signed_by_trust_anchor(
-                certificate,
-                &anchor,
+            let path = certificate.verify_for_usage(
+                self.algorithms.all,
+                &anchors,
                 &intermediates[..permitted],
                 now,
-                self.algorithms.all,
+                PurposeIsChecked,
+                None,
+                None,
             );
-            match verified.and_then(|()| Ok(check_validity(&authority, now)?)) {
+            let verified = path
+                .map_err(in_terms_of_rustls)
+                .and_then(|_| check_validity(&authority, now))
+                .and_then(|()| check_extensions(&authority));
+            match verified {
                 Ok(()) => return Ok(()),
-                Err(e) if e == unknown => {}
+                Err(CertificateError::UnknownIssuer) => {}
                 Err(e) => refusal = e,
             }
         }
         Err(refusal)
+    }
+}
+
+/// Accepts every purpose, because each certificate of a chain has passed [`check_purpose`].
+struct PurposeIsChecked;
+
+impl ExtendedKeyUsageValidator for PurposeIsChecked {
+    fn validate(&self, _: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        Ok(())
+    }
+}
+
+fn in_terms_of_rustls(error: webpki::Error) -> CertificateError {
+    match error {
+        webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
+        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
+        webpki::Error::CertExpired { time, not_after } => {
+            CertificateError::ExpiredContext { time, not_after }
+        }
+        webpki::Error::CertNotValidYet { time, not_before } => {
+            CertificateError::NotValidYetContext { time, not_before }
+        }
+        other => CertificateError::Other(OtherError(Arc::new(other))),
     }
 }
 
@@ -77,6 +129,16 @@ fn check_validity(parsed: &X509Certificate<'_>, now: UnixTime) -> Result<(), Cer
         return Err(CertificateError::Expired);
     }
     Ok(())
+}
+
+/// Checks that an authority has no critical extension that might restrict it in an unknown way.
+fn check_extensions(authority: &X509Certificate<'_>) -> Result<(), CertificateError> {
+    let mut critical = authority.extensions().iter().filter(|e| e.critical);
+    if critical.all(|e| KNOWN_EXTENSIONS.contains(&e.oid.to_id_string().as_str())) {
+        Ok(())
+    } else {
+        Err(CertificateError::UnhandledCriticalExtension)
+    }
 }
 
 fn may_sign(parsed: &X509Certificate<'_>) -> bool {
@@ -107,13 +169,13 @@ impl ServerCertVerifier for Authorities {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let certificate = ParsedCertificate::try_from(presented)?;
+        let parsed = parse(presented)?;
         let is_pinned = self.certificates.iter().any(|own| own == presented);
+        check_purpose(&parsed)?;
         if is_pinned {
-            let parsed = parse(presented)?;
             check_validity(&parsed, now)?;
-            check_purpose(&parsed)?;
         } else {
-            self.verify_chain(&certificate, intermediates, now)?;
+            self.verify_chain(presented, intermediates, now)?;
         }
         verify_server_name(&certificate, name)?;
         Ok(ServerCertVerified::assertion())
