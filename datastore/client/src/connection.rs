@@ -32,6 +32,7 @@ mod failure;
 mod file_lock;
 mod identity;
 mod kubeconfig;
+mod kuberc;
 mod oidc;
 mod plugin;
 mod proxy;
@@ -40,6 +41,7 @@ mod sources;
 mod streams;
 mod transport;
 mod trust;
+mod user;
 
 /// Timeout of a write and of a read of one object.
 const OBJECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,14 +11,13 @@ use http::HeaderValue;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::Time;
 use kube::Config;
-use secrecy::ExposeSecret as _;
 use tokio::time::timeout;
 
 use super::identity::Identity;
 use super::oidc::OidcError;
 use super::plugin::{Plugin, PluginError};
 use super::renewal::{RENEWAL_TIMEOUT, on_own_thread};
-use super::{Access, ConnectError, oidc};
+use super::{Access, ConnectError, kuberc, oidc};
 
 /// Why there is no credential.
 #[derive(Debug, thiserror::Error)]
@@ -105,25 +104,25 @@ impl Credentials {
         reuse: Reuse,
     ) -> Result<Option<Arc<Self>>, CredentialError> {
         let user = &mut config.auth_info;
-        // As for kubectl, an empty value is no credential.
-        user.token.take_if(|token| token.expose_secret().is_empty());
-        user.username.take_if(|name| name.is_empty());
-        let has_other_credential = user.auth_provider.is_some()
-            || user.token.is_some()
-            || user.token_file.is_some()
-            || user.username.is_some() && user.password.is_some();
         let oidc = user.auth_provider.take_if(|p| p.name == oidc::PROVIDER);
+        // kube runs the command of the provider `gcp` itself.
+        if let Some(provider) = &mut user.auth_provider
+            && let Some(command) = provider.config.get_mut("cmd-path")
+        {
+            let program = kuberc::permitted(command).map_err(|e| CredentialError::Plugin {
+                program: command.clone(),
+                cause: e.into(),
+            })?;
+            *command = program.display().to_string();
+        }
         let source = match (oidc, user.exec.take()) {
             (Some(_), _) => Source::Oidc(access),
-            (None, Some(exec)) if !has_other_credential => {
+            (None, Some(exec)) => {
                 let server = config.cluster_url.to_string();
                 Source::Plugin(Box::new(Plugin { exec, server }))
             }
-            _ => return Ok(None),
+            (None, None) => return Ok(None),
         };
-        user.token = None;
-        user.token_file = None;
-        user.password = None;
         let first = source.clone().obtain(reuse).await?;
         let attempt = Mutex::new(ready(Ok(first)).boxed().shared());
         Ok(Some(Arc::new(Self { source, attempt })))

@@ -6,11 +6,13 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use http::Uri;
 use kube::Config;
 use kube::config::{Cluster, ExecAuthCluster, Kubeconfig};
 
 use super::Access;
 use super::sources::Source;
+use super::user::{self, UserError};
 
 /// Why a kubeconfig cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +31,12 @@ pub(super) enum KubeconfigError {
     },
     #[error("failed to merge the kubeconfig {}", .0.display())]
     Merge(PathBuf, #[source] Box<kube::config::KubeconfigError>),
+    #[error("the kubeconfig {} has two {list} named {name:?}: rename or remove one", path.display())]
+    RepeatedName {
+        path: PathBuf,
+        list: &'static str,
+        name: String,
+    },
     #[error("the kubeconfig has no current context: name one with --context")]
     NoCurrentContext,
     #[error("the kubeconfig has no context {0:?}")]
@@ -39,6 +47,8 @@ pub(super) enum KubeconfigError {
     NoServer,
     #[error("{0:?} is no URL")]
     InvalidServer(String, #[source] http::uri::InvalidUri),
+    #[error("the server {0:?} is neither a URL nor HOST:PORT")]
+    PathWithoutScheme(String),
     #[error(
         "the cluster in the kubeconfig has a certificate authority and insecure-skip-tls-verify: \
          remove one of them"
@@ -55,6 +65,8 @@ pub(super) enum KubeconfigError {
     InvalidAuthority(String, #[source] pem::PemError),
     #[error(transparent)]
     UnreadableAuthority(Box<kube::config::KubeconfigError>),
+    #[error(transparent)]
+    User(#[from] UserError),
 }
 
 /// What a context of a kubeconfig selects.
@@ -103,7 +115,8 @@ fn resolve(file: Kubeconfig, wanted: Option<&str>) -> Result<ResolvedContext, Ku
     // As for kubectl, a user that does not exist is anonymous.
     let mut users = file.auth_infos.into_iter();
     let user = users.find(|user| Some(&user.name) == context.user.as_ref());
-    config.auth_info = user.and_then(|user| user.auth_info).unwrap_or_default();
+    let user = user.and_then(|user| user.auth_info).unwrap_or_default();
+    config.auth_info = user::for_server(user, &config.cluster_url)?;
     if let Some(exec) = &mut config.auth_info.exec
         && exec.provide_cluster_info
     {
@@ -148,11 +161,25 @@ fn load_authority(cluster: &Cluster) -> Result<ExecAuthCluster, KubeconfigError>
     ExecAuthCluster::try_from(&cluster).map_err(|e| KubeconfigError::UnreadableAuthority(e.into()))
 }
 
+/// Returns the URL of a server without a user and password, which are neither sent nor shown.
+/// For kubectl, `HOST:PORT` means `http`, even beside a certificate authority.
+fn url_of(server: &str) -> Result<Uri, KubeconfigError> {
+    let (scheme, rest) = server.split_once("://").unwrap_or(("http", server));
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    if !server.contains("://") && !matches!(path, "" | "/") {
+        return Err(KubeconfigError::PathWithoutScheme(format!("{host}{path}")));
+    }
+    let url = format!("{scheme}://{host}{path}");
+    url.parse()
+        .map_err(|e| KubeconfigError::InvalidServer(url, e))
+}
+
 /// Returns the configuration of an anonymous client of a server, without a proxy.
 pub(super) fn config_of(cluster: &Cluster) -> Result<Config, KubeconfigError> {
-    let server = cluster.server.as_ref().ok_or(KubeconfigError::NoServer)?;
-    let url = server.parse();
-    let url = url.map_err(|e| KubeconfigError::InvalidServer(server.clone(), e))?;
+    let server = cluster.server.as_ref().filter(|server| !server.is_empty());
+    let url = url_of(server.ok_or(KubeconfigError::NoServer)?)?;
+    let server = url.to_string();
     let mut config = Config::new(url);
     let loaded = load_authority(cluster)?;
     if let Some(bundle) = loaded.certificate_authority_data {
@@ -161,7 +188,7 @@ pub(super) fn config_of(cluster: &Cluster) -> Result<Config, KubeconfigError> {
         let certificates = all.into_iter().filter(|part| part.tag() == "CERTIFICATE");
         let certificates: Vec<_> = certificates.map(pem::Pem::into_contents).collect();
         if certificates.is_empty() {
-            return Err(KubeconfigError::EmptyAuthority(server.clone()));
+            return Err(KubeconfigError::EmptyAuthority(server));
         }
         config.root_cert = Some(certificates);
     }

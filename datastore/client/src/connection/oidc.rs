@@ -19,7 +19,7 @@ use super::credentials::Credential;
 use super::file_lock::{FileLock, Locked};
 use super::kubeconfig::KubeconfigError;
 use super::sources::Source;
-use super::{Access, client, kubeconfig, proxy};
+use super::{Access, client, kubeconfig, proxy, user};
 
 pub(super) const PROVIDER: &str = "oidc";
 const ID_TOKEN: &str = "id-token";
@@ -227,9 +227,12 @@ async fn send_to_issuer(
 ) -> Result<(StatusCode, Value), RefreshError> {
     let whole = async {
         let uri = url.parse::<Uri>()?;
-        let (scheme, host) = (uri.scheme().zip(uri.authority())).ok_or("not a URL")?;
+        let host = uri.authority().ok_or("not a URL")?;
+        if !user::is_encrypted(&uri) {
+            return Err("a refresh token is only sent over https".into());
+        }
         let mut config = kubeconfig::config_of(&Cluster {
-            server: Some(format!("{scheme}://{host}")),
+            server: Some(format!("https://{host}")),
             certificate_authority: settings.get("idp-certificate-authority").cloned(),
             certificate_authority_data: settings.get("idp-certificate-authority-data").cloned(),
             ..Cluster::default()

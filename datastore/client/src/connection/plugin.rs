@@ -11,10 +11,13 @@ use serde_json::json;
 
 use super::credentials::{Credential, CredentialError, Reuse};
 use super::identity::Identity;
+use super::kuberc::{self, Forbidden};
 
 /// What a plugin did in place of printing a credential. Each message follows its name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PluginError {
+    #[error("may not run: {0}")]
+    Forbidden(#[from] Forbidden),
     #[error("cannot be started: {0}")]
     Start(std::io::Error),
     #[error("cannot be started: {cause}. {hint}")]
@@ -92,7 +95,7 @@ impl Plugin {
             info["spec"]["cluster"] = json!(cluster);
         }
         let variables = exec.env.iter().flatten();
-        let mut command = Command::new(program);
+        let mut command = Command::new(kuberc::permitted(program)?);
         command
             .args(exec.args.iter().flatten())
             .envs(variables.filter_map(|v| v.get("name").zip(v.get("value"))))

@@ -3,6 +3,7 @@
 //! `Kubeconfig::read` of kube fails on a missing file in `KUBECONFIG`, and lets an empty
 //! `current-context` hide that of a later file.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -114,10 +115,30 @@ fn read_file(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
         },
         other => KubeconfigError::Merge(path.into(), other.into()),
     })?;
+    check_names(path, "clusters", file.clusters.iter().map(|c| &c.name))?;
+    check_names(path, "contexts", file.contexts.iter().map(|c| &c.name))?;
+    check_names(path, "users", file.auth_infos.iter().map(|u| &u.name))?;
     // kubectl writes an empty name where there is no current context.
     file.current_context.take_if(|name| name.is_empty());
     remove_empty_paths(&mut file, path);
     Ok(file)
+}
+
+/// Refuses, as kubectl does, a name that occurs twice in a list of one file.
+fn check_names<'a>(
+    path: &Path,
+    list: &'static str,
+    mut names: impl Iterator<Item = &'a String>,
+) -> Result<(), KubeconfigError> {
+    let mut seen = BTreeSet::new();
+    match names.find(|name| !seen.insert(*name)) {
+        Some(name) => Err(KubeconfigError::RepeatedName {
+            path: path.into(),
+            list,
+            name: name.clone(),
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Removes the paths that were empty in the kubeconfig at `path`, as kubectl ignores them.
