@@ -2,6 +2,7 @@
 //! loopback.
 
 use ipam_client::Connection;
+use ipam_client::admin::{OperatorPod, read_admin_port};
 use ipam_tests::control_plane::{ControlPlane, get};
 use serde_json::{Value, json};
 
@@ -315,4 +316,78 @@ async fn compression_is_requested_unless_the_kubeconfig_disables_it() {
         server.assert_reached(&[]);
         assert_eq!(server.headers("accept-encoding"), [want]);
     }
+}
+
+/// The library and both programs get their clients in these three ways.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_client_sends_credentials_without_tls_not_even_to_forward_a_port() {
+    let server = Mock::refusing(false).await;
+    let cluster = json!({ "server": format!("http://{}", server.address) });
+    let pod = OperatorPod {
+        namespace: "ops".into(),
+        name: "operator".into(),
+        phase: "Running".into(),
+        images: Vec::new(),
+    };
+    let assert_anonymous = async |connection: &Connection| {
+        let answer = read_admin_port(connection, &pod, 8080, "/status").await;
+        assert!(answer.is_err_and(|e| e.contains(REFUSAL)));
+        assert_eq!(server.headers("authorization"), [""]);
+    };
+    for user in [
+        json!({ "token": "t" }),
+        server.plugin(json!({ "token": "t" })),
+    ] {
+        server.configure_with(cluster.clone(), user);
+        let connection = server.connection().await;
+        assert_anonymous(&connection).await;
+        assert_anonymous(&connection.separate().await.expect("a client")).await;
+        assert!(connection.renew().await);
+        assert_anonymous(&connection).await;
+    }
+    assert!(!server.file("runs").exists());
+}
+
+/// kubectl sends them, so this is no row of the table of kubeconfigs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_and_password_in_the_url_of_the_server_are_neither_sent_nor_shown() {
+    let server = Mock::refusing(false).await;
+    let url = format!("http://me:secret@{}", server.address);
+    server.configure_with(json!({ "server": url }), json!({}));
+    let error = server.check(&[]);
+    assert!(
+        error.contains(REFUSAL) && !error.contains("secret"),
+        "{error}"
+    );
+    assert_eq!(server.headers("authorization"), [""]);
+}
+
+/// kubectl sends it, so this is no row of the table of kubeconfigs.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_refresh_token_goes_to_an_issuer_without_tls() {
+    let server = Mock::refusing(true).await;
+    let issuer = Mock::start(false, issue).await;
+    let mut user = oidc_user(&issuer, "refresh-1", "");
+    let url = format!("http://{}/realm", issuer.address);
+    user["auth-provider"]["config"]["idp-issuer-url"] = json!(url);
+    server.configure(user);
+    let error = server.check(&[]);
+    assert!(error.contains("only sent over https"), "{error}");
+    assert_eq!(issuer.seen().len(), 0);
+}
+
+/// kubectl no longer has this provider.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_of_the_provider_gcp_counts_as_a_plugin() {
+    let server = Mock::refusing(true).await;
+    let config = json!({ "cmd-path": "printf", "cmd-args": "t" });
+    server.configure(json!({ "auth-provider": { "name": "gcp", "config": config } }));
+    server.assert_reached(&[]);
+    assert_eq!(server.headers("authorization"), ["Bearer t"]);
+    let kuberc = server.file("kuberc").display().to_string();
+    let preference = json!({ "apiVersion": "kubectl.config.k8s.io/v1beta1", "kind": "Preference",
+        "credentialPluginPolicy": "DenyAll" });
+    std::fs::write(&kuberc, preference.to_string()).expect("written");
+    let error = server.check(&[("KUBERC", &kuberc)]);
+    assert!(error.contains("plugin printf may not run"), "{error}");
 }

@@ -1,20 +1,25 @@
-//! A table of kubeconfigs, each of which kubectl and `ipamctl` must both accept or both refuse.
-//! All servers are on loopback.
+//! A table of kubeconfigs, each of which kubectl and `ipamctl` must both refuse, or both use as
+//! the same user. All servers are on loopback.
 
 mod certificates;
+mod kuberc;
 mod socks;
+mod users;
 
 use std::process::Command;
 
 use data_encoding::BASE64;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, get, tool};
-use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, IsCa,
+    KeyUsagePurpose,
+};
 use serde_json::{Value, json};
 
 use self::certificates::{Pair, as_authority, expired};
 use self::socks::SocksProxy;
-use crate::mock::{FORM_ONLY, FUTURE, Mock, REFUSAL, issue, oidc_user, refuse};
+use crate::mock::{FORM_ONLY, FUTURE, Mock, REFUSAL, Seen, issue, oidc_user, refuse};
 use crate::shell::{ipamctl, result};
 
 /// What both programs do with a kubeconfig.
@@ -22,14 +27,17 @@ use crate::shell::{ipamctl, result};
 enum Outcome {
     /// They reach the server, whose answer has this text.
     Answer(&'static str),
+    /// They reach the mock, and each request has these headers; an empty one is absent.
+    Sent(&'static [(&'static str, &'static str)]),
     /// They get no answer, and `ipamctl` names this cause.
     Refused(&'static str),
 }
-use Outcome::{Answer, Refused};
+use Outcome::{Answer, Refused, Sent};
 
 const REACHED: Outcome = Answer(REFUSAL);
 /// The API server knows the user, who has no permissions.
 const ALICE: Outcome = Answer("alice");
+const CONTRADICTION: Outcome = Refused("remove one of them");
 
 struct Row {
     name: &'static str,
@@ -37,7 +45,13 @@ struct Row {
     mock: Mock,
     cluster: Value,
     user: Value,
+    /// A list of the kubeconfig that has its entry twice.
+    repeated: Option<&'static str>,
+    /// The environment of both programs, whose `HOME` is the folder `home` of the mock.
+    variables: Vec<(&'static str, String)>,
     outcome: Outcome,
+    /// Whether both programs run the plugin of the mock.
+    runs_plugin: bool,
 }
 
 impl Row {
@@ -57,7 +71,10 @@ impl Row {
             mock,
             cluster,
             user: json!({ "token": "t" }),
+            repeated: None,
+            variables: Vec::new(),
             outcome,
+            runs_plugin: false,
         }
     }
 
@@ -69,16 +86,36 @@ impl Row {
         row
     }
 
+    fn write_kubeconfig(&self) {
+        (self.mock).configure_with(self.cluster.clone(), self.user.clone());
+        if let Some(list) = self.repeated {
+            let text = self.mock.read("kubeconfig");
+            let mut config: Value = yaml_serde::from_str(&text).expect("YAML");
+            config[list] = json!([config[list][0], config[list][0]]);
+            self.write("kubeconfig", &config.to_string());
+        }
+    }
+
+    /// Writes a file into the folder of the mock, and returns its path.
+    fn write(&self, name: &str, text: &str) -> String {
+        let path = self.mock.file(name);
+        std::fs::create_dir_all(path.parent().expect("a folder")).expect("created");
+        std::fs::write(&path, text).expect("written");
+        path.display().to_string()
+    }
+
     /// Returns what is wrong with the behaviour of each program.
     fn faults(&self) -> Vec<String> {
         let mut kubectl = Command::new(tool("kubectl"));
         kubectl.args(["get", "--raw", "/api/v1/pods"]);
-        kubectl.env("HOME", self.mock.file("home"));
+        kubectl.env_remove("KUBERC").env_remove("KUBECTL_KUBERC");
         let ours = ipamctl(&["show", "--api-group", "crd.projectcalico.org/v1"]);
         let mut faults = Vec::new();
         for (program, mut command) in [("kubectl", kubectl), ("ipamctl", ours)] {
-            (self.mock).configure_with(self.cluster.clone(), self.user.clone());
+            self.write_kubeconfig();
             command
+                .env("HOME", self.mock.file("home"))
+                .envs(self.variables.clone())
                 .arg("--kubeconfig")
                 .arg(self.mock.file("kubeconfig"));
             let (_, error, _) = result(&command.output().expect("runs"));
@@ -89,6 +126,12 @@ impl Row {
                     error.contains(text)
                         && seen.iter().all(|r| has_token(r.header("authorization")))
                 }
+                Sent(headers) => {
+                    let has_all = |request: &Seen| {
+                        (headers.iter()).all(|(name, value)| request.header(name) == *value)
+                    };
+                    error.contains(REFUSAL) && !seen.is_empty() && seen.iter().all(has_all)
+                }
                 Refused(cause) => {
                     seen.is_empty()
                         && !error.is_empty()
@@ -97,7 +140,12 @@ impl Row {
                 }
             };
             if !is_right {
-                faults.push(format!("{}: {program}: {error}", self.name));
+                let first = seen.first().map(|request| &request.headers);
+                faults.push(format!("{}: {program}: {error} {first:?}", self.name));
+            }
+            let has_run = std::fs::remove_file(self.mock.file("runs")).is_ok();
+            if has_run != self.runs_plugin {
+                faults.push(format!("{}: {program}: plugin ran: {has_run}", self.name));
             }
         }
         faults
@@ -191,12 +239,94 @@ async fn server_certificates() -> Vec<Row> {
     rows
 }
 
+async fn extensions() -> Vec<Row> {
+    use ExtendedKeyUsagePurpose::{Any, ClientAuth};
+
+    let only_for = |purpose| move |p: &mut CertificateParams| p.extended_key_usages = vec![purpose];
+    let unknown = |is_critical| {
+        move |p: &mut CertificateParams| {
+            let mut extension = CustomExtension::from_oid_content(&[2, 25, 1], vec![5, 0]);
+            extension.set_criticality(is_critical);
+            p.custom_extensions.push(extension);
+        }
+    };
+    let plain = Pair::authority(None, |_| ());
+    let untrusted = Refused("invalid peer certificate");
+    let mut rows = Vec::new();
+    for (name, server, outcome) in [
+        (
+            "for any purpose",
+            Pair::server(Some(&plain), only_for(Any)),
+            REACHED,
+        ),
+        (
+            "stranger for any purpose",
+            Pair::server(None, only_for(Any)),
+            untrusted,
+        ),
+        (
+            "for clients",
+            Pair::server(Some(&plain), only_for(ClientAuth)),
+            untrusted,
+        ),
+    ] {
+        rows.push(Row::of_trust(name, &[&server], &plain, outcome).await);
+    }
+    for (name, authority, outcome) in [
+        (
+            "authority with an extension",
+            Pair::authority(None, unknown(false)),
+            REACHED,
+        ),
+        (
+            "authority with a critical extension",
+            Pair::authority(None, unknown(true)),
+            Refused("CriticalExtension"),
+        ),
+    ] {
+        let server = Pair::server(Some(&authority), |_| ());
+        rows.push(Row::of_trust(name, &[&server], &authority, outcome).await);
+    }
+    for (name, intermediate, outcome) in [
+        (
+            "intermediate for any purpose",
+            Pair::authority(Some(&plain), only_for(Any)),
+            REACHED,
+        ),
+        (
+            "intermediate for clients",
+            Pair::authority(Some(&plain), only_for(ClientAuth)),
+            untrusted,
+        ),
+        (
+            "intermediate with a critical extension",
+            Pair::authority(Some(&plain), unknown(true)),
+            untrusted,
+        ),
+    ] {
+        let server = Pair::server(Some(&intermediate), |_| ());
+        rows.push(Row::of_trust(name, &[&server, &intermediate], &plain, outcome).await);
+    }
+    rows
+}
+
+async fn repeated_names() -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (list, cause) in [
+        ("clusters", "two clusters named \"c\""),
+        ("contexts", "two contexts named \"c\""),
+        ("users", "two users named \"u\""),
+    ] {
+        rows.push(Row::changed(cause, Refused(cause), |row| row.repeated = Some(list)).await);
+    }
+    rows
+}
+
 async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
     const DATA: &str = "certificate-authority-data";
     let through = |row: &mut Row, login: &str| {
         row.cluster["proxy-url"] = json!(format!("socks5://{login}{}", proxy.address));
     };
-    let contradiction = Refused("remove one of them");
     vec![
         Row::changed("authority in lines", REACHED, |row| {
             row.cluster[DATA] = json!(with_line_breaks(&row.mock.authority));
@@ -206,7 +336,7 @@ async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
             row.cluster[DATA] = json!(base64("text"));
         })
         .await,
-        Row::changed("two authorities", contradiction, |row| {
+        Row::changed("two authorities", CONTRADICTION, |row| {
             row.cluster["certificate-authority"] = json!(row.mock.file("cert"));
         })
         .await,
@@ -217,7 +347,7 @@ async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
             row.user["tokenFile"] = json!("");
         })
         .await,
-        Row::changed("authority and insecure", contradiction, |row| {
+        Row::changed("authority and insecure", CONTRADICTION, |row| {
             row.cluster["insecure-skip-tls-verify"] = json!(true);
         })
         .await,
@@ -233,6 +363,7 @@ async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
         Row::changed("empty token beside a plugin", REACHED, |row| {
             row.user = row.mock.plugin(json!({ "token": "t" }));
             row.user["token"] = json!("");
+            row.runs_plugin = true;
         })
         .await,
         Row::changed("OIDC secret in the form", REACHED, |row| {
@@ -294,8 +425,27 @@ async fn client_certificates(authority: &Pair, cluster: &Value) -> Vec<Row> {
     let of_plugin = |row: &mut Row| {
         row.cluster = cluster.clone();
         row.user = row.mock.plugin(plugin_status(&first_version, FUTURE));
+        row.runs_plugin = true;
     };
     rows.push(Row::changed("version 1 of a plugin", ALICE, of_plugin).await);
+    let bob = Pair::user("bob", authority);
+    let beside_plugin = |row: &mut Row| {
+        row.cluster = cluster.clone();
+        row.user = user(&alice, &alice);
+        row.user["exec"] = row.mock.plugin(plugin_status(&bob, FUTURE))["exec"].take();
+    };
+    rows.push(Row::changed("client beside a plugin", ALICE, beside_plugin).await);
+    for (setting, text) in [
+        ("client-certificate", bob.certificate.clone()),
+        ("client-key", bob.key.serialize_pem()),
+    ] {
+        let also_as_file = |row: &mut Row| {
+            row.cluster = cluster.clone();
+            row.user = user(&alice, &alice);
+            row.user[setting] = json!(row.write(setting, &text));
+        };
+        rows.push(Row::changed(setting, CONTRADICTION, also_as_file).await);
+    }
     rows
 }
 
@@ -309,8 +459,19 @@ async fn ipamctl_accepts_and_refuses_the_kubeconfigs_that_kubectl_does() {
     let mut rows = server_certificates().await;
     rows.extend(settings(&issuer, &proxy).await);
     rows.extend(client_certificates(&authority, &cluster).await);
+    rows.extend(extensions().await);
+    rows.extend(repeated_names().await);
+    let unused_issuer = Mock::start(true, issue).await;
+    rows.extend(users::without_tls(&unused_issuer).await);
+    rows.extend(users::schemes().await);
+    rows.extend(users::token_files().await);
+    rows.extend(users::several_credentials(&unused_issuer).await);
+    rows.extend(kuberc::policies().await);
+    rows.extend(kuberc::allowlists().await);
+    rows.extend(kuberc::locations().await);
     let faults: Vec<_> = rows.iter().flat_map(Row::faults).collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+    assert_eq!(unused_issuer.seen().len(), 0, "no token is refreshed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

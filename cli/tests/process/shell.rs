@@ -24,6 +24,8 @@ pub fn ipamctl(args: &[&str]) -> Command {
     command.args(args).current_dir(repo("."));
     for name in [
         "KUBECONFIG",
+        "KUBERC",
+        "KUBECTL_KUBERC",
         "KUBERNETES_SERVICE_HOST",
         "COLUMNS",
         "IPAM_OPERATOR_COMPATIBILITY",
