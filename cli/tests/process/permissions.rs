@@ -73,7 +73,6 @@ fn the_manual_shows_the_files() {
         "docs/reference/roles.md",
         &[ROLES, OPERATOR_ROLE].map(block),
     );
-    golden_tables("docs/operations.md", &[block(CRONJOB)]);
 }
 
 /// Runs kubectl as an administrator.

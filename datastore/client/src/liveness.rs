@@ -4,6 +4,23 @@
 //! measured. Every dependency has one deadline. Silence is measured from the last response and
 //! continues across retries, reconnects and restarts of a watch: the start of an attempt is not a
 //! sign of life.
+//!
+//! A [deadline](Dependency::deadline) spans several attempts, each with a timeout of its own:
+//!
+//! | dependency | timeout of one attempt | attempts |
+//! |---|---|---|
+//! | watch | 30 s for the start, 34 s between events | no limit |
+//! | list | 60 s for a page, or for 256 KiB of a long response | four |
+//! | read, recheck | 10 s | four |
+//! | write | 10 s | one |
+//! | Lease | a third of the validity of a renewal: 2 s by default, at most 10 s | no limit |
+//! | event | 4 s for the UID of its object, 6 s for the event | one |
+//!
+//! No attempt is repeated earlier than the server asks for. If the server asks for more than 10 s,
+//! a single read fails at once, and the list of a watch waits for up to a minute.
+//!
+//! For the Lease, a write that loses a race (status 409) counts as a response. After a failed
+//! write, reads do not count until a write succeeds or the Lease changes.
 
 use std::collections::BTreeMap;
 use std::fmt;

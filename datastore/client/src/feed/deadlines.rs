@@ -3,6 +3,10 @@
 //! Kubernetes promises no bookmarks. Instead, every watch asks the server to end it after a short
 //! time. An end at that time is a sign of life; an earlier end, or none, is a failure. The watcher
 //! of kube-runtime would reconnect in all three cases without a word, and without a pause.
+//!
+//! By default a watch lasts 30 s, and its end may be 4 s late. A kind stays synced for 15 s after a
+//! failure, so a server that accepts connections and sends nothing is noticed after 49 s. If a load
+//! balancer cuts idle connections after 10 s or more, the next watches end before that timeout.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
