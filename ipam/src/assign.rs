@@ -1,4 +1,21 @@
 //! Assignment of addresses: any free address, or a given one.
+//!
+//! # Special cases
+//!
+//! * A pool with an invalid CIDR is skipped, and the reason is reported.
+//! * A block that reservations cover completely is not claimed.
+//! * If a pool no longer selects a node, an assignment gives up at most two of the node's blocks in
+//!   that pool, unless it has to list all blocks anyway. Each remaining block is released with its
+//!   last address, or by the operator.
+//!
+//! # Overlapping blocks
+//!
+//! Blocks can overlap, for example after a pool was created again with another block size. An
+//! assignment creates no block that overlaps a block that it has listed, and lists the blocks again
+//! after every 32 new ones. Another client can still create an overlapping block in between.
+//!
+//! An assignment from an existing block does not search for overlapping blocks of other clients,
+//! because that needs a list of all blocks. Audits report them as `blocks-overlap`.
 
 mod family;
 mod ip;

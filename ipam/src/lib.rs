@@ -15,7 +15,7 @@
 //! # Ok::<(), ipam::StoreError>(())
 //! ```
 //!
-//! The module [`guide`] assigns, explains and releases addresses step by step.
+//! The module [`guide`] connects to a cluster, finds its leaks, and assigns and releases addresses.
 //!
 //! # Concepts
 //!
@@ -37,6 +37,25 @@
 //! was read, and is retried with fresh data after a conflict; see [`modify()`]. Every allocation
 //! also carries a sequence number of its block. A release that was decided on stale data is
 //! refused, because the sequence number no longer matches; see [`Release::exact`].
+//!
+//! # What a caller must know
+//!
+//! * **Unknown outcomes.** After an error of the class [`ErrorClass::UnknownOutcome`], the write
+//!   may or may not have taken effect, and is neither retried nor undone. Read the state again, and
+//!   treat the address as allocated until then.
+//! * **Conflicts.** If another client changed the object first, the library reads it again and
+//!   retries at once, up to 100 times.
+//! * **No deadlines.** Cancel a call by dropping its future, which is as safe as a crash.
+//! * **Dual stack.** A request keeps the addresses of one family if those of the other family are
+//!   missing. With [`AutoAssign::all_or_nothing`], it frees them again, without a cooldown.
+//! * **Arguments** are checked before the first read. There is no default host, and lists have no
+//!   filter by IP family.
+//! * **A CNI plugin** calls [`Ipam::upgrade_host`] when its node starts, which labels the
+//!   affinities of older Calico versions. When it deletes a sandbox, it must also release the
+//!   handle that [`handle_ids::legacy_pod`] returns, which old versions of Calico's plugin used.
+//! * **Repair.** Call [`Ipam::repair`] only after two audits, a grace period apart, have reported
+//!   the same finding. A single finding may be an allocation in progress, which writes its handle
+//!   before its block.
 //!
 //! # Modules
 //!

@@ -11,6 +11,13 @@
 //!
 //! The caller has decided that the owner no longer needs the address. Whether the pod, node or
 //! virtual machine still exists is not checked here.
+//!
+//! # Special cases
+//!
+//! * If some allocations of a request have changed, they are reported as stale, and the others are
+//!   released. Calico rejects the whole request.
+//! * If only some blocks of a handle were deleted, their entries stay in the handle until a repair
+//!   removes them. Removing an entry during a release could leave an address without a handle.
 
 mod by_handle;
 mod known;

@@ -1,7 +1,7 @@
 # Objects as older versions of Calico and other programs write them, and what becomes of them.
 #
 # tests/tests/memory/simulation/foreign_objects.rs checks each row in both API groups, and writes
-# the tables of docs/reference/rules.md.
+# the tables of foreign-objects.md.
 
 # Entries of a block of node-1, the only node. None of the pods and virtual machines exists, and no
 # allocation has a sequence number.

@@ -205,3 +205,20 @@ fn output_matches_the_schema() {
         assert!(check(&unknown, &schema, &schema).is_err(), "{command}");
     }
 }
+
+/// The page leaves out the lines that it does not explain.
+#[test]
+fn the_examples_of_the_concepts_show_lines_that_their_commands_print() {
+    let text = std::fs::read_to_string(repo("docs/concepts.md")).expect("found");
+    let examples = Vec::from_iter(text.split("```console\n$ ipamctl ").skip(1));
+    assert!(!examples.is_empty());
+    for example in examples {
+        let (example, _) = example.split_once("\n```").expect("an end");
+        let (arguments, shown) = example.split_once('\n').expect("an output");
+        let (screen, _, _) = run(&Vec::from_iter(arguments.split(' ')));
+        let mut printed = screen.lines();
+        for line in shown.lines() {
+            assert!(printed.any(|other| other == line), "{line}\n\n{screen}");
+        }
+    }
+}

@@ -1,4 +1,7 @@
 //! Rows of a live API server.
+//!
+//! One request deletes a block, affinity or handle, if its UID and revision are unchanged. Calico
+//! marks the object as deleted first, which protects against the same races.
 
 mod nodes;
 mod table;

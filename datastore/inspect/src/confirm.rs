@@ -10,6 +10,30 @@
 //! * The objects are read again at most twice, and only once if there are many suspects. Few
 //!   objects of a kind are read by name, and many with one list.
 //! * While pods start or end, the last read is five seconds after the latest list began.
+//!
+//! # Timing
+//!
+//! A *suspect* is a leak or finding of the first read. The times count from the moment at which the
+//! last list of the first read began to arrive.
+//!
+//! | situation | second read |
+//! |---|---|
+//! | no suspect | none |
+//! | the cluster is not busy | after 0.5 s |
+//! | the cluster is busy | after 0.5 s, and for the remaining suspects once more after 5 s |
+//! | too many suspects to read by name | once, after 5 s, with one list of each kind concerned |
+//!
+//! A cluster is *busy* if a pod has got an address within the last two minutes, if a pod is just
+//! ending after its deletion, or if a suspect has changed since the first read. A deletion by force
+//! leaves no trace, so it does not count. `check --report` treats every cluster as busy, and so
+//! does a read with the finding `tunnel-missing`.
+//!
+//! Up to 32 objects of a kind are read by name. On large clusters, the limit is one object for
+//! every 200 allocations, and at most 1 000. Without the permission to get single objects, their
+//! kind is listed.
+//!
+//! A conflict between pods is confirmed if one of them still uses an address that is not allocated
+//! to it, even if the allocation has changed since the first read.
 
 mod about;
 mod claims;

@@ -7,6 +7,7 @@ use super::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity}
 use crate::pools::Family;
 
 /// Any kind of inconsistency.
+// The comment of each kind is also its meaning in `docs/reference/findings.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum AnyFindingKind {

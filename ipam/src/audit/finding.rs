@@ -54,6 +54,7 @@ macro_rules! kinds {
         }
     };
 }
+// The comment of each kind is also its meaning in `docs/reference/findings.md`.
 kinds! {
     /// A handle counts more or fewer addresses in a block than the block has allocated to the
     /// handle.
@@ -64,24 +65,24 @@ kinds! {
     HandleMissing = "handle-missing", Error;
     /// The deletion of an object was started but not finished.
     HalfDeleted = "half-deleted", Warning;
-    /// A pending affinity whose block does not exist.
+    /// An affinity is pending, and its block does not exist.
     AffinityPendingWithoutBlock = "affinity-pending-without-block", Warning;
-    /// An affinity whose block does not exist.
+    /// The block of an affinity does not exist.
     AffinityWithoutBlock = "affinity-without-block", Warning;
-    /// An affinity whose block has another owner, or none.
+    /// The block of an affinity has another owner, or none.
     AffinityStale = "affinity-stale", Warning;
-    /// An affinity that is not confirmed although its block has addresses, so nodes may not route
-    /// to them.
+    /// An affinity is not confirmed although its block has addresses, so nodes may not route to
+    /// them.
     AffinityState = "affinity-state", Warning;
-    /// A block whose owner has no affinity for it.
+    /// The owner of a block has no affinity for it.
     BlockWithoutAffinity = "block-without-affinity", Warning;
-    /// An empty block without an owner.
+    /// An empty block has no owner.
     BlockUnownedEmpty = "block-unowned-empty", Info;
     /// Two blocks share addresses.
     BlocksOverlap = "blocks-overlap", Error;
-    /// A block that violates a rule but is still usable.
+    /// A block has invalid content, but is still usable.
     BlockInvalid = "block-invalid", Warning;
-    /// An object that cannot be decoded. Nothing that the object may refer to is changed.
+    /// An object cannot be decoded. Nothing that the object may refer to is changed.
     BadObject = "bad-object", Error;
     /// A reserved address is allocated, which is normal if the reservation was created later.
     ReservedAllocated = "reserved-allocated", Info;
@@ -101,7 +102,7 @@ kinds! {
     DuplicateAffinity = "duplicate-affinity", Warning;
     /// A pod that has not started holds the addresses of three or more sandboxes.
     SandboxesLeft = "sandboxes-left", Warning;
-    /// Allocations name a node that does not exist, although their pods run on one that does.
+    /// Allocations name a node that does not exist, although their pods run on an existing node.
     NodeNameUnknown = "node-name-unknown", Warning;
     /// Calico's IPAM does not assign the addresses of the cluster's pods, or of those on some nodes.
     OtherIpam = "other-ipam", Info;

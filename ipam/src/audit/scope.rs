@@ -1,6 +1,29 @@
 //! Which pods get their addresses from Calico's IPAM.
 //!
 //! The module `assigner` decides that for the cluster as a whole. Single nodes and pods may differ.
+//!
+//! # Nodes of other plugins
+//!
+//! A pod that lacks Calico's annotations proves nothing, because a restore of etcd rolls them back.
+//! The annotations of flannel or Cilium on a node prove nothing either, because they outlast a
+//! migration. So a node counts as foreign only by [`IpamScope::is_foreign_node`].
+//!
+//! A restore can make a node of Calico look foreign: it rolls back the label of the migration, and
+//! a Node that registers again has no annotations. Adoption therefore still takes a pod there for
+//! Calico's if its annotation `podIP` or `podIPs` has the address in its status. That does not hold
+//! if the node is virtual, if the address is reserved, or if host-local may have assigned the
+//! address, because Calico's plugin annotates the addresses of host-local too.
+//! [`IpamScope::trusts_plugin`] rules host-local out in two cases:
+//!
+//! * The address lies outside of the node's pod CIDRs.
+//! * The cluster was never one of Canal, and either the node has the label of the migration or
+//!   calico-node has recorded the address of another node.
+//!
+//! The second case mistakes two kinds of nodes with host-local for Calico's:
+//!
+//! * A node that still has host-local while calico-node, which has only enforced policy so far,
+//!   takes over the network of other nodes.
+//! * A node of Canal if the `ClusterInformation` is missing, because only that object shows Canal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

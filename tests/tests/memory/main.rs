@@ -29,5 +29,6 @@ mod repository {
     mod docs;
     mod links;
     mod releases;
+    mod rules_and_findings;
     mod tidy;
 }

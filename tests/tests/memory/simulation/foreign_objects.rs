@@ -339,7 +339,7 @@ fn the_table_of_old_and_foreign_objects_is_up_to_date() {
         );
     }
     golden_tables(
-        "docs/reference/rules.md",
+        "tests/data/foreign-objects.md",
         &[
             (
                 "allocations in tests/data/foreign-objects.yaml",
