@@ -1,6 +1,8 @@
 //! Blocks and handles of a cluster, packed into bytes. As rows, each allocation and each handle
 //! takes a kilobyte, mostly in the nodes of small maps.
 
+mod table;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 
@@ -11,27 +13,7 @@ use ipam::store::{Extra, Kind, Revision, Row, Uid};
 use ipam::{BlockCidr, HandleId, Time};
 use prost::Message;
 
-/// The packed rows of one kind, without their [`Extra`].
-#[derive(Clone, Debug)]
-pub struct PackedTable<K: Kind> {
-    rows: BTreeMap<K::Key, Box<[u8]>>,
-    unpack: fn(&K::Key, &[u8]) -> Option<Row<K>>,
-}
-
-impl<K: Kind> PackedTable<K> {
-    fn row(&self, key: &K::Key, bytes: &[u8]) -> Row<K> {
-        (self.unpack)(key, bytes).expect("the bytes were packed from a row")
-    }
-
-    pub fn get(&self, key: &K::Key) -> Option<Row<K>> {
-        Some(self.row(key, self.rows.get(key)?))
-    }
-
-    /// Returns all rows, ordered by key.
-    pub fn iter(&self) -> impl Iterator<Item = Row<K>> {
-        self.rows.iter().map(|(key, bytes)| self.row(key, bytes))
-    }
-}
+pub use self::table::PackedTable;
 
 /// Packed blocks and handles.
 #[derive(Clone, Debug)]
@@ -43,14 +25,8 @@ pub struct Packed {
 impl Default for Packed {
     fn default() -> Self {
         Self {
-            blocks: PackedTable {
-                rows: BTreeMap::new(),
-                unpack: unpack_block,
-            },
-            handles: PackedTable {
-                rows: BTreeMap::new(),
-                unpack: unpack_handle,
-            },
+            blocks: PackedTable::new(unpack_block),
+            handles: PackedTable::new(unpack_handle),
         }
     }
 }
@@ -66,7 +42,7 @@ impl Packed {
         let tables: [&mut dyn Any; 2] = [&mut self.blocks, &mut self.handles];
         for table in tables {
             if let Some(table) = table.downcast_mut::<PackedTable<K>>() {
-                table.rows.remove(key);
+                table.remove(key);
             }
         }
     }
@@ -74,7 +50,7 @@ impl Packed {
     /// Removes all handles, and returns them.
     pub(crate) fn take_handles(&mut self) -> Vec<Row<HandleKind>> {
         let rows = self.handles.iter().collect();
-        self.handles.rows.clear();
+        self.handles = PackedTable::new(unpack_handle);
         rows
     }
 
@@ -90,6 +66,7 @@ impl Packed {
         };
         let indexes = block.allocations.iter();
         let packed = PackedBlock {
+            cidr: row.key.to_string(),
             revision: row.revision.0,
             uid: row.uid.0,
             affinity: block.affinity,
@@ -100,26 +77,26 @@ impl Packed {
             seq: block.seq,
             seqs: block.seqs,
         };
-        let bytes = packed.encode_to_vec().into();
-        self.blocks.rows.insert(row.key, bytes);
+        self.blocks.add(&row.key, &packed);
         block_row(&row.key, packed)
     }
 
     pub(crate) fn add_handle(&mut self, row: Row<HandleKind>) {
         let counts = row.value.blocks.iter();
         let packed = PackedHandle {
+            key: row.key.as_str().into(),
             revision: row.revision.0,
             uid: row.uid.0,
             blocks: counts.map(|(cidr, n)| (cidr.to_string(), *n)).collect(),
             id: Some(row.value.id).filter(|id| id != row.key.as_str()),
         };
-        let bytes = packed.encode_to_vec().into();
-        self.handles.rows.insert(row.key, bytes);
+        self.handles.add(&row.key, &packed);
     }
 }
 
-fn unpack_block(cidr: &BlockCidr, bytes: &[u8]) -> Option<Row<BlockKind>> {
-    Some(block_row(cidr, PackedBlock::decode(bytes).ok()?))
+fn unpack_block(bytes: &mut &[u8]) -> Option<Row<BlockKind>> {
+    let block = PackedBlock::decode_length_delimited(bytes).ok()?;
+    Some(block_row(&block.cidr.parse().ok()?, block))
 }
 
 fn block_row(cidr: &BlockCidr, block: PackedBlock) -> Row<BlockKind> {
@@ -149,14 +126,14 @@ fn block_row(cidr: &BlockCidr, block: PackedBlock) -> Row<BlockKind> {
     }
 }
 
-fn unpack_handle(key: &HandleId, bytes: &[u8]) -> Option<Row<HandleKind>> {
-    let handle = PackedHandle::decode(bytes).ok()?;
+fn unpack_handle(bytes: &mut &[u8]) -> Option<Row<HandleKind>> {
+    let handle = PackedHandle::decode_length_delimited(bytes).ok()?;
     let count = |(cidr, n): (String, i64)| Some((cidr.parse().ok()?, n));
     let blocks: Option<_> = handle.blocks.into_iter().map(count).collect();
     Some(Row {
-        key: key.clone(),
+        key: HandleId::new(&handle.key),
         value: Handle {
-            id: handle.id.unwrap_or_else(|| key.as_str().into()),
+            id: handle.id.unwrap_or(handle.key),
             blocks: blocks?,
         },
         revision: Revision(handle.revision),
@@ -168,6 +145,8 @@ fn unpack_handle(key: &HandleId, bytes: &[u8]) -> Option<Row<HandleKind>> {
 #[derive(Message)]
 struct PackedBlock {
     #[prost(string, tag = "1")]
+    cidr: String,
+    #[prost(string)]
     revision: String,
     #[prost(string)]
     uid: String,
@@ -205,6 +184,8 @@ struct PackedAttribute {
 #[derive(Message)]
 struct PackedHandle {
     #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string)]
     revision: String,
     #[prost(string)]
     uid: String,
@@ -269,5 +250,30 @@ mod tests {
         packed.remove::<BlockKind>(&block.key);
         assert_eq!(blocks(&packed), None);
         assert_eq!(packed.take_handles(), [handle]);
+    }
+
+    #[test]
+    fn rows_of_many_runs_are_found_and_removed() {
+        let handle = |n: u32| {
+            let id = format!("{:064x}", n.reverse_bits());
+            row::<HandleKind>(&id, json!({"handleID": id, "block": {"10.0.0.0/30": n}}))
+        };
+        let mut handles = Vec::from_iter((0..1000).map(handle));
+        let mut packed = Packed::default();
+        for row in &handles {
+            packed.add_handle(row.clone());
+        }
+        let removed = [handles.remove(999), handles.remove(300)];
+        for row in &removed {
+            packed.remove::<HandleKind>(&row.key);
+        }
+        for row in &handles {
+            assert_eq!(packed.handles.get(&row.key).as_ref(), Some(row));
+        }
+        for row in removed.iter().chain([&handle(1000)]) {
+            assert_eq!(packed.handles.get(&row.key), None);
+        }
+        assert_eq!(packed.take_handles(), handles);
+        assert_eq!(packed.take_handles(), []);
     }
 }
