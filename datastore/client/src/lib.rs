@@ -11,12 +11,12 @@
 //! | [`discovery`], [`presence`] | which API group the cluster uses, or why it has no IPAM objects |
 //! | [`store`] | [`KubeStore`]: rows by name and by list |
 //! | `strict` | writes with fields that older CRDs would drop |
-//! | [`reader`] | objects of any kind, as JSON |
+//! | [`reader`] | objects of any kind |
 //! | [`lookup`](mod@lookup) | single pods, nodes and virtual machines, as facts |
 //! | [`list`], `page` | one list, read in the cheapest way, and the parser of its responses |
 //! | `watch` | the events of the response to a watch request |
 //! | `protobuf` | pods and nodes in protobuf |
-//! | `item`, [`object`] | objects of lists and watches, as they arrive and decoded |
+//! | [`item`], [`object`] | objects of lists and watches, as they arrive and decoded |
 //! | `malformed` | why the response to a list or a watch cannot be read |
 //! | [`feed`] | list and watch of one kind |
 //! | [`direct_reads`] | what reads of single objects tell the watches |
@@ -47,7 +47,7 @@ pub mod events;
 pub mod fake;
 pub mod feed;
 pub mod follow;
-mod item;
+pub mod item;
 pub mod kinds;
 pub mod list;
 pub mod liveness;

@@ -209,7 +209,7 @@ pub(crate) mod tests {
             items.extend(parser.items()?);
         }
         let Page { items: rest, end } = parser.finish()?;
-        let text = |item: Item| item.into_json().expect("JSON").to_string();
+        let text = |item: Item| item.json().expect("JSON").to_string();
         Ok((items.into_iter().chain(rest).map(text).collect(), end))
     }
 

@@ -1,4 +1,4 @@
-//! Reads of objects of any kind, as JSON.
+//! Reads of objects of any kind.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -9,8 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::connection::Connection;
+use crate::item::Item;
 use crate::list::{ListReader, ListRequest};
-use crate::object::{Shape, name_of};
+use crate::object::Shape;
 use crate::response::{Purpose, unreadable};
 use crate::store::KubeStore;
 
@@ -65,22 +66,38 @@ impl<'a> ObjectReader<'a> {
         response.into_result(Purpose::Get, kind)
     }
 
-    /// Passes every item of a list to `f`, as it arrives. `None` means that the list restarts, for
-    /// example because its continue token has expired: the caller must discard all previous items.
-    /// Returns the revision of the list.
-    pub async fn items(
+    /// Does the same as [`Self::attempts`], and passes the items as JSON text.
+    pub(crate) async fn items(
         self,
         request: ListRequest<'_>,
         f: &mut (dyn FnMut(Option<&RawValue>) + Send),
     ) -> Result<String, StoreError> {
+        let take = &mut |item: Option<Item>| {
+            match item {
+                Some(item) => f(Some(&item.json()?)),
+                None => f(None),
+            }
+            Ok(())
+        };
+        self.attempts(request, take).await
+    }
+
+    /// Passes every item of a list to `f`, as it arrives. `None` means that the list restarts, for
+    /// example because its continue token has expired: the caller must discard all previous items.
+    /// Returns the revision of the list. An error of `f` ends it.
+    async fn attempts(
+        self,
+        request: ListRequest<'_>,
+        f: &mut (dyn FnMut(Option<Item>) -> serde_json::Result<()> + Send),
+    ) -> Result<String, StoreError> {
         let mut reader = ListReader::new(self.connection, request);
+        let failed = |e: serde_json::Error| unreadable(request.kind, &e);
         let mut attempts = 1;
         loop {
             match reader.next().await {
                 Ok(part) => {
                     for item in part.items {
-                        let text = item.into_json().map_err(|e| unreadable(request.kind, &e))?;
-                        f(Some(&text));
+                        f(Some(item)).map_err(failed)?;
                     }
                     if let Some(revision) = part.revision {
                         return Ok(revision);
@@ -88,7 +105,7 @@ impl<'a> ObjectReader<'a> {
                 }
                 Err(StoreError::Conflict) if attempts < LISTS => {
                     attempts += 1;
-                    f(None);
+                    f(None).map_err(failed)?;
                 }
                 // A conflict would tell the caller to try again at once.
                 Err(StoreError::Conflict) => return Err(never_ended(request.kind)),
@@ -102,22 +119,26 @@ impl<'a> ObjectReader<'a> {
     async fn each_once(
         self,
         request: ListRequest<'_>,
-        f: &mut (dyn FnMut(&RawValue) + Send),
+        f: &mut (dyn FnMut(Item) -> serde_json::Result<()> + Send),
     ) -> Result<String, StoreError> {
         // The names of a million objects would take 150 MB. The hashes have a random key.
         let hasher = RandomState::new();
         let mut delivered = HashSet::new();
         let mut restarted = false;
-        let take = &mut |item: Option<&RawValue>| match item {
-            Some(item) => {
-                let name = name_of(item).map(|name| hasher.hash_one(name));
-                if name.is_none_or(|name| delivered.insert(name)) || !restarted {
-                    f(item);
-                }
+        let take = &mut |item: Option<Item>| {
+            let Some(item) = item else {
+                restarted = true;
+                return Ok(());
+            };
+            let name = item.name().map(|name| hasher.hash_one(name));
+            let is_new = name.is_none_or(|name| delivered.insert(name));
+            if is_new || !restarted {
+                f(item)
+            } else {
+                Ok(())
             }
-            None => restarted = true,
         };
-        self.items(request, take).await
+        self.attempts(request, take).await
     }
 
     /// Does the same as [`Self::each`] for any request.
@@ -127,9 +148,12 @@ impl<'a> ObjectReader<'a> {
         f: &mut (dyn FnMut(T) + Send),
     ) -> Result<String, StoreError> {
         let mut failed = None;
-        let mut take = |item: &RawValue| match serde_json::from_str(item.get()) {
-            Ok(item) => f(item),
-            Err(e) => drop(failed.get_or_insert(e)),
+        let mut take = |item: Item| {
+            match serde_json::from_str(item.json()?.get()) {
+                Ok(item) => f(item),
+                Err(e) => drop(failed.get_or_insert(e)),
+            }
+            Ok(())
         };
         let revision = self.each_once(request, &mut take).await?;
         failed.map_or(Ok(revision), |e| Err(unreadable(request.kind, &e)))
@@ -168,18 +192,23 @@ impl<'a> ObjectReader<'a> {
         self.each_decoded(request, f).await
     }
 
-    /// Does the same as [`Self::each_trimmed`], and passes the items as JSON text.
+    /// Does the same as [`Self::each_trimmed`], and passes the items in the encoding in which they
+    /// have arrived.
     pub async fn each_item(
         self,
         kind: &'static str,
         path: &str,
-        f: &mut (dyn FnMut(&RawValue) + Send),
+        f: &mut (dyn FnMut(Item) + Send),
     ) -> Result<String, StoreError> {
         let request = ListRequest {
             shape: Shape::Core,
             ..ListRequest::whole_objects(kind, path, "", Some(small_page(kind)))
         };
-        self.each_once(request, f).await
+        let take = &mut |item: Item| {
+            f(item);
+            Ok(())
+        };
+        self.each_once(request, take).await
     }
 
     /// Passes every item of a list to `f` as JSON text. Returns the revision of the list.
@@ -191,10 +220,8 @@ impl<'a> ObjectReader<'a> {
         fresh: Freshness,
         f: &mut (dyn FnMut(&RawValue) + Send),
     ) -> Result<String, StoreError> {
-        self.each_once(
-            ListRequest::whole_objects(kind, path, selector, limit(fresh)),
-            f,
-        )
-        .await
+        let request = ListRequest::whole_objects(kind, path, selector, limit(fresh));
+        let take = &mut |item: Item| item.json().map(|text| f(&text));
+        self.each_once(request, take).await
     }
 }

@@ -167,7 +167,7 @@ fn parse_line(line: &[u8]) -> Result<RawEvent, Malformed> {
 }
 
 fn parse<T: DeserializeOwned>(item: Item) -> serde_json::Result<T> {
-    serde_json::from_str(item.into_json()?.get())
+    serde_json::from_str(item.json()?.get())
 }
 
 fn event(RawEvent { what, object }: RawEvent) -> Result<Event, Broken> {
@@ -208,7 +208,7 @@ pub(crate) mod tests {
         let mut events = Events::new(Body::empty(), schema);
         let mut all = Vec::new();
         let invalid = |why: Malformed| Broken::NotAnEvent(why.to_string());
-        let text = |item: Item| item.into_json().expect("JSON");
+        let text = |item: Item| item.json().expect("JSON").into_owned();
         for piece in body.chunks(size) {
             events.receive(piece);
             while let Some(found) = events.take() {

@@ -106,7 +106,8 @@ impl CollectedCluster {
         let mut read = ClusterRead::of(Kinds::ALL.with(EVERY_SERVICE));
         read.is_lenient = true;
         let sink = &mut |update: Update| update.apply(&mut cache);
-        let dump = read.tapped(store, sink, &tap).await.map_err(|(_, e)| e)?;
+        let dump = read.tapped(store, sink, Some(&tap)).await;
+        let dump = dump.map_err(|(_, e)| e)?;
         cache.set_services(dump.services.clone());
         let (mut texts, _) = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
         let group = store.group();

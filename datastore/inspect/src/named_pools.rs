@@ -12,7 +12,8 @@ use ipam::{IpNet, Row, StoreError};
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::plural::quantity;
-use ipam_client::object::{Content, Shape, read_object};
+use ipam_client::item::Item;
+use ipam_client::object::{Content, Shape};
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
 use ipam_objects::capabilities::Capabilities;
@@ -21,7 +22,6 @@ use ipam_objects::requests::{
 };
 use ipam_objects::resources::place;
 use ipam_objects::update::ResourceKind;
-use serde_json::value::RawValue;
 
 /// The namespaces whose annotations name pools.
 #[derive(Clone, Debug, Default)]
@@ -262,8 +262,8 @@ pub async fn read_namespaces(
     calico: &Capabilities,
     requests: &mut PodRequests,
 ) -> Result<(), StoreError> {
-    let mut take = |item: &RawValue| {
-        if let Ok(object) = read_object(item, Shape::Core)
+    let mut take = |item: Item| {
+        if let Ok(object) = item.into_object(Shape::Core)
             && let Content::Core(core) = &object.content
         {
             let (_, name) = &object.name;

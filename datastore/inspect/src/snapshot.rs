@@ -8,12 +8,12 @@ use futures::{FutureExt as _, TryStreamExt as _};
 use ipam::model::{BlockKind, HandleKind};
 use ipam::store::Kind as _;
 use ipam::{MonotonicClock, StoreError};
+use ipam_client::item::{Item, UnclearItem};
 use ipam_client::object::{fields, lean_row};
 use ipam_client::reader::ObjectReader;
 use ipam_client::response::unreadable;
 use ipam_client::store::KubeStore;
 use ipam_dump::{Dump, DumpError, Loader, Packed};
-use ipam_objects::facts::CoreObject;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::resources::place;
 use ipam_objects::services;
@@ -132,19 +132,19 @@ impl ClusterRead {
         store: &KubeStore,
         sink: &mut (dyn FnMut(Update) + Send),
     ) -> Result<Dump, DumpError> {
-        let read = self.tapped(store, sink, &|_, _| {}).await;
+        let read = self.tapped(store, sink, None).await;
         read.map_err(|(kind, e)| DumpError {
             place: kind.into(),
             why: one_line(&e.to_string()).into(),
         })
     }
 
-    /// Does the same as [`Self::run`], and also passes every object to `tap`.
+    /// Does the same as [`Self::run`], and also passes every object to `tap`, if there is one.
     pub(crate) async fn tapped(
         self,
         store: &KubeStore,
         sink: &mut (dyn FnMut(Update) + Send),
-        tap: Tap<'_>,
+        tap: Option<Tap<'_>>,
     ) -> Result<Dump, ListError> {
         let mut loader = Loader::new(sink);
         loader.needs_services = self.kinds.has(EVERY_SERVICE);
@@ -205,7 +205,7 @@ struct Reader<'a, 'sink> {
     store: &'a KubeStore,
     kinds: Kinds,
     is_lenient: bool,
-    tap: Tap<'a>,
+    tap: Option<Tap<'a>>,
     objects: Mutex<Objects<'sink>>,
 }
 
@@ -222,6 +222,22 @@ impl<'sink> Reader<'_, 'sink> {
         side_by_side(reads).await
     }
 
+    fn take(&self, list: &KindList, item: Item) -> Result<(), ItemError> {
+        if let Some(tap) = self.tap {
+            tap(list, &item.json()?);
+        }
+        let mut objects = self.objects();
+        if list.is_row {
+            objects.take_row(list, self.store.group(), &item.json()?)
+        } else if list.kind == services::KIND {
+            let service = serde_json::from_str(item.json()?.get())?;
+            objects.loader.service(&service);
+            Ok(())
+        } else {
+            objects.take_core(list, item)
+        }
+    }
+
     async fn list(&self, list: &KindList) -> Result<(), ListError> {
         let kind = list.kind;
         let mut failed = None;
@@ -235,10 +251,9 @@ impl<'sink> Reader<'_, 'sink> {
                 self.objects().latest = Some(MonotonicClock::start());
             }
         };
-        let mut take = |item: &RawValue| {
+        let mut take = |item: Item| {
             begin();
-            (self.tap)(list, item);
-            if let Err(why) = self.objects().take(list, self.store.group(), item) {
+            if let Err(why) = self.take(list, item) {
                 failed.get_or_insert(why);
             }
         };
@@ -282,7 +297,12 @@ struct Objects<'sink> {
 }
 
 impl Objects<'_> {
-    fn take(&mut self, list: &KindList, group: ApiGroup, item: &RawValue) -> Result<(), ItemError> {
+    fn take_row(
+        &mut self,
+        list: &KindList,
+        group: ApiGroup,
+        item: &RawValue,
+    ) -> Result<(), ItemError> {
         let kind = list.kind;
         let loader = &mut self.loader;
         if let Some(packed) = &mut self.packed {
@@ -299,24 +319,24 @@ impl Objects<'_> {
                 return Ok(());
             }
         }
-        if list.is_row {
-            let mut object = fields(item)?;
-            object.insert("apiVersion".into(), list.version.into());
-            object.insert("kind".into(), kind.into());
-            return loader.row(kind, group, object).map_err(ItemError::Row);
-        }
-        let whole = || serde_json::from_str(item.get());
-        if kind == services::KIND {
-            loader.service(&whole()?);
-            return Ok(());
-        }
-        match serde_json::from_str::<CoreObject>(item.get()) {
+        let mut object = fields(item)?;
+        object.insert("apiVersion".into(), list.version.into());
+        object.insert("kind".into(), kind.into());
+        loader.row(kind, group, object).map_err(ItemError::Row)
+    }
+
+    fn take_core(&mut self, list: &KindList, item: Item) -> Result<(), ItemError> {
+        match item.into_core() {
             Ok(mut core) => {
                 core.api_version = Some(list.version.into());
-                core.kind = Some(kind.into());
-                loader.core(&core);
+                core.kind = Some(list.kind.into());
+                self.loader.core(&core);
             }
-            Err(e) => loader.bad_core(kind, &whole()?, &field_error("object", e.to_string())),
+            Err(UnclearItem { text, why }) => {
+                let whole = serde_json::from_str(text.get())?;
+                let error = field_error("object", why.to_string());
+                self.loader.bad_core(list.kind, &whole, &error);
+            }
         }
         Ok(())
     }

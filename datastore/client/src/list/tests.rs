@@ -158,6 +158,30 @@ async fn json_is_requested_once_after_invalid_protobuf() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pod_is_passed_once_if_its_list_starts_again_in_another_encoding() {
+    let mut server = Server::new();
+    let store = server.store();
+    let mut names = String::new();
+    let take =
+        &mut |item: Item| names.push_str(&item.into_object(Shape::Core).expect("a pod").name.1);
+    let read = ObjectReader::new(&store).each_item("Pod", PODS, take);
+    let serve = async {
+        let begun = page("8", "t", &pods("a")).into_bytes();
+        let expired = refusal(410).1.into_bytes();
+        for (code, body) in [
+            (200, begun),
+            (410, expired),
+            (200, list("Pod", &pods("ab"))),
+        ] {
+            let mut sender = server.request().await.begin(code, &[]);
+            sender.send_data(body.into()).await.expect("sent");
+        }
+    };
+    let (revision, ()) = tokio::join!(read, serve);
+    assert_eq!((revision, names), (Ok("9".into()), "ab".into()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_long_response_is_not_requested_again_for_that_kind() {
     let half = (200, last("abc").1[..60].into());
     for (failure, is_remembered) in [

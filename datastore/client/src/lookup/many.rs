@@ -8,11 +8,11 @@ use ipam_accounting::facts::Lookup;
 use ipam_objects::facts::CoreObject;
 use ipam_objects::resources::place;
 use ipam_objects::update::ResourceKind;
-use serde_json::value::RawValue;
 
 use super::lookup;
 use crate::direct_reads::{self, Found};
-use crate::object::{Content, Name, Shape, read_object};
+use crate::item::Item;
+use crate::object::{Content, Name, Shape};
 use crate::reader::ObjectReader;
 use crate::store::KubeStore;
 
@@ -61,8 +61,8 @@ impl NamedObjects<'_> {
     /// The kind cannot be listed.
     pub async fn list(self, store: &KubeStore, take: &mut Take<'_>) -> Result<(), StoreError> {
         let mut revisions = BTreeMap::new();
-        let mut each = |item: &RawValue| {
-            let Ok(object) = read_object(item, Shape::Core) else {
+        let mut each = |item: Item| {
+            let Ok(object) = item.into_object(Shape::Core) else {
                 return;
             };
             match &object.content {

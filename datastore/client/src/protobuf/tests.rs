@@ -194,7 +194,14 @@ fn read(kind: &str, mut object: Value) -> (String, Value) {
 }
 
 fn to_json(schema: Schema, bytes: &[u8]) -> serde_json::Result<Box<RawValue>> {
-    schema.decode(bytes).expect("decodes").into_json()
+    let item = schema.decode(bytes).expect("decodes");
+    Ok(item.json()?.into_owned())
+}
+
+/// Returns everything that a single list keeps of an item.
+fn listed(item: Item) -> String {
+    let name = item.name();
+    format!("{name:?} {:#?}", item.into_core().expect("decodes"))
 }
 
 /// Returns everything that a watch keeps of an item.
@@ -252,7 +259,7 @@ proptest! {
     }
 
     #[test]
-    fn watch_gets_the_same_object_from_protobuf_as_from_json(
+    fn watch_and_list_get_the_same_object_from_protobuf_as_from_json(
         keep in vec(proptest::bool::weighted(0.8), 200),
         text in "[\\PC\\n\"\\\\]{0,200}",
     ) {
@@ -260,9 +267,10 @@ proptest! {
             let mut varied = whole.clone();
             vary(&mut varied, &mut keep.iter().copied(), &text);
             for object in [whole, varied] {
-                let from_protobuf = schema.decode(&encoded(kind, &object)).expect("decodes");
-                let from_json = Item::Json(to_raw_value(&object).expect("JSON"));
-                prop_assert_eq!(watched(from_protobuf), watched(from_json));
+                let from_protobuf = || schema.decode(&encoded(kind, &object)).expect("decodes");
+                let from_json = || Item::Json(to_raw_value(&object).expect("JSON"));
+                prop_assert_eq!(watched(from_protobuf()), watched(from_json()));
+                prop_assert_eq!(listed(from_protobuf()), listed(from_json()));
             }
         }
     }

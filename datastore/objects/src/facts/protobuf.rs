@@ -34,6 +34,20 @@ pub struct Node {
     status: NodeStatus,
 }
 
+impl Pod {
+    /// Returns the namespace and the name.
+    pub fn name(&self) -> (&str, &str) {
+        (&self.metadata.namespace, &self.metadata.name)
+    }
+}
+
+impl Node {
+    /// Returns the namespace, which is empty, and the name.
+    pub fn name(&self) -> (&str, &str) {
+        (&self.metadata.namespace, &self.metadata.name)
+    }
+}
+
 #[derive(Message, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Metadata {
