@@ -2,7 +2,7 @@
 //!
 //! A real API server does not hold that many objects on a small machine, so [`server`] generates
 //! them. [`run`] compares the operator with a [`reader`] of the same lists, and prints a table of
-//! goals. `tests/long/million` builds and runs it.
+//! results, limits and goals. `tests/long/million` builds and runs it.
 //!
 //! The other large tests use this server and this [`generator`], too, and the measurements of
 //! `ipam-tests` use [`probe`], [`process`] and [`report`].

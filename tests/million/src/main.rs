@@ -11,7 +11,9 @@ use ipam_million::run::{Options, run};
 
 #[derive(Parser)]
 enum Command {
-    /// Run the scenarios, and print a table of goals. Exit status: 1 if a goal is missed.
+    /// Run the scenarios, and print a table of results, limits and goals.
+    ///
+    /// Exit status: 1 for a wrong result, otherwise 3 for a missed limit. A goal never fails.
     Run(Box<Options>),
     /// Read what the operator reads at its start from the server on this port of loopback.
     Read {
@@ -34,8 +36,7 @@ fn main() -> std::io::Result<ExitCode> {
         Command::Run(options) => {
             let checks = run(&options);
             checks.print();
-            let (_, missed) = checks.count();
-            Ok(ExitCode::from(u8::from(missed > 0)))
+            Ok(ExitCode::from(checks.exit_status()))
         }
         Command::Dump { addresses, yaml } => {
             let mut out = std::io::BufWriter::new(std::io::stdout().lock());

@@ -1,11 +1,38 @@
 //! Table of checks with expected and measured values.
+//!
+//! A wrong result is a fault of the product on any machine. A missed limit is a regression of its
+//! speed or memory, or a busy machine. A goal is only printed.
+
+/// What a row of the table says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Figure,
+    Pass,
+    GoalMet,
+    GoalMissed,
+    LimitMissed,
+    WrongResult,
+}
+
+impl Verdict {
+    fn text(self) -> &'static str {
+        match self {
+            Self::Figure => "",
+            Self::Pass => "pass",
+            Self::GoalMet => "goal met",
+            Self::GoalMissed => "goal not met",
+            Self::LimitMissed => "LIMIT MISSED",
+            Self::WrongResult => "WRONG RESULT",
+        }
+    }
+}
 
 /// One row of the table.
 struct Check {
     what: String,
     found: String,
     wanted: String,
-    holds: bool,
+    verdict: Verdict,
 }
 
 /// Checks of one variant.
@@ -23,14 +50,33 @@ impl Checks {
         }
     }
 
-    /// Adds a check that a number is at most `most`; a missing number fails.
+    /// Adds a limit: a number must be at most `most`; a missing number fails.
     pub fn at_most(&mut self, what: impl Into<String>, found: Option<f64>, most: f64, unit: &str) {
         let text = found.map_or_else(|| "none".into(), |n| format!("{n:.2} {unit}"));
+        let holds = found.is_some_and(|n| n <= most);
         self.lines.push(Check {
             what: what.into(),
             found: text,
             wanted: format!("≤ {most:.2} {unit}"),
-            holds: found.is_some_and(|n| n <= most),
+            verdict: if holds {
+                Verdict::Pass
+            } else {
+                Verdict::LimitMissed
+            },
+        });
+    }
+
+    /// Adds a number that should be at most `most`, and never fails.
+    pub fn goal(&mut self, what: impl Into<String>, found: f64, most: f64, unit: &str) {
+        self.lines.push(Check {
+            what: what.into(),
+            found: format!("{found:.2} {unit}"),
+            wanted: format!("– (goal: {most:.2} {unit})"),
+            verdict: if found <= most {
+                Verdict::GoalMet
+            } else {
+                Verdict::GoalMissed
+            },
         });
     }
 
@@ -40,11 +86,11 @@ impl Checks {
             what: what.into(),
             found: found.to_string(),
             wanted: "–".into(),
-            holds: true,
+            verdict: Verdict::Figure,
         });
     }
 
-    /// Adds a check that two texts are equal.
+    /// Adds a check of a result: two texts must be equal.
     pub fn is(
         &mut self,
         what: impl Into<String>,
@@ -57,11 +103,15 @@ impl Checks {
             what: what.into(),
             found,
             wanted,
-            holds,
+            verdict: if holds {
+                Verdict::Pass
+            } else {
+                Verdict::WrongResult
+            },
         });
     }
 
-    /// Prints the table.
+    /// Prints the table, and then the rows that fail.
     pub fn print(&self) {
         println!(
             "\n{}\n\n| | measured | required | |\n|---|---|---|---|",
@@ -73,15 +123,41 @@ impl Checks {
                 line.what,
                 line.found,
                 line.wanted,
-                if line.holds { "pass" } else { "FAIL" }
+                line.verdict.text()
             );
         }
+        println!();
+        for verdict in [Verdict::LimitMissed, Verdict::WrongResult] {
+            for line in self.with(verdict) {
+                println!("{}: {}: {}", verdict.text(), line.what, line.found);
+            }
+        }
+    }
+
+    fn with(&self, verdict: Verdict) -> impl Iterator<Item = &Check> {
+        self.lines
+            .iter()
+            .filter(move |line| line.verdict == verdict)
     }
 
     /// Returns the numbers of passed and failed checks.
     pub fn count(&self) -> (usize, usize) {
-        let passed = self.lines.iter().filter(|line| line.holds).count();
-        (passed, self.lines.len() - passed)
+        let failed = self
+            .with(Verdict::WrongResult)
+            .chain(self.with(Verdict::LimitMissed));
+        let failed = failed.count();
+        (self.lines.len() - failed, failed)
+    }
+
+    /// Returns 1 for a wrong result, otherwise 3 for a missed limit, otherwise 0.
+    pub fn exit_status(&self) -> u8 {
+        if self.with(Verdict::WrongResult).next().is_some() {
+            1
+        } else if self.with(Verdict::LimitMissed).next().is_some() {
+            3
+        } else {
+            0
+        }
     }
 }
 
@@ -97,5 +173,17 @@ mod tests {
         checks.at_most("c", None, 2.0, "s");
         checks.is("d", "1", "2");
         assert_eq!(checks.count(), (1, 3));
+    }
+
+    #[test]
+    fn a_goal_never_fails_and_a_missed_limit_does_not_hide_a_wrong_result() {
+        let mut checks = Checks::new("x");
+        checks.goal("a", 4.0, 2.5, "×");
+        checks.is("b", "none", "none");
+        assert_eq!((checks.exit_status(), checks.count()), (0, (2, 0)));
+        checks.at_most("c", Some(751.0), 750.0, "MB");
+        assert_eq!(checks.exit_status(), 3);
+        checks.is("d", "1", "none");
+        assert_eq!(checks.exit_status(), 1);
     }
 }

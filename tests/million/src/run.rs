@@ -1,4 +1,4 @@
-//! The scenarios, and their goals.
+//! The scenarios, with their limits and goals.
 
 mod commands;
 mod leaks;
@@ -22,6 +22,8 @@ use crate::server::{Limits, Server};
 const MOST_ADDRESSES: u32 = 3_000_000;
 /// Megabytes of a mebibyte.
 const MB_PER_MIB: f64 = 1.048_576;
+/// Peak memory in MB: the limit of the operator, and the goal of `doctor`.
+const PEAK_MB: f64 = 750.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Scenario {
@@ -29,6 +31,8 @@ enum Scenario {
     Readers,
     /// At each size: the operator starts, reclaims leaks, audits and lists again.
     Operator,
+    /// At the last size: the plain reader and the operator's start, at the pace of a real server.
+    Paced,
     /// At the last size: the operator while a tenth of the addresses wait as leaks, and without.
     Leaks,
     /// At a size of its own: a list that is cut, and whose pages outlast the history.
@@ -91,24 +95,41 @@ impl Options {
 /// Runs the scenarios. The readers run as the command `read` of the current program.
 pub fn run(options: &Options) -> Checks {
     let mut checks = Checks::new("On the test API server");
-    let mut attempt = |name: &str, scenario: fn(&Options, &mut Checks) -> io::Result<()>| {
-        if let Err(e) = scenario(options, &mut checks) {
-            checks.is(format!("scenario {name}"), e.to_string(), "runs to its end");
-        }
-    };
+    let mut ready_after = None;
     if options.wants(Scenario::Readers) || options.wants(Scenario::Operator) {
-        attempt("operator", start::run);
+        ready_after = attempt("operator", &mut checks, |checks| {
+            start::run(options, checks)
+        })
+        .flatten();
+    }
+    if options.wants(Scenario::Paced) {
+        attempt("paced", &mut checks, |checks| start::paced(options, checks));
     }
     if options.wants(Scenario::Leaks) {
-        attempt("leaks", leaks::run);
+        attempt("leaks", &mut checks, |checks| leaks::run(options, checks));
     }
     if options.wants(Scenario::Slow) {
-        attempt("slow", slow::run);
+        attempt("slow", &mut checks, |checks| slow::run(options, checks));
     }
     if options.wants(Scenario::Ipamctl) {
-        attempt("ipamctl", commands::run);
+        attempt("ipamctl", &mut checks, |checks| {
+            commands::run(options, ready_after, checks)
+        });
     }
     checks
+}
+
+/// Runs a scenario. One that does not reach its end has a wrong result.
+fn attempt<T>(
+    name: &str,
+    checks: &mut Checks,
+    scenario: impl FnOnce(&mut Checks) -> io::Result<T>,
+) -> Option<T> {
+    let result = scenario(checks);
+    if let Err(e) = &result {
+        checks.is(format!("scenario {name}"), e.to_string(), "runs to its end");
+    }
+    result.ok()
 }
 
 /// A server, and the files of the programs that use it.

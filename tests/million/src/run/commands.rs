@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ipam::MonotonicClock;
 
-use super::{MB_PER_MIB, Options, Stage, pause};
+use super::{MB_PER_MIB, Options, PEAK_MB, Stage, pause};
 use crate::process::{cpu_seconds, memory};
 use crate::report::Checks;
 use crate::server::Server;
@@ -13,16 +13,34 @@ use crate::server::Server;
 const LEAKS: u32 = 10;
 /// The exit status of a command that has found problems.
 const FOUND_PROBLEMS: &str = "exit status: 2";
+/// Goal for the time of `doctor`, as a multiple of that of the operator's start.
+const TIMES_START: f64 = 1.3;
 
-pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
+/// What a command has used.
+struct Used {
+    seconds: f64,
+    peak: f64,
+}
+
+/// `ready_after` has the seconds of the operator's start at the same size, if that was measured.
+pub fn run(options: &Options, ready_after: Option<f64>, checks: &mut Checks) -> io::Result<()> {
     let Some(ipamctl) = &options.ipamctl else {
         return Ok(());
     };
     let size = options.largest();
     let stage = Stage::new(options, size, Server::start(size, LEAKS, options.limits)?)?;
-    for command in ["doctor", "check"] {
-        measure(&stage, ipamctl, command, checks)?;
+    let doctor = measure(&stage, ipamctl, "doctor", checks)?;
+    if let Some(ready_after) = ready_after {
+        let row = stage.row("time of doctor, to the operator's start");
+        checks.goal(row, doctor.seconds / ready_after, TIMES_START, "×");
     }
+    checks.goal(
+        stage.row("peak memory of doctor"),
+        doctor.peak,
+        PEAK_MB,
+        "MB",
+    );
+    measure(&stage, ipamctl, "check", checks)?;
     stage.check_writes(checks);
     Ok(())
 }
@@ -32,7 +50,7 @@ fn measure(
     ipamctl: &Path,
     command: &str,
     checks: &mut Checks,
-) -> io::Result<()> {
+) -> io::Result<Used> {
     let clock = MonotonicClock::start();
     let mut child = stage.command(ipamctl, command)?.arg(command).spawn()?;
     let pid = child.id();
@@ -67,5 +85,5 @@ fn measure(
         names_leaks.to_string(),
         "true",
     );
-    Ok(())
+    Ok(Used { seconds, peak })
 }

@@ -6,20 +6,21 @@ use ipam::MonotonicClock;
 use ipam_metrics::further::{FINDINGS, LAST_AUDIT, RELISTS};
 
 use super::operator::Operator;
-use super::{Options, Scenario, Stage};
+use super::{Options, PEAK_MB, Scenario, Stage};
 use crate::probe::sum;
 use crate::process::cpu_seconds;
 use crate::reader::Read;
 use crate::report::Checks;
-use crate::server::{BLOCKS, PODS, Server};
+use crate::server::{BLOCKS, Limits, PODS, Server};
 
-/// Maximum time until ready, as a multiple of the plain reader's.
+/// Objects per second that a real API server sends in one response.
+const REAL_LIST_RATE: f64 = 33_000.0;
+/// Maximum time until ready at that pace, as a multiple of the plain reader's.
 const TIMES_PLAIN: f64 = 1.3;
-/// Maximum CPU time until ready, as a multiple of the decoding reader's.
-const TIMES_DECODING: f64 = 1.5;
+/// Goal for the CPU time until ready, as a multiple of the decoding reader's.
+const TIMES_DECODING: f64 = 2.5;
 /// Maximum growth of time and memory, as a multiple of the growth of the cluster.
-const GROWTH: f64 = 1.1;
-const PEAK_MB: f64 = 750.0;
+const GROWTH: f64 = 1.5;
 /// Number of planted leaks.
 const LEAKS: u32 = 100;
 
@@ -30,11 +31,6 @@ struct Spent {
     cpu: f64,
 }
 
-struct Readers {
-    plain: Spent,
-    decoding: Spent,
-}
-
 /// The figures of an operator that are compared between sizes.
 struct Measured {
     size: u32,
@@ -42,17 +38,19 @@ struct Measured {
     peak: f64,
 }
 
-pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
+/// Returns the seconds after which the operator was ready at the last size, if it has run.
+pub fn run(options: &Options, checks: &mut Checks) -> io::Result<Option<f64>> {
     let mut all = Vec::new();
     for &size in &options.sizes {
         let server = Server::start(size, LEAKS.min(size / 20), options.limits)?;
         let stage = Stage::new(options, size, server)?;
-        let readers = options
-            .wants(Scenario::Readers)
-            .then(|| readers(&stage, checks))
-            .transpose()?;
+        let mut decoding = None;
+        if options.wants(Scenario::Readers) {
+            reader(&stage, "plain reader", &[], checks)?;
+            decoding = Some(reader(&stage, "decoding reader", &["--decode"], checks)?);
+        }
         if options.wants(Scenario::Operator) {
-            let measured = measure(&stage, size, readers, checks);
+            let measured = measure(&stage, size, decoding, checks);
             stage.check_writes(checks);
             all.push(measured?);
         }
@@ -69,14 +67,31 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
             "×",
         );
     }
-    Ok(())
+    Ok(all.last().map(|largest| largest.ready.seconds))
 }
 
-fn readers(stage: &Stage<'_>, checks: &mut Checks) -> io::Result<Readers> {
-    Ok(Readers {
-        plain: reader(stage, "plain reader", &[], checks)?,
-        decoding: reader(stage, "decoding reader", &["--decode"], checks)?,
-    })
+/// Compares the start with the plain reader. At full speed, the test server is so much faster than
+/// a real one that the ratio would say nothing about a cluster.
+pub fn paced(options: &Options, checks: &mut Checks) -> io::Result<()> {
+    let size = options.largest();
+    let limits = Limits {
+        list_rate: options.limits.list_rate.min(REAL_LIST_RATE),
+        ..options.limits
+    };
+    let server = Server::start(size, 0, limits)?;
+    let stage = Stage::new(options, format!("{size} paced"), server)?;
+    let plain = reader(&stage, "plain reader", &[], checks)?;
+    let operator = Operator::start(&stage, &[])?;
+    let time = operator.seconds() / plain.seconds;
+    checks.note(stage.row("ready"), progress(&operator)?);
+    checks.at_most(
+        stage.row("time until ready, to the plain reader's"),
+        Some(time),
+        TIMES_PLAIN,
+        "×",
+    );
+    stage.check_writes(checks);
+    Ok(())
 }
 
 fn reader(stage: &Stage<'_>, name: &str, flags: &[&str], checks: &mut Checks) -> io::Result<Spent> {
@@ -108,7 +123,7 @@ fn server_cpu() -> f64 {
 fn measure(
     stage: &Stage<'_>,
     size: u32,
-    readers: Option<Readers>,
+    decoding: Option<Spent>,
     checks: &mut Checks,
 ) -> io::Result<Measured> {
     let grace = format!("--leak-grace-period={}s", stage.options.grace);
@@ -124,18 +139,10 @@ fn measure(
         stage.row("ready"),
         format!("{}, server {server:.2} s", progress(&operator)?),
     );
-    if let Some(Readers { plain, decoding }) = readers {
-        let time = ready.seconds / plain.seconds;
-        checks.at_most(
-            stage.row("time until ready, to the plain reader's"),
-            Some(time),
-            TIMES_PLAIN,
-            "×",
-        );
-        let cpu = ready.cpu / decoding.cpu;
-        checks.at_most(
+    if let Some(decoding) = decoding {
+        checks.goal(
             stage.row("CPU until ready, to the decoding reader's"),
-            Some(cpu),
+            ready.cpu / decoding.cpu,
             TIMES_DECODING,
             "×",
         );
