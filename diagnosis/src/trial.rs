@@ -7,8 +7,8 @@
 //!
 //! * No step makes an address assignable that a pod, a tunnel, a node or a Service uses. If an
 //!   adoption or a reservation protects the addresses, it is put first.
-//! * No step takes the last room from a pod that had some. The exception is the reservation of
-//!   addresses that are in use, whose text says so.
+//! * No step takes the last room from a pod that had some. The exception is the reservation or
+//!   adoption of addresses that are in use, whose text says so.
 //! * No step opens a pool that overlaps another pool, or a block of another size.
 //! * No command that reaches a server has a placeholder. A range that a person must choose goes to
 //!   `ipamctl simulate`, which tries it with [`creation_steps`].

@@ -8,6 +8,7 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::{Case, UserKind, case_of_finding};
 
 use crate::restarts::{CalicoNodes, restart_steps};
+use crate::trial::Trial;
 use crate::{Affected, Area, Command, Facts, Problem, Severity, Step};
 
 /// Kind of the problem, which comes before all others: every restart that these advise may hand out
@@ -46,10 +47,19 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
     }));
     users.sort_unstable();
     users.dedup();
+    let mut steps = steps_for(CalicoNodes::of(facts), &cases);
+    // A restored block belongs to one node, so the others can no longer claim its free addresses.
+    let restores_block = |case: &Case| case.obstacle.is_none() && is_lost(&case);
+    if cases.iter().any(restores_block)
+        && let Some(adoption) = steps.first_mut()
+        && let Some(harm) = Trial::new(facts).and_then(|trial| trial.cost_of_adoption())
+    {
+        adoption.text += &format!(", although that {harm}");
+    }
     Some(Problem {
         affected: Affected::of(users),
         evidence,
-        steps: steps_for(CalicoNodes::of(facts), &cases),
+        steps,
         ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause)
     })
 }

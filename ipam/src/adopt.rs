@@ -6,6 +6,8 @@
 //! # Guarantees
 //!
 //! * An address is never taken from another owner.
+//! * No block is created over another one. If the block size of the pool would lead to that, a lost
+//!   block gets the size of the block or affinity that is in the way.
 //! * Handles are counted first, then each block is written once, and last a block that was lost gets
 //!   its affinity. An affinity without a block would make its node create an empty one.
 //! * A call may stop after any write. The same call then completes the work, and counts nothing
@@ -28,6 +30,8 @@ use std::net::IpAddr;
 use futures::{StreamExt as _, stream};
 
 use self::layout::Layout;
+#[doc(hidden)]
+pub use self::layout::restored_block;
 pub use self::request::{ADOPTED, Adopt, Adoption};
 use crate::clock::Clock;
 use crate::ids::{BlockCidr, HandleId, Owner};

@@ -130,6 +130,11 @@ impl Trial<'_> {
         (!losers.is_empty()).then_some(Harm::LastRoom(losers))
     }
 
+    /// Returns whose last room an adoption would take. That is no reason against it.
+    pub fn cost_of_adoption(&self) -> Option<Harm> {
+        self.harm_of(&Change::Adopt)
+    }
+
     /// Returns what the pool that a change opens would share addresses with. Calico's own client
     /// refuses such a pool, and its CRDs do not.
     fn overlap(&self, change: &Change) -> Option<String> {
@@ -206,10 +211,11 @@ impl Trial<'_> {
     /// Returns the pods that have room only before a change.
     fn losers(&self, change: &Change, after: &Self) -> Vec<Loser> {
         let may_take_room = match change {
-            Change::Cool | Change::Release(_) | Change::FreeBlocks(_) | Change::Adopt => false,
+            Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => false,
             Change::AddPool(pool) => pool.is_chosen(),
             Change::Configure(setting) => setting.restricts(&self.config()),
-            Change::Enable(_)
+            Change::Adopt
+            | Change::Enable(_)
             | Change::Reopen(_)
             | Change::Disable { .. }
             | Change::Delete(_)

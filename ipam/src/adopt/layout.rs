@@ -104,6 +104,17 @@ fn overlapping(blocks: &BTreeSet<BlockCidr>, cidr: BlockCidr) -> Option<BlockCid
     larger.find(|other| blocks.contains(other)).or(smaller)
 }
 
+/// Returns the block that is restored for an address in no block. That is `of_pool`, unless one of
+/// the `known` blocks, which exist or have an affinity, shows that the pool had another block size.
+#[doc(hidden)]
+pub fn restored_block(ip: IpAddr, of_pool: BlockCidr, known: &BTreeSet<BlockCidr>) -> BlockCidr {
+    let former = overlapping(known, of_pool).and_then(|other| {
+        let net = IpNet::new(ip, other.net().prefix_len()).ok()?;
+        BlockCidr::new(net).ok()
+    });
+    former.unwrap_or(of_pool)
+}
+
 /// The pools, blocks and affinities before an adoption.
 pub(super) struct Layout {
     pools: Vec<Row<PoolKind>>,
@@ -144,6 +155,7 @@ impl Layout {
     ) -> Vec<Site<'a>> {
         let families = [Family::V4, Family::V6];
         let assigning = families.map(|family| enabled(&self.pools, family)).concat();
+        let known = &self.blocks.all | &self.claimed;
         let mut by_block = BTreeMap::<BlockCidr, Vec<&Adoption>>::new();
         for (&ip, adoption) in &request.adoptions {
             // A disabled pool may overlap the one that has replaced it.
@@ -151,7 +163,8 @@ impl Layout {
                 Some(pool) => block_for(ip, &pool.pool),
                 None => expected_block(ip, &self.pools),
             };
-            match self.place(adoption, of_pool) {
+            let if_lost = of_pool.map(|cidr| restored_block(ip, cidr, &known));
+            match self.place(adoption, if_lost) {
                 Ok(cidr) => {
                     self.claimed.insert(cidr);
                     by_block.entry(cidr).or_default().push(adoption);
@@ -173,14 +186,14 @@ impl Layout {
         sites
     }
 
-    /// Returns the block of an adoption. `of_pool` is the block that its pool would have there.
-    fn place(&self, adoption: &Adoption, of_pool: Option<BlockCidr>) -> Result<BlockCidr, Error> {
+    /// Returns the block of an adoption. `if_lost` is the one to create; `None` outside the pools.
+    fn place(&self, adoption: &Adoption, if_lost: Option<BlockCidr>) -> Result<BlockCidr, Error> {
         let ip = adoption.ip;
         check_host(&adoption.node)?;
         check_handle(&adoption.handle)?;
-        let of_pool = of_pool.ok_or(Error::NotInPool(ip.into()))?;
+        let if_lost = if_lost.ok_or(Error::NotInPool(ip.into()))?;
         let existing = self.block_with(ip);
-        let cidr = existing.map_or(of_pool, |row| row.key);
+        let cidr = existing.map_or(if_lost, |row| row.key);
         self.require_decodable(cidr, existing.is_some())?;
         if let Some(other) = overlapping(&self.blocks.all, cidr) {
             return Err(Error::Overlap(other));

@@ -266,9 +266,29 @@ fn a_tunnel_is_adopted_unless_its_handle_has_another_address() {
 }
 
 #[test]
+fn a_lost_block_keeps_its_size_if_that_of_the_pool_is_in_the_way() {
+    for (size, with_affinity) in [(28, true), (28, false), (30, true)] {
+        let lab = Lab::new(&["10.0.0.0/27@29"], &["a"]);
+        adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+        adopt(&lab, &request(&[("10.0.0.9", "a", "g")]));
+        lose_block(&lab);
+        if !with_affinity {
+            let key = (Owner::parse("host:a").expect("an owner"), cidr(BLOCK));
+            lab.store.take::<AffinityKind>(&key).expect("an affinity");
+        }
+        lab.change_pool("10.0.0.0/27", |pool| pool.block_size = size);
+        adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+        assert_eq!(held(&lab), ["10.0.0.1 h", "10.0.0.9 g"], "{size}");
+        assert!(lab.block(BLOCK).is_some(), "{size}");
+    }
+}
+
+#[test]
 fn no_block_is_created_outside_the_pools_or_over_another_one() {
     let lab = Lab::new(&["10.0.0.0/27@30"], &["a"]);
     lab.put_blocks(1, 4, |_| "a".into());
+    lab.change_pool("10.0.0.0/27", |pool| pool.block_size = 31);
+    adopt(&lab, &request(&[("10.0.0.6", "a", "g")]));
     lab.spoil("10.0.0.8/30");
     lab.change_pool("10.0.0.0/27", |pool| pool.block_size = 29);
     let pods = ["10.0.0.1", "10.0.0.5", "10.0.0.13", "10.0.1.1"].map(|at| (at, "a", "h"));
@@ -277,13 +297,13 @@ fn no_block_is_created_outside_the_pools_or_over_another_one() {
         Adopted::Failed(e) => e.clone(),
         other => panic!("{at}: {other:?}"),
     };
-    assert_eq!(error("10.0.0.5"), Error::Overlap(cidr("10.0.0.0/30")));
+    assert_eq!(error("10.0.0.5"), Error::Overlap(cidr("10.0.0.6/31")));
     assert!(matches!(
         error("10.0.0.13"),
         Error::Store(StoreError::Undecodable(_))
     ));
     assert!(matches!(error("10.0.1.1"), Error::NotInPool(_)));
-    assert_eq!(held(&lab), ["10.0.0.1 h"]);
+    assert_eq!(held(&lab), ["10.0.0.1 h", "10.0.0.6 g"]);
 }
 
 /// The request need not name the other addresses of a block that exists.

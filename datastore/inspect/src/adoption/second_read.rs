@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::adopt::ADOPTED;
+use ipam::adopt::{ADOPTED, restored_block};
 use ipam::audit::WantedRows;
 use ipam::handle_ids;
 use ipam::model::{HandleKind, PoolKind};
@@ -198,7 +198,11 @@ impl Rows {
             let pool = pool_for(case.ip, &assigning).map(|enabled| &enabled.pool);
             let pool = pool.or(named.map(|row| &row.value));
             let existing = survey.blocks.get(&case.ip).copied();
-            if let Some(cidr) = existing.or_else(|| block_for(case.ip, pool?)) {
+            let restored = || {
+                let of_pool = block_for(case.ip, pool?)?;
+                Some(restored_block(case.ip, of_pool, &survey.known_blocks))
+            };
+            if let Some(cidr) = existing.or_else(restored) {
                 rows.places.insert(case.ip, cidr);
             }
         }

@@ -21,6 +21,8 @@ pub struct Survey {
     pub cases: Vec<Case>,
     /// The existing block of each address that has one.
     pub(super) blocks: BTreeMap<IpAddr, BlockCidr>,
+    /// The blocks that exist or have an affinity, if an address has none.
+    pub(super) known_blocks: BTreeSet<BlockCidr>,
     /// Blocks that an interrupted adoption may have left without a confirmed affinity.
     pub(super) unfinished: BTreeSet<BlockCidr>,
     pub(super) handles: KnownHandles,
@@ -65,8 +67,18 @@ impl Survey {
             }
             survey.handles.learn_from(cache, case);
         }
+        if survey.blocks.len() < survey.cases.len() {
+            survey.known_blocks = known_blocks(cache);
+        }
         survey
     }
+}
+
+fn known_blocks(cache: &Inventory) -> BTreeSet<BlockCidr> {
+    let existing = cache.blocks().map(|(_, block)| block.cidr);
+    let affinities = cache.concerned_nodes().flat_map(|node| cache.rows(node));
+    let all = existing.chain(affinities.map(|(cidr, _)| cidr));
+    all.filter_map(|cidr| BlockCidr::new(cidr).ok()).collect()
 }
 
 /// Finds the cases among all reported addresses. `missing` are the kinds that the cache may lack.
