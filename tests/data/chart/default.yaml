@@ -78,6 +78,10 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [calico-config]
+    verbs: [get] # which IPAM the CNI configuration names
   - apiGroups: ["crd.projectcalico.org","projectcalico.org"]
     resources: [ipamblocks, blockaffinities]
     verbs: [list, watch, get] # get: an audit reads suspect objects again
