@@ -64,6 +64,8 @@ impl Sources {
             .env("CARGO_TARGET_DIR", self.0.path().join("target"))
             .env("CARGO_TERM_COLOR", "never")
             .env_remove("IPAM_REVISION")
+            // Users build without the wrapper of our tests, which needs a shell on the path.
+            .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .output()
             .expect("bash runs");
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -11,7 +11,7 @@ use http::StatusCode;
 use ipam::MonotonicClock;
 use ipam_tests::control_plane::{create, get, remove};
 use serde_json::{Value, json};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, text};
 use crate::live::Lab;

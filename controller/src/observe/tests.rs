@@ -326,7 +326,7 @@ async fn findings_of_the_last_audit_are_exported() {
     let log = Log::default();
     let _installed = log.install();
     let mut test = Loop::new(
-        "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/30 a .0=h0:ns/p0@a\n\
+        "node a\npool p 10.0.0.0/24 size 30\nblock 10.0.0.0/30 a .0=h0:ns/p0@a\n\
          pod ns/p0 on a ips 10.0.0.0",
         |config| config.index_repair = IndexRepairMode::Report,
     );

@@ -29,7 +29,7 @@ use crate::state::sources::MemFeed;
 use crate::testing::{Log, cluster, running_ledger};
 
 /// A cluster without leaks: the pods report their addresses.
-pub(crate) const QUIET: &str = "node a\npool p 10.0.0.0/24\nblock 10.0.0.0/30 a \
+pub(crate) const QUIET: &str = "node a\npool p 10.0.0.0/24 size 30\nblock 10.0.0.0/30 a \
                                 .0=h0:ns/p0@a\npod ns/p0 on a ips 10.0.0.0\nhandles";
 /// A leak of a departed node, which is due at once.
 pub(crate) const LEAK: &str =

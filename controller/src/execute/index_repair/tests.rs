@@ -19,7 +19,7 @@ fn minute(n: i64) -> Time {
 /// Audits a cluster with three empty blocks that have no owner.
 fn audited() -> (MemStore, View, IndexRepair) {
     let (store, feed, view) = cluster(
-        "node a\npool p 10.0.0.0/24\n\
+        "node a\npool p 10.0.0.0/24 size 30\n\
          block 10.0.0.0/30 unowned\nblock 10.0.0.4/30 unowned\nblock 10.0.0.8/30 unowned",
     );
     let snapshot = block_on(IndexRepair::read(store.clone(), &feed)).expect("read");
