@@ -25,7 +25,7 @@ use crate::commands::stuck::StuckArgs;
 use crate::commands::top::TopArgs;
 use crate::commands::version::VersionArgs;
 
-/// Exit statuses, as the help of every command shows them.
+/// Exit statuses that all commands have in common.
 const EXIT: &str = "\
 Exit status:
   0  The command succeeded and found no problem.

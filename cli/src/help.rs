@@ -1,4 +1,4 @@
-//! The help: the commands grouped by task, and examples of each.
+//! The help: the commands grouped by task, and the exit statuses and examples of each.
 
 use std::fmt::Write as _;
 
@@ -93,6 +93,44 @@ pub const GROUPS: &[Group] = &[
     },
 ];
 
+/// The commands that can exit with status 2, each with the words that continue "The exit status is
+/// 2 if". The descriptions of `drain` and `simulate` have a sentence of their own.
+const PROBLEMS: &[(&str, &str)] = &[
+    (
+        "doctor",
+        "something needs a person, or could not be checked",
+    ),
+    (
+        "stuck",
+        "IPAM refuses a listed pod, or the failed sandboxes of a listed pod keep addresses",
+    ),
+    (
+        "check",
+        "an address is leaked, or a finding is a warning or an error",
+    ),
+    (
+        "status",
+        "no replica leads, a replica cannot be read, or a condition is not normal",
+    ),
+    (
+        "history",
+        "the logs have a gap that leaves the answer unknown or incomplete",
+    ),
+    (
+        "release",
+        "a write failed, or an address that you named was refused or is not allocated. With \
+         --all-leaked or --empty-blocks, it is 2 for a failed write, a mass departure, an invalid \
+         IPAM configuration, an object that cannot be read, or an empty block of which a pod uses \
+         an address",
+    ),
+    ("adopt", "an address was refused, or a write failed"),
+    ("repair", "a repair failed"),
+    (
+        "room",
+        "a node, or a namespace that names its pools, has no room",
+    ),
+];
+
 /// Width of the list of commands, and the column at which their descriptions start.
 const WIDTH: usize = 80;
 const INDENT: usize = 14;
@@ -118,7 +156,7 @@ pub fn with_help(parser: Command, program: &str) -> Command {
         .help_template(TEMPLATE)
         .before_help(short)
         .before_long_help(long)
-        .mut_subcommands(|command| with_examples(command, program))
+        .mut_subcommands(|command| with_examples(with_exit_status(command), program))
 }
 
 /// Returns the commands by task; with the name of the `program`, also an example of each.
@@ -149,6 +187,19 @@ fn list(parser: &Command, program: Option<&str>) -> String {
         }
     }
     text.trim().into()
+}
+
+fn with_exit_status(command: Command) -> Command {
+    let name = command.get_name();
+    let Some((_, problems)) = PROBLEMS.iter().find(|(known, _)| *known == name) else {
+        return command;
+    };
+    let sentence = format!("The exit status is 2 if {problems}.");
+    let long = match command.get_after_long_help() {
+        Some(details) => format!("{details}\n\n{sentence}"),
+        None => sentence,
+    };
+    command.after_long_help(long)
 }
 
 fn with_examples(mut command: Command, program: &str) -> Command {

@@ -1,5 +1,39 @@
 //! Reads a cluster in up to three steps, each only if the one before does not answer the question:
 //! the objects of one subject, all blocks with the pods of one node, and the whole cluster.
+//!
+//! | question | reads |
+//! |---|---|
+//! | `show --ip` | the block of the address, and its owner and node, by name |
+//! | `explain` of an address, handle or VM | also the handle, its blocks, and the node's pods |
+//! | `explain` of a pod or node | also the affinities and blocks of the node |
+//! | `show --node` | all blocks, affinities, reservations and namespaces; the node and its pods |
+//!
+//! `show --node` also reads, by name, the pods that borrow from the node's blocks. `explain` of a
+//! pod or node reads as much as `show --node` if a pod waits or there is no address. So does
+//! `room --node`, if the node has pods and its pools select it.
+//!
+//! A narrow read can only show that an address is in use. The whole cluster, except the list of
+//! handles, is read in these cases:
+//!
+//! * An address to be shown is leaked, cooling, uncertain or not allocated, or has two users.
+//! * A pod of the node in question uses an address without an allocation.
+//! * For `explain`, the pod or node of an allocation does not exist.
+//!
+//! # Requests
+//!
+//! For an address in use, `show --ip` and `explain` take at most four round trips and twelve
+//! requests, including the detection of the API group.
+//!
+//! * The name of a block follows from the address and the block size of its pool, or the default
+//!   size if no pool contains the address. If the block has another size, finding it takes one more
+//!   round trip with twelve requests.
+//! * A locked cluster with Calico's API server takes a few more requests, to make sure of the API
+//!   group.
+//! * If the affinities of a node have no labels, as before Calico v3.31, `explain` of a pod or node
+//!   lists all affinities.
+//! * Objects are read by name with `get`, or without that permission with `list`.
+//! * Before Kubernetes 1.31, the API server reads all pods from etcd to find those of one node.
+//!   `show --ip` needs that list only if the owner does not use the address.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,22 @@
 //! The one way to read the objects of a cluster or dump.
+//!
+//! Each command reads only what its question needs, and never asks for the API server's possibly
+//! outdated copy of a list. Most also read the pools and Calico's settings, and `-n` adds the
+//! namespaces. The module `narrow` describes the questions about one address, pod, node or handle.
+//!
+//! | command | lists |
+//! |---|---|
+//! | `show`, `top` | blocks, reservations, pods, nodes and VMs; `show --blocks` also affinities |
+//! | `show --no-pods` | blocks and reservations |
+//! | `show --borrowed`, `diff`, `history` | blocks |
+//! | `room` | blocks, affinities, reservations, pods and nodes, and if permitted namespaces |
+//! | `stuck` | blocks, affinities, reservations, pods, nodes and namespaces |
+//! | `adopt` | blocks, affinities, pods and nodes |
+//!
+//! Beyond the objects that `check` judges, `doctor` reads the stored CNI configurations and the
+//! state of the operator, and if a pod waits, the Events of failed sandboxes. `stuck` reads these
+//! three only if a pod waits. If `adopt` finds anything, it reads its lists again with the handles,
+//! before its question and before its writes.
 
 use std::path::PathBuf;
 

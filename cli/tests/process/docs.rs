@@ -1,93 +1,34 @@
 //! The documentation of the commands, and the schema of their output.
 
+use clap::CommandFactory as _;
 use clap::error::ErrorKind;
-use clap::{Arg, CommandFactory as _};
-use ipam_tests::golden::{golden, golden_tables};
+use ipam_tests::golden::golden;
 use ipamctl::command::Cli;
 use serde_json::Value;
 
 use crate::shell::{GROUPS, NOW, repo, run};
 
-const PAGE: &str = "docs/ipamctl.md";
-
-/// Returns the cells of an option or argument in a table: its form and its meaning.
-fn cells(arg: &Arg) -> String {
-    let short = arg.get_short().map(|short| format!("`-{short}`, "));
-    let aliases = arg.get_visible_aliases().unwrap_or_default();
-    let aliases = aliases.iter().map(|alias| format!(", `--{alias}`"));
-    let mut form = format!("{}`{arg}`", short.unwrap_or_default());
-    form.extend(aliases);
-
-    let help = arg.get_long_help().or(arg.get_help()).expect("a help text");
-    let help = help.to_string().replace('\n', " ");
-    let mut meaning = format!("{}.", help.trim_end_matches('.'));
-    if arg.get_action().takes_values() {
-        let values = arg.get_possible_values();
-        let values = values.iter().filter(|value| !value.is_hide_set());
-        let values: Vec<&str> = values.map(|value| value.get_name()).collect();
-        if !values.is_empty() {
-            meaning += &format!(" Values: `{}`.", values.join("`, `"));
-        }
-        if let [default] = arg.get_default_values() {
-            meaning += &format!(" Default: `{}`.", default.display());
-        }
-    }
-    if let Some(variable) = arg.get_env() {
-        meaning += &format!(" Variable: `{}`.", variable.display());
-    }
-    [form, meaning].map(|c| c.replace('|', "\\|")).join(" | ")
-}
-
-#[test]
-fn every_option_is_documented_once() {
-    let mut root = Cli::command();
-    root.build();
-    let commands = root.get_subcommands();
-    let commands: Vec<_> = commands
-        .filter(|command| !command.is_hide_set() && command.get_name() != "help")
-        .collect();
-    let mut options: Vec<(String, Vec<&str>)> = Vec::new();
-    for command in &commands {
-        let args = command.get_arguments();
-        for arg in args.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help") {
-            let cells = cells(arg);
-            match options.iter_mut().find(|(known, _)| *known == cells) {
-                Some((_, users)) => users.push(command.get_name()),
-                None => options.push((cells, vec![command.get_name()])),
-            }
-        }
-    }
-    let mut shared = String::from("| Option | Meaning | Commands |\n|---|---|---|\n");
-    let mut own = String::from("| Command | Option | Meaning |\n|---|---|---|\n");
-    for (cells, users) in options {
-        let names = commands.iter().map(|command| command.get_name());
-        let others: Vec<&str> = names.filter(|name| !users.contains(name)).collect();
-        match users[..] {
-            [command] => own += &format!("| {command} | {cells} |\n"),
-            _ if others.is_empty() => shared += &format!("| {cells} | all |\n"),
-            _ if others.len() * 2 < users.len() => {
-                shared += &format!("| {cells} | all but {} |\n", others.join(", "));
-            }
-            _ => shared += &format!("| {cells} | {} |\n", users.join(", ")),
-        }
-    }
-    golden_tables(PAGE, &[("shared options", shared), ("other options", own)]);
-}
+mod reference;
 
 /// The examples with output run in `runbooks.rs`.
 #[test]
-fn inline_commands_of_the_page_are_valid() {
-    let text = std::fs::read_to_string(repo(PAGE)).expect("found");
-    // The generated tables name options without their values.
-    let parts = text.split("<!-- ");
-    let text: String = parts.filter(|part| !part.starts_with("table")).collect();
-    let prose: String = text.split("\n```").step_by(2).collect();
-    let spans = prose.split('`').skip(1).step_by(2);
-    for span in spans.filter(|span| span.starts_with("ipamctl ")) {
-        let words: Vec<&str> = span.split_whitespace().collect();
-        if let Err(e) = Cli::command().try_get_matches_from(&words) {
-            let only_named = words.len() == 2 && e.kind() == ErrorKind::MissingRequiredArgument;
-            assert!(only_named, "{span}: {e}");
+fn inline_commands_of_the_pages_are_valid() {
+    for page in [
+        "docs/ipamctl.md",
+        "docs/reference/capacity.md",
+        "docs/reference/commands.md",
+        "docs/reference/dumps.md",
+        "docs/reference/tenancies.md",
+    ] {
+        let text = std::fs::read_to_string(repo(page)).expect("found");
+        let prose: String = text.split("\n```").step_by(2).collect();
+        let spans = prose.split('`').skip(1).step_by(2);
+        for span in spans.filter(|span| span.starts_with("ipamctl ")) {
+            let words: Vec<&str> = span.split_whitespace().collect();
+            if let Err(e) = Cli::command().try_get_matches_from(&words) {
+                let only_named = words.len() == 2 && e.kind() == ErrorKind::MissingRequiredArgument;
+                assert!(only_named, "{page}: {span}: {e}");
+            }
         }
     }
 }

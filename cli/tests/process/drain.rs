@@ -579,7 +579,12 @@ fn both_commands_fit_80_columns() {
 /// The example of `room` has a test of its own.
 #[test]
 fn the_manual_shows_what_the_commands_print() {
-    let page = "docs/capacity.md";
+    let pages = ["docs/capacity.md", "docs/reference/capacity.md"];
+    ipam_tests::golden::golden(pages.map(|page| (page, with_current_output(page))));
+}
+
+/// Returns a page in which the output of each command is what the command prints now.
+fn with_current_output(page: &str) -> String {
     let start = "```text\n$ ipamctl ";
     let text = std::fs::read_to_string(crate::shell::repo(page)).expect("found");
     let mut parts = text.split(start);
@@ -593,5 +598,5 @@ fn the_manual_shows_what_the_commands_print() {
         assert_ne!(code, Some(1), "{err}");
         made += &format!("{start}{command}\n{out}```{after}");
     }
-    ipam_tests::golden::golden([(page, made)]);
+    made
 }

@@ -1,6 +1,7 @@
 //! Runs the commands of the runbooks, each in the situation that its alert reports, and compares
 //! the output with the document. What `doctor` and `status` say of the operator in these situations
-//! is in a golden file. The examples of `docs/ipamctl.md` follow, and change the cluster.
+//! is in a golden file. The examples of the reference of commands follow, and then those of
+//! `docs/ipamctl.md`, which change the cluster.
 //!
 //! The API server has the objects of an example cluster. Pods of it stand for the replicas of
 //! the operator: the API server forwards their ports to the state of a simulated operator.
@@ -480,7 +481,11 @@ async fn documents_show_what_their_commands_print() {
     let example = Example::start().await;
     let situations = operator_in_each_situation(&example).await;
     let mut made = vec![("cli/tests/golden/live/alerts.txt", situations)];
-    for path in ["docs/runbooks.md", "docs/ipamctl.md"] {
+    for path in [
+        "docs/runbooks.md",
+        "docs/reference/commands.md",
+        "docs/ipamctl.md",
+    ] {
         made.push((path, with_current_output(&example, path).await));
     }
     golden(made);

@@ -1,5 +1,11 @@
 //! Brings the loaded objects up to date before a batch: by a read, or by the changes since one.
 //!
+//! The changes are fetched only if the last list of a read, usually that of the pods, has taken
+//! three seconds or more. That needs the permission to `watch`, and works best from Kubernetes
+//! 1.31. With `--unowned`, and while an object cannot be decoded, each batch takes a whole read.
+//! Handles are not watched: if one becomes undecodable meanwhile, its leaks are still released, and
+//! a note says that its count was not lowered.
+//!
 //! # Guarantees
 //!
 //! The changes are never older evidence than a read. They must arrive in less time than the latest
