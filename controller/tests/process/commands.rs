@@ -278,8 +278,9 @@ async fn documented_commands_succeed() {
         let lease = "timeout -s INT --preserve-status 5 ipam-operator run --mode audit \
                      --lease-namespace ipam-operator --listen 127.0.0.1:0 --admin-listen ''";
         shell.run_ok(&repo("README.md"), lease);
-        // The inline commands of `ipamctl.md` lock and split; the tests of `ipamctl` parse them.
-        for page in pages().into_iter().filter(|p| !p.ends_with("ipamctl.md")) {
+        // The inline commands of these pages lock and split; the tests of `ipamctl` parse them.
+        let is_parsed = |page: &Path| page.ends_with("ipamctl.md") || page.ends_with("commands.md");
+        for page in pages().into_iter().filter(|page| !is_parsed(page)) {
             for command in inline_commands(&std::fs::read_to_string(&page).expect("found")) {
                 count.1 += 1;
                 let words = command
