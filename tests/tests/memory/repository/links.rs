@@ -48,6 +48,8 @@ fn pages() -> Vec<(PathBuf, String)> {
         "controller/tests",
         "tests/cases",
         "tests/compat",
+        "tests/data",
+        "tests/nodes",
     ] {
         pages.extend(files(folder, &["md"]));
     }
