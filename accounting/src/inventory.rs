@@ -4,6 +4,9 @@
 //! incrementally. The cache implements [`Evidence`], and tracks which blocks and nodes a change may
 //! affect, so that a pass need not examine the whole cluster. The operator and `ipamctl` each own
 //! and update their own instance.
+//!
+//! The cache is in this crate because `ipamctl check` needs it without the operator. It stores no
+//! verdicts: judging is cheap, so the operator remembers only leaks.
 
 mod answers;
 mod attempts;

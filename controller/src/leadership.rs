@@ -3,6 +3,10 @@
 //!
 //! [`elector`] contains the rules. This module sends the requests, each with a deadline, and logs
 //! changes.
+//!
+//! The Lease is polled, as client-go does. No crate is used, because `kube-lease-manager` 0.13,
+//! `kube-leader-election` 0.44 and `kubert` 0.25 compare the times in the Lease with the local
+//! clock, and `kube-coordinate` 2.0.0-rc.0 writes without a resource version.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -4,6 +4,16 @@
 //! A pass checks only the blocks and nodes that changed, whose timer has expired, or whose
 //! turn has come under the rate limit. A full scan takes the same path with everything marked as
 //! changed. Actions are ordered: leaked addresses, cooled addresses, empty blocks, departed nodes.
+//!
+//! # Cost of a pass
+//!
+//! A mass release takes many passes, about one a second, so a pass must not visit all leaks.
+//! Releases that wait for the rate limit are queued in `state::backlog`. The circuit breaker keeps
+//! its numbers by block in `state::tally`, and so do the gauges of leaks in `observe::census`.
+//!
+//! The tunnel addresses of a departed node are an exception. Any address of the node that is in
+//! use again keeps them all, so each pass that releases some of them judges all addresses of the
+//! node.
 
 mod action;
 mod aliases;

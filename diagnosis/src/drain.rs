@@ -1,5 +1,8 @@
 //! What still uses a pool, how to move it, and whether the pool can be deleted.
 //!
+//! `residents` and `doubts` decide whether the pool can be deleted, and `steps` has the order in
+//! which it is drained.
+//!
 //! # Guarantees
 //!
 //! * The verdict is safe only if the pool is disabled, nothing holds, reports or requests one of its

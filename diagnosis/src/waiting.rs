@@ -2,6 +2,9 @@
 //!
 //! The cause is found by assigning an address to each pod in a copy of the IPAM objects, by the same
 //! rules as in a cluster, and by comparing the result with the events of the pod.
+//!
+//! `attempts` makes the assignments, `cause` has the causes other than a lack of room, and
+//! `message` knows the errors of the plugins.
 
 mod attempts;
 mod cause;

@@ -2,6 +2,11 @@
 //!
 //! The inputs are those of `tests/data/fuzz.yaml` and the objects of `examples/leaky-cluster.yaml`.
 //! The ordinary tests run each target for a moment, and the program `fuzz` for as long as wanted.
+//!
+//! The fuzzer changes the fields of valid objects, without coverage guidance. Random bytes would
+//! mostly end in the JSON parser, and the check that a damaged object causes no release must know
+//! the damage. Only the splitters see the bytes first, and have a coverage-guided target in
+//! `tests/splitters`.
 
 mod cluster;
 mod mutate;

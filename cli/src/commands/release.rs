@@ -9,6 +9,15 @@
 //! * The write takes effect only on exactly the allocation that was judged.
 //! * What `--all-leaked` has chosen is released only if a second read, two minutes later, finds the
 //!   same allocation still leaked, and neither read shows its node in a mass departure.
+//!
+//! # Batches
+//!
+//! Any pod may report any address, so each batch of 500 addresses needs the whole cluster anew.
+//! Where a read is slow, `refresh` takes the changes from short watches instead.
+//!
+//! A handle may span several batches, and each of them rechecks all owners of the handle. One
+//! owner that has returned keeps the whole handle, and an earlier recheck would not show that
+//! owner.
 
 mod all_leaked;
 mod candidates;

@@ -1,4 +1,8 @@
 //! Audits of the loaded objects, and the second read that confirms what a cluster seems to show.
+//!
+//! If the second read disproves a leak, the loaded copy of the cluster is corrected: it gets the
+//! current owner, or loses the allocation. So a command only chooses whether the second read takes
+//! place.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,7 @@
 //! Reloads the configuration file. A change is applied as a whole or not at all.
+//!
+//! The file is polled, because file watches miss changes behind the symbolic links of a mounted
+//! `ConfigMap`.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,19 @@
 //! Audits of blocks, handles and affinities: the findings of the last audit, and the repair of
 //! those that may be repaired.
+//!
+//! # Why audits are not incremental
+//!
+//! Handles are not watched. There may be a million, and only audits, undecodable blocks and large
+//! releases need their list. So every audit lists all handles, as JSON. `tests/audit-cost`
+//! measures the alternatives on a real API server:
+//!
+//! * An audit that lists only metadata, and reads the handles that have changed, would still cost
+//!   the server 62 % of the CPU time. Every replica would also have to keep all handles between
+//!   audits, which is about 100 MB for a million by calculation.
+//! * A watch cannot start at the revision of the last audit: the server replayed 80 changes, but
+//!   not 240.
+//!
+//! Instead, a standby audits less often than the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Counts the room of nodes and pools from the view, and reports the nodes that run out of it.
+//!
+//! Only a look at all pods shows the room of nodes, so `Observer::survey` counts it less often in
+//! large clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 

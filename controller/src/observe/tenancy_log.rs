@@ -2,6 +2,10 @@
 //!
 //! They look like the other lines of the log, but do not pass through `tracing`: no log level can
 //! silence them, and only they may contain their tag.
+//!
+//! So `ipamctl history` finds the lines in any wrapper without parsing the wrapper. The lines are
+//! numbered, because a log that was rotated or filtered would look like a log in which nothing
+//! happened. Standbys write them too, so that a failover leaves no gap.
 
 use std::io::Write;
 use std::sync::Arc;

@@ -1,5 +1,10 @@
 //! Interrupts a running pass when its plan is outdated: between writes, the configuration file and
 //! the watches are checked for changes that the plan did not allow for.
+//!
+//! The executor stops before its next batch if leadership, the configuration, the state of the
+//! datastore or an opt-out has changed, or if an address that is being released is reported as in
+//! use. It still lowers the handles of the addresses that it has released, unless it has lost
+//! leadership or is stopping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

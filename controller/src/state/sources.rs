@@ -1,4 +1,6 @@
 //! Sources of updates: a live cluster, or a store in memory.
+//!
+//! A dump is loaded into a store in memory, so the same main loop runs on a cluster and on a dump.
 
 use chrono::TimeDelta;
 use futures::FutureExt;

@@ -3,6 +3,10 @@
 //! Each update marks the few addresses that it can affect, so a healthy cluster of any size costs
 //! next to nothing. Watches lag by different times, and pods report an address for a moment after
 //! its release, so a marked address is only a suspect until a second read has confirmed it.
+//!
+//! These addresses are tracked as updates arrive, and not by audits, because the next pod may get
+//! one of them. They are reported even behind most closed gates, because a restore of etcd may hit
+//! the operator's own address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

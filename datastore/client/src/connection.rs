@@ -2,6 +2,14 @@
 //!
 //! The client never retries a write. If the first attempt had succeeded, the retry would fail with
 //! a conflict, and the caller would assign a second address. Reads are retried a few times.
+//!
+//! | module | decides |
+//! |---|---|
+//! | `sources`, `kubeconfig` | which kubeconfig is used, and when the service account |
+//! | `user` | which credentials may go to a server |
+//! | `kuberc` | whether a credential plugin may run |
+//! | `trust`, `identity` | which servers are trusted, and the client certificate |
+//! | `transport` | how a connection is built |
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

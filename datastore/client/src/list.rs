@@ -1,9 +1,34 @@
 //! One list of a kind, read in the way that costs the API server least.
 //!
-//! Every list begins with a page, which is all that most kinds have. If many items remain and the
-//! server can serve a consistent list from its watch cache, the page is dropped and the list is read
-//! as one response: further pages often come from etcd, at several times the CPU time. On a slow
-//! link the pages continue, because the server ends every response after a minute.
+//! Pods and nodes are read as protobuf, and everything else as JSON. The lists of the watches, of
+//! audits and of `ipamctl` are consistent reads.
+//!
+//! # Pages or one response
+//!
+//! Every list begins with a page, which is all that most kinds have. Further pages often come from
+//! etcd, at several times the CPU time of the server's watch cache. So if at least 1 000 items
+//! remain, the page may be dropped, and the list read as one response:
+//!
+//! | Kubernetes | the list is read | reason |
+//! |---|---|---|
+//! | up to 1.30 | in pages | it comes from etcd in any case |
+//! | 1.31, 1.32 | in one response up to 100 MiB | the cache serves it, but builds it in memory |
+//! | from 1.33 | in one response | the server streams it from the cache |
+//!
+//! The server ends every response after a minute, so a slow link stays with pages. A link counts
+//! as slow if the body of the first page takes a second, or if it takes 0.2 s and predicts more
+//! than 45 s for the list.
+//!
+//! If the one response is refused or breaks off, the list is read in pages. After a timeout, a
+//! server error or a broken connection, that kind is read in pages for an hour.
+//!
+//! # Limits
+//!
+//! The server has to read the one response from etcd as a whole if it has no watch cache, or if
+//! etcd is older than 3.4.31 or has a version from 3.5.0 to 3.5.12. It also does so if its cache
+//! lags by more than 3 s, so the dearest read happens when the server is already behind.
+//!
+//! A list may take longer than the server keeps changes. `feed::overlap` handles that for watches.
 
 use std::time::Duration;
 

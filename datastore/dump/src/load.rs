@@ -1,4 +1,8 @@
 //! Loading of dumps into a store and a cache, object by object.
+//!
+//! A dump is split into objects before they are parsed, so it is never in memory as a whole.
+//! `coverage`, `owners` and `completeness` find out what a dump may lack, and `losses` decides
+//! what a damaged file means.
 
 mod again;
 mod completeness;

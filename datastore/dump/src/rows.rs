@@ -1,4 +1,7 @@
 //! The rows of a dump, of which blocks and handles may stay in the files.
+//!
+//! `ipamctl` keeps only the places of the blocks and handles of a dump, and reads them again when
+//! it needs them. Those of a cluster are kept packed and compressed instead.
 
 use std::any::Any;
 use std::collections::{BTreeSet, HashSet};

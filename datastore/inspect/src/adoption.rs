@@ -8,6 +8,10 @@
 //! | [`plan`] | all blocks, handles, pods and nodes | the same, with a handle for each adoptable one |
 //! | [`adopt`] | the same, and the users again afterwards | what was written |
 //!
+//! `case` decides whether an address is adopted, `handles` chooses its handle, and `procedure`
+//! writes and undoes the adoption. The order of the writes is in `ipam::adopt`. The pods of other
+//! plugins are recognised by node in `ipam::audit`, and by pod in `ipam_objects::facts`.
+//!
 //! # Guarantees
 //!
 //! * An address is adopted only if two reads show that it has no owner and the same user, and the

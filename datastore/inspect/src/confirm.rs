@@ -4,6 +4,11 @@
 //! cluster always has some objects that look like a leak or a finding, though never the same ones
 //! for long. A suspect counts only if its objects, read again, still show it.
 //!
+//! Lists at one revision would not help, because they too can fall between the writes of one call
+//! of the CNI plugin. A finding rests on `claims` about single objects, such as "this handle
+//! exists", and is confirmed if they are still true. A leak is confirmed if `judge` gives the same
+//! verdict with the owner as it is at the second read.
+//!
 //! # Guarantees
 //!
 //! * Every suspect is confirmed or dropped. If the objects cannot be read, there is no result.

@@ -1,5 +1,11 @@
 //! Opt-outs: pools, namespaces, nodes and CIDRs whose addresses must not be released. Such
 //! addresses are still counted and judged like all others.
+//!
+//! | module | content |
+//! |---|---|
+//! | `settings` | the entries of the configuration file, and their mistakes |
+//! | `review` | warnings about entries, labels and annotations that have no effect |
+//! | `effects` | what an entry keeps whose object is gone |
 
 mod effects;
 mod review;

@@ -3,6 +3,10 @@
 //! The planner of the operator and every command of `ipamctl` that releases an address, or tells a
 //! user or another program to release it, use this decision. They differ only in what they do with
 //! an open one: the operator waits, and a user need not.
+//!
+//! The decision builds on `Inventory::unit_state_among`. A node that is not ready keeps its leaks,
+//! by `keeps_leaks` and `unready_node`. In the operator, `Ledger::see_leak` suspends their wait,
+//! and `plan::aliases` follows other names of the node.
 
 mod rivals;
 mod state;

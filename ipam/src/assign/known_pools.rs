@@ -1,4 +1,7 @@
 //! Pools that do not change, for a caller that asks about many requests.
+//!
+//! Each namespace may have its own pool, so the pools are qualified once for all requests that
+//! match the same selectors.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,7 @@
 //! The part of a [`Capacity`] that concerns some requests.
+//!
+//! Each namespace may have its own pool, so remedies are tried on a copy of only the pools
+//! concerned.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! Cache of handle rows for a series of releases.
+//!
+//! All handles are listed only for releases of 500 or more handles. The list is repeated only for
+//! at least a hundredth of all handles, because reads by name are faster for fewer.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

@@ -1,5 +1,8 @@
 //! Judges the answer of an operation when it returns: by the model of [`super::model`], and by what
 //! the operation did.
+//!
+//! If other clients or faults interfere, an operation may fail, but only with an error that one of
+//! them explains.
 
 use std::net::IpAddr;
 

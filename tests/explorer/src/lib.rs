@@ -6,8 +6,14 @@
 //! lead to the same state. At the end of each schedule, [`oracle`] checks the result. A failing
 //! schedule is printed as `seed/op+op/decisions`, which [`replay()`] runs again.
 //!
+//! A call can succeed, return an outdated list, fail, lose its write or its reply, take effect
+//! late, or crash its client. To limit the number of schedules, independent calls run first, and
+//! the clients take turns after three lost races, or after two if there are three clients.
+//!
 //! [`operator`] explores the operator in the same way, with changes of the cluster, late watches
 //! and the loss of leadership.
+//!
+//! `EXPLORER_WALKS=n` and `EXPLORER_FROM=n` choose the random schedules of both explorers.
 
 mod answers;
 pub mod faults;

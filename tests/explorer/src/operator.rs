@@ -4,6 +4,9 @@
 //! nodes come and go, a simulated CNI plugin assigns and releases addresses, watches lag behind,
 //! requests fail, replicas restart, and the lease changes hands.
 //!
+//! Kubelets can fall silent and return, and watches can break. Index repair and the freeing of
+//! cooled addresses are not explored.
+//!
 //! After each step, the simulation checks by its own knowledge that every address of a running pod
 //! is allocated to this pod, that no excluded address was released, and that a replica writes only
 //! with the lease and with complete lists. A restarted replica must spare the nodes that were absent

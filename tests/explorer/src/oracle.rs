@@ -1,4 +1,8 @@
 //! Rules that must hold at the end of a schedule.
+//!
+//! No address has two owners, every owner is stored, every allocation was reported to a client,
+//! and no handle count is too low. Index repair must then correct everything that can be decoded,
+//! without changing an allocation.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;

@@ -1,6 +1,11 @@
 //! Nothing is quadratic: on a cluster of ten times the size, no command, route or pass causes more
 //! than 15 times the output, requests or allocated bytes.
 //!
+//! One handle, pod or node may have thousands of addresses, so no code may visit all of them for
+//! each address. Two products remain in the programs. Each selector of a pool is matched against
+//! the labels of each namespace and node, and the room of each node is sought in all pools that a
+//! namespace could use there.
+//!
 //! The allocator counts for all threads, so each test starts its own program again for every job,
 //! and serves the cluster to it. `tests/run long speed` takes larger clusters, and also limits the
 //! CPU time. `GROWTH_BLOCKS=n` sets the smaller size, and `GROWTH_ONLY=TEXT` selects the jobs whose

@@ -3,6 +3,8 @@
 //!
 //! Invariants: two processes never act at the same real time, and one process acts soon while the
 //! server works. Deliberate faults in the rules show that the model detects violations.
+//!
+//! `ELECTION_RUNS=n` sets the number of random runs, and `ELECTION_FROM=n` the first seed.
 
 mod chance;
 mod runs;

@@ -5,6 +5,9 @@
 //! list would be refused, and the kind listed again for ever. So the changes are delivered between
 //! the parts of the list, and the items that they have overtaken are skipped.
 //!
+//! The watch starts once the list has taken 10 s. Its changes are delivered at once, so only the
+//! names of the changed objects are buffered.
+//!
 //! The list ends at the revision that the watch has reached, and its items and the changes add up
 //! to exactly the state at that revision. After an expired continue token, the remaining pages have
 //! a later revision than the first, and the list does not end before the watch has reached it.

@@ -4,6 +4,8 @@
 //! values for them takes several times as long as parsing their text. So the usual objects are
 //! decoded here, and all others are left to [`decode_from`](super::decode_from), which also says
 //! what is wrong with them.
+//!
+//! A test compares the results of both decoders.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,8 @@
 //! What pools have to offer to any host, counted without visiting the blocks that do not exist.
+//!
+//! Unclaimed blocks that lie between two existing blocks or reservations are all alike. One block
+//! of such a run is examined and multiplied, so a large pool costs no more than a small pool. Each
+//! pool is counted once, and a node then only subtracts its own blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

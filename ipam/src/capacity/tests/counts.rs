@@ -1,4 +1,6 @@
 //! Compares the counts of a survey with what real assignments get.
+//!
+//! `ROOM_SEEDS=n` sets the number of random clusters.
 
 mod shortcuts;
 
