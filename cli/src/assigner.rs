@@ -23,14 +23,17 @@ fn assigners() -> impl TypedValueParser<Value = Assigner> {
     PossibleValuesParser::new(names).try_map(|name| Assigner::named(&name).ok_or("unknown"))
 }
 
+/// Returns what a configuration file of the operator states.
+pub(crate) fn stated_in(config: &Path) -> Option<Assigner> {
+    // `OptOutArgs::apply` refuses a file that cannot be read.
+    let file = config_file::parse(&config_file::read(config).ok()?).ok()?;
+    ConfiguredValues::of_file(file).assigned_by()
+}
+
 impl AssignerArgs {
     /// Returns what the option states, or else the operator's configuration in the file `config`.
     pub(crate) fn stated(self, config: Option<&Path>) -> Option<Assigner> {
-        self.assigned_by.or_else(|| {
-            // `OptOutArgs::apply` refuses a file that cannot be read.
-            let file = config_file::parse(&config_file::read(config?).ok()?).ok()?;
-            ConfiguredValues::of_file(file).assigned_by()
-        })
+        self.assigned_by.or_else(|| stated_in(config?))
     }
 
     /// Adds the statement to the options of suggested commands, of which not all read `--config`.

@@ -11,6 +11,7 @@ use ipam_inspect::opt_outs::{OptOutEffects, OptOutKind, OptOutSettings};
 use ipam_inspect::remembered::remembered_pools;
 
 use crate::Error;
+use crate::assigner::stated_in;
 use crate::output::note;
 use crate::snapshot::{ClusterClient, Loaded};
 
@@ -54,6 +55,7 @@ impl Configured {
 
 impl OptOutArgs {
     /// Sets the configured opt-outs of the loaded objects: those of the file and of the cluster.
+    /// Also takes over who assigns the addresses according to the file.
     ///
     /// # Errors
     /// The file cannot be read, or has a mistake.
@@ -66,6 +68,7 @@ impl OptOutArgs {
             None
         };
         let configured = self.read(cluster)?;
+        loaded.state_assigner(self.config.as_deref().and_then(stated_in));
         loaded.configured = OptOutSettings::opt_outs(&configured.files);
         loaded.installed.clone_from(&configured.installed);
         let installed = configured.installed.as_ref();

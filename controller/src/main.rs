@@ -359,7 +359,8 @@ async fn operate_then_end_election(
     mut election: Option<Election>,
 ) -> anyhow::Result<()> {
     let work = while_served(context, cluster, stop, async |cluster, context| {
-        cluster.operate(context).await
+        // Without the box, the futures nest deeper than the compiler allows.
+        Box::pin(cluster.operate(context)).await
     });
     let done = tokio::select! {
         done = work => done.map(drop),

@@ -318,7 +318,7 @@ impl Observer {
             nearly_full,
             &mut self.events,
         );
-        self.cluster.extend(audits::findings(state.index_repair));
+        self.cluster.extend(audits::findings(state));
         if self.counted.is_none() || state.now.steady >= self.next_survey {
             self.survey(state);
         }

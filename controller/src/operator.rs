@@ -34,6 +34,7 @@ use crate::state::view::{Gate, View};
 use crate::threads::{OwnThread, ThreadError};
 
 pub mod adoption;
+mod assigner;
 mod audits;
 pub mod cluster;
 pub mod context;
@@ -92,6 +93,8 @@ pub struct Operator {
     adoption: AdoptionWork,
     /// Who assigned the addresses of pods when that was last decided; `None` if it was uncertain.
     assigner: Option<Assigner>,
+    /// Whether `calico-config` has yet to be asked for.
+    awaits_hints: bool,
 }
 
 impl Operator {
@@ -109,6 +112,7 @@ impl Operator {
             tenancies: None,
             adoption: AdoptionWork::default(),
             assigner: Some(Assigner::Calico),
+            awaits_hints: false,
         };
         new.view.cluster_guid.clone_from(&config.cluster_guid);
         new.view.hints.stated = config.assigned_by;
@@ -120,6 +124,9 @@ impl Operator {
     pub fn apply_config(&mut self, config: &OperatorConfig) {
         if self.config.mode != config.mode {
             self.ledger.forget_shown();
+        }
+        if self.config.index_repair == IndexRepairMode::Off {
+            self.index_repair.expire();
         }
         self.config = config.clone();
         self.view.cluster_guid.clone_from(&config.cluster_guid);

@@ -16,7 +16,7 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
     evidence.push(danger.into());
     Some(Problem {
         evidence,
-        steps: steps(),
+        steps: steps(facts),
         // Their checks are skipped for the pods of another IPAM.
         also: vec![Area::Pools, Area::Nodes],
         ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause.to_owned())
@@ -24,15 +24,20 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
 }
 
 /// Returns one step for each answer.
-pub(crate) fn steps() -> Vec<Step> {
-    let of_calico = Step::run(
-        "see how to protect the addresses, before any pod is restarted",
-        Command::ipamctl("doctor --assigned-by calico"),
-    );
-    let of_other = Step::run(
-        "state that in every run, and for an operator with `datastore.assignedBy: other`",
-        Command::ipamctl("doctor --assigned-by other"),
-    );
+pub(crate) fn steps(facts: &Facts<'_>) -> Vec<Step> {
+    let (if_calico, if_other) = if facts.scope.is_statement_contradicted() {
+        (
+            "stop stating `other`, also in `datastore.assignedBy` of an operator, and check again",
+            "restart the pods that still have an allocation, and check again",
+        )
+    } else {
+        (
+            "see how to protect the addresses, before any pod is restarted",
+            "state that in every run, and for an operator with `datastore.assignedBy: other`",
+        )
+    };
+    let of_calico = Step::run(if_calico, Command::ipamctl("doctor --assigned-by calico"));
+    let of_other = Step::run(if_other, Command::ipamctl("doctor --assigned-by other"));
     vec![
         of_calico.after_checking(
             "the first file in /etc/cni/net.d on a node has the IPAM type calico-ipam",

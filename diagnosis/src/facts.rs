@@ -16,7 +16,7 @@ use ipam_inspect::release_rules::ReleaseRules;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
-use ipam_objects::networks::{CONFIG_MAP, NetworkConfig, networks_in_files};
+use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
 
@@ -122,12 +122,10 @@ impl<'a> Facts<'a> {
 
     /// Returns the CNI configuration in `calico-config`, if it was read and is in use.
     pub(crate) fn cni_config(&self) -> Option<&'a NetworkConfig> {
-        // Calico's operator does not use the ConfigMap, which may be left from manifests.
-        if self.calico.is_operator_managed() {
-            return None;
+        match networks_in_files(&self.requests?.dump.requests).calico_config(self.calico) {
+            CalicoConfig::InUse(config) => Some(config),
+            CalicoConfig::Unused | CalicoConfig::Unread => None,
         }
-        let configs = &networks_in_files(&self.requests?.dump.requests).configs;
-        configs.iter().find(|config| config.kind == CONFIG_MAP)
     }
 
     /// Returns whether a block overlaps a range.

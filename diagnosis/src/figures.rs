@@ -103,6 +103,9 @@ impl<'a> Figures<'a> {
 
     fn pools(&self) -> Figure {
         let facts = self.facts;
+        if facts.scope.assigner().is_none() {
+            return Figure::bad("it is uncertain whether pods get their addresses from them");
+        }
         if let Some(other) = facts.scope.of_cluster() {
             return Figure::fine(format!("pods get their addresses from {}", other.name()));
         }

@@ -208,7 +208,8 @@ impl Command {
             if CONFIGURED.contains(&name) {
                 add("--config", &target.config);
             }
-            if TOLD_THE_ASSIGNER.contains(&name) {
+            let has_answer = self.argv.iter().any(|word| word == "--assigned-by");
+            if TOLD_THE_ASSIGNER.contains(&name) && !has_answer {
                 let assigner = target.assigned_by.map(|one| one.name().into());
                 add("--assigned-by", &assigner);
             }

@@ -100,10 +100,12 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
         leaks: Leaks::Unconfirmed,
     };
     let mut loaded = Loaded::read(Source::input(source, &args.complete), read)?;
-    loaded.state_assigner(args.assigner.stated(args.opt_outs.config.as_deref()));
+    loaded.state_assigner(args.assigner.assigned_by);
+    args.opt_outs.apply(&mut loaded)?.warn();
+    // Also where the objects leave no doubt: a wrong statement switches the operator's checks off.
+    loaded.state_assigner(loaded.stated_by_operator());
     let now = args.now.unwrap_or_else(|| loaded.clock().now());
     let findings = loaded.audit_and_confirm(now, false)?;
-    args.opt_outs.apply(&mut loaded)?.warn();
     loaded.read_cni_configs();
     // Events only explain what is found without them, and many users may not list them.
     let events = loaded.sandbox_failures().unwrap_or_default();

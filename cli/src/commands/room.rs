@@ -305,7 +305,12 @@ fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms
     }
     let nodes = selected_nodes(loaded, args.node.as_deref())?;
     if has_other_ipam {
-        return Ok(Rooms::default());
+        let mut rooms = Rooms::default();
+        if known.facts().scope.assigner().is_none() {
+            let phrase = "whether any node gets its addresses from Calico's IPAM";
+            rooms.summary.not_judged.push(phrase.into());
+        }
+        return Ok(rooms);
     }
     let namespace = args
         .namespace

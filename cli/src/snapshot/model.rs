@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
-use ipam::audit::AssignerHints;
+use ipam::audit::{Assigner, AssignerHints};
 use ipam::capacity::Capacity;
 use ipam::model::{ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
 use ipam::{HandleId, Row};
@@ -55,6 +55,8 @@ pub struct Loaded {
     pub(crate) installed: Option<InstalledOperators>,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
+    /// Who assigns the addresses according to an option or a configuration.
+    pub(super) stated: Option<Assigner>,
     /// What else shows who assigns the addresses.
     pub(super) hints: OnceLock<AssignerHints>,
     capabilities: OnceLock<Capabilities>,
@@ -78,6 +80,7 @@ impl Loaded {
             configured_partly: false,
             installed: None,
             review: OptOutReview::default(),
+            stated: None,
             hints: OnceLock::new(),
             capabilities: OnceLock::new(),
             audited: OnceLock::new(),

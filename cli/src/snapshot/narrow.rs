@@ -38,6 +38,7 @@
 use std::net::IpAddr;
 
 use clap::Args;
+use ipam::audit::AssignerHints;
 use ipam::store::RowEvent;
 use ipam::{HandleId, StoreError};
 use ipam_inspect::ClusterRead;
@@ -132,6 +133,15 @@ impl Question<'_> {
         )))
     }
 
+    /// Returns what a narrow read lacks. Only all pods show who assigns the addresses, if the few
+    /// leave a doubt.
+    fn need_beyond(&self, loaded: &Loaded) -> Need {
+        if AssignerHints::are_needed(&loaded.cache) {
+            return Need::Everything;
+        }
+        (self.need)(loaded)
+    }
+
     /// Connects to the cluster, and takes the steps until one answers the question.
     fn read_once(&self, args: &ClusterArgs, read: Read<'_>) -> Result<Loaded, Error> {
         let wants_all = self.full.is_some_and(|option| option.full);
@@ -141,7 +151,7 @@ impl Question<'_> {
             self.connect_and_read_subject(args)?
         };
         let need = match (&first, &self.subject) {
-            (Some(loaded), _) => (self.need)(loaded),
+            (Some(loaded), _) => self.need_beyond(loaded),
             (None, Subject::Room(node)) if !wants_all => Need::Room(node.clone()),
             (None, _) => Need::Everything,
         };
@@ -187,7 +197,7 @@ impl Question<'_> {
         let added = none_if_lists_may_work(add_subject(&mut loaded, cluster, &subject))?;
         let is_enough = added.is_some()
             && stands_for_cluster(&loaded, node)
-            && (self.need)(&loaded) == Need::Nothing;
+            && self.need_beyond(&loaded) == Need::Nothing;
         if !is_enough {
             return Ok(None);
         }

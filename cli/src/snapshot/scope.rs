@@ -1,22 +1,20 @@
 //! What Calico's IPAM does in the loaded cluster: whether it assigns the addresses, and to whom it
 //! can give one.
 
-use std::collections::BTreeSet;
-
 use futures::executor::block_on;
+use ipam::StoreError;
 use ipam::audit::{Assigner, AssignerHints, IpamScope};
 use ipam::capacity::Capacity;
-use ipam::model::{BlockKind, Config, ConfigKind, HandleKind, PoolKind};
-use ipam::store::{Kind as _, Scanned, Table};
-use ipam::{BlockCidr, StoreError};
+use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
+use ipam::store::Kind as _;
 use ipam_accounting::facts::{Lookup, NodeId, PodFacts};
 use ipam_accounting::{Evidence as _, Time};
-use ipam_client::networks::configured_assigner;
+use ipam_client::networks::default_network;
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
 use ipam_inspect::scope_of;
 use ipam_objects::capabilities::Feature;
-use ipam_objects::networks::networks_in_files;
+use ipam_objects::networks::{CalicoConfig, networks_in_files};
 
 use super::{ClusterClient, Loaded};
 use crate::Error;
@@ -49,9 +47,10 @@ impl Loaded {
         scope_of(&self.cache, self.dump.missing, &calico, hints)
     }
 
-    /// Takes the user's word for who assigns the addresses, if there is one.
+    /// Takes the user's word for who assigns the addresses, if there is one. The first counts.
     pub(crate) fn state_assigner(&mut self, stated: Option<Assigner>) {
-        if stated.is_some() {
+        if stated.is_some() && self.stated.is_none() {
+            self.stated = stated;
             let mut hints = AssignerHints::default();
             hints.stated = stated;
             self.hints = hints.into();
@@ -60,34 +59,53 @@ impl Loaded {
 
     /// Requires that it is known who assigns the addresses.
     pub(crate) fn require_assigner(&self) -> Result<(), Error> {
-        if self.scope().assigner().is_some() {
+        let scope = self.scope();
+        if scope.assigner().is_some() {
             return Ok(());
         }
-        let why = "it is uncertain who assigns the addresses of pods: if the first file in \
-                   /etc/cni/net.d on a node has the IPAM type calico-ipam, add --assigned-by \
-                   calico, otherwise --assigned-by other";
-        Err(Error::Refused(why.into()))
+        let doubt = scope.describe(&self.cache).unwrap_or_default();
+        let otherwise = if scope.is_statement_contradicted() {
+            "restart these pods"
+        } else {
+            "--assigned-by other"
+        };
+        Err(Error::Refused(format!(
+            "{doubt}; if the first file in /etc/cni/net.d on a node has the IPAM type \
+             calico-ipam, add --assigned-by calico, otherwise {otherwise}"
+        )))
+    }
+
+    /// Returns what the configuration of an installed operator states.
+    pub(crate) fn stated_by_operator(&self) -> Option<Assigner> {
+        let cluster = self.cluster.as_ref()?;
+        let installed = self.installed.clone();
+        let installed = installed.unwrap_or_else(|| cluster.wait(find_operators(cluster)));
+        let mut operators = installed.installations.iter();
+        operators.find_map(|operator| operator.values.assigned_by())
     }
 
     /// Returns what else shows who assigns the addresses. The first call reads it, unless the
-    /// allocations of the pods leave no doubt. What cannot be read shows nothing.
+    /// allocations of the pods leave no doubt.
     pub(super) fn hints(&self) -> &AssignerHints {
         self.hints.get_or_init(|| {
             let mut hints = AssignerHints::default();
             if self.is_narrow() || !AssignerHints::are_needed(&self.cache) {
                 return hints;
             }
-            hints.configured = networks_in_files(&self.dump.requests).assigner();
-            if let Some(cluster) = &self.cluster {
-                let configured = cluster.wait(configured_assigner(&cluster.store));
-                hints.configured = configured.unwrap_or_default();
-                hints.stated = stated_by_operator(cluster);
-            }
+            let calico = self.dump.capabilities();
+            let networks = match &self.cluster {
+                Some(cluster) => cluster.wait(default_network(&cluster.store)).ok(),
+                None => Some(networks_in_files(&self.dump.requests).clone()),
+            };
+            let config = networks.as_ref().map(|found| found.calico_config(&calico));
+            config.unwrap_or(CalicoConfig::Unread).inform(&mut hints);
+            hints.stated = self.stated_by_operator();
             if hints.stated.is_none() && self.scope_with(&hints).of_cluster().is_some() {
-                hints.blocks_of_handles = match &self.cluster {
-                    Some(cluster) => cluster.wait(blocks_of_handles(&cluster.store)),
-                    None => block_on(blocks_of_handles(&self.rows())),
-                };
+                // Handles only ever speak for Calico, so nothing is written for lack of them.
+                drop(match &self.cluster {
+                    Some(cluster) => cluster.wait(hints.read_handles(&cluster.store)),
+                    None => block_on(hints.read_handles(&self.rows())),
+                });
             }
             hints
         })
@@ -142,25 +160,6 @@ impl Loaded {
             .with_config(self.config())
             .with_take_over(takes_over))
     }
-}
-
-/// Returns what the configuration of an installed operator states.
-fn stated_by_operator(cluster: &ClusterClient) -> Option<Assigner> {
-    let installations = cluster.wait(find_operators(cluster)).installations;
-    let mut operators = installations.iter();
-    operators.find_map(|operator| operator.values.assigned_by())
-}
-
-/// Returns the blocks to which handles refer, as far as these can be read.
-async fn blocks_of_handles(store: &impl Table<HandleKind>) -> BTreeSet<BlockCidr> {
-    let mut blocks = BTreeSet::new();
-    let mut take = |scanned: Scanned<HandleKind>| {
-        if let Scanned::Row(handle) = scanned {
-            blocks.extend(handle.value.blocks.into_keys());
-        }
-    };
-    drop(store.scan(&mut take).await);
-    blocks
 }
 
 /// Returns the error of a read, or what kind of cluster it is if the server has no blocks at all.

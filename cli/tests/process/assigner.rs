@@ -170,18 +170,105 @@ fn the_configuration_of_the_operator_states_the_answer() {
     assert_eq!(commands, ["ipamctl adopt --assigned-by=calico"]);
 }
 
+/// Runs `doctor` on a list with these annotations.
+fn examine(objects: &[Value], annotations: &Value) -> (String, String, Option<i32>) {
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
+        "metadata": {"annotations": annotations}});
+    let file = dump(&[]);
+    std::fs::write(&file, list.to_string()).expect("written");
+    run(&["doctor", "--from", name(&file)])
+}
+
+#[test]
+fn a_cluster_that_only_enforces_policy_is_healthy_without_a_statement() {
+    let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=2";
+    let annotations = json!({"ipam-operator/objects": counts});
+    let diagnose = |words| examine(&without_pool().of_type(words).0, &annotations);
+    let (diagnosis, _, status) = diagnose("k8s,operator");
+    assert_eq!(status, Some(0), "{diagnosis}");
+    let (diagnosis, ..) = diagnose("k8s,operator,bgp");
+    assert!(diagnosis.contains("--assigned-by calico"), "{diagnosis}");
+}
+
+#[test]
+fn no_inference_overrules_a_calico_config_that_names_calico() {
+    let elsewhere = || {
+        let with_pool = without_pool().pool("p", "10.9.0.0/16");
+        with_pool.block("10.9.0.0/29", "a", &[])
+    };
+    assert_eq!(assigner(&elsewhere()), "other");
+    assert_eq!(
+        assigner(&elsewhere().configured("calico-ipam")),
+        "uncertain"
+    );
+}
+
+/// Adds a pod with an allocation from `upgrade-ipam`, or with one from Calico's plugin.
+fn with_served_pod(is_from_plugin: bool) -> Cluster {
+    let mut owner = json!({"namespace": "ns", "pod": "kept", "node": "a"});
+    if is_from_plugin {
+        owner["timestamp"] = "2026-01-01 00:00:00 +0000 UTC".into();
+    }
+    let gone = json!({"namespace": "ns", "pod": "gone", "node": "a"});
+    let container = json!({"spec": {"containers": [{"name": "c", "image": "i"}]}});
+    ambiguous()
+        .block("10.0.1.8/29", "a", &[owner, gone])
+        .pod("kept", "a", "10.0.1.8")
+        .with(container.clone())
+        .pod("new", "a", "10.0.1.9")
+        .with(container)
+}
+
+#[test]
+fn an_allocation_by_calicos_plugin_contradicts_the_statement_of_another_ipam() {
+    let stated = ["--assigned-by", "other"];
+    Diagnosed::of(&with_served_pod(false), &stated).needs(&[]);
+    let found = Diagnosed::of(&with_served_pod(true), &stated);
+    let commands = found.needs(&[UNKNOWN]).commands();
+    let (command, _) = commands[0].split_once(" --from").expect("a dump");
+    assert_eq!(command, "ipamctl doctor --assigned-by calico");
+    assert_eq!(commands[0].matches("--assigned-by").count(), 1);
+}
+
+#[test]
+fn no_command_states_an_uncertain_source_as_a_fact() {
+    let file = dump(&ambiguous().waiting("w", "a").complete().0);
+    for command in [&["doctor"][..], &["stuck"], &["room"], &["drain", "p"]] {
+        let (out, ..) = run(&[command, &["--from", name(&file)]].concat());
+        let out = Vec::from_iter(out.split_whitespace()).join(" ");
+        assert!(!out.is_empty(), "{command:?}");
+        for claim in [
+            "pods get their addresses from host",
+            "pod gets its",
+            "No node gets",
+            "pods get addresses",
+        ] {
+            assert!(!out.contains(claim), "{out}");
+        }
+    }
+}
+
+#[test]
+fn explain_takes_the_answer_from_its_configuration() {
+    let file = dump(&ambiguous().complete().0);
+    let advises_adoption = |answer: &str| {
+        let config = dump(&[]);
+        let content = json!({"apiVersion": "ipam-operator/v1", "kind": "OperatorConfig",
+            "datastore": {"assignedBy": answer}});
+        std::fs::write(&config, content.to_string()).expect("written");
+        let options = ["--from", name(&file), "--config", name(&config)];
+        let (out, notes, _) = run(&[&["explain", "10.0.1.2"][..], &options].concat());
+        (out + &notes).contains("ipamctl adopt")
+    };
+    assert_eq!(["calico", "other"].map(advises_adoption), [true, false]);
+}
+
 #[test]
 fn a_dump_that_records_empty_kinds_is_examined() {
     let error = "stat /var/lib/calico/nodename: no such file or directory";
     let waiting = Cluster::new("v3.31.0").node("a").waiting("w", "a");
     let objects = waiting.failing("w", error).0;
-    let examine = |annotations: Value| {
-        let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
-            "metadata": {"annotations": annotations}});
-        let file = dump(&[]);
-        std::fs::write(&file, list.to_string()).expect("written");
-        run(&["doctor", "--from", name(&file)])
-    };
+    let examine = |annotations| examine(&objects, &annotations);
     let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=1";
     let (diagnosis, notes, status) = examine(json!({"ipam-operator/objects": counts}));
     assert_eq!(status, Some(2), "{notes}");
@@ -195,6 +282,17 @@ async fn lab(cluster: &Cluster) -> Lab {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     plane.fill(name(&dump(&cluster.complete().0))).await;
     Lab::over(plane).await
+}
+
+/// Creates the Deployment of an operator that states an answer.
+async fn install_operator(lab: &Lab, answer: &str) {
+    let labels = json!({"app": "o"});
+    let container = json!({"name": "ipam-operator", "image": "i",
+        "args": ["run", format!("--assigned-by={answer}")]});
+    let operator = json!({"metadata": {"name": "o"}, "spec": {"selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}}});
+    let path = "/apis/apps/v1/namespaces/kube-system/deployments";
+    create(&lab.plane.client().await, path, &operator).await;
 }
 
 /// Runs a printed command, and returns its result.
@@ -254,13 +352,7 @@ async fn a_cluster_answers_through_calico_config_or_its_operator() {
     let plan = lab.session(&["adopt --dry-run"]);
     assert!(plan.contains("Nothing to adopt"), "{plan}");
 
-    let labels = json!({"app": "o"});
-    let container = json!({"name": "ipam-operator", "image": "i",
-        "args": ["run", "--assigned-by=calico"]});
-    let operator = json!({"metadata": {"name": "o"}, "spec": {"selector": {"matchLabels": labels},
-        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}}});
-    let path = "/apis/apps/v1/namespaces/kube-system/deployments";
-    create(&client, path, &operator).await;
+    install_operator(&lab, "calico").await;
     let plan = follow(&step(&diagnose(&lab), UNALLOCATED, ""), &["--dry-run"]);
     assert_eq!(plan["items"][0]["result"], "would-adopt", "{plan:#}");
 }
@@ -269,7 +361,7 @@ async fn a_cluster_answers_through_calico_config_or_its_operator() {
 #[ignore = "needs tests/tools"]
 async fn a_lost_pool_without_blocks_and_tunnels_is_restored_after_the_answer() {
     let without_ranges = without_pool().change("Node", json!({"spec": {"podCIDR": ""}}));
-    let lab = lab(&without_ranges).await;
+    let lab = lab(&without_ranges.of_type("k8s,bgp")).await;
     let uncertain = diagnose(&lab);
     assert_healthy(&follow(&step(&uncertain, UNKNOWN, "host-local"), &[]));
 
@@ -289,4 +381,25 @@ async fn a_lost_pool_without_blocks_and_tunnels_is_restored_after_the_answer() {
     follow(adoption, &["--yes"]);
     let allocated = Vec::from_iter(lab.allocated().await.iter().map(ToString::to_string));
     assert_eq!(allocated, ["10.0.1.2", "10.0.1.3"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn doctor_finds_an_operator_whose_statement_is_outdated() {
+    let lab = Lab::new(ApiGroup::V1).await;
+    install_operator(&lab, "other").await;
+    step(&diagnose(&lab), UNKNOWN, "calico-ipam");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn nothing_leads_to_an_adoption_that_calico_config_rules_out() {
+    let lab = lab(&with_served_pod(false).configured("host-local")).await;
+    let answers = lab.session(&["explain 10.0.1.9", "show --ip 10.0.1.9"]);
+    assert!(!answers.contains("ipamctl adopt"), "{answers}");
+
+    let may_not_get = crate::narrow::lister(&lab.plane).await;
+    let (_, notes, status) = run(&["adopt", "--yes", "--kubeconfig", &may_not_get]);
+    assert_eq!(status, Some(1), "{notes}");
+    assert!(notes.contains("calico-config could not be read"), "{notes}");
 }

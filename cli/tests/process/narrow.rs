@@ -234,7 +234,7 @@ fn room_of_one_node_agrees(proxy: &Proxy) {
 }
 
 /// Returns the kubeconfig of a user who may list everything, and nothing else.
-async fn lister(plane: &ControlPlane) -> String {
+pub async fn lister(plane: &ControlPlane) -> String {
     let (client, rbac) = (plane.client().await, "/apis/rbac.authorization.k8s.io/v1");
     let account = json!({"metadata": {"name": "lister"}});
     create(

@@ -14,6 +14,7 @@ use crate::execute::index_repair::{IndexRepair, Repairs};
 use crate::execute::report::Failure;
 use crate::observe::events::{self, EventReason, Regarding};
 use crate::observe::log;
+use crate::observe::snapshot::StateSnapshot;
 
 impl Observer {
     /// Reports a finished audit. Each kind of finding in `new` is logged with its number of
@@ -141,20 +142,24 @@ fn is_inconsistency(kind: AnyFindingKind) -> bool {
     )
 }
 
-/// Returns the number of findings of the last audit, by kind.
-pub(super) fn findings(index_repair: &IndexRepair) -> Samples {
+/// Returns the number of findings of the last audit, by kind. That it is uncertain who assigns the
+/// addresses needs no audit.
+pub(super) fn findings(state: &StateSnapshot<'_>) -> Samples {
     let mut out = Samples::default();
-    let Some(at) = index_repair.at else {
-        return out;
-    };
-    out.set(&series::LAST_AUDIT, &[], at.timestamp() as f64);
+    let index_repair = state.index_repair;
+    if let Some(at) = index_repair.at {
+        out.set(&series::LAST_AUDIT, &[], at.timestamp() as f64);
+    }
     for kind in AnyFindingKind::all() {
-        let n = index_repair.findings().filter(|f| f.kind == kind).count();
-        out.count(
-            &series::FINDINGS,
-            &[kind.name(), &kind.severity().to_string()],
-            n as u64,
-        );
+        let n = if kind == AnyFindingKind::AssignerUnknown {
+            usize::from(state.view.scope().assigner().is_none())
+        } else {
+            index_repair.findings().filter(|f| f.kind == kind).count()
+        };
+        if n > 0 || index_repair.at.is_some() {
+            let labels = [kind.name(), &kind.severity().to_string()];
+            out.count(&series::FINDINGS, &labels, n as u64);
+        }
     }
     out
 }

@@ -70,22 +70,12 @@ fn may_leave_blocks_unfinished(step: &Result<AdoptionStep, ThreadError>) -> bool
 
 impl Operator {
     fn may_adopt(&self) -> bool {
-        self.config.adopt && self.view.gate().is_ok() && self.policy().writes()
+        let is_decided = !self.awaits_hints && self.assigner.is_some();
+        self.config.adopt && is_decided && self.view.gate().is_ok() && self.policy().writes()
     }
 
     fn survey(&self, ips: impl Iterator<Item = IpAddr>) -> Survey {
         adoption::survey_of(&self.view.cache, self.view.missing, &self.view.scope(), ips)
-    }
-
-    /// Looks at all addresses again if the decision about who assigns them has changed. An audit
-    /// reports that it is uncertain, or reads the handles that decide it.
-    pub(super) fn follow_assigner(&mut self) {
-        let assigner = self.view.scope().assigner();
-        if std::mem::replace(&mut self.assigner, assigner) != assigner {
-            self.view.unallocated.mark_all();
-            self.view.unallocated.expire();
-            self.index_repair.expire();
-        }
     }
 
     /// Returns the addresses that are due for a second read, as the cache shows them.

@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use futures::{FutureExt as _, TryFutureExt as _};
-use ipam::audit::{AnyFinding, Assigner, AuditSnapshot, Severity};
+use ipam::audit::{AnyFinding, AssignerHints, AuditSnapshot, Severity};
 use ipam::error::chain;
 use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_client::KubeStore;
-use ipam_client::networks::configured_assigner;
+use ipam_client::networks::default_network;
 use ipam_inspect::adoption::FindingReview;
 use ipam_inspect::confirm::{Confirmed, Suspects};
 use ipam_inspect::named_pools::NamedPools;
+use ipam_objects::networks::Networks;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
@@ -48,10 +49,12 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// What the thread of an audit has done.
 #[derive(Debug)]
 pub(super) enum AuditStep {
+    /// Only what shows who assigns the addresses was read.
+    Hints(AssignerHints),
     /// The rows were read from memory.
     Read(Box<AuditSnapshot>),
     /// The rows, the namespaces and `calico-config` of this cluster were read.
-    ReadLive(Box<AuditSnapshot>, NamedPools, Option<Assigner>, KubeStore),
+    ReadLive(Box<AuditSnapshot>, NamedPools, Networks, KubeStore),
     /// The objects of the findings were read again.
     Confirmed(Confirmed),
 }
@@ -96,12 +99,14 @@ impl Operator {
         context.observer.status.step("auditing");
         let now = context.clocks.both();
         match read {
+            Ok(AuditStep::Hints(hints)) => self.learn_hints(hints, now.steady),
             Ok(AuditStep::Read(snapshot)) => {
                 self.observe_audit(&snapshot, now, &mut context.observer)
             }
-            Ok(AuditStep::ReadLive(snapshot, named_pools, configured, cluster)) => {
+            Ok(AuditStep::ReadLive(snapshot, named_pools, networks, cluster)) => {
                 self.view.named_pools = named_pools;
-                self.view.hints.configured = configured;
+                let calico_config = networks.calico_config(self.view.capabilities());
+                calico_config.inform(&mut self.view.hints);
                 self.learn_handles(&snapshot);
                 // Each watch lags by another time, so the cache shows no single moment either.
                 let found = self.view.findings(&snapshot, now.wall);
@@ -201,7 +206,13 @@ impl Operator {
             let delay = self.config.audit_interval / STANDBY_DELAY_DIVISOR;
             self.index_repair.delay_first(now.steady + delay);
         }
-        if wanted && self.audit.is_none() && self.index_repair.due(now.steady) {
+        let is_due = self.audit.is_none() && self.index_repair.due(now.steady);
+        if is_due
+            && (self.awaits_hints || !wanted)
+            && let Some(cluster) = source.cluster()
+        {
+            self.start_audit_step(self.read_hints(cluster), context);
+        } else if is_due && wanted {
             let store = ipam.store().clone();
             let step = match source.cluster() {
                 Some(cluster) => {
@@ -210,12 +221,12 @@ impl Operator {
                     let calico = self.view.capabilities().clone();
                     async move {
                         let named_pools = NamedPools::read(&cluster, &calico).await?;
-                        let configured = configured_assigner(&cluster).await?;
+                        let networks = default_network(&cluster).await?;
                         let snapshot = AuditSnapshot::read_once(&store, bad, missing).await?;
                         Ok(AuditStep::ReadLive(
                             snapshot.into(),
                             named_pools,
-                            configured,
+                            networks,
                             cluster,
                         ))
                     }

@@ -86,6 +86,7 @@ impl Cluster {
                     let ipam = Ipam::new(KubeStore::new(own.clone(), group), SystemClock)
                         .with_in_flight(context.config.max_in_flight);
                     let mut operator = Operator::new(View::live(), &context.config);
+                    operator.await_hints();
                     operator.view.group = Some(group);
                     operator.view.me.clone_from(&self.me);
                     operator.ledger.journal = context.leadership.journal().clone();

@@ -68,7 +68,8 @@ impl Session {
         )?;
         view.cache.set_services(dump.services.clone());
         view.named_pools = NamedPools::of(&dump.requests);
-        view.hints.configured = networks_in_files(&dump.requests).assigner();
+        let calico_config = networks_in_files(&dump.requests).calico_config(view.capabilities());
+        calico_config.inform(&mut view.hints);
         view.group = dump.group;
         view.missing = dump.missing;
         let feed = MemFeed::of(&dump);

@@ -482,7 +482,7 @@ items:
         let mut running = Running::start(command.args(["--assigned-by", answer]));
         let address = running.address();
         let mut pages = (0..100_000).filter_map(|_| Some(get(&address, "/metrics")?.1));
-        let page = pages.find(|page| page.contains("ipam_findings{"));
+        let page = pages.find(|page| page.contains("\nipam_findings_last_audit"));
         let page = page.expect("an audit");
         let found = page.lines().filter(|line| !line.ends_with(" 0"));
         let kinds =

@@ -1,6 +1,7 @@
 //! Tests the built binary on dumps and on live clusters.
 
 mod allocator;
+mod assigner;
 mod chart;
 mod churn;
 mod commands;

@@ -1,7 +1,6 @@
 //! The CNI configurations that a cluster stores.
 
 use ipam::StoreError;
-use ipam::audit::Assigner;
 use ipam::store::Freshness;
 use ipam_objects::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONFIG_MAP, Networks};
 use serde_json::{Map, Value};
@@ -38,15 +37,19 @@ pub async fn readable_networks(store: &KubeStore) -> (Networks, Vec<StoreError>)
     (all, errors)
 }
 
-/// Returns who assigns the addresses according to the ConfigMap of Calico's manifests.
+/// Reads only the ConfigMap of Calico's manifests. Without the permission, it counts as unread.
 ///
 /// # Errors
 /// It exists, and cannot be read for another reason than a missing permission.
-pub async fn configured_assigner(store: &KubeStore) -> Result<Option<Assigner>, StoreError> {
+pub async fn default_network(store: &KubeStore) -> Result<Networks, StoreError> {
+    let mut none = Networks::default();
     match calico_config(store).await {
-        Ok(found) => Ok(found.assigner()),
-        Err(StoreError::Absent | StoreError::NotServed(_) | StoreError::Forbidden(_)) => Ok(None),
-        Err(e) => Err(e),
+        Err(StoreError::Absent | StoreError::NotServed(_)) => Ok(none),
+        Err(StoreError::Forbidden(_)) => {
+            none.unread.insert(CONFIG_MAP.into());
+            Ok(none)
+        }
+        read => read,
     }
 }
 

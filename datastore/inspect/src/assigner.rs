@@ -22,9 +22,5 @@ pub(crate) fn installation(calico: &Capabilities, hints: &AssignerHints) -> Inst
     installation.is_canal = calico.is_canal();
     installation.uses_bgp = uses_bgp(calico);
     installation.hints = hints.clone();
-    // The Tigera operator does not use `calico-config`, but manifests may have left one.
-    if calico.is_operator_managed() {
-        installation.hints.configured = None;
-    }
     installation
 }

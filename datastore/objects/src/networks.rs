@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipam::audit::Assigner;
+use ipam::audit::{Assigner, AssignerHints};
 use serde_json::{Deserializer, Map, Value, json};
 
+use crate::capabilities::Capabilities;
 use crate::facts::{NETWORKS, address};
 use crate::requests::{PodRequests, RequestAnnotations};
 
@@ -56,6 +57,28 @@ pub struct Networks {
     pub configs: BTreeSet<NetworkConfig>,
     /// Kinds that may name a pool, and that the reader was not allowed to read.
     pub unread: BTreeSet<String>,
+}
+
+/// What is known of the ConfigMap [`CALICO_CONFIG`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CalicoConfig<'a> {
+    /// There is none that counts.
+    Unused,
+    /// It would count, but could not be read.
+    Unread,
+    /// The nodes get this configuration.
+    InUse(&'a NetworkConfig),
+}
+
+impl CalicoConfig<'_> {
+    /// Replaces what hints say about the ConfigMap.
+    pub fn inform(self, hints: &mut AssignerHints) {
+        hints.is_config_unread = self == Self::Unread;
+        hints.configured = match self {
+            Self::InUse(config) => config.assigner(),
+            Self::Unused | Self::Unread => None,
+        };
+    }
 }
 
 /// Returns the CNI configurations that the files of a dump contain.
@@ -118,6 +141,18 @@ fn assigned_families(config: &str) -> Option<[bool; 2]> {
 }
 
 impl NetworkConfig {
+    fn assigner(&self) -> Option<Assigner> {
+        let mut types = IPAM_TYPES.into_iter();
+        let named = types.find(|(name, _)| Some(*name) == self.ipam_type);
+        named.map(|(_, assigner)| assigner)
+    }
+
+    fn says_the_same_as(&self, other: &Self) -> bool {
+        self.ipam_type == other.ipam_type
+            && self.pools == other.pools
+            && self.families == other.families
+    }
+
     /// Returns an object for a dump, which has nothing of the configuration but its IPAM, pools and
     /// families.
     fn to_object(&self) -> Value {
@@ -177,14 +212,18 @@ impl Networks {
         Some(found)
     }
 
-    /// Returns who assigns the addresses according to [`CALICO_CONFIG`]. A dump may have several
-    /// ConfigMaps of that name, which must then agree.
-    pub fn assigner(&self) -> Option<Assigner> {
-        let maps = self.configs.iter().filter(|c| c.kind == CONFIG_MAP);
-        let named = Vec::from_iter(maps.map(|config| config.ipam_type));
-        let is_agreed = |name| !named.is_empty() && named.iter().all(|n| *n == Some(name));
-        let agreed = IPAM_TYPES.into_iter().find(|(name, _)| is_agreed(*name));
-        agreed.map(|(_, assigner)| assigner)
+    /// Returns whether [`CALICO_CONFIG`] counts. The Tigera operator does not use it, although
+    /// manifests may have left one. A dump may have several of that name, which must then agree.
+    pub fn calico_config(&self, calico: &Capabilities) -> CalicoConfig<'_> {
+        if calico.is_operator_managed() {
+            return CalicoConfig::Unused;
+        }
+        let mut maps = self.configs.iter().filter(|c| c.kind == CONFIG_MAP);
+        match maps.next() {
+            Some(first) if maps.all(|c| c.says_the_same_as(first)) => CalicoConfig::InUse(first),
+            None if self.unread.contains(CONFIG_MAP) => CalicoConfig::Unread,
+            _ => CalicoConfig::Unused,
+        }
     }
 
     /// Adds what further objects say.
@@ -290,7 +329,10 @@ mod tests {
         let objects = whole.to_objects();
         assert!(!json!(objects).to_string().contains("secret"));
         assert_eq!(whole.configs.len(), 3);
-        assert_eq!(whole.assigner(), Some(Assigner::Other));
+        let mut hints = AssignerHints::default();
+        let calico = Capabilities::default();
+        whole.calico_config(&calico).inform(&mut hints);
+        assert_eq!(hints.configured, Some(Assigner::Other));
         assert_eq!(read(&objects), whole);
     }
 }

@@ -186,9 +186,13 @@ fn other_ipam(input: &DrainInput<'_>, pool: &Drained) -> Option<String> {
     let mut ranges = nodes.flat_map(|facts| &facts.host.pod_cidrs);
     let is_used = ranges.any(|range| overlap(*range, pool.cidr))
         || cache.reported().any(|(ip, _)| pool.contains(ip));
+    let get = match input.facts.scope.assigner() {
+        Some(_) => "get",
+        None => "seem to get",
+    };
     is_used.then(|| {
         format!(
-            "pods get addresses of the pool from {}, not from Calico's IPAM, so a restart does not \
+            "pods {get} addresses of the pool from {}, not from Calico's IPAM, so a restart does not \
              move them, and the pool decides about their routes and NAT",
             other.name()
         )

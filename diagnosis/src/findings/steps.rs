@@ -41,7 +41,7 @@ impl Remedies<'_> {
     /// Returns the steps that end a cause if it is the only one.
     fn own_steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
         match cause {
-            Cause::AssignerUnknown => crate::assigner::steps(),
+            Cause::AssignerUnknown => crate::assigner::steps(&self.facts),
             Cause::SharedAddress => self.restart_strangers(findings),
             Cause::Unallocated => crate::unprotected::steps(&self.facts, findings),
             Cause::BlockSize => self.close_pools(names(findings)),

@@ -133,7 +133,7 @@ impl<'a> Attempts<'a> {
             let condition = "that is inferred from the running pods, and if the node uses \
                              Calico's IPAM, the pod gets no address";
             return Tried::Other(
-                Cause::other_ipam(pod, other).with_shortage_if(condition, refusal),
+                Cause::other_ipam(self.facts, pod, other).with_shortage_if(condition, refusal),
             );
         }
         let request = match &pod.request {

@@ -142,9 +142,11 @@ impl Cause {
     }
 
     /// Returns the cause for a pod that does not get its address from Calico's IPAM.
-    pub fn other_ipam(pod: &Pod<'_>, other: OtherIpam) -> Self {
+    pub fn other_ipam(facts: &Facts<'_>, pod: &Pod<'_>, other: OtherIpam) -> Self {
+        let is_certain = other == OtherIpam::VirtualNode || facts.scope.assigner().is_some();
+        let gets = if is_certain { "gets" } else { "seems to get" };
         let source = format!(
-            "the pod gets its address from {}, not from Calico's IPAM",
+            "the pod {gets} its address from {}, not from Calico's IPAM",
             other.name()
         );
         let key = match pod.request {

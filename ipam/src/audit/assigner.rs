@@ -4,22 +4,24 @@
 //! the same whether another IPAM serves them or Calico's has lost its blocks, so the evidence is
 //! weighed in this order:
 //!
-//! 1. What the user states.
+//! 1. What the user states. Allocations that contradict "another IPAM" make it uncertain.
 //! 2. A handle or confirmed affinity of a missing block whose addresses pods use: Calico.
 //! 3. `calico-config` names host-local, and the pods agree: host-local. Allocations that
 //!    `upgrade-ipam` has copied from host-local do not contradict it.
 //! 4. A pod has an allocation, or most addresses point to no other source: Calico.
-//! 5. No lost block can have held the addresses: the other source.
+//! 5. No lost block can have held the addresses: the other source, unless `calico-config` names
+//!    Calico's IPAM.
 //! 6. `calico-config` names Calico's IPAM, or a tunnel has lost its block in a pod CIDR: Calico.
 //! 7. Canal: the other source.
 //!
-//! Otherwise, it is uncertain. No answer changes which addresses are leaked.
+//! Otherwise, it is uncertain. So is Calico where an unread `calico-config` could have decided by
+//! rule 3. No answer changes which addresses are leaked.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
-use ipam_accounting::facts::{NodeId, PodFacts, PodId};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::RowState;
 use ipam_accounting::set::{Ranges, addr_at};
 use ipnet::IpNet;
@@ -29,7 +31,10 @@ use super::nodes::Installation;
 use super::read::AuditSnapshot;
 use super::scope::{IpamScope, OtherIpam, is_served, primary};
 use super::unclear::MissingKinds;
+use crate::StoreError;
 use crate::ids::BlockCidr;
+use crate::model::HandleKind;
+use crate::store::{Scanned, Table};
 
 /// Who assigns the addresses of pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +70,8 @@ pub struct AssignerHints {
     pub stated: Option<Assigner>,
     /// What the ConfigMap `calico-config` names, if the installation uses it.
     pub configured: Option<Assigner>,
+    /// Whether the installation may use that ConfigMap, and it has not been read.
+    pub is_config_unread: bool,
     /// Blocks to which handles refer. Only those that do not exist matter.
     pub blocks_of_handles: BTreeSet<BlockCidr>,
 }
@@ -84,6 +91,20 @@ impl AssignerHints {
             has_served = has_served || is_served(cluster, pod, facts);
         }
         has_pods && !has_served
+    }
+
+    /// Adds the blocks to which the handles of a store refer.
+    ///
+    /// # Errors
+    /// The handles cannot be listed.
+    pub async fn read_handles(&mut self, store: &impl Table<HandleKind>) -> Result<(), StoreError> {
+        let mut take = |scanned: Scanned<HandleKind>| {
+            if let Scanned::Row(handle) = scanned {
+                let blocks = handle.value.blocks.into_keys();
+                self.blocks_of_handles.extend(blocks);
+            }
+        };
+        store.scan(&mut take).await
     }
 
     /// Returns the same hints with the handles that an audit has read.
@@ -110,8 +131,33 @@ pub(super) enum Decision {
     Other(OtherIpam),
     /// The user has said so, which holds for all addresses of pods.
     StatedOther(OtherIpam),
-    /// The addresses fit this source, but also Calico's IPAM after the loss of its blocks.
-    Uncertain(OtherIpam),
+    /// This source seems to assign the addresses, but Calico's IPAM may.
+    Uncertain(OtherIpam, Doubt),
+}
+
+/// Why it is uncertain who assigns the addresses.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Doubt {
+    /// The addresses also fit Calico's IPAM after the loss of its blocks.
+    LostBlocks,
+    /// `calico-config` names Calico's IPAM.
+    Configured,
+    /// Only `calico-config` could rule the other source out.
+    UnreadConfig,
+    /// The user has stated another IPAM, but Calico's has served a running pod.
+    Contradicted,
+}
+
+impl Doubt {
+    /// Returns the reason as a clause.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::LostBlocks => "it looks the same if Calico's IPAM has lost its blocks",
+            Self::Configured => "the ConfigMap calico-config names Calico's IPAM",
+            Self::UnreadConfig => "the ConfigMap calico-config could not be read",
+            Self::Contradicted => "running pods have allocations of Calico's IPAM",
+        }
+    }
 }
 
 /// Returns the pods that have a network, each with its first address.
@@ -156,7 +202,7 @@ impl Inquiry<'_> {
         let hints = &self.installation.hints;
         match hints.stated {
             Some(Assigner::Calico) => return Decision::Calico,
-            Some(Assigner::Other) => return Decision::StatedOther(self.census().commonest()),
+            Some(Assigner::Other) => return self.weigh_stated_other(),
             None => {}
         }
         let holds = &self.cluster.holds;
@@ -166,17 +212,48 @@ impl Inquiry<'_> {
         if hints.configured == Some(Assigner::Other) && self.do_pods_fit_host_local() {
             return Decision::Other(OtherIpam::HostLocal);
         }
+        match self.infer() {
+            Decision::Calico if hints.is_config_unread && self.do_pods_fit_host_local() => {
+                Decision::Uncertain(OtherIpam::HostLocal, Doubt::UnreadConfig)
+            }
+            inferred => inferred,
+        }
+    }
+
+    /// Accepts the statement unless Calico's plugin has allocated the address of a running pod.
+    fn weigh_stated_other(&self) -> Decision {
+        let other = self.census().commonest();
+        let has_own_allocation = |(pod, _, ip)| {
+            let mut slots = self.cluster.allocations_at(ip);
+            slots.any(|(_, _, slot)| {
+                slot.class() == OwnerClass::Pod(pod) && slot.recorded().is_some()
+            })
+        };
+        if self.pods().any(has_own_allocation) {
+            Decision::Uncertain(other, Doubt::Contradicted)
+        } else {
+            Decision::StatedOther(other)
+        }
+    }
+
+    /// Applies the rules from 4 on.
+    fn infer(&self) -> Decision {
         let Some(other) = self.apparent_source() else {
             return Decision::Calico;
         };
+        let is_configured = self.installation.hints.configured == Some(Assigner::Calico);
         if !self.may_blocks_be_lost() {
-            Decision::Other(other)
-        } else if hints.configured == Some(Assigner::Calico) || self.has_tunnel_lost_its_block() {
+            if is_configured {
+                Decision::Uncertain(other, Doubt::Configured)
+            } else {
+                Decision::Other(other)
+            }
+        } else if is_configured || self.has_tunnel_lost_its_block() {
             Decision::Calico
         } else if self.installation.is_canal {
             Decision::Other(other)
         } else {
-            Decision::Uncertain(other)
+            Decision::Uncertain(other, Doubt::LostBlocks)
         }
     }
 
@@ -249,13 +326,12 @@ impl Inquiry<'_> {
     }
 
     /// Returns whether the address of a pod that points to another source may be Calico's all the
-    /// same: it lies in a pool, or Calico routes although the family has no pool.
+    /// same: it lies in a pool, or Calico has BGP or a tunnel although the family has no pool.
     fn may_blocks_be_lost(&self) -> bool {
         let cluster = self.cluster;
         let pools: Vec<IpNet> = cluster.tracker.pools().filter_map(|p| p.2).collect();
         let mut nodes = cluster.live_nodes().filter_map(|n| cluster.node_facts(n));
-        let routes = self.installation.uses_bgp
-            || nodes.any(|node| node.host.has_calico_node || !node.tunnels.is_empty());
+        let routes = self.installation.uses_bgp || nodes.any(|node| !node.tunnels.is_empty());
         self.pods().any(|(_, facts, ip)| {
             let is_in_pool = pools.iter().any(|pool| pool.contains(&ip));
             let has_pool = pools.iter().any(|p| p.addr().is_ipv4() == ip.is_ipv4());

@@ -32,7 +32,7 @@ use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::set::Ranges;
 
-use super::assigner::{Assigner, Decision, Inquiry};
+use super::assigner::{Assigner, Decision, Doubt, Inquiry};
 use super::join_first_names;
 use super::nodes::Installation;
 use super::unclear::MissingKinds;
@@ -232,7 +232,12 @@ impl IpamScope {
 
     /// Returns whether the user has stated that another IPAM assigns the addresses.
     pub(super) fn is_stated_other(&self) -> bool {
-        matches!(self.decision, Decision::StatedOther(_))
+        matches!(self.decision, Decision::StatedOther(_)) || self.is_statement_contradicted()
+    }
+
+    /// Returns whether another IPAM is stated, although Calico's has served a running pod.
+    pub fn is_statement_contradicted(&self) -> bool {
+        matches!(self.decision, Decision::Uncertain(_, Doubt::Contradicted))
     }
 
     /// Returns whether a node itself shows that Calico's IPAM does not serve its pods: it is virtual,
@@ -287,7 +292,7 @@ impl IpamScope {
         match self.decision {
             Decision::Calico => Some(Assigner::Calico),
             Decision::Other(_) | Decision::StatedOther(_) => Some(Assigner::Other),
-            Decision::Uncertain(_) => None,
+            Decision::Uncertain(..) => None,
         }
     }
 
@@ -296,9 +301,9 @@ impl IpamScope {
     pub fn of_cluster(&self) -> Option<OtherIpam> {
         match self.decision {
             Decision::Calico => None,
-            Decision::Other(other) | Decision::StatedOther(other) | Decision::Uncertain(other) => {
-                Some(other)
-            }
+            Decision::Other(other)
+            | Decision::StatedOther(other)
+            | Decision::Uncertain(other, _) => Some(other),
         }
     }
 
@@ -314,11 +319,14 @@ impl IpamScope {
     /// Returns one sentence that says which pods are outside the scope and what follows from that;
     /// `None` if there are none.
     pub fn describe(&self, cluster: &Inventory) -> Option<String> {
-        if let Decision::Uncertain(other) = self.decision {
+        if let Decision::Uncertain(other, doubt) = self.decision {
+            let claim = match doubt {
+                Doubt::Contradicted => "another IPAM is stated to assign the addresses".into(),
+                _ => format!("pods seem to get their addresses from {}", other.name()),
+            };
             return Some(format!(
-                "pods seem to get their addresses from {}, but that is uncertain: it looks the \
-                 same if Calico's IPAM has lost its blocks",
-                other.name()
+                "{claim}, but that is uncertain: {}",
+                doubt.reason()
             ));
         }
         if let Some(other) = self.of_cluster() {

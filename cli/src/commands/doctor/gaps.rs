@@ -3,7 +3,7 @@
 use ipam_accounting::inventory::{ServiceState, Trust};
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Area, Forecast, Gap, Operator};
-use ipam_objects::networks::{CALICO_CONFIG, CONFIG_MAP, networks_in_files};
+use ipam_objects::networks::{CALICO_CONFIG, CalicoConfig, networks_in_files};
 
 use crate::snapshot::{Loaded, NotJudged};
 
@@ -44,9 +44,8 @@ pub(super) fn gaps(loaded: &Loaded, operator: &Operator, forecast: &Forecast<'_>
 
 fn of_room(loaded: &Loaded) -> NotJudged {
     let mut not_judged = loaded.not_judged(OF_ROOM);
-    let unread = &networks_in_files(&loaded.dump.requests).unread;
-    // Calico's operator does not use the ConfigMap.
-    if unread.contains(CONFIG_MAP) && !loaded.capabilities().is_operator_managed() {
+    let networks = networks_in_files(&loaded.dump.requests);
+    if networks.calico_config(loaded.capabilities()) == CalicoConfig::Unread {
         let phrase = format!("whether the ConfigMap {CALICO_CONFIG} names pools");
         not_judged.0.push(phrase);
     }

@@ -143,6 +143,19 @@ async fn addresses_that_were_dismissed_return_when_calico_is_stated() {
     assert_eq!(due(&mut test), ["10.0.0.2"]);
 }
 
+#[tokio::test]
+async fn nothing_is_adopted_before_the_hints_are_read() {
+    let (mut test, _) = operator();
+    test.operator.await_hints();
+    assert!(due_adoption(&mut test).await.is_none());
+    let now = test.context.clocks.both().steady;
+    test.operator
+        .learn_hints(ipam::audit::AssignerHints::default(), now);
+    let due = due_adoption(&mut test).await.expect("an adoption");
+    let wanted = Vec::from_iter(due.wanted.iter().map(ToString::to_string));
+    assert_eq!(wanted, ["10.0.0.1", "10.0.0.64", "10.0.0.65"]);
+}
+
 /// Runs a pass, lets the suspects settle, and reads them again. Returns what is to be adopted.
 async fn due_adoption(test: &mut Loop) -> Option<DueAdoption> {
     test.pass().await;
