@@ -133,7 +133,8 @@ impl Shortage<'_> {
     }
 }
 
-/// Returns whether a Service waits for any address of a family. Its cluster IPs show its families.
+/// Returns whether a Service waits for Calico to give it any address of a family. Its cluster IPs
+/// show its families.
 fn waits_for(service: &ServiceFacts, family: Family) -> bool {
     let has_family = match &service.cluster_ips[..] {
         [] => family == Family::V4,
@@ -141,6 +142,8 @@ fn waits_for(service: &ServiceFacts, family: Family) -> bool {
     };
     service.is_load_balancer
         && has_family
+        && !service.has_other_class
+        && !service.has_host_name
         && service.ingress.is_empty()
         && service.annotated_addresses.is_empty()
 }

@@ -52,6 +52,8 @@ pub struct Leak {
     pub young_until: Option<Time>,
     /// Whether Calico's controller releases it although the operator or `ipamctl` holds it back.
     pub is_released_despite_hold: bool,
+    /// Whether that ends once the releases of the controller are switched off.
+    is_kept_by_switch_off: bool,
     /// Whether its node has left in a mass departure.
     has_left_en_masse: bool,
 }
@@ -124,6 +126,7 @@ impl<'a> Forecast<'a> {
             fate_if_enforced: fate_under(&leak, &enforcing),
             young_until: young.until(cache, leak.at).filter(|until| now < *until),
             is_released_despite_hold: false,
+            is_kept_by_switch_off: false,
             has_left_en_masse: leak.has_left_en_masse,
         });
         let mut leaks = Vec::from_iter(leaks);
@@ -293,8 +296,14 @@ impl<'a> Forecast<'a> {
             }
             _ => release(""),
         };
-        if leaks.iter().any(|leak| leak.is_released_despite_hold) {
-            steps.insert(0, calico::switch_off());
+        if leaks.iter().any(|leak| leak.is_kept_by_switch_off) {
+            // The repair of a node ends the danger, and changes no setting.
+            let at = if fate == Fate::NodeNotReady {
+                steps.len()
+            } else {
+                0
+            };
+            steps.insert(at, calico::switch_off(self.operator));
         }
         steps
     }

@@ -30,6 +30,9 @@ pub use self::again::{CurrentRows, WantedRows};
 pub use self::any_finding::{AnyFinding, AnyFindingKind};
 pub use self::assigner::{Assigner, AssignerHints};
 pub use self::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severity, SubjectRow};
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+pub use self::hosts::is_joining;
 pub use self::nodes::{Installation, TunnelPools};
 pub use self::read::AuditSnapshot;
 pub use self::scope::{IpamScope, OtherIpam};

@@ -23,6 +23,10 @@ pub struct ServiceFacts {
     pub annotated_pools: Vec<String>,
     /// Addresses that an annotation requests from Calico.
     pub annotated_addresses: Vec<IpAddr>,
+    /// Whether `spec.loadBalancerClass` names another implementation than Calico.
+    pub has_other_class: bool,
+    /// Whether the status shows a host name, which Calico never writes.
+    pub has_host_name: bool,
 }
 
 /// The known Services of a cluster.

@@ -14,6 +14,7 @@ const RECENT: &str = "2026-11-29T20:20:21Z";
 const FUTURE: &str = "2026-11-29T20:35:21Z";
 
 const CALICO: &str = "Calico's own controller";
+const STOP: &str = "stop Calico's own controller from releasing leaks";
 const STAYS: &str = "leaks stay unless an operator";
 
 fn allocated(pod: &str, node: &str, time: &str) -> Value {
@@ -78,14 +79,14 @@ fn no_command_says_that_its_leaks_stay() {
 fn a_controller_that_does_not_run_releases_nothing() {
     let running = || leaking(RECENT).with_controller("15m");
     let other_controllers = json!({"status": {"environmentVars": {"ENABLED_CONTROLLERS": "pod"}}});
-    let on_silent_node = running().with(json!({"spec": {"nodeName": "silent"}}));
+    let unheard = running().with(json!({"spec": {"nodeName": "silent"}}));
     for cluster in [
         leaking(RECENT).with_controller("0s"),
         running().change("KubeControllersConfiguration", other_controllers),
         running().with(json!({"metadata": {"name": "other"}})),
         running().with(json!({"metadata": {"namespace": "ns"}})),
         running().with(json!({"status": {"phase": "Failed"}})),
-        on_silent_node.node("silent").with(not_ready()),
+        unheard.node("silent").with(not_ready()),
     ] {
         doctor(&cluster).needs(&["leaks"]).says(STAYS);
     }
@@ -122,27 +123,73 @@ fn it_does_not_excuse_a_circuit_breaker_that_holds() {
     found.needs(&["leaks"]).says("circuit breaker").says(CALICO);
 }
 
+/// Returns a cluster with the leak 10.1.0.0 on a node that is not ready.
+fn on_silent_node(grace: &str) -> Cluster {
+    let owner = allocated("db", "silent", RECENT);
+    let cluster = two_pools().block("10.1.0.0/29", "silent", &[owner]);
+    let cluster = cluster.node("silent").with(not_ready());
+    cluster.with_controller(grace)
+}
+
 #[test]
 fn every_command_warns_that_it_releases_the_leaks_of_a_silent_node() {
-    let silent = |grace| {
-        two_pools()
-            .block(
-                "10.1.0.0/29",
-                "silent",
-                &[allocated("db", "silent", RECENT)],
-            )
-            .node("silent")
-            .with(not_ready())
-            .with_controller(grace)
-    };
-    doctor(&silent("15m")).needs(&["leaks"]);
-    for said in advice(&silent("15m")) {
+    doctor(&on_silent_node("15m")).needs(&["leaks"]);
+    for said in advice(&on_silent_node("15m")) {
         assert!(said.contains("docs/migration.md"), "{said}");
         assert!(!said.contains("ipamctl release"), "{said}");
     }
     // This is what that page tells the reader to set.
-    doctor(&silent("0s")).needs(&[]);
-    for said in advice(&silent("0s")) {
+    doctor(&on_silent_node("0s")).needs(&[]);
+    for said in advice(&on_silent_node("0s")) {
         assert!(!said.contains(CALICO), "{said}");
     }
+}
+
+/// Returns the texts of the steps for the first problem.
+fn steps(found: &Diagnosed) -> Vec<String> {
+    let steps = found.item["problems"][0]["steps"].as_array();
+    let steps = steps.expect("a list").iter();
+    steps.map(Value::to_string).collect()
+}
+
+#[test]
+fn nobody_is_told_to_stop_the_only_collector() {
+    let cluster = on_silent_node("15m");
+    for (found, has_successor) in [
+        (doctor(&cluster), false),
+        (with_operator(&cluster, "mode: audit"), false),
+        (
+            with_operator(&cluster, "mode: enforce\npaused: true"),
+            false,
+        ),
+        (with_operator(&cluster, "mode: enforce"), true),
+    ] {
+        let steps = steps(found.needs(&["leaks"]));
+        let [repair, _taint, last] = &steps[..] else {
+            panic!("{steps:#?}");
+        };
+        assert!(repair.contains("kubectl describe node silent"), "{repair}");
+        assert_eq!(last.contains(STOP), has_successor, "{last}");
+        assert_eq!(last.contains("enforce mode"), !has_successor, "{last}");
+    }
+}
+
+#[test]
+fn it_is_not_stopped_for_the_leaks_of_deleted_nodes() {
+    let cluster = two_pools()
+        .block("10.1.0.0/29", "gone-1", &[allocated("db", "gone-1", OLD)])
+        .block("10.1.0.8/29", "gone-2", &[allocated("web", "gone-2", OLD)])
+        .with_controller("15m");
+    let found = Diagnosed::of(&cluster, &["--complete", "Node"]);
+    found.needs(&["leaks"]).says("own controller releases 2");
+    let steps = steps(&found).concat();
+    assert!(!steps.contains(CALICO), "{steps}");
+}
+
+#[test]
+fn an_opt_out_that_it_ignores_needs_a_person() {
+    let config = "mode: enforce\noptOut: {cidrs: [10.1.0.0/29]}";
+    let found = |grace| with_operator(&leaking(RECENT).with_controller(grace), config);
+    found("15m").needs(&["leaks"]).says(STOP);
+    found("0s").needs(&[]);
 }

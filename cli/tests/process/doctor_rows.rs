@@ -59,6 +59,17 @@ fn a_full_pool_for_load_balancers_needs_a_person_while_a_service_waits() {
 }
 
 #[test]
+fn a_service_of_another_load_balancer_does_not_wait_for_calico() {
+    let waiting = with_balancers(8, json!({})).load_balancer("ipv4pools", "[]");
+    let with = |fields: Value| doctor(&waiting.clone().with(fields));
+    let of_class = |class: &str| json!({"spec": {"loadBalancerClass": class}});
+    with(of_class("calico")).needs(&["load-balancer-pool-full"]);
+    with(of_class("service.k8s.aws/nlb")).needs(&[]);
+    let ingress = json!([{"hostname": "front.example.com"}]);
+    with(json!({"status": {"loadBalancer": {"ingress": ingress}}})).needs(&[]);
+}
+
+#[test]
 fn a_manual_pool_lacks_room_only_for_the_services_that_name_it() {
     let manual = with_balancers(8, json!({"assignmentMode": "Manual"}));
     doctor(&manual.clone().load_balancer("ipv4pools", "[]")).needs(&[]);

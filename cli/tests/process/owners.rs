@@ -91,6 +91,23 @@ fn the_controller_of_a_pod_outweighs_its_name() {
     doctor(&launcher(with_vm(), "pod-0123", "db")).needs(&[]);
 }
 
+/// Still earlier versions have also kept only the kind of a controller.
+#[test]
+fn a_pod_of_an_unnamed_vm_may_run_any_vm_of_its_namespace() {
+    let unnamed = |cluster: Cluster, pod: &str| {
+        let owners = json!([{"kind": "VirtualMachineInstance"}]);
+        let cluster = cluster.pod(pod, "a", OF_VM);
+        cluster.with(json!({"metadata": {"ownerReferences": owners}}))
+    };
+    let running = unnamed(with_vm(), "pod-0123");
+    is_in_order(&running);
+    is_in_order(&unnamed(running.clone(), "pod-4567"));
+
+    let elsewhere = running.with(json!({"metadata": {"namespace": "other"}}));
+    doctor(&elsewhere).needs(&["shared-address"]);
+    doctor(&unnamed(with_vm(), "virt-launcher-web-m4n5b")).needs(&["shared-address"]);
+}
+
 /// Adds a pod that has only an annotation of an address, and this state of its sandbox.
 fn copy(cluster: Cluster, ip: &str, is_sandbox_ready: &str) -> Cluster {
     let condition = json!({"type": "PodReadyToStartContainers", "status": is_sandbox_ready});

@@ -1,6 +1,6 @@
 //! What `doctor` and `stuck` make of failed sandboxes. The errors are those of Calico's source.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, annotated};
 use crate::doctor::{Diagnosed, roomy, waiting_for_host_local, young};
@@ -13,6 +13,10 @@ pub const POOL_FULL: &str = "failed to request IPv4 addresses: Assigned 0 out of
 pub const BLOCK_LIMIT: &str = "cannot allocate new block due to per host block limit";
 pub const ADDRESS_TAKEN: &str = "error getting IP from IPAM: resource already exists: 10.0.0.8";
 const NO_POOL: &str = "cannot find a qualified ippool";
+const NO_NODENAME: &str = "stat /var/lib/calico/nodename: no such file or directory";
+/// An error of host-local, which may serve a second network.
+const RANGE_FULL: &str =
+    "failed to allocate for range 0: no IP addresses available in range set: 10.9.0.1-10.9.0.6";
 
 /// Returns the message of the kubelet for an error of Calico's plugin.
 pub fn of_calico(error: &str) -> String {
@@ -44,7 +48,11 @@ fn doctor(cluster: &Cluster) -> Diagnosed {
 
 /// Returns a cluster in which 10.0.0.8 is allocated to the waiting pod `w`, since 20:30.
 fn holding() -> Cluster {
-    let timestamp = "2026-11-29 20:30:00 +0000 UTC";
+    holding_since("20:30:00")
+}
+
+fn holding_since(time: &str) -> Cluster {
+    let timestamp = format!("2026-11-29 {time} +0000 UTC");
     let owner = json!({"namespace": "ns", "pod": "w", "node": "a", "timestamp": timestamp});
     let cluster = roomy().block("10.0.0.8/29", "a", &[owner]);
     cluster.waiting("w", "a")
@@ -63,7 +71,7 @@ fn the_errors_of_ipam_are_recognised_also_behind_multus() {
         "global strict affinity should not be false for Windows node",
         "failed to find or claim a block",
         "Calico is currently not ready to process requests",
-        "failed to allocate for range 0: no IP addresses available in range set: 10.9.0.1-10.9.0.6",
+        RANGE_FULL,
     ] {
         for message in of_multus(error).into_iter().chain([of_calico(error)]) {
             let found = doctor(&roomy().waiting("w", "a").failing("w", &message));
@@ -112,6 +120,50 @@ fn a_failure_before_the_present_sandbox_is_over() {
     };
     failed_at("20:29:59").needs(&[]);
     failed_at("20:30:00").needs(&["waits-with-address"]);
+}
+
+#[test]
+fn a_failure_after_calico_is_over_only_once_an_allocation_has_outlived_an_attempt() {
+    let timeout = format!(
+        "{SANDBOX}: error adding container to network \"macvlan\": context deadline exceeded"
+    );
+    let retrying = |allocated: &str, pod: Value, message: &str| {
+        let cluster = holding_since(allocated).with(annotated("podIP", "10.0.0.8/32"));
+        let cluster = cluster.with(pod).failing("w", message);
+        doctor(&cluster.with(json!({"lastTimestamp": "2026-11-29T20:30:00Z"})))
+    };
+    // It is 20:35:20.
+    for pod in [json!({}), annotated("ipAddrs", r#"["10.0.0.8"]"#)] {
+        retrying("20:30:21", pod.clone(), &timeout)
+            .needs(&["waits-with-address"])
+            .says("context deadline exceeded");
+        retrying("20:30:20", pod.clone(), &timeout).needs(&[]);
+        // The allocation disproves these errors.
+        for error in [POOL_FULL, ADDRESS_TAKEN, NO_NODENAME] {
+            retrying("20:35:10", pod.clone(), &of_calico(error)).needs(&[]);
+        }
+    }
+    retrying("20:35:10", json!({}), &of_calico(RANGE_FULL)).needs(&["waits-with-address"]);
+    // The Event is about an earlier pod of this name.
+    let successor = json!({"metadata": {"creationTimestamp": "2026-11-29T20:31:00Z"}});
+    retrying("20:35:10", successor, &timeout).needs(&[]);
+}
+
+#[test]
+fn calico_node_gets_time_to_set_up_a_new_node() {
+    let created =
+        |time: &str| json!({"metadata": {"creationTimestamp": format!("2026-11-29T{time}Z")}});
+    let starting = |node: &str, pod: &str, error: &str| {
+        let cluster = roomy().node("new").with(created(node));
+        let cluster = cluster.waiting("w", "new").with(created(pod));
+        doctor(&cluster.failing("w", &of_calico(error)))
+    };
+    // It is 20:35:20.
+    starting("20:00:00", "20:34:21", NO_NODENAME).needs(&[]);
+    // An autoscaler adds a node for pods that exist already.
+    starting("20:25:21", "20:20:00", NO_NODENAME).needs(&[]);
+    starting("20:25:20", "20:34:20", NO_NODENAME).needs(&["waits-for-calico-node"]);
+    starting("20:35:00", "20:35:00", "unheard of").needs(&["sandbox-fails"]);
 }
 
 #[test]

@@ -15,6 +15,8 @@ pub const PATH: &str = "/api/v1/services";
 const POOLS: [&str; 2] = ["projectcalico.org/ipv4pools", "projectcalico.org/ipv6pools"];
 /// Annotation with the addresses that a load balancer requests.
 const ADDRESSES: &str = "projectcalico.org/loadBalancerIPs";
+/// The `loadBalancerClass` of Calico, which also serves Services that have none.
+const CLASS: &str = "calico";
 
 /// Returns whether an object is a block with an address of a Service.
 pub fn names_service(object: &Map<String, Value>) -> bool {
@@ -41,7 +43,8 @@ pub fn facts(service: &Value) -> (String, ServiceFacts) {
     let key = [&metadata["namespace"], &metadata["name"]];
     let key = key.map(|text| text.as_str().unwrap_or_default()).join("/");
     let parse = |ip: &Value| address(ip.as_str()?);
-    let ingress = items(&service["status"]["loadBalancer"]["ingress"]);
+    let ingress = || items(&service["status"]["loadBalancer"]["ingress"]);
+    let class = spec["loadBalancerClass"].as_str();
     let requested = items(&spec["externalIPs"]).chain([&spec["loadBalancerIP"]]);
     let cluster_ips = [&spec["clusterIP"]].into_iter();
     let cluster_ips = cluster_ips.chain(items(&spec["clusterIPs"]));
@@ -49,12 +52,14 @@ pub fn facts(service: &Value) -> (String, ServiceFacts) {
     let addresses = annotated(service, ADDRESSES);
     let mut facts = ServiceFacts::default();
     facts.is_load_balancer = spec["type"] == "LoadBalancer";
-    facts.ingress = ingress.filter_map(|entry| parse(&entry["ip"])).collect();
+    facts.ingress = ingress().filter_map(|entry| parse(&entry["ip"])).collect();
     facts.requested = requested.filter_map(parse).collect();
     facts.cluster_ips = cluster_ips.filter_map(parse).collect();
     facts.cluster_ips.dedup();
     facts.annotated_pools = pools.collect();
     facts.annotated_addresses = addresses.iter().filter_map(|ip| address(ip)).collect();
+    facts.has_other_class = class.is_some_and(|class| class != CLASS);
+    facts.has_host_name = ingress().any(|entry| entry["hostname"].is_string());
     (key, facts)
 }
 
@@ -62,7 +67,11 @@ pub fn facts(service: &Value) -> (String, ServiceFacts) {
 pub fn pruned(service: &Value) -> Value {
     let metadata = &service["metadata"];
     let (_, facts) = facts(service);
-    let ingress = facts.ingress.iter().map(|ip| json!({ "ip": ip }));
+    let mut ingress = Vec::from_iter(facts.ingress.iter().map(|ip| json!({ "ip": ip })));
+    // A host name or a class may identify the cluster, and only their presence is read.
+    if facts.has_host_name {
+        ingress.push(json!({"hostname": "set"}));
+    }
     let mut pruned = json!({
         "apiVersion": "v1",
         "kind": KIND,
@@ -72,8 +81,11 @@ pub fn pruned(service: &Value) -> Value {
             "clusterIPs": facts.cluster_ips,
             "externalIPs": facts.requested,
         },
-        "status": {"loadBalancer": {"ingress": Value::from_iter(ingress)}},
+        "status": {"loadBalancer": {"ingress": ingress}},
     });
+    if facts.has_other_class {
+        pruned["spec"]["loadBalancerClass"] = "other".into();
+    }
     for key in POOLS.into_iter().chain([ADDRESSES]) {
         let list = annotated(service, key);
         if !list.is_empty() {
@@ -94,6 +106,7 @@ mod tests {
         let service = json!({"metadata": {"namespace": "ns", "name": "a", "labels": {"x": "secret"},
                 "annotations": annotations},
             "spec": {"type": "LoadBalancer", "externalIPs": ["10.0.0.1"], "loadBalancerIP": "10.0.0.2",
+                "loadBalancerClass": "example.com/secret",
                 "clusterIP": "10.96.0.9", "clusterIPs": ["10.96.0.9", "fd96::9"]},
             "status": {"loadBalancer": {"ingress": [{"hostname": "secret"}, {"ip": "fd00::1"}]}}});
         let less = pruned(&service);
@@ -103,6 +116,7 @@ mod tests {
         assert_eq!(kept.cluster_ips.len(), 2);
         assert_eq!(kept.annotated_pools, ["a", "b"]);
         assert_eq!(kept.annotated_addresses.len(), 1);
+        assert!(kept.has_other_class && kept.has_host_name);
         assert_eq!((key, kept), facts(&service));
     }
 }

@@ -17,7 +17,7 @@ use ipam_inspect::release_rules::{Obstacle, keeps_leaks};
 use ipam_objects::update::ControllerSettings;
 
 use super::{Fate, Leak};
-use crate::Step;
+use crate::{Operator, OperatorState, Step};
 
 /// Start of the names of its pods.
 const POD: &str = "calico-kube-controllers-";
@@ -70,6 +70,10 @@ impl<'a> CalicoController<'a> {
                 );
             }
         }
+        // Even with a grace period of 0, it cleans up a deleted node.
+        let node = slot.node().map(|node| self.cache.node(node));
+        leak.is_kept_by_switch_off =
+            leak.is_released_despite_hold && !matches!(node, Some(Lookup::Absent));
     }
 
     /// Returns whether an allocation is leaked by its rules, too.
@@ -122,10 +126,18 @@ fn has_pod(cache: &Inventory) -> bool {
     })
 }
 
-/// Returns the step for leaks that it releases although they are held back.
-pub(super) fn switch_off() -> Step {
-    Step::say(
-        "stop Calico's own controller from releasing leaks, as docs/migration.md describes: it \
-         does not heed what holds them back",
-    )
+/// Returns the step for leaks that it releases although they are held back. Without an operator
+/// that takes over, a stop would let the pools fill up.
+pub(super) fn switch_off(operator: &Operator) -> Step {
+    if operator.state().is_some_and(OperatorState::writes) {
+        Step::say(
+            "stop Calico's own controller from releasing leaks, as docs/migration.md describes: it \
+             does not heed what holds them back",
+        )
+    } else {
+        Step::say(
+            "leave Calico's own controller on until an operator works in enforce mode, or nothing \
+             releases leaks; docs/migration.md describes how that takes over",
+        )
+    }
 }

@@ -88,9 +88,10 @@ impl Forecast<'_> {
 impl Leak {
     fn needs_person(&self, is_missed: bool) -> bool {
         match self.fate {
-            // An operator that could not be read is a gap, and no problem. An obstacle is an
-            // opt-out, ends with a pod, or has a finding of its own.
-            Fate::Released | Fate::UnreadOperator | Fate::Kept => false,
+            // An operator that could not be read is a gap, and no problem.
+            Fate::Released | Fate::UnreadOperator => false,
+            // An obstacle is an opt-out, ends with a pod, or has a finding of its own.
+            Fate::Kept => self.is_released_despite_hold,
             Fate::Calico => is_missed,
             // Most nodes return by themselves.
             Fate::NodeNotReady => is_missed || self.is_released_despite_hold,

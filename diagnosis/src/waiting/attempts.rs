@@ -179,7 +179,9 @@ impl<'a> Attempts<'a> {
     /// alone do not show that, because they outlive a sandbox that got no DEL.
     fn is_of_present_sandbox(&self, pod: &Pod<'_>, ip: IpAddr) -> bool {
         let is_confirmed = self.requests.events.is_some() && pod.facts.ips.contains(&ip);
-        pod.is_first_start() && pod.failure().is_none() && (pod.is_young || is_confirmed)
+        pod.is_first_start()
+            && !pod.has_failed_since_allocation(self.facts.cache)
+            && (pod.is_young || is_confirmed)
     }
 
     /// Returns why no assignment is made for a pod, or none can be tried.

@@ -8,7 +8,7 @@ use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
-use super::message::is_ipam_error;
+use super::message::{is_ipam_error, lacks_calico_node};
 use crate::restarts::end_pod;
 use crate::{CalicoNodes, Command, Facts, Forecast, Step};
 
@@ -267,6 +267,10 @@ impl Cause {
             ..cause
         };
         match pod.failure() {
+            Some(message) if lacks_calico_node(message) => Self {
+                needs_person: pod.is_failing(),
+                ..Self::without_calico_node(pod)
+            },
             Some(message) if is_ipam_error(message) => {
                 let but = "but the last attempt failed in IPAM";
                 let kind = "ipam-error-despite-room";

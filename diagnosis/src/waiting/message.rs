@@ -17,8 +17,8 @@ const BEGINNINGS: [&str; 4] = [
 /// With this, the shim of Multus appends its whole configuration.
 const CONFIGURATION: &str = "': StdinData: ";
 
-/// Parts of the errors with which a plugin reports that it got no address.
-const IPAM_ERRORS: [&str; 16] = [
+/// Parts of the errors with which Calico's plugin reports that its IPAM gave no address.
+const CALICO_IPAM_ERRORS: [&str; 14] = [
     // Calico's libcalico-go/lib/ipam
     "cannot find a qualified ippool",
     "no configured Calico pools for node",
@@ -35,7 +35,10 @@ const IPAM_ERRORS: [&str; 16] = [
     "isn't a IPv",
     "IPAM plugin did not return any IP addresses",
     "Calico is currently not ready to process requests",
-    // host-local
+];
+
+/// The same for host-local, which may also serve a second network.
+const HOST_LOCAL_ERRORS: [&str; 2] = [
     "no IP addresses available in range set",
     "failed to allocate for range",
 ];
@@ -55,5 +58,11 @@ pub(super) fn lacks_calico_node(error: &str) -> bool {
 
 /// Returns whether the error of a plugin is known to be about an address.
 pub(super) fn is_ipam_error(error: &str) -> bool {
-    IPAM_ERRORS.iter().any(|part| error.contains(part))
+    let mut parts = CALICO_IPAM_ERRORS.iter().chain(&HOST_LOCAL_ERRORS);
+    parts.any(|part| error.contains(part))
+}
+
+/// Returns whether an attempt with this error is known to end before Calico's IPAM gives an address.
+pub(super) fn precedes_allocation(error: &str) -> bool {
+    lacks_calico_node(error) || CALICO_IPAM_ERRORS.iter().any(|part| error.contains(part))
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipam::audit::is_joining;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds};
 use ipam_accounting::inventory::Slot;
 use ipam_accounting::{Evidence as _, Inventory};
@@ -9,8 +10,12 @@ use ipam_dump::Dump;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
 
-use super::message::{is_ipam_error, of_plugin};
+use super::message::{is_ipam_error, lacks_calico_node, of_plugin, precedes_allocation};
 use crate::{Facts, Requests};
+
+/// Seconds after which an attempt to set up a sandbox has ended. By default, the kubelet gives up
+/// after four minutes.
+const ATTEMPT_SECONDS: u32 = 300;
 
 /// A pod for which the kubelet tries to set up a sandbox.
 pub(super) struct Pod<'a> {
@@ -21,6 +26,8 @@ pub(super) struct Pod<'a> {
     pub facts: &'a PodFacts,
     pub request: Result<PodRequest, InvalidAnnotation>,
     pub is_young: bool,
+    /// Whether calico-node may still be starting on its node.
+    pub is_node_joining: bool,
     pub event: Option<&'a SandboxFailure>,
 }
 
@@ -50,9 +57,14 @@ impl Pod<'_> {
 
     /// Returns whether its sandbox fails, and nothing shows that the next attempt will succeed. A
     /// trial shows that only for an error of IPAM, and only until the pod has had time to retry.
+    /// A missing calico-node is expected while the pod or its node is new.
     pub fn is_failing(&self) -> bool {
-        let may_pass = |error| self.is_young && is_ipam_error(error);
-        self.failure().is_some_and(|error| !may_pass(error))
+        match self.failure() {
+            None => false,
+            Some(error) if lacks_calico_node(error) => !self.is_young && !self.is_node_joining,
+            Some(error) if is_ipam_error(error) => !self.is_young,
+            Some(_) => true,
+        }
     }
 
     /// Returns the allocation of an address to this pod.
@@ -61,14 +73,39 @@ impl Pod<'_> {
         slots.find(|slot| slot.class() == OwnerClass::Pod(self.id))
     }
 
-    /// Returns when the plugin last set up a sandbox for the pod, or else when it was created. An
-    /// earlier failure is over, or is that of another pod: a StatefulSet reuses names.
-    fn last_beginning(&self, cache: &Inventory) -> Option<UnixSeconds> {
+    /// Returns when Calico's plugin last gave the pod an address that it still has.
+    fn last_allocated(&self, cache: &Inventory) -> Option<UnixSeconds> {
         let ips = self.facts.ips.iter();
         let recorded = ips.filter_map(|ip| self.allocation(cache, *ip)?.recorded());
-        let times = recorded.filter_map(UnixSeconds::of);
-        times.chain(self.facts.created).max()
+        recorded.filter_map(UnixSeconds::of).max()
     }
+
+    /// Returns whether its sandbox has failed, and no later attempt has got an address.
+    pub fn has_failed_since_allocation(&self, cache: &Inventory) -> bool {
+        let allocated = self.last_allocated(cache);
+        self.event.is_some_and(|event| !precedes(event, allocated))
+    }
+
+    /// Returns whether a failure is over, or is that of another pod: a StatefulSet reuses names.
+    ///
+    /// A later allocation alone does not show that. If a step after Calico's fails, such as a second
+    /// network, each attempt allocates anew, so the allocation is mostly newer than the Event.
+    fn has_overcome(&self, event: &SandboxFailure, facts: &Facts<'_>) -> bool {
+        if precedes(event, self.facts.created) {
+            return true;
+        }
+        let allocated = self.last_allocated(facts.cache);
+        let times = UnixSeconds::of(facts.now).zip(allocated);
+        let has_lasted = times.is_some_and(|(now, at)| now.since(at) >= ATTEMPT_SECONDS);
+        precedes(event, allocated)
+            && (has_lasted || self.is_young || precedes_allocation(of_plugin(&event.message)))
+    }
+}
+
+/// Returns whether the last failure is known to lie before a time.
+fn precedes(event: &SandboxFailure, time: Option<UnixSeconds>) -> bool {
+    let times = event.last.and_then(UnixSeconds::of).zip(time);
+    times.is_some_and(|(last, time)| last < time)
 }
 
 /// Returns the pods that need a sandbox, so far without their age and their events.
@@ -86,6 +123,7 @@ pub(super) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator
             facts,
             request: dump.requests.of(namespace, name),
             is_young: false,
+            is_node_joining: false,
             event: None,
         })
     })
@@ -98,13 +136,11 @@ pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec
     for pod in &mut pods {
         let name = (pod.namespace, pod.name);
         let found = events.binary_search_by(|event| (&*event.namespace, &*event.pod).cmp(&name));
-        let beginning = pod.last_beginning(facts.cache);
-        let is_current = |event: &&SandboxFailure| {
-            let times = event.last.and_then(UnixSeconds::of).zip(beginning);
-            times.is_none_or(|(last, beginning)| last >= beginning)
-        };
-        pod.event = found.ok().map(|at| &events[at]).filter(is_current);
+        let node = facts.cache.node_facts(pod.node);
+        pod.is_node_joining = node.is_some_and(|node| is_joining(&node.host, facts.now));
         pod.is_young = pod.facts.is_young(facts.now);
+        let event = found.ok().map(|at| &events[at]);
+        pod.event = event.filter(|event| !pod.has_overcome(event, facts));
     }
     pods
 }
@@ -130,6 +166,7 @@ pub(super) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
                 facts: pod,
                 request: RequestAnnotations::default().request(None),
                 is_young: false,
+                is_node_joining: false,
                 event: None,
             }
         })

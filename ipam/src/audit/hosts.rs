@@ -20,6 +20,11 @@ use crate::store::Kind as _;
 /// Seconds after its creation in which a node may still be pulling and starting calico-node.
 const JOINING_SECONDS: u32 = 600;
 
+/// Returns whether a node is known to be so new that calico-node may still be starting.
+pub fn is_joining(host: &HostFacts, now: Time) -> bool {
+    host.created.is_some() && !has_joined(host, now)
+}
+
 /// Returns whether a node is known to have had the time to start Calico.
 pub(super) fn has_joined(host: &HostFacts, now: Time) -> bool {
     match (host.created, UnixSeconds::of(now)) {

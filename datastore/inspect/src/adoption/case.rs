@@ -134,8 +134,10 @@ impl PodUser {
     }
 
     /// Returns whether the pod runs this virtual machine. Without a known controller, its name tells.
+    /// Old pseudonymised dumps have neither, so there the pod of any VM may run it.
     fn runs(&self, (namespace, vm): NamespacedName<'_>) -> bool {
         match self.instance() {
+            Some("") if !self.name.starts_with(LAUNCHER) => self.namespace == namespace,
             None | Some("") => is_launcher_of((&self.namespace, &self.name), (namespace, vm)),
             Some(instance) => self.namespace == namespace && instance == vm,
         }
