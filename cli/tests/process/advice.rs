@@ -1,7 +1,8 @@
 //! The advice of `doctor` is followed on random broken clusters.
 //!
 //! The program sees only dumps. Its commands are applied to a store, pods get their addresses from
-//! the library, and the test's own record of who uses what decides whether a step did harm.
+//! the library, and the test's own record of who uses what decides whether a step did harm,
+//! and whether a cluster may be called healthy.
 //! `ADVICE_SEEDS=n` sets the number of clusters, and `ADVICE_FROM=n` the first seed.
 //!
 //! | module | content |
@@ -28,13 +29,15 @@ use ipam::Family;
 use ipam_tests::say;
 
 use self::commands::Kind;
-use self::faults::{Fault, Hit, broken_cluster};
+use self::faults::{Fault, Hit, broken_cluster, sound_cluster};
 use self::person::{Ending, Log, Person};
+use self::rules::Moment;
 
 const SEEDS: u64 = Fault::PAIRS;
 
 /// The kinds of steps that the default seeds must lead to.
-const EXPECTED: [Kind; 13] = [
+const EXPECTED: [Kind; 15] = [
+    Kind::StateAssigner,
     Kind::Adopt,
     Kind::ReleaseLeaks,
     Kind::ReleaseEmptyBlocks,
@@ -45,6 +48,7 @@ const EXPECTED: [Kind; 13] = [
     Kind::CreateDisabledPool,
     Kind::Reserve,
     Kind::EnablePool,
+    Kind::DisablePool,
     Kind::RestartPods,
     Kind::RestartCalicoNode,
     Kind::ForgetTunnel,
@@ -135,7 +139,10 @@ fn assert_variety(runs: &[Run]) {
     }
     let claims: usize = runs.iter().map(|run| run.log.claims).sum();
     assert!(4 * claims > runs.len(), "only {claims} claims were read");
-    // Advice that leaves everything to a person would break no rule.
+    // Advice that leaves everything to a person would break no rule. Only a pool with another
+    // block size must end in `drain`, which this person does not follow.
+    let needs_drain = |run: &Run| run.faults.iter().any(|hit| hit.0 == Fault::OtherBlockSize);
+    let runs = Vec::from_iter(runs.iter().filter(|run| !needs_drain(run)));
     let healthy = runs.iter().filter(|run| run.ending == Ending::Healthy);
     let healthy = healthy.count();
     assert!(4 * healthy > 3 * runs.len(), "only {healthy} end healthy");
@@ -159,5 +166,19 @@ fn following_doctor_harms_no_random_cluster() {
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
     if count >= SEEDS {
         assert_variety(&runs);
+    }
+}
+
+#[test]
+fn random_cluster_without_a_fault_is_healthy() {
+    for seed in 0..60 {
+        let world = sound_cluster(seed);
+        assert_eq!(rules::harm(&Moment::of(&world)), None, "seed {seed}");
+        let result = dump::ask(&world, &["doctor"]).expect("a diagnosis");
+        let diagnosis = &result["items"][0];
+        assert_eq!(
+            diagnosis["verdict"], "healthy",
+            "seed {seed}: {diagnosis:#}"
+        );
     }
 }

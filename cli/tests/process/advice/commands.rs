@@ -7,11 +7,17 @@ use serde_json::Value;
 use super::dump::TUNNEL;
 use super::record::NAMESPACE;
 
+/// The true answer to the question who assigns the addresses.
+pub const OF_CALICO: &str = "--assigned-by=calico";
+
 #[derive(Debug)]
 pub enum Command {
-    Adopt,
-    /// The restarts that `adopt --dry-run` lists.
-    RestartAsListed,
+    /// `doctor`, with the statement that Calico's IPAM assigns the addresses.
+    StateAssigner,
+    /// The further options.
+    Adopt(Vec<String>),
+    /// The restarts that `adopt --dry-run` lists with these options.
+    RestartAsListed(Vec<String>),
     ReleaseLeaks,
     Release(Vec<IpAddr>),
     ReleaseEmptyBlocks,
@@ -37,6 +43,7 @@ pub enum Command {
 /// The kinds of commands that change a cluster, or lead to one that does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
+    StateAssigner,
     Adopt,
     ReleaseLeaks,
     ReleaseEmptyBlocks,
@@ -75,8 +82,11 @@ impl Command {
 
     fn of_ipamctl(words: &[&str]) -> Option<Self> {
         Some(match words {
-            ["adopt"] => Self::Adopt,
-            ["adopt", "--dry-run"] => Self::RestartAsListed,
+            ["doctor", "--assigned-by", "calico"] => Self::StateAssigner,
+            ["adopt", options @ ..] if matches!(options, [] | [OF_CALICO]) => {
+                Self::Adopt(owned(options))
+            }
+            ["adopt", "--dry-run", options @ ..] => Self::RestartAsListed(owned(options)),
             ["release", "--all-leaked"] => Self::ReleaseLeaks,
             ["release", "--empty-blocks"] => Self::ReleaseEmptyBlocks,
             ["release", addresses @ ..] => {
@@ -93,7 +103,7 @@ impl Command {
                 Self::Configure(pairs.iter().map(pair).collect())
             }
             ["simulate", ..] => Self::Simulate(owned(words)),
-            ["check", "--only", "findings"] => Self::ListMore,
+            ["check", "--only", "findings", ..] => Self::ListMore,
             ["check" | "drain" | "explain" | "show", ..] => Self::ForPerson,
             _ => return None,
         })
@@ -130,7 +140,8 @@ impl Command {
     pub fn kind(&self) -> Option<Kind> {
         let disables = |object: &Value| object["spec"]["disabled"] == true;
         Some(match self {
-            Self::Adopt => Kind::Adopt,
+            Self::StateAssigner => Kind::StateAssigner,
+            Self::Adopt(_) => Kind::Adopt,
             Self::ReleaseLeaks | Self::Release(_) => Kind::ReleaseLeaks,
             Self::ReleaseEmptyBlocks => Kind::ReleaseEmptyBlocks,
             Self::Repair => Kind::Repair,
@@ -141,7 +152,7 @@ impl Command {
             Self::Create(_) => Kind::CreatePool,
             Self::PatchPool { patch, .. } if disables(patch) => Kind::DisablePool,
             Self::PatchPool { .. } => Kind::EnablePool,
-            Self::DeletePods(_) | Self::RestartAsListed => Kind::RestartPods,
+            Self::DeletePods(_) | Self::RestartAsListed(_) => Kind::RestartPods,
             Self::RestartCalicoNode(_) => Kind::RestartCalicoNode,
             Self::ForgetTunnel(_) => Kind::ForgetTunnel,
             Self::ListMore | Self::ForPerson => return None,

@@ -53,6 +53,7 @@ fn node(record: &Record, node: &Node) -> Value {
     let created = rfc3339(ipam_tests::lab::start());
     json!({"apiVersion": "v1", "kind": "Node",
         "metadata": {"name": node.name, "creationTimestamp": created, "annotations": annotations},
+        "spec": {"podCIDR": node.pod_cidrs.first(), "podCIDRs": node.pod_cidrs},
         "status": {"addresses": addresses, "conditions": [{"type": "Ready", "status": "True"}]}})
 }
 

@@ -37,8 +37,8 @@ fn require(condition: bool, otherwise: &str) -> Outcome {
 /// Runs a command. Pods and tunnels ask for addresses only afterwards, unless it restarts them.
 pub fn apply(world: &mut World, command: &Command) -> Outcome {
     match command {
-        Command::Adopt => adopt(world),
-        Command::RestartAsListed => restart_as_listed(world),
+        Command::Adopt(options) => adopt(world, options),
+        Command::RestartAsListed(options) => restart_as_listed(world, options),
         Command::ReleaseLeaks => release(world, &leaks(world)),
         Command::Release(addresses) => {
             let leaks = leaks(world);
@@ -58,7 +58,9 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
             world.set_tunnel(node, None);
             Ok(())
         }
-        Command::Simulate(_) | Command::ListMore | Command::ForPerson => Ok(()),
+        Command::StateAssigner | Command::Simulate(_) | Command::ListMore | Command::ForPerson => {
+            Ok(())
+        }
     }
 }
 
@@ -77,8 +79,14 @@ fn pod_name(user: &Value) -> Option<&str> {
     text(user).strip_prefix(&format!("pod {NAMESPACE}/"))
 }
 
-fn adopt(world: &World) -> Outcome {
-    let plan = ask(world, &["adopt", "--dry-run"])?;
+fn plan_adoption(world: &World, options: &[String]) -> Result<Value, String> {
+    let mut command = vec!["adopt", "--dry-run"];
+    command.extend(options.iter().map(String::as_str));
+    ask(world, &command)
+}
+
+fn adopt(world: &World, options: &[String]) -> Outcome {
+    let plan = plan_adoption(world, options)?;
     let mut rows = Vec::from(list(&plan["items"]));
     rows.retain(|row| row["result"] == "would-adopt");
     require(!rows.is_empty(), "there is nothing to adopt")?;
@@ -101,8 +109,8 @@ fn adopt(world: &World) -> Outcome {
     report.map(drop).map_err(|e| e.to_string())
 }
 
-fn restart_as_listed(world: &mut World) -> Outcome {
-    let plan = ask(world, &["adopt", "--dry-run"])?;
+fn restart_as_listed(world: &mut World, options: &[String]) -> Outcome {
+    let plan = plan_adoption(world, options)?;
     let rows = list(&plan["items"]).iter();
     let mut users = Vec::from_iter(rows.flat_map(|row| list(&row["restart"])));
     users.sort_by_key(|user| text(user));
@@ -156,8 +164,9 @@ fn release_empty_blocks(world: &World) -> Outcome {
 
 /// Returns whether a repair leaves the object of a finding alone, because its block is in use.
 fn is_kept(world: &World, finding: &Finding) -> bool {
-    let is_lost = |cidr: &BlockCidr| world.store.peek::<BlockKind>(cidr).is_none();
-    let is_needed = |cidr: &BlockCidr| is_lost(cidr) && is_used(world, *cidr);
+    let mut unprotected = world.record.assigned();
+    unprotected.retain(|(ip, _)| world.blocks().iter().all(|block| !block.contains(ip)));
+    let is_needed = |cidr: &BlockCidr| unprotected.iter().any(|(ip, _)| cidr.net().contains(ip));
     match finding.subject.as_ref().map(|subject| &subject.row) {
         Some(SubjectRow::Handle(_, blocks)) => blocks.iter().any(is_needed),
         Some(SubjectRow::Affinity(_, cidr)) => is_needed(cidr),

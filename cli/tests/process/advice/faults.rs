@@ -33,6 +33,8 @@ pub enum Fault {
     Reservation,
     /// A second pool lies around the first, and one of them is disabled.
     NestedPool,
+    /// The pool is created again with larger blocks than those that it has.
+    OtherBlockSize,
     DisabledPool,
     DeletedPool,
     /// One block or all blocks are lost, perhaps with their affinities and handles.
@@ -40,7 +42,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::PoolOverNodes,
         Self::PoolOverServices,
         Self::NatExemption,
@@ -51,6 +53,7 @@ impl Fault {
         Self::FullPool,
         Self::Reservation,
         Self::NestedPool,
+        Self::OtherBlockSize,
         Self::DisabledPool,
         Self::DeletedPool,
         Self::LostBlocks,
@@ -77,28 +80,43 @@ struct Builder {
 /// Returns a broken cluster in which nothing changes any more by itself, and its faults.
 pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
     let mut random = Rng::with_seed(seed);
-    let families = match random.u8(..8) {
-        0..3 => vec![Family::V4],
-        3 => vec![Family::V6],
-        _ => vec![Family::V4, Family::V6],
-    };
+    let families = choose_families(&mut random);
     let hits = choose_faults(seed, &mut random, &families);
-    let record = Record {
-        has_overlay: families.contains(&Family::V4) && random.bool(),
-        families,
-        ..Record::default()
-    };
-    let mut builder = Builder {
-        world: World::new(record, random.bool()),
-        random,
-        pools: Vec::new(),
-    };
+    let mut builder = Builder::new(random, families);
     builder.install(&hits);
     for (fault, family) in &hits {
         builder.inflict(*fault, *family);
     }
-    builder.grow();
+    // A monitor must notice a fault before the next pod meets it.
+    if builder.random.u8(..4) > 0 {
+        builder.grow();
+    }
+    builder.world.settle();
     (builder.world, hits)
+}
+
+/// Returns a cluster without a fault, in which some pods have been replaced.
+pub fn sound_cluster(seed: u64) -> World {
+    let mut random = Rng::with_seed(seed);
+    let families = choose_families(&mut random);
+    let mut builder = Builder::new(random, families);
+    builder.install(&[]);
+    for pod in builder.world.record.pods.clone() {
+        if builder.random.bool() {
+            builder.world.replace_pod(&pod.name);
+        }
+    }
+    builder.grow();
+    builder.world.settle();
+    builder.world
+}
+
+fn choose_families(random: &mut Rng) -> Vec<Family> {
+    match random.u8(..8) {
+        0..3 => vec![Family::V4],
+        3 => vec![Family::V6],
+        _ => vec![Family::V4, Family::V6],
+    }
 }
 
 /// The seed counts through all pairs, because advice mostly goes wrong where two faults meet.
@@ -129,6 +147,19 @@ fn parts(net: IpNet, host_bits: u8) -> Vec<IpNet> {
 }
 
 impl Builder {
+    fn new(mut random: Rng, families: Vec<Family>) -> Self {
+        let record = Record {
+            has_overlay: families.contains(&Family::V4) && random.bool(),
+            families,
+            ..Record::default()
+        };
+        Self {
+            world: World::new(record, random.bool()),
+            random,
+            pools: Vec::new(),
+        }
+    }
+
     fn pool(&self, family: Family) -> IpNet {
         let mut pools = self.pools.iter().copied();
         pools.find(|p| Family::of(*p) == family).expect("a pool")
@@ -169,6 +200,21 @@ impl Builder {
             }
         }
         self.world.settle();
+        if self.random.bool() {
+            self.make_blocks_pod_cidrs();
+        }
+    }
+
+    /// Gives each node the ranges of its blocks as `podCIDR`s, as after a migration from flannel.
+    fn make_blocks_pod_cidrs(&mut self) {
+        let blocks = self.world.store.rows::<BlockKind>();
+        for node in &mut self.world.record.nodes {
+            for block in &blocks {
+                if block.value.owner().is_some_and(|o| o.name() == node.name) {
+                    node.pod_cidrs.push(block.key.net());
+                }
+            }
+        }
     }
 
     /// Returns a network around the pool, or this part of it.
@@ -281,6 +327,11 @@ impl Builder {
                 self.world.add_pool("outer", outer, !is_replaced);
                 self.world.add_pool(&pool_name(family), pool, is_replaced);
             }
+            Fault::OtherBlockSize => {
+                let name = pool_name(family);
+                self.world
+                    .add_pool_with_blocks(&name, pool, false, BLOCK_BITS + 1);
+            }
             Fault::DisabledPool => self.world.add_pool(&pool_name(family), pool, true),
             Fault::DeletedPool => {
                 self.world.store.take::<PoolKind>(&pool_name(family));
@@ -325,7 +376,7 @@ impl Builder {
         let store = &self.world.store;
         let mut lost = store.rows::<BlockKind>();
         lost.retain(|row| pool.contains(&row.key.net()) && !row.value.is_empty());
-        if self.random.u8(..3) > 0 {
+        if self.random.bool() {
             self.random.shuffle(&mut lost);
             lost.truncate(1);
         }
@@ -351,12 +402,9 @@ impl Builder {
         if self.random.u8(..5) == 0 {
             self.join();
         }
-        if self.random.u8(..5) > 0 {
-            for _ in 0..self.random.u8(1..=7) {
-                let node = self.any_node();
-                self.world.add_pod(&node);
-            }
+        for _ in 0..self.random.u8(1..=7) {
+            let node = self.any_node();
+            self.world.add_pod(&node);
         }
-        self.world.settle();
     }
 }

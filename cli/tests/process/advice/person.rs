@@ -6,7 +6,7 @@ use ipam::Family;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use super::commands::{Command, Kind};
+use super::commands::{Command, Kind, OF_CALICO};
 use super::dump::{ask, list};
 use super::effects::apply;
 use super::record::range;
@@ -51,6 +51,8 @@ enum Stop {
     ConditionFails,
     /// `simulate` refuses a range that the person cannot choose.
     Refused,
+    /// The step runs `doctor` in another way.
+    BeginsAgain,
     Ends(Ending),
 }
 
@@ -65,13 +67,6 @@ struct Task<'a> {
 pub struct Person {
     pub world: World,
     pub log: Log,
-}
-
-fn moment(world: &World) -> Moment {
-    Moment {
-        record: world.record.clone(),
-        prospect: world.prospect(),
-    }
 }
 
 fn instruction(step: &Value) -> String {
@@ -97,7 +92,11 @@ impl Person {
     pub fn follow_the_advice(&mut self) -> Ending {
         let mut seen = BTreeMap::new();
         for _ in 0..MOST_ROUNDS {
-            let result = ask(&self.world, &["doctor"]).expect("a diagnosis");
+            let mut doctor = vec!["doctor"];
+            if self.log.steps.contains(&Kind::StateAssigner) {
+                doctor.push(OF_CALICO);
+            }
+            let result = ask(&self.world, &doctor).expect("a diagnosis");
             let diagnosis = &result["items"][0];
             self.note(format!("doctor: {}", text(&diagnosis["message"])));
             let mut problems = Vec::from(list(&diagnosis["problems"]));
@@ -106,7 +105,10 @@ impl Person {
                 self.report(None, [(Rule::ProblemWithoutStep, cause)]);
             }
             if diagnosis["verdict"] == "healthy" {
-                return Ending::Healthy;
+                return match rules::harm(&Moment::of(&self.world)) {
+                    Some(harm) => self.fail(None, (Rule::FalseAllClear, harm)),
+                    None => Ending::Healthy,
+                };
             }
             if diagnosis["verdict"] == "incomplete" {
                 // Only the notes about what could not be checked lead further.
@@ -219,6 +221,7 @@ impl Person {
             self.report(Some(kind), [breach]);
         }
         match &command {
+            Command::StateAssigner => return Err(Stop::BeginsAgain),
             Command::Simulate(args) => {
                 let is_range_new = prefix_in(&instruction).is_some();
                 self.simulate(task, args, is_range_new, depth)?;
@@ -338,11 +341,11 @@ impl Person {
 
     /// Runs a command, lets the pods start that can, and judges both.
     fn run(&mut self, command: &Command, kind: Kind, instruction: &str) {
-        let before = moment(&self.world);
+        let before = Moment::of(&self.world);
         if let Err(why) = apply(&mut self.world, command) {
             self.report(Some(kind), [(Rule::DoesNotWork, why)]);
         }
-        let after = moment(&self.world);
+        let after = Moment::of(&self.world);
         self.report(Some(kind), rules::of_command(&before, &after, instruction));
         self.world.settle();
         let breaches = rules::of_consequences(kind, &before.record, &self.world.record);

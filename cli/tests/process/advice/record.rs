@@ -15,6 +15,8 @@ pub struct Node {
     /// Its own addresses, one of each family.
     pub addresses: Vec<IpAddr>,
     pub tunnel: Option<IpAddr>,
+    /// The ranges that Kubernetes has given it, which Calico's IPAM ignores.
+    pub pod_cidrs: Vec<IpNet>,
 }
 
 #[derive(Clone, Debug)]
@@ -70,7 +72,12 @@ impl Record {
         };
         for node in &self.nodes {
             add(&node.addresses, "node", &node.name);
-            add(node.tunnel.as_slice(), "the tunnel of", &node.name);
+            // A machine that has an address on two interfaces is one user.
+            if let Some(ip) = node.tunnel
+                && !node.addresses.contains(&ip)
+            {
+                add(&[ip], "the tunnel of", &node.name);
+            }
         }
         for pod in &self.pods {
             add(pod.addresses(), "pod", &pod.name);

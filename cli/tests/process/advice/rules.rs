@@ -1,14 +1,16 @@
-//! What must hold for every step. Only the record and the allocator decide that.
+//! What must hold for every verdict and step. Only the record and the allocator decide that.
 
 use std::collections::BTreeSet;
 
 use super::commands::Kind;
 use super::record::{NAMESPACE, Record};
-use super::world::Prospect;
+use super::world::{Prospect, World};
 
 /// The ways in which advice can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
+    /// The verdict is "healthy", although an address is doubled or in danger, or a pod gets none.
+    FalseAllClear,
     /// After a step, an address in use is handed out, or can be.
     HandsOutAddressInUse,
     /// After a step, a pod gets no address that had one, or would have got one.
@@ -31,6 +33,29 @@ pub type Breach = (Rule, String);
 pub struct Moment {
     pub record: Record,
     pub prospect: Prospect,
+}
+
+impl Moment {
+    pub fn of(world: &World) -> Self {
+        Self {
+            record: world.record.clone(),
+            prospect: world.prospect(),
+        }
+    }
+}
+
+/// Returns why a cluster must not be called healthy, once all pods have asked for their addresses.
+pub fn harm(moment: &Moment) -> Option<String> {
+    let users = moment.record.users();
+    if let Some((ip, users)) = users.iter().find(|(_, users)| users.len() > 1) {
+        return Some(format!("{} have {ip}", users.join(" and ")));
+    }
+    if let Some(ip) = moment.prospect.endangered.first() {
+        let user = users[ip].join(" and ");
+        return Some(format!("a new pod can get {ip}, the address of {user}"));
+    }
+    let waiting = moment.record.waiting();
+    waiting.first().map(|pod| format!("{pod} gets no address"))
 }
 
 /// Judges the effect of a command itself, before any waiting pod has asked again.

@@ -108,10 +108,15 @@ impl World {
     }
 
     pub fn add_pool(&self, name: &str, cidr: IpNet, disabled: bool) {
+        self.add_pool_with_blocks(name, cidr, disabled, BLOCK_BITS);
+    }
+
+    /// Stores a pool whose blocks have so many bits for hosts.
+    pub fn add_pool_with_blocks(&self, name: &str, cidr: IpNet, disabled: bool, block_bits: u8) {
         let has_tunnels = self.record.has_overlay && Family::of(cidr) == Family::V4;
         let pool = json!({"apiVersion": GROUP.api_version(), "kind": "IPPool",
             "metadata": {"name": name},
-            "spec": {"cidr": cidr, "blockSize": cidr.max_prefix_len() - BLOCK_BITS,
+            "spec": {"cidr": cidr, "blockSize": cidr.max_prefix_len() - block_bits,
                 "disabled": disabled, "vxlanMode": if has_tunnels { "Always" } else { "Never" }}});
         self.put::<PoolKind>(&pool).expect("a pool");
     }
@@ -120,6 +125,12 @@ impl World {
     pub fn pools(&self) -> Vec<IpNet> {
         let rows = self.store.rows::<PoolKind>().into_iter();
         rows.filter_map(|row| row.value.cidr.ok()).collect()
+    }
+
+    /// Returns the ranges of all blocks.
+    pub fn blocks(&self) -> Vec<IpNet> {
+        let rows = self.store.rows::<BlockKind>();
+        rows.iter().map(|row| row.key.net()).collect()
     }
 
     pub fn add_node(&mut self, name: &str, addresses: Vec<IpAddr>) {
@@ -131,6 +142,7 @@ impl World {
             name: name.into(),
             addresses,
             tunnel: None,
+            pod_cidrs: Vec::new(),
         });
     }
 
@@ -275,6 +287,24 @@ impl World {
             }
             room.insert(node.name.clone(), pods);
         }
+        let assigned = self.record.assigned().into_iter().map(|(ip, _)| ip);
+        endangered.extend(assigned.filter(|ip| self.is_claimed_again(*ip)));
         Prospect { room, endangered }
+    }
+
+    /// Returns whether Calico's plugin would claim a block around an address, over an existing one.
+    /// It looks up a block by its exact range, whereas the library avoids all that overlap.
+    fn is_claimed_again(&self, ip: IpAddr) -> bool {
+        let blocks = self.blocks();
+        let pools = self.store.rows::<PoolKind>().into_iter();
+        let mut pools = pools.map(|row| row.value).filter(|pool| !pool.disabled);
+        pools.any(|pool| {
+            if !pool.cidr.is_ok_and(|cidr| cidr.contains(&ip)) {
+                return false;
+            }
+            let claimed = IpNet::new(ip, pool.block_size).expect("a prefix").trunc();
+            let overlaps = |block: &IpNet| block.contains(&claimed) || claimed.contains(block);
+            !blocks.contains(&claimed) && blocks.iter().any(overlaps)
+        })
     }
 }
