@@ -110,5 +110,6 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     facts.operator.join_waiting_pods(&waiting, &mut problems);
     symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);
+    symptoms::join_missing_pools(facts, &mut problems);
     Diagnosis::new(problems, &gaps, |area, all| figures.of(area, all))
 }

@@ -22,7 +22,7 @@ pub use self::advice::RoomAdvice;
 pub(crate) use self::advice::Tight;
 pub(crate) use self::remedy::require_strict_affinity;
 use self::remedy::{DesertedBlocks, Plan, Side};
-pub(crate) use self::shortage::{Key, Lack, Shortage, Usage};
+pub(crate) use self::shortage::{Key, Lack, NO_POOL, Shortage, Usage};
 use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::placement::{FAMILIES, Host};

@@ -8,7 +8,7 @@ use ipam::pools::Family;
 use ipam_accounting::plural::quantity;
 
 use crate::findings::restart_calico;
-use crate::room::{Lack, Shortages};
+use crate::room::{Lack, NO_POOL, Shortages};
 use crate::waiting::{WAITS_FOR_CALICO_NODE, Waiting};
 use crate::{Area, Facts, Problem, Severity};
 
@@ -93,6 +93,24 @@ pub(crate) fn join_breaker(facts: &Facts<'_>, problems: &mut [Problem]) {
     {
         leaks.also.push(Area::Operator);
     }
+}
+
+/// Makes the lack of any pool a part of the problem of the pods that wait for calico-node, whose
+/// first start creates the pools.
+pub(crate) fn join_missing_pools(facts: &Facts<'_>, problems: &mut Vec<Problem>) {
+    let is_cause = |problem: &Problem| problem.kind == WAITS_FOR_CALICO_NODE;
+    let (Some(at), []) = (problems.iter().position(is_cause), facts.pools) else {
+        return;
+    };
+    let mut cause = problems.remove(at);
+    for symptom in problems.iter().filter(|problem| problem.kind == NO_POOL) {
+        cause.needs_person |= symptom.needs_person;
+        cause.also.push(symptom.area);
+        cause.also.extend(&symptom.also);
+        cause.evidence.push(symptom.cause.clone());
+    }
+    problems.insert(at, cause);
+    problems.retain(|problem| problem.kind != NO_POOL);
 }
 
 /// Makes the pods that wait for calico-node a part of its problem.

@@ -179,7 +179,8 @@ impl<'a> Trial<'a> {
         Ok(steps)
     }
 
-    /// Adds a pool like each one in which pods would lose their last room.
+    /// Adds a pool like each one in which pods would lose their last room. Whoever waits for an
+    /// address takes from it first, so it has blocks for them too.
     fn add_room(&mut self, losers: &[Loser]) -> Option<Vec<Step>> {
         let mut nodes_by_pools = BTreeMap::<_, BTreeSet<&str>>::new();
         for loser in losers {
@@ -191,7 +192,11 @@ impl<'a> Trial<'a> {
         }
         let mut steps = Vec::new();
         for ((family, pools), nodes) in nodes_by_pools {
-            let pool = NewPool::like(self, family, pools).for_nodes(nodes.iter().map(|_| 0), 0);
+            let mut waiting = self.subject.waiting_by_node(family);
+            for node in nodes {
+                waiting.entry(node).or_default();
+            }
+            let pool = NewPool::like(self, family, pools).for_nodes(waiting.into_values(), 0);
             steps.extend(self.take(Change::AddPool(pool)).ok()?);
         }
         let harm = Harm::LastRoom(losers.to_vec());

@@ -25,6 +25,7 @@ use ipam_objects::requests::PodRequest;
 use self::attempts::{Attempts, Tried};
 use self::cause::Cause;
 pub(crate) use self::cause::WAITS_FOR_CALICO_NODE;
+pub(crate) use self::pods::nodes_of_waiting_pods;
 use self::pods::{Pod, pods_of, stuck_by_cache, waiting_pods};
 use crate::need::Need;
 use crate::placement::Host;

@@ -20,6 +20,9 @@ use crate::naming::{Namings, Unusable};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::{Affected, Area, Facts, Problem, Severity};
 
+/// Kind of the problem of [`Lack::NoPool`].
+pub(crate) const NO_POOL: &str = "no-pool";
+
 /// Why there is no room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lack {
@@ -143,7 +146,7 @@ impl Key {
             Lack::BlockLimit => "block-limit",
             Lack::NoNewBlocks => "no-new-blocks",
             Lack::SingleBlock => "windows-block-full",
-            Lack::NoPool => "no-pool",
+            Lack::NoPool => NO_POOL,
             Lack::Unselected => "no-pool-selects",
             Lack::Unusable(_) => "pool-named-wrongly",
             Lack::NeedsStrictAffinity => "strict-affinity-required",

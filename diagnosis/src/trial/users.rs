@@ -20,6 +20,7 @@ use crate::Facts;
 use crate::naming::Naming;
 use crate::need::{Need, index_of, usual_families};
 use crate::placement::FAMILIES;
+use crate::waiting::nodes_of_waiting_pods;
 
 /// What keeps IPAM from assigning the address of a user.
 #[derive(Clone, Debug)]
@@ -86,6 +87,21 @@ impl<'a> Subject<'a> {
                 .filter_map(|f| self.facts.cache.node_id(&f.object.name).zip(f.family))
                 .collect()
         })
+    }
+
+    /// Returns the nodes on which a pod, or a tunnel of a family, waits for an address, each with
+    /// the number of such pods. A pod counts whatever it asks for.
+    pub fn waiting_by_node(&self, family: Family) -> BTreeMap<&'a str, usize> {
+        let cache = self.facts.cache;
+        let tunnels = self.waiting_tunnels().iter();
+        let tunnels = tunnels.filter(|(_, of_tunnel)| *of_tunnel == family);
+        let mut waiting = BTreeMap::from_iter(tunnels.map(|(node, _)| (cache.node_text(*node), 0)));
+        for node in nodes_of_waiting_pods(&self.facts) {
+            if self.facts.scope.of_node(node).is_none() {
+                *waiting.entry(cache.node_text(node)).or_default() += 1;
+            }
+        }
+        waiting
     }
 
     /// Returns the needs of the next pods, each with the nodes on which it arises.

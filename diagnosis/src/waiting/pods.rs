@@ -129,6 +129,15 @@ pub(super) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator
     })
 }
 
+/// Returns the node of each pod that is known to wait.
+pub(crate) fn nodes_of_waiting_pods(facts: &Facts<'_>) -> Vec<NodeId> {
+    let pods = match facts.requests {
+        Some(requests) => Vec::from_iter(pods_of(facts.cache, requests.dump)),
+        None => stuck_by_cache(facts),
+    };
+    pods.iter().map(|pod| pod.node).collect()
+}
+
 /// Returns the pods that need a sandbox, sorted by name.
 pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
     let events = requests.events.unwrap_or_default();
