@@ -4,6 +4,8 @@ use std::path::Path;
 
 use http::Method;
 use ipam_tests::cluster::TestCluster;
+use ipam_tests::cluster::operators::NAMESPACE;
+use ipam_tests::control_plane::ControlPlane;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -14,11 +16,19 @@ use crate::permissions::{CRONJOB, OPERATOR_ROLE, ROLES, administer, kubeconfig_o
 use crate::releases::words;
 use crate::shell::{ipamctl, repo, result};
 
-const NAMESPACE: &str = "ipam-operator";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 fn file(path: &str) -> String {
     std::fs::read_to_string(repo(path)).expect("found")
+}
+
+/// Applies a file of the manual, in the namespace that the operator has in the tests.
+fn apply(plane: &ControlPlane, path: &str) {
+    let namespace = format!("namespace: {NAMESPACE}");
+    let manifest = file(path).replace("namespace: ipam-operator", &namespace);
+    let copy = plane.file("manifest.yaml");
+    std::fs::write(&copy, manifest).expect("written");
+    administer(plane, &format!("apply -f {}", copy.display()));
 }
 
 /// Returns the specification of the CronJob's Jobs.
@@ -66,8 +76,9 @@ impl<'a> Monitor<'a> {
         let plane = cluster.plane.read().await;
         let warn = "pod-security.kubernetes.io/warn=restricted";
         administer(&plane, &format!("label namespace {NAMESPACE} {warn}"));
-        let apply = format!("apply -f {ROLES} -f {OPERATOR_ROLE} -f {CRONJOB}");
-        administer(&plane, &apply);
+        for path in [ROLES, OPERATOR_ROLE, CRONJOB] {
+            apply(&plane, path);
+        }
         let account = text(&job()["template"]["spec"]["serviceAccountName"]).to_owned();
         let kubeconfig = kubeconfig_of(&plane, NAMESPACE, &account).await;
         Self {
@@ -125,8 +136,8 @@ impl<'a> Monitor<'a> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
-    const FORWARD: &str = "create pods --subresource=portforward -n ipam-operator";
-    const LEASES: &str = "get leases -n ipam-operator";
+    const FORWARD: &str = "create pods --subresource=portforward -n ipam-system";
+    const LEASES: &str = "get leases -n ipam-system";
     const PROMISE: &str = "the operator will release 2";
     let plane = Plane::start().await;
     let stage = plane.clear_stage("cronjob", 1).await;
@@ -140,19 +151,19 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
     monitor.assert_job(0, "IPAM is healthy. Pools");
     let (said, status) = monitor.run(&["status"]);
     assert_eq!(status, Some(0), "{said}");
-    let logs = "get pods --subresource=log -n ipam-operator";
+    let logs = "get pods --subresource=log -n ipam-system";
     assert!(monitor.may(logs).await);
     for request in [
         "create pods --subresource=portforward -n kube-system",
         "get pods --subresource=log -n kube-system",
-        "get configmaps/other -n ipam-operator",
-        "get secrets -n ipam-operator",
+        "get configmaps/other -n ipam-system",
+        "get secrets -n ipam-system",
     ] {
         assert!(!monitor.may(request).await, "{request}");
     }
 
     // Without leaks, the Lease of the operator is proof enough.
-    let operator_role = "namespaces/ipam-operator/roles/ipamctl-operator";
+    let operator_role = "namespaces/ipam-system/roles/ipamctl-operator";
     monitor.withdraw(operator_role, "pods/portforward").await;
     monitor.until_it_may(FORWARD, false).await;
     monitor.assert_job(0, "Not checked: operator");
@@ -161,15 +172,12 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
         .await;
     monitor.until_it_may(LEASES, false).await;
     monitor.assert_job(2, "its Lease cannot be read");
-    administer(&*cluster.plane.read().await, &format!("apply -f {ROLES}"));
+    apply(&*cluster.plane.read().await, ROLES);
     monitor.until_it_may(LEASES, true).await;
     stage.leak(2).await;
     let log = monitor.assert_job(2, "but not checked: operator");
     assert!(!log.contains(PROMISE), "{log}");
-    administer(
-        &*cluster.plane.read().await,
-        &format!("apply -f {OPERATOR_ROLE}"),
-    );
+    apply(&*cluster.plane.read().await, OPERATOR_ROLE);
     monitor.until_it_may(FORWARD, true).await;
     monitor.assert_job(0, PROMISE);
 
@@ -180,12 +188,12 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
     stage.until_the_breaker_engages().await;
     monitor.assert_job(2, "circuit breaker engaged");
 
-    let scale = "-n ipam-operator scale deployment ipam-operator --replicas=0";
+    let scale = "-n ipam-system scale deployment ipam-operator --replicas=0";
     administer(&*cluster.plane.read().await, scale);
     let has_ended = async || {
         cluster
             .checker()
-            .pods("ipam-operator/ipam-operator", |_| true)
+            .pods("ipam-system/ipam-operator", |_| true)
             == 0
     };
     cluster.until("the operator has ended", has_ended).await;
