@@ -132,6 +132,9 @@ impl Reader<'_> {
         }
         // A leader that is being stopped still answers.
         if installation.is_scaled_down {
+            if matches!(state.health, Health::Adrift { .. }) {
+                state.conditions_unread = Some(SCALED_DOWN.into());
+            }
             return Operator::Present(state);
         }
         let port = values.admin_port();
