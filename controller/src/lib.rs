@@ -29,6 +29,9 @@
 //! | [`operator`] | the main loop, on a cluster or on a dump |
 //! | [`http`] | metrics, probes, explanations and the status page |
 
+// The futures of the main loop nest more deeply than an optimised build allows by default.
+#![recursion_limit = "256"]
+
 pub mod args;
 pub mod clocks;
 mod compat;

@@ -1,5 +1,7 @@
 //! The `ipam-operator` binary.
 
+// The futures of the main loop nest more deeply than an optimised build allows by default.
+#![recursion_limit = "256"]
 #![expect(
     clippy::disallowed_types,
     reason = "the errors of this file are only printed"
