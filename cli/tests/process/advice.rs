@@ -29,15 +29,14 @@ use ipam::Family;
 use ipam_tests::say;
 
 use self::commands::Kind;
-use self::faults::{Fault, Hit, broken_cluster, sound_cluster};
+use self::faults::{Fault, Hit, broken_cluster, emptied_cluster, sound_cluster};
 use self::person::{Ending, Log, Person};
 use self::rules::Moment;
 
 const SEEDS: u64 = Fault::PAIRS;
 
 /// The kinds of steps that the default seeds must lead to.
-const EXPECTED: [Kind; 15] = [
-    Kind::StateAssigner,
+const EXPECTED: [Kind; 14] = [
     Kind::Adopt,
     Kind::ReleaseLeaks,
     Kind::ReleaseEmptyBlocks,
@@ -167,6 +166,24 @@ fn following_doctor_harms_no_random_cluster() {
     if count >= SEEDS {
         assert_variety(&runs);
     }
+}
+
+#[test]
+fn following_doctor_restores_a_cluster_that_looks_like_host_local() {
+    let mut statements = 0;
+    for seed in 0..20 {
+        let world = emptied_cluster(seed);
+        let log = Log::default();
+        let mut person = Person { world, log };
+        let ending = person.follow_the_advice();
+        let log = person.log;
+        let story = format!("seed {seed}:\n{}", log.lines.join("\n"));
+        assert!(log.violations.is_empty(), "{story}");
+        assert!(log.steps.contains(&Kind::Adopt), "{story}");
+        assert_eq!(ending, Ending::Healthy, "{story}");
+        statements += usize::from(log.steps.contains(&Kind::StateAssigner));
+    }
+    assert!(statements > 0, "no run needs a statement");
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub enum Fate {
     MassDeparture,
     /// Its node is not ready, which keeps it from the operator and from `ipamctl`.
     NodeNotReady,
-    /// Another [`Obstacle`] keeps it from the operator and from `ipamctl`.
+    /// Another obstacle keeps it from the operator and from `ipamctl`.
     Kept,
 }
 

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use fastrand::Rng;
 use futures::executor::block_on;
+use ipam::block::Block;
+use ipam::ids::BlockCidr;
 use ipam::model::{AffinityKind, BlockKind, HandleKind, NodeKind, PoolKind, ReservationKind};
 use ipam::{Config, Family};
 use ipnet::IpNet;
@@ -93,6 +95,21 @@ pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
     }
     builder.world.settle();
     (builder.world, hits)
+}
+
+/// Returns a cluster that was migrated from flannel, and has just lost all its allocations. Its
+/// objects look like those of host-local.
+pub fn emptied_cluster(seed: u64) -> World {
+    let mut random = Rng::with_seed(seed);
+    let families = choose_families(&mut random);
+    let mut builder = Builder::new(random, families);
+    builder.install(&[]);
+    builder.make_blocks_pod_cidrs();
+    for block in builder.world.store.rows::<BlockKind>() {
+        builder.world.store.take::<BlockKind>(&block.key);
+        builder.lose_index_of(block.key, &block.value);
+    }
+    builder.world
 }
 
 /// Returns a cluster without a fault, in which some pods have been replaced.
@@ -209,6 +226,7 @@ impl Builder {
     fn make_blocks_pod_cidrs(&mut self) {
         let blocks = self.world.store.rows::<BlockKind>();
         for node in &mut self.world.record.nodes {
+            node.pod_cidrs.clear();
             for block in &blocks {
                 if block.value.owner().is_some_and(|o| o.name() == node.name) {
                     node.pod_cidrs.push(block.key.net());
@@ -373,8 +391,7 @@ impl Builder {
     }
 
     fn lose_blocks(&mut self, pool: IpNet) {
-        let store = &self.world.store;
-        let mut lost = store.rows::<BlockKind>();
+        let mut lost = self.world.store.rows::<BlockKind>();
         lost.retain(|row| pool.contains(&row.key.net()) && !row.value.is_empty());
         if self.random.bool() {
             self.random.shuffle(&mut lost);
@@ -382,17 +399,22 @@ impl Builder {
         }
         let is_index_lost = self.random.u8(..3) == 0;
         for block in lost {
-            store.take::<BlockKind>(&block.key);
-            if !is_index_lost {
-                continue;
+            self.world.store.take::<BlockKind>(&block.key);
+            if is_index_lost {
+                self.lose_index_of(block.key, &block.value);
             }
-            if let Some(owner) = block.value.owner() {
-                store.take::<AffinityKind>(&(owner, block.key));
-            }
-            for handle in store.rows::<HandleKind>() {
-                if handle.value.blocks.contains_key(&block.key) {
-                    store.take::<HandleKind>(&handle.key);
-                }
+        }
+    }
+
+    /// Removes the affinity and the handles of a block.
+    fn lose_index_of(&self, cidr: BlockCidr, block: &Block) {
+        let store = &self.world.store;
+        if let Some(owner) = block.owner() {
+            store.take::<AffinityKind>(&(owner, cidr));
+        }
+        for handle in store.rows::<HandleKind>() {
+            if handle.value.blocks.contains_key(&cidr) {
+                store.take::<HandleKind>(&handle.key);
             }
         }
     }
