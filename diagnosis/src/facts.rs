@@ -128,6 +128,17 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// Returns whether the cluster looks newly installed: it has no pool, and no pod or tunnel has an
+    /// address that a new pool could assign again.
+    pub(crate) fn is_before_first_pool(&self) -> bool {
+        let cache = self.cache;
+        let mut pods = cache.live_pods();
+        let mut nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
+        self.pools.is_empty()
+            && !pods.any(|(_, pod)| pod.vouches() && !pod.ips.is_empty())
+            && nodes.all(|node| node.tunnels.is_empty())
+    }
+
     /// Returns whether a block overlaps a range.
     pub(crate) fn has_blocks(&self, range: IpNet) -> bool {
         let mut blocks = self.cache.blocks();

@@ -99,7 +99,10 @@ pub(crate) fn join_breaker(facts: &Facts<'_>, problems: &mut [Problem]) {
 /// first start creates the pools.
 pub(crate) fn join_missing_pools(facts: &Facts<'_>, problems: &mut Vec<Problem>) {
     let is_cause = |problem: &Problem| problem.kind == WAITS_FOR_CALICO_NODE;
-    let (Some(at), []) = (problems.iter().position(is_cause), facts.pools) else {
+    if !facts.is_before_first_pool() {
+        return;
+    }
+    let Some(at) = problems.iter().position(is_cause) else {
         return;
     };
     let mut cause = problems.remove(at);

@@ -227,10 +227,13 @@ pub fn block_for(ip: IpAddr, pool: &Pool) -> Option<BlockCidr> {
 /// Returns the block that contains an address according to the pools, enabled or not. The block may
 /// not exist, for example because the block size of the pool was changed.
 pub(crate) fn expected_block(ip: IpAddr, pools: &[Row<PoolKind>]) -> Option<BlockCidr> {
-    let pool = pools
-        .iter()
-        .find(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip)))?;
-    block_for(ip, &pool.value)
+    block_for(ip, containing_pool(ip, pools)?)
+}
+
+/// Returns the first pool that contains an address, enabled or not.
+pub(crate) fn containing_pool(ip: IpAddr, pools: &[Row<PoolKind>]) -> Option<&Pool> {
+    let mut pools = pools.iter().map(|row| &row.value);
+    pools.find(|pool| pool.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)))
 }
 
 /// Returns the longest block prefix that leaves room for addresses beside a host reservation.

@@ -9,7 +9,8 @@ use std::net::IpAddr;
 
 use clap::Args;
 use futures::executor::block_on;
-use ipam::Ipam;
+use ipam::pools::{enabled, pool_for};
+use ipam::{Family, IpNet, Ipam};
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::CalicoNodes;
 use ipam_inspect::Kinds;
@@ -167,11 +168,28 @@ fn on_cluster(
     for text in &report.notes {
         note(format_args!("note: {text}"));
     }
+    for block in &report.blocks {
+        warn_of_other_size(loaded, block.cidr.net());
+    }
     // On a busy cluster, the first read always shows some pods that were just starting or ending.
     report
         .addresses
         .retain(|row| row.outcome != Outcome::Changed || shown.contains(&row.case.ip));
     Ok(Some(Results::of_report(calico_nodes(loaded), report)))
+}
+
+/// Warns of a restored block that its pool does not recognise, and thus does not protect.
+fn warn_of_other_size(loaded: &Loaded, block: IpNet) {
+    let pools = enabled(&loaded.pools(), Family::of(block));
+    if let Some(pool) = pool_for(block.network(), &pools)
+        && pool.pool.block_size != block.prefix_len()
+    {
+        note(format_args!(
+            "warning: pool {} has blockSize {}, so it can still assign the addresses of block \
+             {block} a second time; run `ipamctl doctor`",
+            pool.name, pool.pool.block_size
+        ));
+    }
 }
 
 /// Shows what is to be adopted, and returns whether the user agrees.

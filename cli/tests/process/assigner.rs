@@ -191,6 +191,38 @@ fn a_cluster_that_only_enforces_policy_is_healthy_without_a_statement() {
 }
 
 #[test]
+fn the_loss_of_all_objects_of_calico_is_not_taken_for_another_ipam() {
+    let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=2";
+    let mut objects = without_pool().0;
+    objects.retain(|object| object["kind"] != "ClusterInformation");
+    let (diagnosis, ..) = examine(&objects, &json!({"ipam-operator/objects": counts}));
+    assert!(diagnosis.contains("--assigned-by calico"), "{diagnosis}");
+}
+
+#[test]
+fn a_pod_on_a_new_node_does_not_hide_the_steps_for_lost_pools() {
+    let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=2,Pod=3";
+    let error = "stat /var/lib/calico/nodename: no such file or directory";
+    let cluster = without_pool().of_type("k8s,bgp").configured("calico-ipam");
+    let cluster = cluster.node("b").waiting("w", "b").failing("w", error);
+    let (diagnosis, ..) = examine(&cluster.0, &json!({"ipam-operator/objects": counts}));
+    assert!(diagnosis.contains("--add-pool"), "{diagnosis}");
+    assert!(!diagnosis.contains("creates the pool"), "{diagnosis}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn adopt_warns_if_the_pool_does_not_recognise_a_restored_block() {
+    for (lost, is_warned) in [("10.0.1.0/28", true), ("10.0.1.0/29", false)] {
+        let lab = lab(&ambiguous().with_affinity(lost, "confirmed")).await;
+        let kubeconfig = lab.plane.file("kubeconfig");
+        let (text, notes, _) = run(&["adopt", "--yes", "--kubeconfig", name(&kubeconfig)]);
+        assert!(text.contains(lost), "{text}{notes}");
+        assert_eq!(notes.contains("a second time"), is_warned, "{notes}");
+    }
+}
+
+#[test]
 fn no_inference_overrules_a_calico_config_that_names_calico() {
     let elsewhere = || {
         let with_pool = without_pool().pool("p", "10.9.0.0/16");

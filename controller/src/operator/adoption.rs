@@ -70,7 +70,8 @@ fn may_leave_blocks_unfinished(step: &Result<AdoptionStep, ThreadError>) -> bool
 
 impl Operator {
     fn may_adopt(&self) -> bool {
-        let is_decided = !self.awaits_hints && self.assigner.is_some();
+        let is_informed = !self.awaits_hints || self.config.assigned_by.is_some();
+        let is_decided = is_informed && self.assigner.is_some();
         self.config.adopt && is_decided && self.view.gate().is_ok() && self.policy().writes()
     }
 

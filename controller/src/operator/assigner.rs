@@ -14,7 +14,8 @@ use crate::operator::Operator;
 use crate::operator::audits::AuditStep;
 
 impl Operator {
-    /// Notes that the hints of a cluster have yet to be read. Nothing is adopted until then.
+    /// Notes that the hints of a cluster have yet to be read. Until then, only a statement
+    /// permits an adoption.
     pub(super) fn await_hints(&mut self) {
         self.awaits_hints = true;
         self.view.hints.is_config_unread = true;

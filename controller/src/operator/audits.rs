@@ -31,6 +31,9 @@ use crate::threads::{self, ThreadError};
 /// Delay before an audit that could not be read is retried.
 const AUDIT_RETRY: TimeDelta = TimeDelta::minutes(5);
 
+/// The same for the first read of the hints, which is cheap, and for which an adoption waits.
+const HINTS_RETRY: TimeDelta = TimeDelta::seconds(30);
+
 /// Longest delay before a retry. Together with [`AUDIT_TIMEOUT`] it is less than an hour, in which
 /// the alert about failing audits must see a failure.
 const LONGEST_AUDIT_RETRY: TimeDelta = TimeDelta::minutes(20);
@@ -132,6 +135,9 @@ impl Operator {
     /// Returns the delay after a failed audit. It doubles while the API server is unavailable,
     /// because the audits themselves may be what overloads it.
     fn retry_delay(&mut self, class: ErrorClass) -> TimeDelta {
+        if self.awaits_hints {
+            return HINTS_RETRY;
+        }
         if class != ErrorClass::Unavailable {
             return AUDIT_RETRY;
         }

@@ -3,7 +3,7 @@
 
 use ipam::Inventory;
 use ipam::audit::{AssignerHints, Installation, IpamScope, MissingKinds};
-use ipam_objects::capabilities::{Capabilities, uses_bgp};
+use ipam_objects::capabilities::{Capabilities, is_type_unknown, uses_bgp};
 
 /// Returns which pods get their addresses from Calico's IPAM. `missing` are the kinds that the cache
 /// may lack.
@@ -21,6 +21,7 @@ pub(crate) fn installation(calico: &Capabilities, hints: &AssignerHints) -> Inst
     let mut installation = Installation::default();
     installation.is_canal = calico.is_canal();
     installation.uses_bgp = uses_bgp(calico);
+    installation.is_type_unknown = is_type_unknown(calico);
     installation.hints = hints.clone();
     installation
 }

@@ -209,6 +209,11 @@ pub fn uses_bgp(calico: &Capabilities) -> bool {
     calico.is_type("bgp")
 }
 
+/// Returns whether nothing says how Calico was installed.
+pub fn is_type_unknown(calico: &Capabilities) -> bool {
+    calico.cluster_type.is_empty()
+}
+
 /// Adds what the OpenAPI v3 document of an API group says.
 pub fn with_schemas(known: Capabilities, group: ApiGroup, document: &Value) -> Capabilities {
     with_fields(known, group, |kind| {

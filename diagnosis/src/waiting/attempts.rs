@@ -122,9 +122,9 @@ impl<'a> Attempts<'a> {
             let refusal = self.refusal_now(pod);
             return Tried::Other(Cause::failing_sandbox(pod, attempts, refusal));
         }
-        if self.facts.pools.is_empty()
+        if pod.failure().is_some_and(lacks_calico_node)
             && !self.requests.dump.missing.pools
-            && pod.failure().is_some_and(lacks_calico_node)
+            && self.facts.is_before_first_pool()
         {
             return Tried::Other(Cause::before_calico_node(self.facts, pod));
         }

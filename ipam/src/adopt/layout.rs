@@ -13,8 +13,8 @@ use super::request::{ADOPTED, Adopt, Adoption};
 use crate::Error;
 use crate::block::{Block, HostReserve};
 use crate::ids::{BlockCidr, HandleId, Owner, check_handle, check_host};
-use crate::model::{AffinityKind, AffinitySelection, AffinityState, BlockKind, PoolKind};
-use crate::pools::{Family, block_for, enabled, expected_block, pool_for};
+use crate::model::{AffinityKind, AffinitySelection, AffinityState, BlockKind, Pool, PoolKind};
+use crate::pools::{Family, block_for, containing_pool, enabled, pool_for};
 use crate::store::{Datastore, Freshness, Row, Scanned, StoreError, Table, UndecodableObject};
 
 /// A block with the addresses that are to be adopted in it.
@@ -104,15 +104,21 @@ fn overlapping(blocks: &BTreeSet<BlockCidr>, cidr: BlockCidr) -> Option<BlockCid
     larger.find(|other| blocks.contains(other)).or(smaller)
 }
 
-/// Returns the block that is restored for an address in no block. That is `of_pool`, unless one of
-/// the `known` blocks, which exist or have an affinity, shows that the pool had another block size.
+/// Returns the block that is restored for an address in no block. It has the size of the pool's
+/// blocks, unless one of the `known` blocks, which exist or have an affinity, shows that the pool had
+/// another block size. It never exceeds the pool, because its node would assign all of it.
 #[doc(hidden)]
-pub fn restored_block(ip: IpAddr, of_pool: BlockCidr, known: &BTreeSet<BlockCidr>) -> BlockCidr {
+pub fn restored_block(ip: IpAddr, pool: &Pool, known: &BTreeSet<BlockCidr>) -> Option<BlockCidr> {
+    let of_pool = block_for(ip, pool)?;
     let former = overlapping(known, of_pool).and_then(|other| {
         let net = IpNet::new(ip, other.net().prefix_len()).ok()?;
         BlockCidr::new(net).ok()
     });
-    former.unwrap_or(of_pool)
+    let is_in_pool = |block: &BlockCidr| {
+        let range = pool.cidr.as_ref();
+        range.is_ok_and(|range| range.contains(&block.net()))
+    };
+    Some(former.filter(is_in_pool).unwrap_or(of_pool))
 }
 
 /// The pools, blocks and affinities before an adoption.
@@ -159,11 +165,11 @@ impl Layout {
         let mut by_block = BTreeMap::<BlockCidr, Vec<&Adoption>>::new();
         for (&ip, adoption) in &request.adoptions {
             // A disabled pool may overlap the one that has replaced it.
-            let of_pool = match pool_for(ip, &assigning) {
-                Some(pool) => block_for(ip, &pool.pool),
-                None => expected_block(ip, &self.pools),
+            let pool = match pool_for(ip, &assigning) {
+                Some(enabled) => Some(&enabled.pool),
+                None => containing_pool(ip, &self.pools),
             };
-            let if_lost = of_pool.map(|cidr| restored_block(ip, cidr, &known));
+            let if_lost = pool.and_then(|pool| restored_block(ip, pool, &known));
             match self.place(adoption, if_lost) {
                 Ok(cidr) => {
                     self.claimed.insert(cidr);

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam_accounting::Inventory;
-use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::facts::{NodeFacts, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::RowState;
 use ipam_accounting::set::{Ranges, addr_at};
 use ipnet::IpNet;
@@ -331,7 +331,11 @@ impl Inquiry<'_> {
         let cluster = self.cluster;
         let pools: Vec<IpNet> = cluster.tracker.pools().filter_map(|p| p.2).collect();
         let mut nodes = cluster.live_nodes().filter_map(|n| cluster.node_facts(n));
-        let routes = self.installation.uses_bgp || nodes.any(|node| !node.tunnels.is_empty());
+        let may_route = |node: &NodeFacts| {
+            let may_use_bgp = self.installation.is_type_unknown && node.host.has_calico_node;
+            may_use_bgp || !node.tunnels.is_empty()
+        };
+        let routes = self.installation.uses_bgp || nodes.any(may_route);
         self.pods().any(|(_, facts, ip)| {
             let is_in_pool = pools.iter().any(|pool| pool.contains(&ip));
             let has_pool = pools.iter().any(|p| p.addr().is_ipv4() == ip.is_ipv4());

@@ -37,6 +37,8 @@ pub struct Installation {
     pub is_canal: bool,
     /// Whether Calico routes the addresses of pods with BGP.
     pub uses_bgp: bool,
+    /// Whether nothing says how Calico was installed, as after the loss of its ClusterInformation.
+    pub is_type_unknown: bool,
     /// Whether a node that finds no unclaimed block takes over an empty one.
     pub takes_over: bool,
     /// The pools that need tunnels; `None` if they are unknown.

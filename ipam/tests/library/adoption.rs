@@ -284,6 +284,22 @@ fn a_lost_block_keeps_its_size_if_that_of_the_pool_is_in_the_way() {
 }
 
 #[test]
+fn a_lost_block_is_not_restored_beyond_a_pool_that_has_shrunk() {
+    let lab = Lab::new(&["10.0.0.0/27@29"], &["a"]);
+    adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+    lose_block(&lab);
+    lab.change_pool("10.0.0.0/27", |pool| {
+        pool.cidr = Ok(cidr("10.0.0.0/30").net());
+        pool.block_size = 31;
+    });
+    let report = adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+    let outcome = report.outcomes.values().next();
+    let overlap = Error::Overlap(cidr(BLOCK));
+    assert!(matches!(outcome, Some(Adopted::Failed(e)) if *e == overlap));
+    assert!(lab.block(BLOCK).is_none());
+}
+
+#[test]
 fn no_block_is_created_outside_the_pools_or_over_another_one() {
     let lab = Lab::new(&["10.0.0.0/27@30"], &["a"]);
     lab.put_blocks(1, 4, |_| "a".into());

@@ -156,6 +156,14 @@ async fn nothing_is_adopted_before_the_hints_are_read() {
     assert_eq!(wanted, ["10.0.0.1", "10.0.0.64", "10.0.0.65"]);
 }
 
+#[tokio::test]
+async fn a_statement_does_not_wait_for_the_hints() {
+    let (mut test, _) = operator();
+    test.operator.await_hints();
+    test.operator.config.assigned_by = Some(ipam::audit::Assigner::Calico);
+    assert!(due_adoption(&mut test).await.is_some());
+}
+
 /// Runs a pass, lets the suspects settle, and reads them again. Returns what is to be adopted.
 async fn due_adoption(test: &mut Loop) -> Option<DueAdoption> {
     test.pass().await;

@@ -10,7 +10,7 @@ use ipam::adopt::{ADOPTED, restored_block};
 use ipam::audit::WantedRows;
 use ipam::handle_ids;
 use ipam::model::{HandleKind, PoolKind};
-use ipam::pools::{block_for, enabled, pool_for};
+use ipam::pools::{enabled, pool_for};
 use ipam::store::Freshness;
 use ipam::{Attribute, Block, BlockCidr, Datastore, Family, IpNet, StoreError, Table};
 use ipam_accounting::facts::classify;
@@ -198,10 +198,7 @@ impl Rows {
             let pool = pool_for(case.ip, &assigning).map(|enabled| &enabled.pool);
             let pool = pool.or(named.map(|row| &row.value));
             let existing = survey.blocks.get(&case.ip).copied();
-            let restored = || {
-                let of_pool = block_for(case.ip, pool?)?;
-                Some(restored_block(case.ip, of_pool, &survey.known_blocks))
-            };
+            let restored = || restored_block(case.ip, pool?, &survey.known_blocks);
             if let Some(cidr) = existing.or_else(restored) {
                 rows.places.insert(case.ip, cidr);
             }
