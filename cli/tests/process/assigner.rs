@@ -215,8 +215,8 @@ fn a_pod_on_a_new_node_does_not_hide_the_steps_for_lost_pools() {
 async fn adopt_warns_if_the_pool_does_not_recognise_a_restored_block() {
     for (lost, is_warned) in [("10.0.1.0/28", true), ("10.0.1.0/29", false)] {
         let lab = lab(&ambiguous().with_affinity(lost, "confirmed")).await;
-        let kubeconfig = lab.plane.file("kubeconfig");
-        let (text, notes, _) = run(&["adopt", "--yes", "--kubeconfig", name(&kubeconfig)]);
+        let kubeconfig = lab.plane.file("kubeconfig").display().to_string();
+        let (text, notes, _) = run(&["adopt", "--yes", "--kubeconfig", &kubeconfig]);
         assert!(text.contains(lost), "{text}{notes}");
         assert_eq!(notes.contains("a second time"), is_warned, "{notes}");
     }

@@ -27,7 +27,7 @@ const READING: [&str; 16] = [
     "history 10.48.7.10",
     "show",
     "show --ip 10.48.7.13",
-    "show -n shop",
+    "show --borrowed -n shop",
     "stuck",
     "doctor",
     "room -n shop",
@@ -140,7 +140,8 @@ async fn observed(plane: &ControlPlane, command: &str, kubeconfig: &str) -> (Str
     // Without this, the first tick would come at once.
     ticks.reset();
     let mut all = plane.audited();
-    loop {
+    for round in 0.. {
+        assert!(round < 300, "no request within a minute: {text}");
         ticks.tick().await;
         let now = plane.audited();
         if now.len() == all.len() && now.len() > known {

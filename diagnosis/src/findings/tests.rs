@@ -52,7 +52,10 @@ fn every_kind_has_a_cause_and_needs_a_person_only_if_it_fails_a_check() {
             match problems(facts).as_slice() {
                 [problem] => assert_eq!(problem.needs_person, is_problem(&findings[0]), "{kind:?}"),
                 _ => {
-                    let is_elsewhere = matches!(cause, Cause::Unallocated | Cause::Room(_));
+                    let is_elsewhere = matches!(
+                        cause,
+                        Cause::AssignerUnknown | Cause::Unallocated | Cause::Room(_)
+                    );
                     assert!(is_elsewhere || !is_problem(&findings[0]), "{kind:?}");
                 }
             }

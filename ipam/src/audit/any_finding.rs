@@ -31,7 +31,7 @@ pub enum AnyFindingKind {
     NodeBorrows,
     /// An enabled pool shares addresses with a block whose size is not that of its own blocks.
     BlockSizeMismatch,
-    /// It is uncertain whether another IPAM serves the pods, or Calico's has lost its blocks.
+    /// It is uncertain whether another IPAM or Calico's serves the pods.
     AssignerUnknown,
 }
 

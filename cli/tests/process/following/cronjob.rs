@@ -26,6 +26,8 @@ fn file(path: &str) -> String {
 fn apply(plane: &ControlPlane, path: &str) {
     let namespace = format!("namespace: {NAMESPACE}");
     let manifest = file(path).replace("namespace: ipam-operator", &namespace);
+    // Otherwise, the time of day would decide whether the namespace gets a pod.
+    let manifest = manifest.replace("\n  schedule:", "\n  suspend: true\n  schedule:");
     let copy = plane.file("manifest.yaml");
     std::fs::write(&copy, manifest).expect("written");
     administer(plane, &format!("apply -f {}", copy.display()));

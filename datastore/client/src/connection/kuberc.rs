@@ -9,6 +9,8 @@ use std::path::{Component, Path, PathBuf};
 use serde::Deserialize;
 use serde_json::Value;
 
+const LOG_TARGET: &str = "ipam_datastore::live::connection";
+
 /// Why a plugin may not run. Each message follows the path of the file.
 #[derive(Debug, thiserror::Error)]
 enum Reason {
@@ -77,7 +79,7 @@ fn read_if_usable(file: &Path) -> Preference {
     read(file).unwrap_or_else(|reason| {
         if !matches!(&reason, Reason::Read(e) if e.kind() == ErrorKind::NotFound) {
             tracing::warn!(
-                target: super::renewal::LOG_TARGET,
+                target: LOG_TARGET,
                 file = %file.display(),
                 error = %reason,
                 "ignoring the kuberc"

@@ -13,7 +13,7 @@ use super::client::{NewClient, client};
 use super::credentials::Reuse;
 use super::{Access, ConnectError, Connection, OBJECT_TIMEOUT};
 
-pub(super) const LOG_TARGET: &str = "ipam_datastore::live::connection";
+const LOG_TARGET: &str = "ipam_datastore::live::connection";
 
 /// Minimum time between two renewals of the credentials.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
