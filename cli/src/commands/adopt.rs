@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use clap::Args;
 use futures::executor::block_on;
 use ipam::pools::{enabled, pool_for};
-use ipam::{Family, IpNet, Ipam};
+use ipam::{Family, Ipam};
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::CalicoNodes;
 use ipam_inspect::Kinds;
@@ -117,6 +117,7 @@ pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
             None => return Ok(CommandResult::done("Nothing was adopted.\n")),
         },
     };
+    warn_of_other_sizes(&loaded, &results);
     let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
     results.render(args, not_judged)
 }
@@ -150,6 +151,7 @@ fn on_cluster(
         if args.write.dry_run || !planned.has_writes() {
             return Ok(Some(planned));
         }
+        warn_of_other_sizes(loaded, &planned);
         if !ask_to_adopt(args, &planned)? {
             return Ok(None);
         }
@@ -168,9 +170,6 @@ fn on_cluster(
     for text in &report.notes {
         note(format_args!("note: {text}"));
     }
-    for block in &report.blocks {
-        warn_of_other_size(loaded, block.cidr.net());
-    }
     // On a busy cluster, the first read always shows some pods that were just starting or ending.
     report
         .addresses
@@ -178,17 +177,19 @@ fn on_cluster(
     Ok(Some(Results::of_report(calico_nodes(loaded), report)))
 }
 
-/// Warns of a restored block that its pool does not recognise, and thus does not protect.
-fn warn_of_other_size(loaded: &Loaded, block: IpNet) {
-    let pools = enabled(&loaded.pools(), Family::of(block));
-    if let Some(pool) = pool_for(block.network(), &pools)
-        && pool.pool.block_size != block.prefix_len()
-    {
-        note(format_args!(
-            "warning: pool {} has blockSize {}, so it can still assign the addresses of block \
-             {block} a second time; run `ipamctl doctor`",
-            pool.name, pool.pool.block_size
-        ));
+/// Warns of each restored block that its pool does not recognise, and thus does not protect.
+fn warn_of_other_sizes(loaded: &Loaded, results: &Results) {
+    for block in results.restored_blocks() {
+        let pools = enabled(&loaded.pools(), Family::of(block));
+        if let Some(pool) = pool_for(block.network(), &pools)
+            && pool.pool.block_size != block.prefix_len()
+        {
+            note(format_args!(
+                "warning: pool {} has blockSize {}, so it can still assign the addresses of block \
+                 {block} a second time; run `ipamctl doctor`",
+                pool.name, pool.pool.block_size
+            ));
+        }
     }
 }
 

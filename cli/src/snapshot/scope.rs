@@ -5,6 +5,7 @@ use futures::executor::block_on;
 use ipam::StoreError;
 use ipam::audit::{Assigner, AssignerHints, IpamScope};
 use ipam::capacity::Capacity;
+use ipam::error::chain;
 use ipam::model::{BlockKind, Config, ConfigKind, PoolKind};
 use ipam::store::Kind as _;
 use ipam_accounting::facts::{Lookup, NodeId, PodFacts};
@@ -102,10 +103,19 @@ impl Loaded {
             hints.stated = self.stated_by_operator();
             if hints.stated.is_none() && self.scope_with(&hints).of_cluster().is_some() {
                 // Handles only ever speak for Calico, so nothing is written for lack of them.
-                drop(match &self.cluster {
+                let read = match &self.cluster {
                     Some(cluster) => cluster.wait(hints.read_handles(&cluster.store)),
                     None => block_on(hints.read_handles(&self.rows())),
-                });
+                };
+                if let Err(e) = read
+                    && !matches!(e, StoreError::NotServed(_))
+                {
+                    note(format_args!(
+                        "warning: cannot list the IPAMHandles, which would show whether Calico's \
+                         IPAM has lost its blocks: {}",
+                        chain(&e)
+                    ));
+                }
             }
             hints
         })

@@ -216,10 +216,34 @@ async fn adopt_warns_if_the_pool_does_not_recognise_a_restored_block() {
     for (lost, is_warned) in [("10.0.1.0/28", true), ("10.0.1.0/29", false)] {
         let lab = lab(&ambiguous().with_affinity(lost, "confirmed")).await;
         let kubeconfig = lab.plane.file("kubeconfig").display().to_string();
-        let (text, notes, _) = run(&["adopt", "--yes", "--kubeconfig", &kubeconfig]);
-        assert!(text.contains(lost), "{text}{notes}");
-        assert_eq!(notes.contains("a second time"), is_warned, "{notes}");
+        for mode in ["--dry-run", "--yes"] {
+            let (text, notes, _) = run(&["adopt", mode, "--kubeconfig", &kubeconfig]);
+            assert!(text.contains(lost), "{mode}: {text}{notes}");
+            let has_warned = notes.contains("a second time");
+            assert_eq!(has_warned, is_warned, "{mode}: {notes}");
+        }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn adopt_warns_if_it_cannot_look_for_handles_of_lost_blocks() {
+    let cluster = ambiguous().configured("host-local");
+    let lab = lab(&cluster.with_handle_of("10.0.1.0/29")).await;
+    let calico = [
+        "ipamblocks",
+        "blockaffinities",
+        "ippools",
+        "clusterinformations",
+    ];
+    let rules = json!([
+        {"apiGroups": ["", "apps", "apiextensions.k8s.io"], "resources": ["*"], "verbs": ["get", "list"]},
+        {"apiGroups": ["crd.projectcalico.org"], "resources": calico, "verbs": ["get", "list"]},
+        {"apiGroups": ["*"], "resources": ["ipamconfigs", "ipreservations"], "verbs": ["get", "list"]},
+    ]);
+    let kubeconfig = crate::narrow::user_with(&lab.plane, rules).await;
+    let (_, notes, _) = run(&["adopt", "--dry-run", "--kubeconfig", &kubeconfig]);
+    assert!(notes.contains("cannot list the IPAMHandles"), "{notes}");
 }
 
 #[test]

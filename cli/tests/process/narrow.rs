@@ -235,6 +235,12 @@ fn room_of_one_node_agrees(proxy: &Proxy) {
 
 /// Returns the kubeconfig of a user who may list everything, and nothing else.
 pub async fn lister(plane: &ControlPlane) -> String {
+    let rules = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["list"]}]);
+    user_with(plane, rules).await
+}
+
+/// Returns the kubeconfig of a user whose ClusterRole has these rules.
+pub async fn user_with(plane: &ControlPlane, rules: Value) -> String {
     let (client, rbac) = (plane.client().await, "/apis/rbac.authorization.k8s.io/v1");
     let account = json!({"metadata": {"name": "lister"}});
     create(
@@ -243,8 +249,7 @@ pub async fn lister(plane: &ControlPlane) -> String {
         &account,
     )
     .await;
-    let role = json!({"metadata": {"name": "lister"},
-        "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["list"]}]});
+    let role = json!({"metadata": {"name": "lister"}, "rules": rules});
     create(&client, &format!("{rbac}/clusterroles"), &role).await;
     let binding = json!({"metadata": {"name": "lister"},
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "lister"},

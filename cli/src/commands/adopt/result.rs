@@ -199,6 +199,12 @@ pub(super) struct Results {
 }
 
 impl Results {
+    /// Returns the lost blocks that are restored, or would be.
+    pub fn restored_blocks(&self) -> impl Iterator<Item = ipam::IpNet> {
+        let blocks = self.blocks.iter();
+        blocks.filter_map(|block| block.cidr.parse().ok())
+    }
+
     /// Returns what an adoption would do. Adoptable addresses get `status`.
     pub fn of_plan(
         calico: CalicoNodes<'_>,
