@@ -188,8 +188,13 @@ impl<'a> Stage<'a> {
         Ok(command)
     }
 
-    /// Adds the verdict of the server's oracle.
-    fn check_writes(&self, checks: &mut Checks) {
+    /// Runs a scenario, and adds the verdict of the server's oracle, also if the scenario fails.
+    fn judging_writes<T>(
+        &self,
+        checks: &mut Checks,
+        scenario: impl FnOnce(&mut Checks) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let result = scenario(checks);
         let violations = self.server.outcome().violations;
         let found = match violations.first() {
             Some(first) => format!("{}, such as: {first}", violations.len()),
@@ -200,6 +205,7 @@ impl<'a> Stage<'a> {
             found,
             "none",
         );
+        result
     }
 }
 

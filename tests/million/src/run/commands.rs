@@ -29,7 +29,11 @@ pub fn run(options: &Options, ready_after: Option<f64>, checks: &mut Checks) -> 
     };
     let size = options.largest();
     let stage = Stage::new(options, size, Server::start(size, LEAKS, options.limits)?)?;
-    let doctor = measure(&stage, ipamctl, "doctor", checks)?;
+    let doctor = stage.judging_writes(checks, |checks| {
+        let doctor = measure(&stage, ipamctl, "doctor", checks)?;
+        measure(&stage, ipamctl, "check", checks)?;
+        Ok(doctor)
+    })?;
     if let Some(ready_after) = ready_after {
         let row = stage.row("time of doctor, to the operator's start");
         checks.goal(row, doctor.seconds / ready_after, TIMES_START, "×");
@@ -40,8 +44,6 @@ pub fn run(options: &Options, ready_after: Option<f64>, checks: &mut Checks) -> 
         PEAK_MB,
         "MB",
     );
-    measure(&stage, ipamctl, "check", checks)?;
-    stage.check_writes(checks);
     Ok(())
 }
 

@@ -62,7 +62,12 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
 fn measure(options: &Options, size: u32, leaks: u32, checks: &mut Checks) -> io::Result<Costs> {
     let server = Server::start(size, leaks, options.limits)?;
     let stage = Stage::new(options, format!("{leaks} leaks"), server)?;
-    let mut operator = Operator::start(&stage, &["--leak-grace-period=1h", "--index-repair=off"])?;
+    stage.judging_writes(checks, |checks| observe(&stage, leaks, checks))
+}
+
+fn observe(stage: &Stage<'_>, leaks: u32, checks: &mut Checks) -> io::Result<Costs> {
+    let options = stage.options;
+    let mut operator = Operator::start(stage, &["--leak-grace-period=1h", "--index-repair=off"])?;
     operator.wait_for_metrics("showing the leaks", |page| {
         sum(page, LEAKS.name) >= f64::from(leaks)
     })?;
@@ -96,7 +101,6 @@ fn measure(options: &Options, size: u32, leaks: u32, checks: &mut Checks) -> io:
     checks.note(stage.row("while pods change"), figures);
     let freed = stage.server.outcome().freed.len();
     checks.is(stage.row("addresses freed"), freed.to_string(), "0");
-    stage.check_writes(checks);
     Ok(costs)
 }
 

@@ -23,12 +23,16 @@ const LIMITS: Limits = Limits {
 
 pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
     let stage = Stage::new(options, "slow lists", Server::start(ADDRESSES, 0, LIMITS)?)?;
-    let mut operator = Operator::start(&stage, &["--index-repair=off"])?;
+    stage.judging_writes(checks, |checks| observe(&stage, checks))
+}
+
+fn observe(stage: &Stage<'_>, checks: &mut Checks) -> io::Result<()> {
+    let mut operator = Operator::start(stage, &["--index-repair=off"])?;
     let at_start = stage.server.counts(PODS);
     checks.note(stage.row("ready"), format!("{:.2} s", operator.seconds()));
     checks.is(stage.row("responses cut"), at_start.cut.to_string(), "1");
 
-    operator.observe(options.observe)?;
+    operator.observe(stage.options.observe)?;
     let at_end = stage.server.counts(PODS);
     let further = at_end.begun - at_start.begun;
     checks.is(stage.row("further lists of pods"), further.to_string(), "0");
@@ -43,6 +47,5 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<()> {
         0.0,
         "s",
     );
-    stage.check_writes(checks);
     Ok(())
 }

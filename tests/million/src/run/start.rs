@@ -50,9 +50,8 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<Option<f64>> {
             decoding = Some(reader(&stage, "decoding reader", &["--decode"], checks)?);
         }
         if options.wants(Scenario::Operator) {
-            let measured = measure(&stage, size, decoding, checks);
-            stage.check_writes(checks);
-            all.push(measured?);
+            let scenario = |checks: &mut Checks| measure(&stage, size, decoding, checks);
+            all.push(stage.judging_writes(checks, scenario)?);
         }
     }
     if let [small, .., large] = &all[..] {
@@ -81,7 +80,7 @@ pub fn paced(options: &Options, checks: &mut Checks) -> io::Result<()> {
     let server = Server::start(size, 0, limits)?;
     let stage = Stage::new(options, format!("{size} paced"), server)?;
     let plain = reader(&stage, "plain reader", &[], checks)?;
-    let operator = Operator::start(&stage, &[])?;
+    let operator = stage.judging_writes(checks, |_| Operator::start(&stage, &[]))?;
     let time = operator.seconds() / plain.seconds;
     checks.note(stage.row("ready"), progress(&operator)?);
     checks.at_most(
@@ -90,7 +89,6 @@ pub fn paced(options: &Options, checks: &mut Checks) -> io::Result<()> {
         TIMES_PLAIN,
         "×",
     );
-    stage.check_writes(checks);
     Ok(())
 }
 
