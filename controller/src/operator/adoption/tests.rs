@@ -123,7 +123,7 @@ fn operator() -> (Loop, MemStore) {
 #[tokio::test]
 async fn addresses_that_were_dismissed_return_when_calico_is_stated() {
     // The tunnel shows that Calico runs on the node.
-    let script = "node a cidr 10.0.0.0/24\nnode a tunnels ipip=10.9.0.1\npool p 10.0.0.0/24\n\
+    let script = "node a cidr 10.0.0.0/24 tunnels ipip=10.9.0.1\npool p 10.0.0.0/24\n\
                   pod ns/p0 on a ips 10.0.0.2";
     let mut test = Loop::new(script, |_| {});
     test.pass().await;

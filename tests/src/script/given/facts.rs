@@ -69,8 +69,10 @@ pub(super) fn node(words: &[&str]) -> Result<Lookup<NodeFacts>, String> {
             facts.host.max_pods = Some(most.parse().map_err(|_| bad(most))?);
             Ok(Lookup::Seen(facts))
         }
-        ["cidr", cidr] => {
-            let mut facts = NodeFacts::default();
+        ["cidr", cidr, rest @ ..] => {
+            let Lookup::Seen(mut facts) = node(rest)? else {
+                return Err(bad(cidr));
+            };
             facts.host.pod_cidrs = [cidr.parse().map_err(|_| bad(cidr))?].into();
             Ok(Lookup::Seen(facts))
         }
