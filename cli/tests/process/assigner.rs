@@ -235,11 +235,13 @@ async fn adopt_warns_if_it_cannot_look_for_handles_of_lost_blocks() {
         "blockaffinities",
         "ippools",
         "clusterinformations",
+        "kubecontrollersconfigurations",
+        "ipamconfigs",
+        "ipreservations",
     ];
     let rules = json!([
         {"apiGroups": ["", "apps", "apiextensions.k8s.io"], "resources": ["*"], "verbs": ["get", "list"]},
         {"apiGroups": ["crd.projectcalico.org"], "resources": calico, "verbs": ["get", "list"]},
-        {"apiGroups": ["*"], "resources": ["ipamconfigs", "ipreservations"], "verbs": ["get", "list"]},
     ]);
     let kubeconfig = crate::narrow::user_with(&lab.plane, rules).await;
     let (_, notes, _) = run(&["adopt", "--dry-run", "--kubeconfig", &kubeconfig]);
