@@ -257,6 +257,8 @@ def run(tests, limit, **variables):
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
         resource.setrlimit(resource.RLIMIT_CPU, (math.ceil(limit), math.ceil(limit) + 1))
 
+    # A property test must try the same cases with and without a mutant, and must not remember those that a mutant fails.
+    variables |= {"PROPTEST_RNG_SEED": "1", "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1"}
     environment = dict(os.environ, CARGO_MANIFEST_DIR=str(tests[0].folder), RUST_BACKTRACE="0", **variables)
     process = subprocess.Popen(
         [tests[0].binary, "--exact", *(test.name for test in tests)],
