@@ -284,7 +284,12 @@ impl Simulation {
         family: Family,
         labels: &Labels,
     ) -> Result<Vec<IpNet>, Shortage> {
-        self.prepare(request, family, labels)?;
+        let foreseen = self.prepare(request, family, labels);
+        if let Err(shortage) = &foreseen
+            && !self.prepare_giving_up(request, family, labels)
+        {
+            return Err(shortage.clone());
+        }
         let Capacity {
             snapshot,
             pools,
@@ -301,6 +306,7 @@ impl Simulation {
         self.bookmarks
             .begin(&self.capacity, request, family, labels);
         if assigned.ips.is_empty() {
+            foreseen?;
             Err(assigned
                 .stopped
                 .map_or(Shortage::Exhausted, Shortage::Refused))
@@ -341,6 +347,29 @@ impl Simulation {
         capacity
             .select_node(request, labels.clone())
             .map_err(Shortage::Refused)
+    }
+
+    /// Prepares a request that gets no address, and returns whether it must run all the same: it
+    /// gives up the empty blocks of pools that no longer select the node, which others can claim.
+    fn prepare_giving_up(&mut self, request: &AutoAssign, family: Family, labels: &Labels) -> bool {
+        let capacity = &mut self.capacity;
+        let Ok(pools) = capacity.pools.qualify(request, family, labels) else {
+            return false;
+        };
+        let now = self.ipam.clock.now();
+        let cooldown = self.ipam.frees_after(&capacity.snapshot.config);
+        let reserved = capacity.reserved();
+        let is_empty =
+            |row: &Row<BlockKind>| row.value.availability(now, cooldown, reserved).is_empty;
+        let owned = capacity
+            .affinities
+            .get(&request.owner())
+            .into_iter()
+            .flatten();
+        let gives_up = owned.map(|row| row.cidr()).any(|cidr| {
+            pools.gives_up(cidr, labels) && capacity.blocks.get(cidr).is_none_or(is_empty)
+        });
+        gives_up && capacity.select_node(request, labels.clone()).is_ok()
     }
 
     /// Applies what an assignment has written. It records only what it needs itself.

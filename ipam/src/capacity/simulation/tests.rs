@@ -86,6 +86,27 @@ proptest! {
     }
 }
 
+#[test]
+fn a_node_that_gets_no_address_still_gives_up_its_deselected_block() {
+    let mut capacity = empty();
+    capacity.put_pool("a", pool("10.0.0.0/29", 29, "all()"));
+    capacity.put_pool("b", pool("10.0.0.8/29", 29, "odd == '0'"));
+    let mut past = capacity.simulation(NOW);
+    let ended = assign(&mut past, 0, Family::V4, 1).ips;
+    assert_eq!(assign(&mut past, 2, Family::V4, 8).shortage, None);
+    let config = Config {
+        strict_affinity: true,
+        ..Config::default()
+    };
+    let mut capacity = past.finish().with_config(config).with_take_over(false);
+    capacity.free(ended, NOW);
+    capacity.put_pool("a", pool("10.0.0.0/29", 29, "odd == '1'"));
+
+    let mut simulation = capacity.simulation(NOW + TimeDelta::hours(1));
+    assert!(assign(&mut simulation, 0, Family::V4, 1).shortage.is_some());
+    assert_eq!(assign(&mut simulation, 1, Family::V4, 8).ips.len(), 8);
+}
+
 /// A list costs as much as the cluster is large, so one for each node would be quadratic.
 #[test]
 fn a_simulation_lists_nothing_however_many_blocks_a_node_needs() {
