@@ -117,7 +117,10 @@ pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
             None => return Ok(CommandResult::done("Nothing was adopted.\n")),
         },
     };
-    warn_of_other_sizes(&loaded, &results);
+    // Otherwise the warning has come before the question.
+    if args.write.yes || args.write.dry_run {
+        warn_of_other_sizes(&loaded, &results);
+    }
     let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
     results.render(args, not_judged)
 }
