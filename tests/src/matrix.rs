@@ -71,8 +71,8 @@ pub const CASES: [Case; 10] = [
 
 /// Time after which the operator counts as never ready, or a leak as never released.
 const GIVE_UP: Duration = Duration::from_secs(180);
-/// Kinds that only the watches list; an audit lists most others, too.
-const WATCHED: [&str; 4] = ["pods", "nodes", "namespaces", "clusterinformations"];
+/// Kinds that only the watches list; an audit lists most others, too, also the namespaces.
+const WATCHED: [&str; 3] = ["pods", "nodes", "clusterinformations"];
 const NO_CACHE: &str = "--watch-cache=false";
 /// Interval at which the API server compacts the history of etcd.
 const COMPACTION: Duration = Duration::from_secs(300);
