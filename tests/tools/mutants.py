@@ -29,9 +29,9 @@ import tree_sitter_rust
 # The tests that decide: without servers, and quick enough to run thousands of times. The schedule explorer reaches most mutants, but it
 # needs seconds for each.
 TESTS = "-p ipam-tests --test library --test memory --test churn --test laws --test adoption -p ipam-accounting -p ipam -p ipam-client -p ipam-inspect -p ipam-operator --lib"
-# The trial of steps is tested through `ipamctl`. Of the tests that start a program, only these modules take part.
-TESTS += " -p ipamctl --test process"
-PROCESS_TESTS = ("tried_steps::", "planned_pools::", "doctor_room::", "simulate::", "unallocated_advice::")
+# Tests of these binaries start a program or a server. One takes part only for the files that tests/mutants.judges names for it.
+SLOW_BINARIES = ("process", "server")
+TESTS += " -p ipam-diagnosis -p ipamctl --test process --test server"
 FOLDERS = {
     "accounting": "ipam-accounting",
     "ipam": "ipam",
@@ -42,6 +42,7 @@ FOLDERS = {
 }
 # CPU seconds after which a test is too slow to take part.
 TOO_SLOW = 5
+TOO_SLOW_IF_NAMED = 120
 MEMORY = 8 << 30
 
 SWITCH = """
@@ -245,8 +246,10 @@ def messages(stdout):
 class Test:
     """A test function, with the time that it takes and the mutants that it reaches."""
 
-    def __init__(self, binary, folder, name):
+    def __init__(self, binary, folder, name, files=None):
         self.binary, self.folder, self.name = binary, folder, name
+        # The only files whose mutants it judges, or None for all.
+        self.files = files
         self.seconds, self.reached = 0.0, set()
 
 
@@ -254,14 +257,14 @@ def run(tests, limit, **variables):
     """Runs tests of one binary, for at most `limit` seconds of CPU time. Returns the name of one that failed, or None."""
 
     def restrict():
-        resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
+        resource.setrlimit(resource.RLIMIT_DATA, (MEMORY, MEMORY))
         resource.setrlimit(resource.RLIMIT_CPU, (math.ceil(limit), math.ceil(limit) + 1))
 
     # A property test must try the same cases with and without a mutant, and must not remember those that a mutant fails.
     variables |= {"PROPTEST_RNG_SEED": "1", "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1"}
     environment = dict(os.environ, CARGO_MANIFEST_DIR=str(tests[0].folder), RUST_BACKTRACE="0", **variables)
     process = subprocess.Popen(
-        [tests[0].binary, "--exact", *(test.name for test in tests)],
+        [tests[0].binary, "--exact", "--include-ignored", *(test.name for test in tests)],
         cwd=tests[0].folder,
         env=environment,
         stdout=subprocess.PIPE,
@@ -282,24 +285,38 @@ def run(tests, limit, **variables):
     return None if process.returncode == 0 else failed[0].decode() if failed else "crash"
 
 
-def reach(tree, workers):
+def named_judges(path):
+    """Returns the lines of tests/mutants.judges: a file, and the start of the names of tests."""
+    return [tuple(line.split(": ")) for line in path.read_text().splitlines() if line and not line.startswith("#")]
+
+
+def names_of(binary, folder, *options):
+    listed = subprocess.check_output([binary, "--list", *options], cwd=folder, text=True)
+    return re.findall(r"^(.*): test$", listed, re.M)
+
+
+def reach(tree, workers, judges):
     """Builds the tests, and runs each once. Returns those that pass, are quick enough, and reach a mutant."""
     command = ["cargo", "test", "--no-run", "--message-format=json", *TESTS.split()]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True).stdout
     tests = []
     for message in messages(built):
         if message.get("executable") and message["profile"]["test"]:
-            folder = pathlib.Path(message["manifest_path"]).parent
-            listed = subprocess.check_output([message["executable"], "--list"], cwd=folder, text=True)
-            names = re.findall(r"^(.*): test$", listed, re.M)
-            if message["target"]["name"] == "process":
-                names = [name for name in names if name.startswith(PROCESS_TESTS)]
-            tests += [Test(message["executable"], folder, name) for name in names]
+            binary, folder = message["executable"], pathlib.Path(message["manifest_path"]).parent
+            ignored = names_of(binary, folder, "--ignored")
+            for name in names_of(binary, folder):
+                if name not in ignored and message["target"]["name"] not in SLOW_BINARIES:
+                    tests.append(Test(binary, folder, name))
+                elif files := {file for file, start in judges if name.startswith(start)}:
+                    tests.append(Test(binary, folder, name, files))
+    for file, start in judges:
+        if not (tree / file).exists() or not any(test.name.startswith(start) for test in tests):
+            sys.exit(f"mutants.judges names a file or a test that does not exist: {file}: {start}")
 
     def once(test):
         with tempfile.NamedTemporaryFile() as file:
             start = time.monotonic()
-            failed = run([test], TOO_SLOW, MUTANT_REACHED=file.name)
+            failed = run([test], TOO_SLOW_IF_NAMED if test.files else TOO_SLOW, MUTANT_REACHED=file.name)
             test.seconds = time.monotonic() - start
             reached = {int(line) for line in file}
         if failed == "no end":
@@ -326,16 +343,23 @@ class Judge:
         tests = [test for test in self.tests if number in test.reached]
         # First what caught this mutant or others of the same file, then what reaches few others; slow tests at the end.
         tests.sort(key=lambda t: (t.name != before, t.seconds > 0.7, -self.catches[file, t.name], len(t.reached)))
-        for first, last in (0, 1), (1, 4), (4, 16), (16, 64), (64, len(tests)):
-            binaries = collections.defaultdict(list)
-            for test in tests[first:last]:
-                binaries[test.binary].append(test)
-            for some in binaries.values():
-                failed = run(some, 5 + 8 * sum(test.seconds for test in some), MUTANT=str(number))
-                if failed:
-                    self.catches[file, failed] += 1
-                    return failed
+        named = [[test] for test in tests if test.files and file in test.files]
+        quick = list(batches([test for test in tests if not test.files]))
+        for some in named + quick if named and named[0][0].name == before else quick + named:
+            failed = run(some, 5 + 8 * sum(test.seconds for test in some), MUTANT=str(number))
+            if failed:
+                self.catches[file, failed] += 1
+                return failed
         return None
+
+
+def batches(tests):
+    """Yields growing groups of tests of one binary, each of which runs in one process."""
+    for first, last in (0, 1), (1, 4), (4, 16), (16, 64), (64, len(tests)):
+        binaries = collections.defaultdict(list)
+        for test in tests[first:last]:
+            binaries[test.binary].append(test)
+        yield from binaries.values()
 
 
 # Shares of the mutants that tests must notice.
@@ -379,7 +403,7 @@ def main():
     unviable = build(tree, mutants)
     print(f"of {len(mutants)} mutants, {len(unviable)} do not compile", flush=True)
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as workers:
-        judge = Judge(reach(tree, workers))
+        judge = Judge(reach(tree, workers, named_judges(accepted.with_suffix(".judges"))))
         names = {n: m["name"] for n, m in enumerate(mutants) if n not in unviable and n % parts == part - 1}
         left = [n for n, name in names.items() if name not in known["caught"] and name not in known["survivors"]]
         asked = {workers.submit(judge.caught_by, n, mutants[n]["file"], known.get("before", {}).get(names[n])): n for n in left}
