@@ -250,6 +250,12 @@ pub(crate) mod tests {
         }
     }
 
+    #[test]
+    fn line_that_begins_with_a_tab_is_no_frame() {
+        let line = b"\t{\"type\":\"ADDED\",\"object\":{}}\n";
+        assert_eq!(described(line, Some(Schema::Pod), 9), ["put {}"]);
+    }
+
     #[tokio::test]
     async fn end_within_an_event_is_a_broken_connection() {
         for (rest, is_broken) in [("", false), ("\n ", false), ("{\"ty", true), ("\0\0", true)] {
@@ -265,7 +271,9 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn oversized_event_ends_the_watch() {
         let mut endless = Events::new(Body::empty(), None);
-        endless.buffer = vec![b'x'; 64 << 20];
+        // What precedes the event does not count.
+        endless.receive(b"\n");
+        endless.receive(&vec![b'x'; 64 << 20]);
         assert!(
             matches!(endless.next().await, Some(Err(Broken::Connection(_)))),
             "an event of the maximum length is accepted: the watch ends with its response"

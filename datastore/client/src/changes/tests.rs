@@ -4,7 +4,7 @@ use ipam_accounting::facts::Lookup;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fake::{Server, empty_block, page, refusal};
+use crate::fake::{Server, empty_block, page, refusal, row};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -92,6 +92,27 @@ async fn a_block_is_deleted_although_no_earlier_event_has_shown_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_affinity_exists_until_it_is_marked_as_deleted() {
+    let changed = |revision, deleted: bool| {
+        let spec = json!({"state": "confirmed", "node": "n", "cidr": "10.0.0.0/30",
+            "deleted": deleted});
+        event("MODIFIED", revision, row("n-10-0-0-0-30", &spec))
+    };
+    let events = changed(11, false) + &changed(20, true);
+    let updates = advanced("20", "blockaffinities", &events).await;
+    let Ok(
+        [
+            Update::Affinity(RowEvent::Put(put)),
+            Update::Affinity(RowEvent::Gone(gone)),
+        ],
+    ) = updates.as_deref()
+    else {
+        panic!("{updates:?}")
+    };
+    assert_eq!((put.key.0.name(), &put.key), ("n", gone));
+}
+
+#[tokio::test(start_paused = true)]
 async fn settings_and_undecodable_objects_need_a_read() {
     let bad = json!({"metadata": {"name": "default"}, "spec": 7});
     for (plural, why) in [
@@ -121,4 +142,21 @@ async fn a_silent_watch_ends_at_the_time_limit() {
         (200, page("20", "", &[]))
     });
     assert!(matches!(done.await, Err(Gap::Slow)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_watched_or_awaited_once_the_revision_is_reached() {
+    let mut server = Server::new();
+    let store = server.store();
+    let mut position = Position(vec![KindPosition {
+        kind: ResourceKind::Pod,
+        revision: Some(10),
+    }]);
+    let list = (200, page("20", "", &[]));
+    for answers in [vec![list.clone(), (200, bookmark(20))], vec![list]] {
+        let count = answers.len();
+        let advance = position.advance(&store, LIMIT);
+        let (updates, requests) = server.answering(answers, advance).await;
+        assert_eq!((updates.ok(), requests.len()), (Some(Vec::new()), count));
+    }
 }

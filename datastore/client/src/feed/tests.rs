@@ -79,6 +79,18 @@ impl Lab {
         (lab, watch)
     }
 
+    /// Returns a watcher that has delivered `a` in the first page of a list at revision 20, its
+    /// request for the second page, and the watch beside the list.
+    async fn within_a_list() -> (Self, ReceivedRequest, BodySender) {
+        let mut lab = Self::new();
+        let first = lab.asked(LIST).await;
+        first.page("20", "t1", &[object("a", 5)]).await;
+        assert_eq!(lab.take(1).await, ["put a"]);
+        let second = lab.asked("GET /pods?limit=500&continue=t1").await;
+        let watch = lab.resumed(20).await.begin(200, &[]);
+        (lab, second, watch)
+    }
+
     /// Returns the next event and its time.
     async fn next(&mut self) -> (Instant, String) {
         self.events.recv().await.expect("the stream never ends")
@@ -219,6 +231,15 @@ async fn quiet_kind_stays_synced_without_bookmarks_and_behind_a_load_balancer() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn watches_last_three_quarters_of_the_idle_time_after_which_one_was_cut() {
+    let (mut lab, watch) = Lab::synced().await;
+    pass(seconds(20)).await;
+    drop(watch);
+    assert_eq!(lab.quiet_watch(20).await, 1, "the trial");
+    assert_eq!(lab.quiet_watch(20).await, 15);
+}
+
+#[tokio::test(start_paused = true)]
 async fn unserved_kind_stays_so_after_failures_and_its_backoff_is_reset() {
     let mut lab = Lab::new();
     let mut request = lab.asked(LIST).await;
@@ -241,6 +262,8 @@ async fn unserved_kind_stays_so_after_failures_and_its_backoff_is_reset() {
     assert_eq!(lab.pending(), None);
     request.page("10", "", &[]).await;
     assert_eq!(lab.take(1).await, ["synced"]);
+    assert_eq!(lab.relists(Relist::Start), 1, "it is the first list");
+    assert!(!continuity::of(&lab.server.connection, "Pod").is_broken);
     lab.resumed(10).await.status(404, &[]).await;
     assert_eq!(lab.take(1).await, ["not served"]);
     assert!(!lab.has_deadline());
@@ -484,6 +507,19 @@ async fn data_store_replaced_between_two_watches_is_detected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn kind_whose_revision_advances_costs_no_request_but_its_watches() {
+    let (mut lab, mut watch) = Lab::synced().await;
+    for revision in 11..30 {
+        send(&mut watch, &bookmark(revision)).await;
+        pass(seconds(30)).await;
+        drop(watch);
+        let request = lab.server.request().await;
+        assert!(request.what.contains("watch=1"), "{}", request.what);
+        watch = request.begin(200, &[]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn bookmark_with_an_older_revision_triggers_a_relist() {
     let (mut lab, mut watch) = Lab::synced().await;
     send(&mut watch, &(bookmark(10) + &put("b", 12))).await;
@@ -613,6 +649,29 @@ async fn list_delivers_objects_page_by_page_and_deletions_at_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn changes_during_a_list_replace_only_the_items_of_their_objects() {
+    let (mut lab, second, mut watch) = Lab::within_a_list().await;
+    let events = event("DELETED", "a", 21) + &event("DELETED", "b", 22) + &put("c", 23);
+    send(&mut watch, &events).await;
+    assert_eq!(lab.take(2).await, ["gone a", "put c"]);
+    let items = [object("b", 6), object("c", 7), object("d", 8)];
+    second.page("20", "", &items).await;
+    assert_eq!(lab.take(2).await, ["put d", "synced"]);
+    lab.resumed(23).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn bookmark_during_a_list_may_be_late_but_not_older() {
+    let (mut lab, _second, mut watch) = Lab::within_a_list().await;
+    pass(seconds(33)).await;
+    send(&mut watch, &(bookmark(20) + &bookmark(22) + &put("b", 23))).await;
+    assert_eq!(lab.take(1).await, ["put b"]);
+    send(&mut watch, &bookmark(22)).await;
+    assert_eq!(lab.take(1).await, [WENT_BACK]);
+    lab.asked(LIST).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn stalled_list_page_counts_as_silence() {
     let mut lab = Lab::new();
     let since = now().await;
@@ -677,6 +736,16 @@ async fn rejected_credentials_do_not_cause_a_relist() {
     drop(watch);
     for _ in 0..5 {
         lab.resumed(10).await.status(401, &[]).await;
+    }
+    lab.resumed(10).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_server_does_not_cause_a_relist() {
+    let (mut lab, watch) = Lab::synced().await;
+    drop(watch);
+    for _ in 0..5 {
+        lab.resumed(10).await.status(429, &[]).await;
     }
     lab.resumed(10).await;
 }

@@ -231,11 +231,11 @@ fn cluster(request: &ReceivedRequest) -> (u16, String) {
     (200, page("9", "", &[object]))
 }
 
-/// Starts to watch a kind that has one object. Returns the body of the watch, too.
+/// Starts to watch a kind that has these objects. Returns the body of the watch, too.
 async fn watching(
     server: &mut Server,
     kind: ResourceKind,
-    object: serde_json::Value,
+    objects: &[serde_json::Value],
 ) -> (mpsc::Receiver<Message>, (JoinSet<()>, BodySender)) {
     let (out, messages) = mpsc::channel(CAPACITY);
     let mut tasks = JoinSet::new();
@@ -250,7 +250,7 @@ async fn watching(
         out,
         Arc::default(),
     ));
-    server.request().await.page("9", "", &[object]).await;
+    server.request().await.page("9", "", objects).await;
     (messages, (tasks, server.request().await.begin(200, &[])))
 }
 
@@ -261,7 +261,7 @@ async fn undecodable_objects_are_read_again() {
     let mut invalid = empty_block();
     invalid["attributes"] = json!(7);
     let block = row("10-0-0-0-30", &invalid);
-    let (mut messages, _watch) = watching(&mut server, ResourceKind::Block, block).await;
+    let (mut messages, _watch) = watching(&mut server, ResourceKind::Block, &[block]).await;
     let mut last = now().await;
     let mut is_bad = async || loop {
         if let Some(Message::Kind(DecodedEvent::Bad(.., item))) = messages.recv().await {
@@ -295,7 +295,8 @@ async fn settings_without_their_main_field_are_read_again() {
         (ResourceKind::Reservation, json!({"reservedCIDRs": []})),
     ] {
         let mut server = Server::new();
-        let (mut messages, _watch) = watching(&mut server, kind, row("default", &json!({}))).await;
+        let empty = row("default", &json!({}));
+        let (mut messages, _watch) = watching(&mut server, kind, &[empty]).await;
 
         let request = server.request().await;
         assert!(request.what.ends_with("name%3Ddefault"), "{}", request.what);
@@ -308,6 +309,46 @@ async fn settings_without_their_main_field_are_read_again() {
         ));
         let next = server.request().await.what;
         assert!(next.ends_with("?limit=1"), "not read a third time: {next}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn several_objects_are_read_again_in_one_list() {
+    let mut server = Server::new();
+    let empty = ["a", "b"].map(|name| row(name, &json!({})));
+    let _watch = watching(&mut server, ResourceKind::Reservation, &empty).await;
+    let list = "GET /apis/projectcalico.org/v3/ipreservations?limit=500";
+    assert_eq!(server.request().await.what, list);
+}
+
+#[tokio::test(start_paused = true)]
+async fn virtual_machines_are_watched_only_if_wanted_and_empty_lists_prove_nothing() {
+    for kubevirt in [false, true] {
+        let mut server = Server::new();
+        let mut watcher = ClusterWatcher::new(&server.store(), None, kubevirt);
+        let empty = |request: &ReceivedRequest| {
+            if request.what.contains("watch=1") {
+                return (200, String::new());
+            }
+            (200, page("9", "", &[]))
+        };
+        server.during(pass(Duration::from_secs(1)), empty).await;
+        let mut last = None;
+        let each = &mut |update| {
+            if let Update::Completeness(completeness) = update {
+                last = Some(completeness);
+            }
+        };
+        watcher.drain(each).expect("the cache stays valid");
+        let want = Completeness {
+            pods: Trust::Full,
+            nodes: true,
+            vms: kubevirt,
+            vmis: kubevirt,
+            affinities: true,
+            not_if_empty: true,
+        };
+        assert_eq!(last, Some(want));
     }
 }
 

@@ -329,3 +329,31 @@ fn pods_and_vms_are_seen_absent_or_unsure() {
         );
     }
 }
+
+#[test]
+fn namespace_exists_until_it_is_deleted_even_if_it_cannot_be_decoded() {
+    let mut decoder = Decoder::new(ResourceKind::Namespace, ApiGroup::V3);
+    let exists = r#"Namespace("x", true)"#;
+    assert_eq!(put(&mut decoder, &object("", "x", &json!({}))), [exists]);
+    assert_eq!(
+        put(&mut decoder, &object("", "x", &json!(7))),
+        ["bad", exists]
+    );
+    assert_eq!(
+        decode(&mut decoder, FeedEvent::Gone((String::new(), "x".into()))),
+        [r#"Namespace("x", false)"#, "good"]
+    );
+}
+
+#[test]
+fn label_that_looks_like_an_opt_out_is_reported_until_it_is_removed() {
+    let mut decoder = Decoder::new(ResourceKind::Pool, ApiGroup::V3);
+    let plain = object("", "p", &json!({"cidr": "10.0.0.0/16"}));
+    let mut labelled = plain.clone();
+    labelled["metadata"]["labels"] = json!({DO_NOT_RELEASE: "true"});
+    let stray = r#"StrayKeys(Pool, "p", [Label("ipam-operator/do-not-release")])"#;
+    assert_eq!(put(&mut decoder, &labelled), [stray, "pool"]);
+    let none = r#"StrayKeys(Pool, "p", [])"#;
+    assert_eq!(put(&mut decoder, &plain), [none, "pool"]);
+    assert_eq!(put(&mut decoder, &plain), ["pool"]);
+}

@@ -12,7 +12,7 @@ use super::*;
 use crate::direct_reads::relists;
 use crate::fake::{BodySender, ReceivedRequest, Server, absent, now, refusal, send};
 use crate::kinds::shape;
-use crate::{FeedEvent, KindWatcher, Timings, lookup};
+use crate::{FeedEvent, KindWatcher, Timings, continuity, lookup};
 
 const LIST: &str = "GET /api/v1/pods?limit=500";
 const GET: &str = "GET /api/v1/namespaces/ns/pods/a";
@@ -140,6 +140,8 @@ async fn lost_deletion_change_or_creation_leads_to_one_list() {
         lab.watch = lab.server.request().await.begin(200, &[]);
         assert_eq!(lab.delivered().await, [changes[0], changes[1], "Synced"]);
         assert_eq!(relists(&lab.server.connection), [("Pod", 1)].into());
+        let watch = continuity::of(&lab.server.connection, "Pod");
+        assert_eq!((watch.losses, watch.breaks, watch.is_broken), (1, 1, true));
         let others = lab.server.connection.traffic().numbers().relists;
         assert_eq!(others.values().sum::<u64>(), 1, "only the first list");
         lab.recheck(found).await;
@@ -189,6 +191,19 @@ async fn event_that_arrives_during_the_examination_ends_the_doubt() {
     assert_eq!(lab.delivered().await, ["gone a"]);
     drop(probe);
     lab.assert_no_request().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_event_is_found_on_a_server_that_is_slow_to_start_a_watch() {
+    let mut lab = Lab::with_pod().await;
+    lab.recheck(absent()).await;
+    lab.answer(GET, absent()).await;
+    let request = lab.asked(PROBE).await;
+    pause(Duration::from_secs(29)).await;
+    let probe = request.begin(200, &[]);
+    pause(Duration::from_secs(3)).await;
+    drop(probe);
+    lab.asked(LIST).await;
 }
 
 #[tokio::test(start_paused = true)]
