@@ -161,3 +161,23 @@ pub(crate) fn name_of(text: &RawValue) -> Option<Box<str>> {
     let Names { namespace, name } = serde_json::from_str::<Named>(text.get()).ok()?.metadata;
     Some(format!("{}/{name}", namespace.unwrap_or_default()).into())
 }
+
+#[cfg(test)]
+mod tests {
+    use ipam::model::BlockKind;
+    use serde_json::value::to_raw_value;
+
+    use super::*;
+    use crate::fake::{empty_block, row};
+
+    #[test]
+    fn half_deleted_block_is_no_row() {
+        for (deleted, want) in [(false, Some("10.0.0.0/30")), (true, None)] {
+            let mut spec = empty_block();
+            spec["deleted"] = deleted.into();
+            let text = to_raw_value(&row("10-0-0-0-30", &spec)).expect("JSON");
+            let block = lean_row::<BlockKind>(&text, ApiGroup::V3);
+            assert_eq!(block.map(|row| row.key.to_string()).as_deref(), want);
+        }
+    }
+}

@@ -270,4 +270,13 @@ pub(crate) mod tests {
             assert!(parsed(broken.as_bytes(), None, 99).is_err(), "{broken}");
         }
     }
+
+    #[test]
+    fn at_most_64_mib_wait_for_the_end_of_an_item() {
+        let mut parser = PageParser::new(None);
+        parser.receive(&vec![b'x'; 64 << 20]);
+        assert!(parser.items().is_ok());
+        parser.receive(b"x");
+        assert!(matches!(parser.items(), Err(Malformed::ItemTooLong)));
+    }
 }

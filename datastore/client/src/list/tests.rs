@@ -1,10 +1,11 @@
 //! The requests with which lists are read, against an in-memory API server.
 
-use ipam::store::Freshness;
+use ipam::model::NodeKind;
+use ipam::store::{Freshness, Table};
 use serde_json::json;
 
 use super::*;
-use crate::fake::{Server, page, refusal, send};
+use crate::fake::{ReceivedRequest, Server, page, refusal, send};
 use crate::protobuf::tests::list;
 use crate::reader::ObjectReader;
 
@@ -79,6 +80,26 @@ async fn long_list_is_one_response_only_if_that_suits_the_server() {
     assert_eq!(listed(&[first(999), last("b")]).await.1, [FIRST, SECOND]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn size_of_a_list_is_estimated_from_the_size_of_an_item() {
+    // An item takes about 35 bytes, and the server builds at most 100 MiB.
+    for (remaining, request) in [(2_000_000, WHOLE), (4_000_000, SECOND)] {
+        let metadata =
+            json!({"resourceVersion": "8", "continue": "t", "remainingItemCount": remaining});
+        let first = json!({"metadata": metadata, "items": pods("abcdefghij")});
+        let (_, requests) = listed(&[(200, first.to_string()), version("32"), last("k")]).await;
+        assert_eq!(requests, [FIRST, VERSION, request]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn time_of_a_page_is_measured_to_judge_the_link() {
+    let mut server = Server::new();
+    let mut reader = reader(&server);
+    let part = server.during(reader.next(), |_| first(1)).await;
+    assert!(part.is_ok() && reader.page_transfer > Duration::ZERO);
+}
+
 #[test]
 fn link_is_slow_if_a_page_is_dear_or_one_response_would_be_cut() {
     for (milliseconds, remaining_pages, is_slow) in [
@@ -105,6 +126,54 @@ async fn pages_replace_a_long_response_that_is_refused_or_breaks_off() {
     let (names, requests) = listed(&[&start[..], &[half, first(1000), last("b")]].concat()).await;
     assert_eq!(requests, [FIRST, VERSION, WHOLE, FIRST, SECOND]);
     assert_eq!(names, "ab");
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_waits_up_to_10_s_for_a_server_that_postpones_its_long_response() {
+    for (after, goes_on, waited) in [("10", true, 10), ("11", false, 0)] {
+        let mut server = Server::new();
+        let mut reader = reader(&server);
+        let serve = async {
+            for (code, body) in [first(1000), version("33")] {
+                server.request().await.answer(code, &[], &body).await;
+            }
+            let request = server.request().await;
+            let at = request.at;
+            request.status(429, &[("retry-after", after)]).await;
+            at
+        };
+        let (part, at) = tokio::join!(reader.next(), serve);
+        assert_eq!((part.is_ok(), at.elapsed().as_secs()), (goes_on, waited));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cached_list_follows_a_continue_token_that_it_has_not_asked_for() {
+    let mut server = Server::new();
+    let store = server.store();
+    let take = &mut |_: Value| ();
+    let list = ObjectReader::new(&store).each("Pod", PODS, "", Freshness::Cached, take);
+    let (done, requests) = server.answering(vec![first(1), last("b")], list).await;
+    assert_eq!(done, Ok("9".into()));
+    assert_eq!(requests[1].0, "GET /api/v1/pods?&continue=t");
+}
+
+#[tokio::test(start_paused = true)]
+async fn trimmed_pods_and_the_table_of_nodes_are_requested_as_protobuf() {
+    let mut server = Server::new();
+    let store = server.store();
+    let answer = |request: &ReceivedRequest| {
+        assert!(request.accept.contains("protobuf"), "{}", request.what);
+        last("a")
+    };
+    let mut found = Vec::new();
+    let take = &mut |pod: Value| found.push(pod);
+    let list = ObjectReader::new(&store).each_trimmed("Pod", PODS, take);
+    assert_eq!(server.during(list, answer).await, Ok("9".into()));
+    assert_eq!(found, pods("a"));
+    let list = Table::<NodeKind>::list(&store, &(), Freshness::Latest);
+    let nodes = server.during(list, answer).await.expect("listed");
+    assert_eq!(nodes.rows[0].key, "a");
 }
 
 #[tokio::test(start_paused = true)]
@@ -227,7 +296,7 @@ async fn broken_connection_leads_to_pages_of_protobuf() {
         let (part, ()) = tokio::join!(reader.next(), serve);
         assert_eq!(part.is_err(), has_headers);
         reader.restart();
-        let answer = |request: &crate::fake::ReceivedRequest| {
+        let answer = |request: &ReceivedRequest| {
             assert_eq!(request.what, FIRST);
             assert!(request.accept.contains("protobuf"));
             first(1000)

@@ -295,6 +295,13 @@ fn truncated_list_never_lacks_items() {
 }
 
 #[test]
+fn field_without_a_length_is_refused_by_its_number() {
+    let body = [MAGIC, &encoded_field("", 3, &json!(1))].concat();
+    let why = parsed(&body, Some(Schema::Pod), 512).expect_err("no list");
+    assert_eq!(why.to_string(), "unexpected protobuf field 3");
+}
+
+#[test]
 fn annotation_that_is_not_utf8_is_read_as_in_json() {
     let entry = [field(1, b"note"), field(2, b"a\xffb")].concat();
     let converted = to_json(Schema::Pod, &field(1, &field(12, &entry)));
