@@ -168,7 +168,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::fake::{Server, page};
+    use crate::fake::{Server, page, refusal};
 
     #[tokio::test(start_paused = true)]
     async fn operator_pods_are_selected_by_namespace_and_label() {
@@ -193,6 +193,23 @@ mod tests {
             let query = format!("GET {path}?limit=500&labelSelector=a%3Db");
             assert_eq!(requests[0].0, query);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_port_forward_is_an_error() {
+        let mut server = Server::new();
+        let connection = server.connection.clone();
+        let pod = OperatorPod {
+            namespace: "ipam".into(),
+            name: "operator-0".into(),
+            phase: "Running".into(),
+            images: Vec::new(),
+        };
+        let read = read_admin_port(&connection, &pod, 8080, "/status");
+        let (read, requests) = server.answering(vec![refusal(403)], read).await;
+        assert_eq!(read, Err("the API server refused: no".into()));
+        let path = "GET /api/v1/namespaces/ipam/pods/operator-0/portforward?";
+        assert!(requests[0].0.starts_with(path), "{requests:?}");
     }
 
     #[tokio::test]

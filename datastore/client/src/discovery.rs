@@ -268,7 +268,7 @@ mod tests {
     use super::*;
     use crate::fake::{ReceivedRequest, Server, page, refusal, row};
 
-    /// Answers for a group in one of the states of the test's table.
+    /// Answers for a group in one of the states of the tests' tables.
     fn answer(state: &str, path: &str) -> (u16, String) {
         let information = row("default", &json!({"datastoreReady": state != "locked"}));
         let resource = if state == "view" {
@@ -277,6 +277,7 @@ mod tests {
             "ipamblocks"
         };
         match (state, path) {
+            ("unlisted", _) => panic!("a group that is not listed needs no request"),
             ("down", _) => refusal(503),
             (_, "") => (200, json!({"resources": [{"name": resource}]}).to_string()),
             ("get-only", "/clusterinformations/default") => (200, information.to_string()),
@@ -284,6 +285,21 @@ mod tests {
             ("failing", _) => refusal(500),
             ("empty", _) => (200, page("1", "", &[])),
             _ => (200, page("1", "", &[information])),
+        }
+    }
+
+    /// Answers for a cluster whose groups are in these states.
+    fn cluster(v1: &'static str, v3: &'static str) -> impl Fn(&ReceivedRequest) -> (u16, String) {
+        let states = [("crd.projectcalico.org", v1), ("projectcalico.org", v3)];
+        move |request| {
+            for (group, state) in states {
+                if let Some(rest) = request.what.strip_prefix(&format!("GET /apis/{group}/")) {
+                    return answer(state, &rest["v1".len()..]);
+                }
+            }
+            let listed = states.iter().filter(|(_, state)| *state != "unlisted");
+            let names: Vec<_> = listed.map(|(name, _)| json!({ "name": name })).collect();
+            (200, json!({ "groups": names }).to_string())
         }
     }
 
@@ -360,28 +376,48 @@ mod tests {
             ("locked", "forbidden", Err(()), Err(())),
             ("failing", "ready", Err(()), Err(())),
         ] {
-            let states = [
-                ("crd.projectcalico.org", of_v1),
-                ("projectcalico.org", of_v3),
-            ];
-            let cluster = |request: &ReceivedRequest| {
-                for (group, state) in states {
-                    if let Some(rest) = request.what.strip_prefix(&format!("GET /apis/{group}/")) {
-                        return answer(state, &rest["v1".len()..]);
-                    }
-                }
-                let listed = states.iter().filter(|(_, state)| *state != "unlisted");
-                let names: Vec<_> = listed.map(|(name, _)| json!({ "name": name })).collect();
-                (200, json!({ "groups": names }).to_string())
-            };
             let mut server = Server::new();
             let connection = server.connection.clone();
             let both = async {
                 let initial = initial_group(&connection).await.map_err(drop);
                 (initial, served_group(&connection).await.map_err(drop))
             };
-            let found = server.during(both, cluster).await;
+            let found = server.during(both, cluster(of_v1, of_v3)).await;
             assert_eq!(found, (initial, later), "v1 {of_v1}, v3 {of_v3}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn there_is_a_migration_only_if_both_groups_may_store_blocks() {
+        for (of_v1, of_v3, want) in [
+            ("locked", "unlisted", Ok(None)),
+            ("unlisted", "ready", Ok(None)),
+            ("locked", "view", Ok(None)),
+            ("view", "ready", Ok(None)),
+            ("ready", "down", Ok(None)),
+            ("locked", "down", Ok(Some(Migration::Unknown))),
+            ("ready", "locked", Ok(Some(Migration::NotStarted))),
+            ("ready", "ready", Ok(Some(Migration::BothReady))),
+            ("locked", "locked", Ok(Some(Migration::BothLocked))),
+            ("locked", "ready", Ok(Some(Migration::Finished))),
+            ("ready", "forbidden", Err(())),
+        ] {
+            let mut server = Server::new();
+            let connection = server.connection.clone();
+            let read = migration(&connection);
+            let found = server.during(read, cluster(of_v1, of_v3)).await;
+            assert_eq!(found.map_err(drop), want, "v1 {of_v1}, v3 {of_v3}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_api_server_of_calico_validates() {
+        for of_v3 in ["view", "unlisted", "down", "ready"] {
+            let mut server = Server::new();
+            let connection = server.connection.clone();
+            let read = validates_in_v3(&connection);
+            let validates = server.during(read, cluster("ready", of_v3)).await;
+            assert_eq!(validates, of_v3 == "view", "{of_v3}");
         }
     }
 }

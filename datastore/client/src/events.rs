@@ -84,3 +84,61 @@ fn event_name(object: &str, reporter: &str, time: Timestamp) -> String {
     let start = Some(start.trim_matches('-')).filter(|start| !start.is_empty());
     format!("{}.{:x}", start.unwrap_or(reporter), time.as_nanosecond())
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::fake::Server;
+
+    #[tokio::test(start_paused = true)]
+    async fn event_is_sent_with_all_its_fields_and_a_printable_note() {
+        let about = ObjectReference {
+            kind: Some("IPPool".into()),
+            name: Some("pool-1".into()),
+            ..ObjectReference::default()
+        };
+        let new = NewEvent {
+            about: &about,
+            time: DateTime::from_timestamp(1, 0).expect("a time"),
+            is_warning: true,
+            reason: "Full",
+            action: "Check",
+            note: "no\u{1b}room",
+            reporter: "ipam-operator",
+            instance: "operator-0",
+        };
+        let want = json!({
+            "apiVersion": "events.k8s.io/v1",
+            "kind": "Event",
+            "metadata": {"name": "pool-1.3b9aca00"},
+            "eventTime": "1970-01-01T00:00:01.000000Z",
+            "type": "Warning",
+            "reason": "Full",
+            "action": "Check",
+            "note": "no room",
+            "regarding": {"kind": "IPPool", "name": "pool-1"},
+            "reportingController": "ipam-operator",
+            "reportingInstance": "operator-0",
+        });
+        let mut server = Server::new();
+        let connection = server.connection.clone();
+        let answers = vec![(201, want.to_string())];
+        let (done, requests) = server.answering(answers, create(&connection, new)).await;
+        done.expect("created");
+        let (what, body) = &requests[0];
+        let path = "POST /apis/events.k8s.io/v1/namespaces/default/events";
+        assert_eq!(what.trim_end_matches('?'), path);
+        assert_eq!(serde_json::from_str::<Value>(body).expect("JSON"), want);
+    }
+
+    #[test]
+    fn name_of_an_event_is_valid_for_any_object() {
+        let time = Timestamp::from_second(1_800_000_000).expect("a time");
+        let name = |object: &str| event_name(object, "ipamctl", time);
+        assert_eq!(name(":node.7:"), "node-7.18fae27693b40000");
+        assert_eq!(name("::"), "ipamctl.18fae27693b40000");
+        assert_eq!(name(&"a".repeat(253)).len(), 253);
+    }
+}

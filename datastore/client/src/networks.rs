@@ -76,3 +76,31 @@ async fn attachments(store: &KubeStore) -> Result<Networks, StoreError> {
     listed.await?;
     Ok(all)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake::{Server, absent, refusal};
+
+    #[tokio::test(start_paused = true)]
+    async fn default_network_is_read_missing_or_unread() {
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "calico-config"}, "data": {"cni_network_config": "{}"}});
+        // The numbers of configurations and of unread kinds.
+        for (answer, want) in [
+            ((200, map.to_string()), Some((1, 0))),
+            (absent(), Some((0, 0))),
+            (refusal(403), Some((0, 1))),
+            (refusal(500), None),
+        ] {
+            let mut server = Server::new();
+            let store = server.store();
+            let read = server.during(default_network(&store), |_| answer.clone());
+            let found = read.await.ok();
+            let numbers = found.map(|found| (found.configs.len(), found.unread.len()));
+            assert_eq!(numbers, want, "{answer:?}");
+        }
+    }
+}

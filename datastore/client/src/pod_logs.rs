@@ -126,3 +126,74 @@ impl PodLog {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake::{Server, page, refusal};
+
+    /// Returns a pod whose first container has restarted, and a second one with this name.
+    fn pod(name: &str, second: &str, restarts: u64) -> Value {
+        let statuses = json!([
+            {"name": "first", "restartCount": 3},
+            {"name": second, "restartCount": restarts},
+        ]);
+        json!({"metadata": {"namespace": "ipam", "name": name},
+            "spec": {"containers": [{"name": "first"}, {"name": second}]},
+            "status": {"containerStatuses": statuses}})
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn logs_are_those_of_the_operator_or_the_first_container_also_before_a_restart() {
+        let mut server = Server::new();
+        let store = server.store();
+        let pods = [
+            pod("a", "ipam-operator", 0),
+            pod("b", "ipam-operator", 1),
+            pod("c", "other", 0),
+        ];
+        let answers = vec![(200, page("9", "", &pods))];
+        let search = find(&store, Some("ipam"), "a=b");
+        let (logs, requests) = server.answering(answers, search).await;
+        let list = "GET /api/v1/namespaces/ipam/pods?limit=500&labelSelector=a%3Db";
+        assert_eq!(requests[0].0, list);
+        let logs = logs.expect("listed");
+        assert_eq!(
+            Vec::from_iter(logs.iter().map(|log| format!("{log}: {}", log.container))),
+            [
+                "the log of ipam/a: ipam-operator",
+                "the previous log of ipam/b: ipam-operator",
+                "the log of ipam/b: ipam-operator",
+                "the previous log of ipam/c: first",
+                "the log of ipam/c: first",
+            ]
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn log_is_passed_on_unless_it_is_refused() {
+        let mut server = Server::new();
+        let connection = server.connection.clone();
+        let log = PodLog {
+            namespace: "ipam".into(),
+            pod: "a".into(),
+            container: "c".into(),
+            is_previous: true,
+        };
+        let path = "GET /api/v1/namespaces/ipam/pods/a/log?container=c&previous=true";
+        let forbidden = Err(StoreError::Forbidden("403: no".into()));
+        for (answer, result, want) in [
+            ((200, "a line\n".into()), Ok(()), "a line\n"),
+            (refusal(403), forbidden, ""),
+        ] {
+            let mut text = String::new();
+            let sink = &mut |bytes: &[u8]| text += &String::from_utf8_lossy(bytes);
+            let read = log.read(&connection, Some(Duration::from_secs(90)), sink);
+            let (done, requests) = server.answering(vec![answer], read).await;
+            assert_eq!((done, text.as_str()), (result, want));
+            assert_eq!(requests[0].0, format!("{path}&sinceSeconds=90"));
+        }
+    }
+}

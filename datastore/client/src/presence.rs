@@ -35,3 +35,29 @@ pub async fn presence(store: &KubeStore) -> Option<Presence> {
     pods.await.ok()?;
     Some(found)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake::{Server, page, refusal};
+
+    #[tokio::test(start_paused = true)]
+    async fn pods_of_calico_without_its_api_groups_show_another_datastore() {
+        let none = (200, page("9", "", &[]));
+        let one = (200, page("9", "", &[json!({"metadata": {"name": "p"}})]));
+        for (group, pods, want) in [
+            ("apps", none, Some(Presence::NotInstalled)),
+            ("apps", one.clone(), Some(Presence::OtherDatastore)),
+            ("apps", refusal(403), None),
+            ("crd.projectcalico.org", one, None),
+        ] {
+            let mut server = Server::new();
+            let store = server.store();
+            let groups = (200, json!({"groups": [{"name": group}]}).to_string());
+            let (found, _) = server.answering(vec![groups, pods], presence(&store)).await;
+            assert_eq!(found, want, "{group}");
+        }
+    }
+}

@@ -52,3 +52,35 @@ pub(crate) async fn write(
     }
     Ok(connection.write(purpose, kind, path, body.into()).await)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake::Server;
+
+    #[tokio::test(start_paused = true)]
+    async fn write_is_repeated_only_if_it_was_refused_for_a_field_that_may_be_dropped() {
+        const STRICT: &str = "PUT /b?fieldValidation=Strict";
+        let too_old = StoreError::Invalid(
+            "IPAMBlock has no field releasedAt, which needs the CRDs of Calico v3.33 or later"
+                .into(),
+        );
+        for (code, text, result, sent) in [
+            (200, "unknown field", Ok(200), &[STRICT][..]),
+            (500, "unknown field", Ok(500), &[STRICT]),
+            (400, "invalid releasedAt", Ok(400), &[STRICT]),
+            (400, "unknown field releasedAt", Err(too_old), &[STRICT]),
+            (400, "unknown field type", Ok(200), &[STRICT, "PUT /b"]),
+        ] {
+            let mut server = Server::new();
+            let connection = server.connection.clone();
+            let body = r#"{"releasedAt":"2026-01-01T00:00:00Z"}"#;
+            let update = write(&connection, Purpose::Update, "IPAMBlock", "/b", body.into());
+            let answers = vec![(code, text.into()), (200, String::new())];
+            let (answer, requests) = server.answering(answers, update).await;
+            let status = answer.map(|answer| answer.code().expect("a response").as_u16());
+            assert_eq!(status, result, "{text}");
+            assert_eq!(Vec::from_iter(requests.iter().map(|(what, _)| what)), sent);
+        }
+    }
+}

@@ -52,3 +52,51 @@ pub async fn collect_templates(store: &KubeStore) -> Result<Option<Vec<Value>>, 
     };
     Ok(Some(found.iter().map(template_object).collect()))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake::{ReceivedRequest, Server, page, refusal};
+
+    #[tokio::test(start_paused = true)]
+    async fn templates_are_collected_only_if_all_kinds_but_virtual_machines_are_listed() {
+        let annotations = json!({"cni.projectcalico.org/ipv4pools": "[\"p\"]"});
+        let workload = [json!({"metadata": {"name": "a"},
+            "spec": {"template": {"metadata": {"annotations": annotations}}}})];
+        let both = json!(["deployment.a", "replicationcontroller.a"]);
+        for (refused, code, want) in [
+            ("/virtualmachines?", 404, Some(both)),
+            ("/virtualmachines?", 403, None),
+            ("/jobs?", 404, None),
+        ] {
+            let cluster = |request: &ReceivedRequest| match request.what.as_str() {
+                "GET /apis/apps/v1/deployments?limit=500"
+                | "GET /api/v1/replicationcontrollers?limit=500" => (200, page("9", "", &workload)),
+                what if what.contains(refused) => refusal(code),
+                _ => (200, page("9", "", &[])),
+            };
+            let mut server = Server::new();
+            let store = server.store();
+            let found = server.during(collect_templates(&store), cluster).await;
+            let name = |object: Value| object["metadata"]["name"].clone();
+            let found = found.expect("no failure");
+            let names = found.map(|all| Value::from_iter(all.into_iter().map(name)));
+            assert_eq!(names, want, "{code} for {refused}");
+        }
+    }
+
+    #[test]
+    fn pool_is_drained_if_it_is_disabled_or_selects_no_node() {
+        for (kind, spec, want) in [
+            ("IPPool", json!({"disabled": true}), true),
+            ("IPPool", json!({"nodeSelector": "!all()"}), true),
+            ("IPPool", json!({"nodeSelector": "all()"}), false),
+            ("Other", json!({"disabled": true}), false),
+        ] {
+            let object = Map::from_iter([("spec".into(), spec)]);
+            assert_eq!(is_drained(kind, &object), want, "{kind} {object:?}");
+        }
+    }
+}
