@@ -230,7 +230,7 @@ fn core(pseudonyms: Option<&Pseudonyms>, object: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use ipam_client::fake::{ReceivedRequest, Server, empty_block, page, refusal};
+    use ipam_client::fake::{ReceivedRequest, Server, empty_block, page, refusal, row};
     use serde_json::json;
 
     use super::*;
@@ -266,5 +266,26 @@ mod tests {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},
             "spec": {"nodeName": "n"}, "status": {}});
         assert_eq!(objects, [block, pod]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn workloads_are_listed_only_while_a_pool_is_closed() {
+        for is_disabled in [false, true] {
+            let spec = json!({"cidr": "10.0.0.0/24", "disabled": is_disabled});
+            let mut server = Server::new();
+            let store = server.store();
+            let mut lists_workloads = false;
+            let answer = |request: &ReceivedRequest| {
+                lists_workloads |= request.what.contains("/deployments?");
+                let pool = request.what.contains("/ippools?").then(|| row("p", &spec));
+                (200, page("1", "", pool.as_slice()))
+            };
+            let mut kinds = Vec::new();
+            let each = &mut |object: Value| kinds.push(object["kind"].clone());
+            let done = server.during(collect(&store, None, each), answer).await;
+            assert_eq!(done, Ok(()));
+            assert_eq!(kinds, ["IPPool"]);
+            assert_eq!(lists_workloads, is_disabled);
+        }
     }
 }

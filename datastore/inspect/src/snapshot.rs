@@ -442,6 +442,49 @@ mod tests {
         assert_eq!(stored.value.in_use().len(), 1);
     }
 
+    /// Reads a cluster with the handle and the block of a Service. Also returns the listed kinds.
+    async fn with_service(kinds: Kinds) -> (Dump, Vec<String>) {
+        let mut server = Server::new();
+        let store = server.store();
+        let mut asked = Vec::new();
+        let mut block = empty_block();
+        block["allocations"][0] = 0.into();
+        block["unallocated"] = json!([1, 2, 3]);
+        block["attributes"] = json!([{"secondary": {"namespace": "ns", "service": "lb"}}]);
+        let handle = json!({"handleID": "h", "block": {"10.0.0.0/30": 1}});
+        let answer = |request: &ReceivedRequest| {
+            asked.push(listed(request));
+            let items = match listed(request).as_str() {
+                "ipamblocks" => vec![row("10-0-0-0-30", &block)],
+                "ipamhandles" => vec![row("h", &handle)],
+                _ => Vec::new(),
+            };
+            (200, page("9", "", &items))
+        };
+        let sink = &mut |_| {};
+        let read = ClusterRead::of(kinds).run(&store, sink);
+        let dump = server.during(read, answer).await.expect("read");
+        (dump, asked)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn blocks_and_services_are_listed_only_on_request() {
+        for (kind, plural) in [(Kinds::BLOCKS, "ipamblocks"), (Kinds::SERVICES, "services")] {
+            assert!(with_service(Kinds::ALL).await.1.contains(&plural.into()));
+            let (_, asked) = with_service(Kinds::ALL.without(kind)).await;
+            assert!(!asked.contains(&plural.into()), "{asked:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn blocks_and_handles_are_kept_outside_of_the_store() {
+        let (dump, _) = with_service(Kinds::ALL).await;
+        assert!(dump.store.rows::<BlockKind>().is_empty());
+        assert!(dump.store.rows::<HandleKind>().is_empty());
+        let id = ipam::HandleId::new("h");
+        assert!(dump.rows().find::<HandleKind>(&id).is_some());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn lists_run_side_by_side_except_that_owners_may_wait_for_the_blocks() {
         let all = ClusterRead::of(Kinds::ALL);

@@ -1,7 +1,9 @@
 //! Tests the second read, and the dump of `collect`, with a server whose objects change between
 //! its responses.
 
+mod dumps;
 mod nodes;
+mod owners;
 
 use futures::executor::block_on;
 use ipam::audit::{AuditSnapshot, audit};
@@ -83,6 +85,18 @@ impl World {
         self.with("ipamhandles", row(id, &spec))
     }
 
+    /// Sets the block at 10.0.0.4, whose first addresses have these owners and a handle each.
+    fn owners(self, owners: &[Value]) -> Self {
+        let handles = &["h0", "h1", "h2", "h3"][..owners.len()];
+        let world = handles.iter().fold(self, |world, id| world.handle(id, 4));
+        let world = world.affinity(4, "confirmed").block(4, handles);
+        world.edit("ipamblocks", "10-0-0-4-30", |block| {
+            for (n, owner) in owners.iter().enumerate() {
+                block["spec"]["attributes"][n]["secondary"] = owner.clone();
+            }
+        })
+    }
+
     /// Lets the running pod have got its address a moment ago.
     fn busy(self) -> Self {
         self.edit("ipamblocks", "10-0-0-0-30", |block| {
@@ -116,6 +130,8 @@ struct Changing<'a> {
     later: &'a dyn Fn(Duration) -> World,
     may_get: bool,
     is_patient: bool,
+    /// Age of the first lists when the suspects are known.
+    age: Duration,
 }
 
 /// What a user sees, and what it has cost.
@@ -163,6 +179,7 @@ impl<'a> Changing<'a> {
             later,
             may_get: true,
             is_patient: false,
+            age: Duration::ZERO,
         }
     }
 
@@ -205,11 +222,12 @@ impl<'a> Changing<'a> {
             let read = ClusterRead::of(Kinds::ALL).run(&store, sink).await;
             let mut dump = read.expect("read");
             cache.set_time(Some(now()));
+            cache.set_services(dump.services.clone());
             let suspects =
                 Suspects::new(findings(&dump, &cache), &cache, &dump.store.rows(), now());
             let suspects = suspects.patient(self.is_patient);
             let objects = (&mut dump, &mut cache);
-            let confirmed = suspects.confirm_with_leaks(&store, objects, Duration::ZERO);
+            let confirmed = suspects.confirm_with_leaks(&store, objects, self.age);
             let confirmed = confirmed.await.expect("read again");
             let problems = problems(&cache, &confirmed.findings);
             (problems, confirmed.changed, in_use(&cache))
@@ -225,8 +243,15 @@ impl<'a> Changing<'a> {
 
     /// Writes a dump as `collect` does, and returns its problems a day later.
     async fn collected(&self) -> Vec<String> {
+        self.dumped().await.problems
+    }
+
+    /// Writes a dump as `collect` does, and returns what it shows a day later.
+    async fn dumped(&self) -> Outcome {
         let read = async |store: KubeStore| CollectedCluster::read(&store, now(), &mut || {}).await;
-        let read = self.serve(read).await.0.expect("read");
+        let (read, requests) = self.serve(read).await;
+        let read = read.expect("read");
+        let changed = read.changed();
         let mut items = Vec::new();
         let metadata = read.objects(None, &mut |object| items.push(object));
         let list = json!({"apiVersion": "v1", "kind": "List", "items": items,
@@ -238,7 +263,13 @@ impl<'a> Changing<'a> {
         let dump = ipam_dump::load(&[file.path().into()], &[], sink, &mut |_| {}).expect("loads");
         assert!(dump.is_complete("Pod") && dump.is_complete("IPAMHandle"));
         cache.set_time(Some(now() + TimeDelta::days(1)));
-        problems(&cache, &findings(&dump, &cache))
+        cache.set_services(dump.services.clone());
+        Outcome {
+            problems: problems(&cache, &findings(&dump, &cache)),
+            changed,
+            in_use: in_use(&cache),
+            requests,
+        }
     }
 }
 
@@ -317,12 +348,16 @@ async fn only_suspects_cost_requests_and_only_a_busy_cluster_is_waited_for() {
     let healthy = healthy.pod("lost", "Running", "10.0.0.1").busy();
     for (world, requests, end) in [
         (healthy, 0, Duration::ZERO),
+        (World::new().without("pods", "stray"), 2, SOON),
         (World::new(), 4, SOON),
         (World::new().busy(), 8, SETTLED),
     ] {
         let first = |_: &str| world.clone();
         let later = |_| world.clone();
+        let start = fake::now().await;
         let outcome = Changing::new(&first, &later).checked().await;
+        let waited = fake::now().await - start;
+        assert_eq!(waited.as_millis() / 100, end.as_millis() / 100);
         let last = outcome
             .requests
             .last()
@@ -354,6 +389,33 @@ async fn many_suspects_cost_one_list_of_each_kind_and_all_are_looked_at() {
         requests,
         ["list ipamblocks", "list ipamhandles", "list pods"]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_pods_in_few_blocks_are_listed_only_once() {
+    let mut world = World::new().busy();
+    for at in (4..=32).step_by(4) {
+        let pods = [at, at + 1, at + 2, at + 3].map(|n| format!("gone-{n}"));
+        let pods = pods.each_ref().map(String::as_str);
+        world = pods.iter().fold(world, |world, pod| world.handle(pod, at));
+        world = world.affinity(at, "confirmed").block(at, &pods);
+    }
+    let first = |_: &str| world.clone();
+    let later = |_| world.clone();
+    let requests = Changing::new(&first, &later).checked().await.requests;
+    let lists = requests.iter().filter(|(what, _)| what == "list pods");
+    assert_eq!(lists.count(), 1, "{requests:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn lists_that_are_five_seconds_old_need_only_one_more_read() {
+    let first = |_: &str| World::new().busy();
+    let later = |_| World::new().busy();
+    let mut server = Changing::new(&first, &later);
+    server.age = Duration::from_secs(5);
+    let outcome = server.checked().await;
+    assert_eq!(outcome.problems, PLANTED);
+    assert_eq!(outcome.requests.len(), 4, "two pods and their blocks");
 }
 
 #[tokio::test(start_paused = true)]
@@ -411,6 +473,17 @@ async fn a_pod_without_a_network_may_report_its_address_until_its_deletion_is_ov
         assert_eq!(server.checked().await.problems, PLANTED[..problems]);
         assert_eq!(server.collected().await, PLANTED[..problems]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_kubelet_gets_five_seconds_to_report_the_end_of_a_sandbox() {
+    let ending = World::new().edit("pods", "stray", |pod| {
+        pod["metadata"]["annotations"] = json!({"cni.projectcalico.org/podIP": ""});
+    });
+    let ended = World::new().pod("stray", "Succeeded", "10.0.0.200");
+    let later = |time| if time < SETTLED { &ending } else { &ended }.clone();
+    let outcome = Changing::new(&|_| World::new(), &later).checked().await;
+    assert_eq!(outcome.problems, PLANTED[..1]);
 }
 
 /// The pod counts as finished a minute after its deletion, when the dump may be read.

@@ -126,3 +126,14 @@ async fn a_namespace_has_room_again_once_an_address_of_its_pool_is_released() {
     let released = world.clone().block(0, &["stable", "b", "c"]);
     ends_with(&world, "namespace-without-room ns", released).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_no_longer_has_to_borrow_once_its_pool_has_grown() {
+    let world = World::new()
+        .with("ippools", pool("p", "10.0.0.0/29"))
+        .without("pods", "stray")
+        .with("nodes", node("m", "True"))
+        .owners(&[json!({"namespace": "ns", "pod": "guest", "node": "m"})]);
+    let grown = world.clone().with("ippools", pool("p", "10.0.0.0/24"));
+    ends_with(&world, "node-borrows m", grown).await;
+}
