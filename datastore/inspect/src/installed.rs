@@ -375,6 +375,7 @@ fn mounted_config_map(pod: &Value, container: &Value, file: &Path) -> Option<(St
 
 #[cfg(test)]
 mod tests {
+    use ipam_client::fake::{ReceivedRequest, Server, page, refusal};
     use serde_json::json;
 
     use super::*;
@@ -453,5 +454,60 @@ mod tests {
         ] {
             assert_eq!(is_operator(&container), want, "{container}");
         }
+    }
+
+    /// Returns the pod or Deployment `ns/op`, which has the file at `path` from a ConfigMap.
+    fn operator(path: &Path) -> Value {
+        let mount = json!({"name": "v", "mountPath": path, "subPath": "key"});
+        let container = json!({"name": "ipam-operator", "args": ["run", "--config", path],
+            "volumeMounts": [mount]});
+        let volume = json!({"name": "v", "configMap": {"name": "map"}});
+        json!({"metadata": {"name": "op", "namespace": "ns"},
+            "spec": {"containers": [container], "volumes": [volume]}})
+    }
+
+    /// Returns the files of a cluster whose only objects are a ConfigMap and those in the list of
+    /// `plural`. The user may not read the kind `forbidden`.
+    async fn configs(
+        (plural, objects): (&str, &[Value]),
+        forbidden: &str,
+        own: Option<(&str, &str)>,
+    ) -> InstalledConfigs {
+        let mut server = Server::new();
+        let store = server.store();
+        let answer = |request: &ReceivedRequest| match request.what.as_str() {
+            what if what.contains(forbidden) => refusal(403),
+            "GET /api/v1/namespaces/ns/configmaps/map" => {
+                (200, json!({"data": {"key": "remote"}}).to_string())
+            }
+            what if what.contains(plural) => (200, page("1", "", objects)),
+            _ => (200, page("1", "", &[])),
+        };
+        server.during(installed_configs(&store, own), answer).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_own_pod_has_the_file_of_a_config_map_that_cannot_be_read() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), "local").expect("written");
+        let objects = [operator(file.path())];
+        for (plural, forbidden, own, want) in [
+            ("pods", "nothing", "op", Some("remote")),
+            ("pods", "configmaps", "op", Some("local")),
+            ("pods", "configmaps", "other", None),
+            ("deployments", "configmaps", "op", None),
+        ] {
+            let found = configs((plural, &objects), forbidden, Some(("ns", own))).await;
+            let text = found.files["key of ConfigMap ns/map"].as_deref().ok();
+            assert_eq!(text, want, "{plural} {forbidden} {own}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_forbidden_list_of_pods_is_an_error_and_one_of_deployments_a_doubt() {
+        let found = configs(("pods", &[]), "pods", None).await;
+        assert!(found.files["the list of Pods"].is_err() && !found.may_be_stopped);
+        let found = configs(("pods", &[]), "deployments", None).await;
+        assert!(found.files.is_empty() && found.may_be_stopped);
     }
 }

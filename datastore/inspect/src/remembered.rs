@@ -202,3 +202,77 @@ fn add_pools(pools: &mut RememberedPools, lease: &Value) {
         pools.entry(name).or_default().insert(cidr);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ipam_client::fake::{Server, absent, page, refusal};
+    use serde_json::json;
+
+    use super::*;
+
+    fn name(namespace: &str) -> LeaseName {
+        LeaseName {
+            namespace: namespace.into(),
+            name: "op".into(),
+        }
+    }
+
+    /// Returns a Lease that remembers the CIDR of the pool `p`.
+    fn lease(namespace: &str, cidr: &str) -> Value {
+        let history = json!({"pools": {"p": cidr}}).to_string();
+        json!({"metadata": {"namespace": namespace, "name": "op",
+            "annotations": {HISTORY: history}}})
+    }
+
+    fn list_of_two() -> (u16, String) {
+        let leases = [lease("a", "10.1.0.0/16"), lease("b", "10.2.0.0/16")];
+        (200, page("1", "", &leases))
+    }
+
+    fn pools(cidrs: &[&str]) -> RememberedPools {
+        let cidrs = cidrs.iter().map(|cidr| cidr.parse().expect("a CIDR"));
+        [("p".into(), cidrs.collect())].into()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pools_come_from_all_leases_or_else_from_those_of_the_installed_operators() {
+        let installed = BTreeSet::from([name("a"), name("b")]);
+        let of_b = (200, lease("b", "10.2.0.0/16").to_string());
+        for (answers, want) in [
+            (vec![list_of_two()], pools(&["10.1.0.0/16", "10.2.0.0/16"])),
+            (vec![refusal(403), absent(), of_b], pools(&["10.2.0.0/16"])),
+        ] {
+            let mut server = Server::new();
+            let store = server.store();
+            let read = remembered_pools(&store, &installed);
+            assert_eq!(server.answering(answers, read).await.0, Ok(want));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_forbidden_list_is_an_error_if_no_operator_is_installed() {
+        let mut server = Server::new();
+        let store = server.store();
+        let installed = BTreeSet::new();
+        let read = remembered_pools(&store, &installed);
+        let (found, _) = server.answering(vec![refusal(403)], read).await;
+        assert!(matches!(found, Err(StoreError::Forbidden(_))), "{found:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_is_read_in_its_own_namespace_or_in_all() {
+        let mut server = Server::new();
+        let store = server.store();
+        let wanted = name("a");
+        let answers = vec![(200, lease("a", "10.1.0.0/16").to_string())];
+        let read = Lease::read(&store, &wanted);
+        let (found, requests) = server.answering(answers, read).await;
+        assert_eq!(found.expect("read").expect("exists").name, wanted);
+        assert!(requests[0].0.ends_with("/namespaces/a/leases/op"));
+
+        let read = Lease::list(&store, &wanted);
+        let (found, _) = server.answering(vec![list_of_two()], read).await;
+        let names = found.expect("read").into_iter().map(|lease| lease.name);
+        assert_eq!(Vec::from_iter(names), [name("a"), name("b")]);
+    }
+}

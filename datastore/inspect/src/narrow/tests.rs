@@ -1,5 +1,7 @@
 //! The requests of narrow reads, round by round.
 
+mod excerpts;
+
 use std::time::Duration;
 
 use ipam::Owner;
@@ -301,7 +303,9 @@ async fn requests_for_other_subjects_do_not_depend_on_the_size_of_the_cluster() 
     let pods = "pods?spec.nodeName=a";
     let of_pod = format!("{labels} {blocks} nodes/a {pods}");
     let users = "nodes/b pods/guest virtualmachineinstances/vm virtualmachines/vm";
-    for cluster in [Cluster::new(0), Cluster::new(200)] {
+    for mut cluster in [Cluster::new(0), Cluster::new(200)] {
+        // A finished pod on the same node leads to no further request.
+        cluster.pod("done", "a", &["10.0.255.0"])["status"]["phase"] = "Succeeded".into();
         let subject = Subject::Pod(Some("ns".into()), "web".into());
         cluster
             .asks(subject, &["pods/web", &of_pod, "ipamhandles/web"])
@@ -406,6 +410,9 @@ async fn what_was_not_read_is_uncertain() {
         (cache.vm(other), cache.vmi(other)),
         (Lookup::Unsure, Lookup::Unsure)
     );
+    let (_, _, cache) = cluster.read(&Subject::Address(ip("10.0.0.9"))).await;
+    let other = cache.vm_id("ns", "other").expect("named");
+    assert!(cache.vm(other).is_absent());
 
     // Although the server has said that these do not exist, a pod elsewhere may report the address.
     let (_, _, cache) = cluster.read(&Subject::Address(ip("10.0.0.10"))).await;
@@ -461,9 +468,21 @@ async fn other_pods_of_the_node_that_report_an_address_are_found() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_address_that_names_no_node_is_looked_for_on_the_node_of_its_block() {
+    let mut cluster = Cluster::new(0);
+    cluster.block("10.0.0.8/29", "a", &[json!({"handle_id": "nameless"})]);
+    cluster.pod("user", "a", &["10.0.0.8"]);
+    let want = ["ipamblocks/10-0-0-8-29", "pods?spec.nodeName=a"];
+    let cache = cluster.asks(Subject::Verdict(ip("10.0.0.8")), &want).await;
+    assert!(is_used(&cache, "10.0.0.8"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn affinities_without_labels_and_borrowed_addresses_are_found() {
     let mut cluster = Cluster::new(0);
     cluster.block("10.0.0.8/29", "b", &[]);
+    cluster.add("nodes", "idle", json!({}));
+    cluster.block("10.0.1.0/29", "idle", &[]);
     for (_, object) in &mut cluster.objects {
         object["metadata"]["labels"] = json!({});
     }
@@ -474,6 +493,8 @@ async fn affinities_without_labels_and_borrowed_addresses_are_found() {
         ["10.0.0.0/29", "10.0.0.8/29", "10.0.0.16/28", "10.9.0.0/26"]
     );
     assert!(is_used(&cache, "10.0.0.3"));
+    let (_, _, cache) = cluster.read(&Subject::Node("idle".into())).await;
+    assert_eq!(cache.blocks_with(ip("10.0.1.0")).count(), 1);
 }
 
 #[tokio::test(start_paused = true)]
