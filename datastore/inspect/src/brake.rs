@@ -161,4 +161,25 @@ mod tests {
         assert!(holds(100, 199, Some((99, 1))), "too small");
         assert!(holds(100, 199, Some((100, 0))), "expired");
     }
+
+    #[test]
+    fn past_releases_alone_do_not_exceed_the_limit() {
+        for (due, trips) in [(0, false), (1, true)] {
+            let counted = Counted {
+                due,
+                total: 10,
+                released: 100,
+            };
+            assert_eq!(counted.trips(&Limit::default()), trips, "{due}");
+        }
+    }
+
+    #[test]
+    fn the_suggested_allowance_lasts_an_hour() {
+        let now = "2026-01-01T10:00:00.5Z".parse().expect("a time");
+        assert_eq!(
+            brake_allowance(812, now),
+            r#"brake: {allow: {upTo: 812, until: "2026-01-01T11:00:00Z"}}"#
+        );
+    }
 }

@@ -37,6 +37,8 @@ pub mod confirm;
 pub mod departures;
 pub mod empty_blocks;
 mod explained;
+#[cfg(test)]
+mod fixture;
 pub mod installed;
 pub mod named_pools;
 pub mod narrow;

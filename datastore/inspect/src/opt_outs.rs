@@ -10,6 +10,8 @@
 mod effects;
 mod review;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -473,41 +473,4 @@ async fn read_concurrently<K: Copy + Ord, T, F: Future<Output = Option<Lookup<T>
 }
 
 #[cfg(test)]
-mod tests {
-    use std::task::Poll;
-
-    use super::*;
-
-    #[test]
-    fn queries_without_a_timely_answer_are_unsure() {
-        struct ShortTimeout;
-        impl Recheck for ShortTimeout {
-            fn time_limit(&self) -> impl Future<Output = ()> + Send {
-                let mut times = 0;
-                std::future::poll_fn(move |context| {
-                    times += 1;
-                    context.waker().wake_by_ref();
-                    if times < 20 {
-                        Poll::Pending
-                    } else {
-                        Poll::Ready(())
-                    }
-                })
-            }
-        }
-        let answers = read_concurrently([1, 2, 3, 4].into(), &ShortTimeout, |n| async move {
-            match n {
-                1 => Some(Lookup::Seen("here")),
-                2 => Some(Lookup::Absent),
-                3 => None,
-                _ => std::future::pending().await,
-            }
-        });
-        let want = [
-            (1, Lookup::Seen("here")),
-            (2, Lookup::Absent),
-            (4, Lookup::Unsure),
-        ];
-        assert_eq!(futures::executor::block_on(answers), want.into());
-    }
-}
+mod tests;
