@@ -69,16 +69,6 @@ fn name_of(object: &CoreObject) -> Option<Name> {
 }
 
 impl Found {
-    /// Keeps a pod if it is wanted.
-    pub fn add_pod(&mut self, wanted: &Wanted, pod: &CoreObject) {
-        self.add(wanted, "Pod", pod);
-    }
-
-    /// Keeps a node if it is wanted.
-    pub fn add_node(&mut self, wanted: &Wanted, node: &CoreObject) {
-        self.add(wanted, "Node", node);
-    }
-
     fn add(&mut self, wanted: &Wanted, kind: &str, object: &CoreObject) {
         if let Some(name) = name_of(object) {
             self.add_named(wanted, kind, &name, object);
