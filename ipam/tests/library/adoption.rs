@@ -9,8 +9,8 @@ use futures::future::poll_immediate;
 use ipam::adopt::{ADOPTED, Adopt, Adopted, Adoption, AdoptionReport};
 use ipam::handle_ids::Tunnel;
 use ipam::mem::Verb;
-use ipam::model::{AffinityKind, BlockKind, HandleKind};
-use ipam::{AssignIp, Error, HandleId, Outcome, Owner, Release, StoreError};
+use ipam::model::{Affinity, AffinityKind, AffinityState, BlockKind, Handle, HandleKind};
+use ipam::{AssignIp, Error, HandleId, Outcome, Owner, Release, StoreError, UndecodableObject};
 use ipam_lab::faulty::row_name;
 use ipam_lab::{Lab, cidr, go_until, ip, start, want};
 
@@ -65,6 +65,15 @@ fn lose_block(lab: &Lab) {
     lab.store.take::<BlockKind>(&cidr(BLOCK)).expect("a block");
 }
 
+/// Sets the count of the handle `h`, as another client would.
+fn set_count(lab: &Lab, count: i64) {
+    let handle = Handle {
+        id: "h".into(),
+        blocks: [(cidr(BLOCK), count)].into(),
+    };
+    lab.put::<HandleKind>(HandleId::new("h"), handle);
+}
+
 /// Returns the number of writes by kind.
 fn writes(lab: &Lab) -> BTreeMap<&'static str, u64> {
     let mut writes = BTreeMap::new();
@@ -116,6 +125,7 @@ fn an_address_is_never_taken_from_its_owner() {
     assert_eq!(report.outcomes[&ip("10.0.0.0")], Adopted::Held);
     assert_eq!(held(&lab), ["10.0.0.0 owner", "10.0.0.1 i"]);
     assert_eq!(lab.count("h"), None);
+    assert_eq!(report.blocks, []);
     lab.assert_clean();
 }
 
@@ -132,6 +142,50 @@ fn the_count_is_taken_back_if_another_owner_is_faster() {
     assert_eq!(report.outcomes[&ip("10.0.0.1")], Adopted::Held);
     assert_eq!(held(&lab), ["10.0.0.0 first", "10.0.0.1 faster"]);
     assert_eq!(lab.count("h"), None);
+}
+
+/// The earlier count may be that of an assignment that is still under way.
+#[test]
+fn only_what_the_adoption_has_added_to_a_count_is_taken_back() {
+    let lab = lab();
+    lab.ips(&want("a", 1).handle("first"));
+    set_count(&lab, 1);
+    let request = request(&[("10.0.0.1", "a", "h"), ("10.0.0.2", "a", "h")]);
+    let mut adoption = pin!(lab.ipam.adopt(&request));
+    go_until(&mut adoption, || lab.count("h") == Some(2));
+    lab.ips(&want("a", 2).handle("faster"));
+    block_on(adoption).expect("readable");
+    assert_eq!(held(&lab)[1..], ["10.0.0.1 faster", "10.0.0.2 faster"]);
+    assert_eq!(lab.count("h"), Some(1));
+}
+
+#[test]
+fn a_count_that_a_repair_has_taken_back_is_left_alone() {
+    let lab = lab();
+    lab.ips(&want("a", 1).handle("h"));
+    let request = request(&[("10.0.0.1", "a", "h")]);
+    let mut adoption = pin!(lab.ipam.adopt(&request));
+    go_until(&mut adoption, || lab.count("h") == Some(2));
+    lab.ips(&want("a", 1).handle("faster"));
+    set_count(&lab, 1);
+    let before = writes(&lab)["IPAMHandle"];
+    block_on(adoption).expect("readable");
+    assert_eq!(held(&lab), ["10.0.0.0 h", "10.0.0.1 faster"]);
+    assert_eq!(lab.count("h"), Some(1));
+    assert_eq!(writes(&lab)["IPAMHandle"], before);
+}
+
+/// The write may still take effect.
+#[test]
+fn the_count_stays_if_the_write_of_the_block_gets_no_answer() {
+    let lab = lab();
+    let no_answer = StoreError::Unavailable("no answer".into());
+    lab.faulty
+        .fail(row_name::<BlockKind>(&cidr(BLOCK)), Some(no_answer));
+    let report = adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+    let outcome = &report.outcomes[&ip("10.0.0.1")];
+    assert!(matches!(outcome, Adopted::Failed(_)), "{outcome:?}");
+    assert_eq!(lab.count("h"), Some(1));
 }
 
 #[test]
@@ -201,7 +255,10 @@ fn a_lost_block_returns_to_the_node_of_its_affinity_and_counts_nothing_twice() {
         ("10.0.0.1", "b", "i"),
         ("10.0.0.2", "b", "i"),
     ];
+    let mut with_block = writes(&lab);
+    *with_block.entry("IPAMBlock").or_default() += 1;
     let report = adopt(&lab, &request(&pods));
+    assert_eq!(writes(&lab), with_block, "only the block is written");
     assert_eq!(report.blocks[0].owner, Owner::Host("a".into()));
     let after = (
         held(&lab),
@@ -241,6 +298,26 @@ fn a_lost_block_of_a_windows_node_has_its_reservations() {
     );
     assert_eq!(lab.count("vxlan-tunnel-addr-a"), None);
     lab.assert_clean();
+}
+
+#[test]
+fn the_reservations_in_an_existing_block_of_a_windows_node_are_not_adopted() {
+    let lab = lab();
+    for (at, is_held) in [("10.0.0.4", false), ("10.0.0.2", true)] {
+        let mut request = request(&[(at, "a", "h")]);
+        request.windows_node("a");
+        let report = adopt(&lab, &request);
+        assert_eq!(report.outcomes[&ip(at)] == Adopted::Held, is_held, "{at}");
+    }
+}
+
+#[test]
+fn a_lost_block_of_four_addresses_has_no_reservations_for_windows() {
+    let lab = Lab::new(&["10.0.0.0/29@30"], &["a"]);
+    let mut request = request(&[("10.0.0.1", "a", "h")]);
+    request.windows_node("a");
+    adopt(&lab, &request);
+    assert_eq!(held(&lab), ["10.0.0.1 h"]);
 }
 
 #[test]
@@ -320,6 +397,26 @@ fn no_block_is_created_outside_the_pools_or_over_another_one() {
     ));
     assert!(matches!(error("10.0.1.1"), Error::NotInPool(_)));
     assert_eq!(held(&lab), ["10.0.0.1 h", "10.0.0.6 g"]);
+}
+
+#[test]
+fn an_undecodable_affinity_only_keeps_its_block_from_being_created() {
+    let lab = Lab::new(&["10.0.0.0/28@29"], &["a"]);
+    adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+    for block in [BLOCK, "10.0.0.8/29"] {
+        lab.faulty.bad::<AffinityKind>(UndecodableObject {
+            kind: "BlockAffinity".into(),
+            name: block.into(),
+            message: "spec.node is missing".into(),
+            block: Some(cidr(block)),
+            handle: None,
+        });
+    }
+    adopt(
+        &lab,
+        &request(&[("10.0.0.2", "a", "i"), ("10.0.0.9", "a", "j")]),
+    );
+    assert_eq!(held(&lab), ["10.0.0.1 h", "10.0.0.2 i"]);
 }
 
 /// The request need not name the other addresses of a block that exists.
@@ -415,6 +512,20 @@ fn an_adoption_that_stops_anywhere_is_completed_by_the_next() {
         }
     }
     assert_eq!(states.len(), 7, "before and after each of six writes");
+}
+
+#[test]
+fn a_pending_affinity_of_an_adopted_block_is_confirmed_once() {
+    let lab = lab();
+    adopt(&lab, &request(&[("10.0.0.1", "a", "h")]));
+    let pending = Affinity {
+        state: AffinityState::Pending,
+        indexed: true,
+    };
+    lab.put::<AffinityKind>((Owner::Host("a".into()), cidr(BLOCK)), pending);
+    assert_eq!(adopt(&lab, &Adopt::default()).blocks.len(), 1);
+    assert_eq!(lab.rows(), ["host:a 10.0.0.0/29 confirmed"]);
+    assert_eq!(adopt(&lab, &Adopt::default()).blocks, []);
 }
 
 #[test]

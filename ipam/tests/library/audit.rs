@@ -168,6 +168,20 @@ fn a_restarted_scan_gives_the_same_findings() {
 }
 
 #[test]
+fn a_finding_has_four_fields_for_outputs() {
+    let lab = Lab::with_two_handles();
+    lab.store.take::<HandleKind>(&HandleId::new("other"));
+    let finding = &findings(&lab)[0];
+    let want = [
+        ("kind", "handle-missing".into()),
+        ("severity", "error".into()),
+        ("object", "IPAMHandle/other".into()),
+        ("message", finding.message.clone()),
+    ];
+    assert_eq!(finding.fields(), want.into());
+}
+
+#[test]
 fn a_concurrent_allocation_causes_no_finding() {
     // The handle is created after the handles were listed.
     let lab = Lab::with_two_handles();

@@ -173,6 +173,7 @@ fn cooled_addresses_are_freed_in_order() {
     place(&mut b, &[42, 44], cooling(at(60)));
     place(&mut b, &[52, 54], of("fifties"));
     b.seqs.extend([(31, 1), (33, 1), (42, 1)]);
+    assert_eq!(b.cold_since(), Some(at(-60)));
     assert!(b.collect(at(0), TimeDelta::seconds(30)));
     assert_eq!((b.in_use().len(), b.unallocated.len()), (4, 252));
     assert_eq!(b.unallocated[250..], [31, 33]);
