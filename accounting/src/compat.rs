@@ -181,3 +181,39 @@ impl HeldBy {
         self.reason()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::{Attrs, Finished};
+
+    #[test]
+    fn leaks_keep_their_words() {
+        let leaks = [
+            Leak::PodGone,
+            Leak::PodFinished(Finished::Failed),
+            Leak::PodOtherAddress,
+            Leak::PodOtherNode,
+            Leak::PodUnscheduled,
+            Leak::VmGone,
+            Leak::NodeGone,
+        ];
+        assert_eq!(leaks.map(Leak::word), Leak::WORDS);
+    }
+
+    #[test]
+    fn owners_keep_their_texts() {
+        for (owner, want) in [
+            (("pod", "web"), "ns/web"),
+            (("vmi-name", "db"), "vm:ns/db"),
+            (("type", "ipipTunnelAddress"), "ipipTunnelAddress"),
+        ] {
+            let active = [("namespace", "ns"), ("node", "a"), owner];
+            let active = Attrs::from(active.map(|(key, value)| (key.into(), value.into())));
+            assert_eq!(
+                facts::owner_of(None, &active, &Attrs::new()),
+                (Some(want.into()), Some("a"))
+            );
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use super::*;
 use crate::Time;
 use crate::facts::{Attrs, EntryFingerprint, Finished, NodeFacts, PodFacts, TunnelAddr, VmiFacts};
-use crate::inventory::{BlockFacts, Completeness, EntryFacts, Trust};
+use crate::inventory::{BlockFacts, Completeness, EntryFacts, ServiceFacts, Services, Trust};
 
 /// Allocations of block 10.0.0.0/28 in address order: one owner attribute in addition to the
 /// namespace `ns`, and the node.
@@ -78,14 +78,14 @@ fn ip(text: &str) -> IpAddr {
     text.parse().expect("an address")
 }
 
-fn put_block(cache: &mut Inventory) {
+fn put_block(cache: &mut Inventory, owners: &[(&str, &str, &str)]) {
     let none = Attrs::new();
     let attrs = |(key, value, node): (&str, &str, &str)| -> Attrs {
         [("namespace", "ns"), (key, value), ("node", node)]
             .map(|(key, value)| (key.into(), value.into()))
             .into()
     };
-    let owners = OWNERS.map(attrs);
+    let owners = Vec::from_iter(owners.iter().copied().map(attrs));
     let entry = |active| EntryFacts {
         handle: None,
         active,
@@ -100,7 +100,7 @@ fn put_block(cache: &mut Inventory) {
         owner: BlockOwner::Host("a"),
         claim_time: None,
         entries: owners.iter().map(entry).collect(),
-        allocated: (0..OWNERS.len()).map(|n| (n as u16, n as u32, 1)).collect(),
+        allocated: (0..owners.len()).map(|n| (n as u16, n as u32, 1)).collect(),
         free: &[],
     });
 }
@@ -115,7 +115,7 @@ fn what_was_looked_at_and_what_would_change_it_is_said_in_words() {
         vmis: true,
         ..Completeness::default()
     });
-    put_block(&mut cache);
+    put_block(&mut cache, &OWNERS);
     let tunnel = TunnelAddr {
         tunnel: 0,
         ip: ip("10.0.0.9"),
@@ -184,4 +184,37 @@ fn what_was_looked_at_and_what_would_change_it_is_said_in_words() {
         shown += &format!("    would change: {}\n", a.verdict.changes());
     }
     assert_eq!(shown, SHOWN);
+}
+
+#[test]
+fn the_address_of_a_service_is_explained_by_whoever_uses_it() {
+    let at = ip("10.0.0.0");
+    let evidence = |cache: &Inventory| {
+        let allocation = Explanation::of(cache, at).allocation;
+        allocation.expect("allocated").evidence
+    };
+    let mut cache = Inventory::new();
+    put_block(&mut cache, &[("service", "front", "")]);
+    for (user, want) in [
+        ("ns/front", "Service ns/front reports the address"),
+        (
+            "ns/back",
+            "Service ns/front is recorded as the owner, and Service ns/back uses the address",
+        ),
+    ] {
+        let facts = ServiceFacts {
+            ingress: vec![at],
+            ..ServiceFacts::default()
+        };
+        let mut services = Services::default();
+        services.insert(user.into(), facts);
+        cache.set_services(services);
+        assert_eq!(evidence(&cache), [want]);
+    }
+    let web = PodFacts {
+        ips: [at].into_iter().collect(),
+        ..PodFacts::default()
+    };
+    cache.put_pod("ns", "web", Lookup::Seen(web));
+    assert_eq!(evidence(&cache), ["reported by pod ns/web"]);
 }

@@ -34,25 +34,35 @@ fn put(
     owner: Option<&str>,
     held: &[(u16, &str, &str, &str, i64)],
 ) {
-    let empty = Attrs::new();
     let owner_of = |h: &(u16, &str, &str, &str, i64)| {
         let who =
             h.2.strip_prefix("vm:")
                 .map_or(("pod", h.2), |vm| ("vmi-name", vm));
         attrs(&[("namespace", "ns"), who, ("node", h.3)])
     };
-    let owners: Vec<Attrs> = held.iter().map(owner_of).collect();
-    let entries = held.iter().zip(&owners).map(|(h, a)| EntryFacts {
-        handle: Some(h.1),
-        active: a,
+    let held = Vec::from_iter(held.iter().map(|h| (h.0, h.1, owner_of(h), h.4)));
+    put_with_attrs(inv, cidr, owner, &held);
+}
+
+/// Stores a block with allocations (ordinal, handle, owner attributes, sequence number).
+fn put_with_attrs(
+    inv: &mut Inventory,
+    cidr: &str,
+    owner: Option<&str>,
+    held: &[(u16, &str, Attrs, i64)],
+) {
+    let empty = Attrs::new();
+    let entries = held.iter().map(|(_, handle, active, _)| EntryFacts {
+        handle: Some(handle),
+        active,
         alternate: &empty,
         released_at: None,
-        fingerprint: EntryFingerprint::of(&(h.1, a)),
+        fingerprint: EntryFingerprint::of(&(handle, active)),
     });
     let allocated: Vec<(u16, u32, i64)> = held
         .iter()
         .enumerate()
-        .map(|(i, h)| (h.0, i as u32, h.4))
+        .map(|(i, h)| (h.0, i as u32, h.3))
         .collect();
     let facts = BlockFacts {
         cidr: net(cidr),
@@ -203,10 +213,22 @@ fn blocks_move_between_owners_and_addresses_between_nodes() {
         (None, None),
         "nothing is left behind"
     );
+    assert_eq!(inv.forgotten_nodes(), 1);
     put(&mut inv, "10.0.0.0/30", Some("b"), &[]);
     inv.remove_block(net("10.0.0.0/30"));
     check(&inv);
     assert_eq!((inv.node_id("b"), inv.handle_id("h")), (None, None));
+    assert_eq!(inv.forgotten_nodes(), 2);
+}
+
+#[test]
+fn the_name_of_a_service_goes_with_its_last_address() {
+    let mut inv = Inventory::new();
+    let owner = attrs(&[("namespace", "ns"), ("service", "front")]);
+    put_with_attrs(&mut inv, "10.0.0.0/30", None, &[(0, "h", owner, 1)]);
+    assert!(inv.service_names.find("ns/front").is_some());
+    inv.remove_block(net("10.0.0.0/30"));
+    assert_eq!(inv.service_names.find("ns/front"), None);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Sandboxes, and pods that are being deleted.
 
 use super::*;
+use crate::facts::SandboxFacts;
+use crate::judge::{InUse, Leak, Verdict, judge};
 
 fn sandbox(inv: &Inventory, handle: &str) -> Vec<String> {
     let mut found: Vec<String> = match inv.handle_id(handle) {
@@ -95,6 +97,65 @@ fn handles_of_one_container_owner_and_node_form_a_sandbox() {
         dirty.contains(&inv.block_of(net("10.0.0.0/30")).expect("there").0),
         "what is left is looked at again"
     );
+}
+
+#[test]
+fn containers_whose_ids_have_the_same_hash_are_different_sandboxes() {
+    let mut inv = Inventory::new();
+    let own = format!("a.{CONTAINER}");
+    let other = format!("b.{}", CONTAINER.replace('0', "f"));
+    put(
+        &mut inv,
+        "10.0.0.0/30",
+        None,
+        &[(0, &own, "p", "n", 1), (1, &other, "p", "n", 1)],
+    );
+    let hash = inv.containers.hash(CONTAINER.as_bytes());
+    let colliding = inv.handle_id(&other).expect("known");
+    inv.containers.insert(hash, colliding.0);
+    assert_eq!(sandbox(&inv, &own), [own.as_str()]);
+}
+
+/// The annotation that names the current sandbox may have been copied from another pod.
+#[test]
+fn only_a_sandbox_of_the_same_pod_on_the_same_node_replaces_an_earlier_one() {
+    let earlier = format!("net.{}", CONTAINER.replace('0', "f"));
+    let named = format!("net.{CONTAINER}");
+    let owner = |pod, node, minute: u8| {
+        let time = format!("2024-10-04 00:0{minute}:00 +0000 UTC");
+        attrs(&[
+            ("namespace", "ns"),
+            ("pod", pod),
+            ("node", node),
+            ("timestamp", &time),
+        ])
+    };
+    for (pod, node, want) in [
+        ("p", "n", Verdict::Leaked(Leak::SandboxReplaced)),
+        ("q", "n", Verdict::InUse(InUse::NotReportedYet)),
+        ("p", "m", Verdict::InUse(InUse::NotReportedYet)),
+    ] {
+        let mut inv = Inventory::new();
+        let held = [
+            (0, earlier.as_str(), owner("p", "n", 1), 1),
+            (1, named.as_str(), owner(pod, node, 2), 2),
+        ];
+        put_with_attrs(&mut inv, "10.0.0.0/30", None, &held);
+        let sandbox = SandboxFacts {
+            container: Some(CONTAINER.into()),
+            starting: true,
+            ..SandboxFacts::default()
+        };
+        let facts = PodFacts {
+            node: Some("n"),
+            sandbox: Some(sandbox.into()),
+            ..PodFacts::default()
+        };
+        inv.put_pod("ns", "p", Lookup::Seen(facts));
+        let (_, block) = inv.block_of(net("10.0.0.0/30")).expect("there");
+        let verdict = judge(&inv.allocation(block, &block.slots[0]), &inv);
+        assert_eq!(verdict, want, "{pod} on {node}");
+    }
 }
 
 #[test]
