@@ -55,6 +55,20 @@ fn the_network_of_other_pods_is_used_only_if_there_is_one() {
     }
 }
 
+#[test]
+fn the_networks_of_other_nodes_count_only_if_the_own_node_shows_none() {
+    for (own, want) in [(None, "10.0.0.1 far.a"), (Some("net"), "10.0.0.1 net.a")] {
+        let cluster = Cluster::new([with_sandbox(pod("web", &["10.0.0.1"]), "10.0.0.1/32", 'a')]);
+        let elsewhere = [("namespace", "ns"), ("pod", "far"), ("node", "b")];
+        cluster.allocate_to("10.0.0.2", &elsewhere, &handle("far", 'b'));
+        if let Some(network) = own {
+            cluster.allocate("10.0.0.3", "other", &handle(network, 'c'));
+        }
+        cluster.adopt();
+        assert_eq!(cluster.held()[0], want);
+    }
+}
+
 /// After a restore, the annotations and the allocations are those of an earlier sandbox.
 #[test]
 fn the_deletion_of_an_earlier_sandbox_does_not_free_an_adopted_address() {
@@ -133,6 +147,8 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
     let mut secondary = pod("multi", &["10.0.0.11"]);
     secondary["metadata"]["annotations"]["k8s.v1.cni.cncf.io/network-status"] =
         r#"[{"ips": ["10.0.0.12"]}]"#.into();
+    let mut unscheduled = pod("unscheduled", &["10.0.0.16"]);
+    unscheduled["spec"] = json!({});
     let mut cluster = Cluster::new([
         pod("late", &["10.0.0.1"]),
         pod("owner", &["10.0.0.2"]),
@@ -156,6 +172,7 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
             "ipAddrsNoIpam",
             r#"["10.0.0.15"]"#,
         ),
+        unscheduled,
         pod("outside", &["192.0.2.1"]),
     ]);
     cluster.objects[0] = with_tunnel(node("a"), "10.0.0.14");
@@ -181,6 +198,7 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
         "10.0.0.13 reported-twice: pod ns/on-tunnel",
         "10.0.0.14 tunnel-handle-taken: node a",
         "10.0.0.15 Changed",
+        "10.0.0.16 not-in-status: pod ns/unscheduled",
     ];
     assert_eq!(lines(&report), want);
     assert_eq!(rows(&cluster.lab.store), before);
@@ -188,7 +206,7 @@ fn nothing_is_written_for_what_cannot_be_adopted() {
     let unprotected = Vec::from_iter(unprotected.map(|a| a.case.ip));
     assert_eq!(
         unprotected,
-        [3, 5, 6, 7, 13, 14].map(|n| ip(&format!("10.0.0.{n}")))
+        [3, 5, 6, 7, 13, 14, 16].map(|n| ip(&format!("10.0.0.{n}")))
     );
 }
 
@@ -226,6 +244,23 @@ fn the_old_address_of_a_new_sandbox_is_harmless_only_if_the_kubelet_says_so() {
         );
         assert_eq!(lines(&cluster.adopt()), [want]);
     }
+}
+
+#[test]
+fn a_sandbox_that_was_replaced_is_in_nobodys_way() {
+    let mut moved = stopped(with_sandbox(
+        pod("moved", &["10.0.0.1"]),
+        "10.0.0.2/32",
+        'b',
+    ));
+    moved["status"]["conditions"] =
+        json!([{"type": "PodReadyToStartContainers", "status": "False"}]);
+    let mut cluster = Cluster::new([moved, pod("web", &["10.0.0.1"])]);
+    cluster.allocate("10.0.0.2", "moved", "h");
+    assert_eq!(lines(&cluster.adopt()), ["10.0.0.1 Adopted"]);
+    assert_eq!(cluster.held(), ["10.0.0.1 adopted.uid-web", "10.0.0.2 h"]);
+    cluster.objects.pop();
+    assert_eq!(lines(&cluster.adopt()), ["10.0.0.1 Changed"]);
 }
 
 #[test]
@@ -307,6 +342,30 @@ fn a_lost_block_is_restored_whole_whatever_is_wanted() {
 }
 
 #[test]
+fn a_lost_block_is_planned_with_its_former_size_also_in_a_disabled_pool() {
+    let cluster = Cluster::new([pod("web", &["10.0.0.1"])]);
+    cluster.allocate("10.0.0.1", "web", "h");
+    cluster.lab.store.take::<BlockKind>(&cidr(BLOCK));
+    cluster.lab.change_pool("10.0.0.0/24", |pool| {
+        pool.block_size = 28;
+        pool.disabled = true;
+    });
+    let users = decoded(&cluster.objects);
+    let planned = block_on(plan(&cluster.lab.store, &users, cluster.survey())).expect("readable");
+    assert_eq!(planned.cases[0].lost_block, Some(cidr(BLOCK)));
+}
+
+/// The files of a dump have objects of many kinds.
+#[test]
+fn a_namespace_with_the_name_of_a_node_does_not_hide_its_tunnel() {
+    let tunnel = with_tunnel(node("b"), "10.0.0.1");
+    let namespace = json!({"kind": "Namespace", "metadata": {"name": "b"}});
+    let cluster = Cluster::new([tunnel.clone()]);
+    cluster.adopt_while(vec![vec![tunnel, namespace]]);
+    assert_eq!(cluster.held(), ["10.0.0.1 vxlan-tunnel-addr-b"]);
+}
+
+#[test]
 fn a_node_that_runs_windows_gets_its_reservations_back() {
     let mut cluster = Cluster::new([pod("web", &["10.0.0.4"])]);
     cluster.objects[0] = with_tunnel(node("a"), "10.0.0.1");
@@ -330,15 +389,15 @@ fn only_the_affinity_of_an_interrupted_adoption_is_work() {
     for row in cluster.lab.store.rows::<AffinityKind>() {
         cluster.lab.store.take::<AffinityKind>(&row.key);
     }
-    let has_work = || {
+    let confirmed = || {
         let users = decoded(&cluster.objects);
-        let confirmed = block_on(confirm(&cluster.lab.store, &users, cluster.survey()));
-        confirmed.expect("readable").has_work()
+        block_on(confirm(&cluster.lab.store, &users, cluster.survey())).expect("readable")
     };
-    assert!(has_work());
+    assert!(confirmed().has_work());
+    assert_eq!(*confirmed().unfinished(), [cidr(BLOCK)].into());
     cluster.adopt();
     assert_eq!(cluster.lab.rows(), ["host:a 10.0.0.0/29 confirmed"]);
-    assert!(!has_work());
+    assert!(!confirmed().has_work());
 }
 
 #[test]

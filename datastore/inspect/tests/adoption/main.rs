@@ -2,8 +2,10 @@
 
 mod decisions;
 mod other_plugins;
+mod owners;
 mod races;
 mod reviews;
+mod writes;
 
 use std::sync::Mutex;
 
@@ -54,6 +56,12 @@ fn with_sandbox(pod: Value, ips: &str, digit: char) -> Value {
     let pod = annotated(pod, "containerID", &container(digit));
     let first = ips.split(',').next().unwrap_or_default();
     annotated(annotated(pod, "podIP", first), "podIPs", ips)
+}
+
+fn with_multus(mut pod: Value, ip: &str) -> Value {
+    let status = json!([{"name": "pods", "default": true, "ips": [ip]}]);
+    pod["metadata"]["annotations"]["k8s.v1.cni.cncf.io/network-status"] = status.to_string().into();
+    pod
 }
 
 fn stopped(mut pod: Value) -> Value {
@@ -107,8 +115,16 @@ impl Cluster {
 
     /// Allocates an address as the plugin on node `a` does.
     fn allocate(&self, at: &str, pod: &str, handle: &str) {
-        let owner = [("namespace", "ns"), ("pod", pod), ("node", "a")];
-        let owner = Attrs::from(owner.map(|(key, value)| (key.into(), value.into())));
+        self.allocate_to(
+            at,
+            &[("namespace", "ns"), ("pod", pod), ("node", "a")],
+            handle,
+        );
+    }
+
+    /// Allocates an address of a block of node `a` to the owner with these attributes.
+    fn allocate_to(&self, at: &str, owner: &[(&str, &str)], handle: &str) {
+        let owner = Attrs::from_iter(owner.iter().map(|&(key, value)| (key.into(), value.into())));
         let request = AssignIp::new(ip(at), "a").handle(handle).attrs(owner);
         block_on(self.lab.ipam.assign_ip(&request)).expect("assigned");
     }

@@ -18,12 +18,6 @@ fn bare_node() -> Value {
     node
 }
 
-fn with_multus(mut pod: Value, ip: &str) -> Value {
-    let status = json!([{"name": "pods", "default": true, "ips": [ip]}]);
-    pod["metadata"]["annotations"]["k8s.v1.cni.cncf.io/network-status"] = status.to_string().into();
-    pod
-}
-
 /// Returns a cluster in which Calico's IPAM serves a pod on node `a`.
 fn mixed(objects: impl IntoIterator<Item = Value>) -> Cluster {
     let cluster = Cluster::new(objects.into_iter().chain([pod("own", &["10.0.0.200"])]));
@@ -157,6 +151,8 @@ fn the_annotation_of_calico_outweighs_a_label_that_was_rolled_back() {
     let cluster = mixed([rolled_back, on("b", web), on("b", moved)]);
     let survey = cluster.survey();
     assert!(survey.cases.iter().all(Case::is_in_doubt));
+    let of_finding = case_of_finding(&cluster.cache(), &cluster.scope(), ip("10.0.0.17"));
+    assert_eq!(of_finding.expect("a case").obstacle, None);
     let alarm = block_on(confirm(
         &cluster.lab.store,
         &decoded(&cluster.objects),

@@ -88,11 +88,17 @@ fn an_adoption_is_undone_only_if_the_sandbox_has_ended() {
             vec![changed(["metadata", "uid"], "new", pod("web", &[]))],
             true,
         ),
+        ("moved mirror", vec![mirror("new", &["10.0.0.5"])], true),
         ("unchanged", vec![web()], false),
         ("crashed", vec![stopped(web())], false),
         ("unclear", vec![unclear], false),
         ("mirror", vec![mirror("new", &[])], false),
         ("used by another", vec![pod("other", &["10.0.0.1"])], false),
+        (
+            "used by its successor",
+            vec![changed(["metadata", "uid"], "new", web())],
+            false,
+        ),
     ] {
         let cluster = Cluster::new([web(), survivor()]);
         let afterwards = [afterwards, vec![survivor()]].concat();
@@ -125,11 +131,16 @@ fn the_deletion_of_an_earlier_sandbox_undoes_nothing() {
 }
 
 #[test]
-fn the_adoption_of_a_tunnel_that_has_moved_is_undone() {
-    let cluster = Cluster::new([with_tunnel(node("b"), "10.0.0.1"), survivor()]);
-    let moved = vec![with_tunnel(node("b"), "10.0.0.5"), survivor()];
-    cluster.adopt_while(vec![cluster.objects.clone(), moved]);
-    assert_eq!(cluster.held(), [SURVIVOR]);
+fn the_adoption_of_a_tunnel_is_undone_only_if_it_has_moved() {
+    for (now, held) in [
+        ("10.0.0.5", &[SURVIVOR][..]),
+        ("rubbish", &["10.0.0.1 vxlan-tunnel-addr-b", SURVIVOR]),
+    ] {
+        let cluster = Cluster::new([with_tunnel(node("b"), "10.0.0.1"), survivor()]);
+        let afterwards = vec![with_tunnel(node("b"), now), survivor()];
+        cluster.adopt_while(vec![cluster.objects.clone(), afterwards]);
+        assert_eq!(cluster.held(), held, "{now}");
+    }
 }
 
 #[test]

@@ -44,9 +44,13 @@ fn every_second_read_finds_the_same_obstacle() {
 
 /// Returns the findings of these kinds that are left if a review finds the pods `later`.
 fn corrected(cluster: &Cluster, kinds: &[FindingKind], later: &[Value]) -> Vec<String> {
+    let audited = case_of(&cluster.cache(), &cluster.scope(), ip(IP)).expect("a case");
     let finding = |kind: &FindingKind| {
         let object = ObjectName::of_address(ip(IP));
-        AnyFinding::new(AnyFindingKind::Basic(*kind), object, "as audited".into())
+        let mut finding =
+            AnyFinding::new(AnyFindingKind::Basic(*kind), object, "as audited".into());
+        finding.pods = audited.pods();
+        finding
     };
     let findings = Vec::from_iter(kinds.iter().map(finding));
     let missing = MissingKinds::default();
@@ -77,6 +81,50 @@ fn only_a_pod_that_is_seen_without_a_sandbox_disproves_its_finding() {
     assert_eq!(
         corrected(&doubled, &twice, &doubled.objects),
         ["used-unallocated: as audited", "used-twice: as audited"]
+    );
+    let tripled = Cluster::new([without_sandbox("old"), pod("db", &[IP]), pod("web", &[IP])]);
+    assert_eq!(
+        corrected(&tripled, &[FindingKind::UsedTwice], &tripled.objects),
+        ["used-twice: reported by pod ns/db and pod ns/web, not allocated"]
+    );
+}
+
+#[test]
+fn an_address_stays_outside_the_pools_when_only_its_owner_is_left() {
+    let cluster = Cluster::new([without_sandbox("db"), pod("web", &[IP])]);
+    cluster.allocate(IP, "web", "h");
+    let kinds = [FindingKind::UsedTwice, FindingKind::OutsidePools];
+    assert_eq!(
+        corrected(&cluster, &kinds, &cluster.objects),
+        ["outside-pools: as audited"]
+    );
+}
+
+#[test]
+fn a_pod_of_another_plugin_needs_a_reservation_and_no_allocation() {
+    let cluster = Cluster::new([with_multus(pod("alien", &[IP]), IP)]);
+    assert_eq!(
+        corrected(&cluster, &[FindingKind::UsedUnallocated], &cluster.objects),
+        ["used-unreserved: reported by pod ns/alien, which bypasses IPAM, and not reserved"]
+    );
+}
+
+#[test]
+fn the_finding_of_a_tunnel_is_not_reviewed() {
+    let cluster = Cluster::new([with_tunnel(node("b"), IP)]);
+    assert_eq!(
+        corrected(&cluster, &[FindingKind::UsedUnallocated], &[node("b")]),
+        ["used-unallocated: as audited"]
+    );
+}
+
+#[test]
+fn a_confirmed_case_replaces_that_of_the_cache() {
+    let confirmed = Cluster::new([pod("web", &[IP])]).survey().cases;
+    let reviewed = Reviewed::from_iter(confirmed.clone());
+    assert_eq!(
+        reviewed.case_or(ip(IP), || None).as_ref(),
+        Some(&confirmed[0])
     );
 }
 
