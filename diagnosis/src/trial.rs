@@ -27,6 +27,8 @@ mod change;
 mod check;
 mod new_pool;
 mod steps;
+#[cfg(test)]
+mod tests;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,142 @@
+//! The settings of new pools, and what steps tell a person to make sure of.
+
+use super::*;
+
+/// Returns the step that adds an IPv4 pool like these, whose range is not chosen yet.
+fn step_for_pool_like(cluster: &Cluster, like: &[String]) -> String {
+    cluster.with_trial(|trial| {
+        let step = NewPool::like(&trial, Family::V4, like).step(trial.facts());
+        step.clause(&Target::default())
+    })
+}
+
+/// Returns the step that creates a pool with blocks of eight addresses.
+fn creation(cluster: &Cluster, name: &str, cidr: &str) -> Step {
+    let cidr = net(cidr);
+    let pool = NewPool::chosen(name, cidr, default_pool(cidr, cidr.max_prefix_len() - 3));
+    cluster.with_facts(|facts| pool.step(&facts))
+}
+
+fn managed() -> Cluster {
+    let cluster = Cluster::new().pool("p", "10.0.0.0/24");
+    cluster.labelled("app.kubernetes.io/managed-by", "tigera-operator")
+}
+
+#[test]
+fn a_pool_without_a_model_replaces_a_deleted_or_disabled_one_that_is_in_use() {
+    let pool = || Cluster::new().pool("p", "10.0.0.0/24");
+    let unrelated = "to add a pool: `ipamctl simulate --add-pool ipv4-1=CIDR`";
+    let deleted = "which contained 10.5.0.7/32; then check them, and run what this prints to \
+                   create the pool again: `ipamctl simulate --add-pool ipv4-1=CIDR --block-size \
+                   ipv4-1=26`";
+    for (cluster, end) in [
+        (pool().block(1).running(1), unrelated),
+        (pool().disabled(), unrelated),
+        (pool().disabled().block(0), "--add-pool p-2=CIDR`"),
+        (pool().pod("10.5.0.7"), deleted),
+    ] {
+        let step = step_for_pool_like(&cluster, &[]);
+        assert!(step.ends_with(end), "{end}: {step}");
+    }
+}
+
+#[test]
+fn only_a_pool_for_load_balancers_alone_lies_outside_the_cluster_cidr() {
+    for (uses, place) in [
+        (json!(["LoadBalancer"]), "routed to the cluster"),
+        (json!(["LoadBalancer", "Workload"]), "cluster CIDR"),
+        (json!(["Tunnel"]), "cluster CIDR"),
+    ] {
+        let cluster = Cluster::new().pool("p", "10.0.0.0/24");
+        let step = step_for_pool_like(&cluster.spec(json!({"allowedUses": uses})), &["p".into()]);
+        assert!(step.contains(place), "{uses}: {step}");
+    }
+}
+
+#[test]
+fn a_pool_like_one_of_the_tigera_operator_may_go_into_the_installation() {
+    let step = step_for_pool_like(&managed(), &["p".into()]);
+    assert!(step.contains("ipPools of the Installation"), "{step}");
+}
+
+#[test]
+fn a_person_checks_a_chosen_range_and_the_settings_that_have_no_model() {
+    let cluster = Cluster::new().pool("p", "10.0.0.0/24").pod("10.0.0.1");
+    let range = "nothing outside the cluster and no Service that was not read uses 10.1.0.0/24, \
+                 and that it lies within kube-proxy's cluster CIDR";
+    let first = |name| creation(&cluster, name, "10.1.0.0/24").first;
+    assert_eq!(first("p-2").as_deref(), Some(range));
+    let both = format!("the settings suit your network, that {range}");
+    assert_eq!(first("other"), Some(both));
+}
+
+#[test]
+fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_of_the_tunnels() {
+    let tunnel = |kind: &str, ip| {
+        Cluster::new().annotated(&format!("projectcalico.org/{kind}TunnelAddr"), ip)
+    };
+    let pools = Cluster::new().pool("balancers", "192.0.2.0/24");
+    let pools = pools.spec(json!({"allowedUses": ["LoadBalancer"]}));
+    let pools = pools
+        .pool("pods", "10.0.0.0/24")
+        .spec(json!({"ipipMode": "CrossSubnet"}));
+    let [v4, v6] = ["10.1.0.0/24", "fd01::/120"];
+    for (cluster, cidr, want) in [
+        (pools, v4, json!({"ipipMode": "CrossSubnet"})),
+        (Cluster::new(), v4, json!({"natOutgoing": true})),
+        (
+            tunnel("IPv4VXLAN", "10.0.0.1"),
+            v4,
+            json!({"vxlanMode": "Always", "natOutgoing": true}),
+        ),
+        (
+            tunnel("IPv4IPIP", "10.0.0.1"),
+            v4,
+            json!({"ipipMode": "Always", "natOutgoing": true}),
+        ),
+        (
+            tunnel("IPv6VXLAN", "fd00::1"),
+            v6,
+            json!({"vxlanMode": "Always"}),
+        ),
+        (tunnel("IPv4VXLAN", "10.0.0.1"), v6, json!({})),
+    ] {
+        let command = creation(&cluster, "new", cidr).command.expect("a command");
+        let object: Value = serde_json::from_str(&command.input.expect("an object")).expect("JSON");
+        let mut spec = object["spec"].as_object().expect("fields").clone();
+        spec.retain(|key, _| key != "cidr" && key != "blockSize");
+        assert_eq!(Value::from(spec), want, "{:?}", cluster.objects);
+    }
+}
+
+#[test]
+fn the_tigera_operator_can_disable_a_pool_since_calico_3_29() {
+    for (version, setting) in [
+        ("v3.28.5", r#"`nodeSelector: "!all()"`"#),
+        ("v3.29.0", "`disableNewAllocations: true`"),
+    ] {
+        let information = json!({"calicoVersion": version, "datastoreReady": true});
+        let cluster = managed().calico("ClusterInformation", "default", information);
+        let steps = cluster.pool("q", "10.1.0.0/24").take(Change::Disable {
+            pool: "p".into(),
+            successor: None,
+        });
+        let text = &steps.expect("advised")[0].text;
+        assert!(text.contains(setting), "{version}: {text}");
+    }
+}
+
+#[test]
+fn only_a_setting_that_ends_borrowing_warns_of_future_nodes() {
+    let lax = || Cluster::new().pool("p", "10.0.0.0/24");
+    for (cluster, setting, warns) in [
+        (lax(), Setting::StrictAffinity(true), true),
+        (lax(), Setting::BlockLimit(40), true),
+        (lax().strict(), Setting::BlockLimit(40), false),
+        (lax().strict(), Setting::StrictAffinity(false), false),
+    ] {
+        let steps = cluster.take(Change::Configure(setting)).expect("advised");
+        let step = steps[0].instruction();
+        assert_eq!(step.contains("each future node"), warns, "{step}");
+    }
+}
