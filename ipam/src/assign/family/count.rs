@@ -288,7 +288,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             ends_with_single_block: may_claim && has_block && assignment.has_single_block(),
             is_auto_allocate_disabled: matches!(allowed, Err(Error::AutoAllocateDisabled)),
             claimed_blocks: claimed.blocks,
-            room: own + claimed.addresses + borrowable,
+            available: own + claimed.addresses + others,
             free_of_others: others,
         };
         let pools = &assignment.pools.pools;
@@ -319,8 +319,8 @@ struct EndOfGrowth {
     ends_with_single_block: bool,
     is_auto_allocate_disabled: bool,
     claimed_blocks: u128,
-    /// Number of the addresses that it has got until then.
-    room: u128,
+    /// Number of the addresses that it has got until then, or that only others can get.
+    available: u128,
     /// Free addresses in blocks from which it would have to borrow.
     free_of_others: u128,
 }
@@ -338,7 +338,7 @@ impl EndOfGrowth {
             Limit::NoNewBlocks
         } else if self.is_at_limit && (self.has_more_blocks || could_borrow) {
             Limit::BlockLimit
-        } else if is_mostly_reserved(assignment, supplies, self.room + self.free_of_others) {
+        } else if is_mostly_reserved(assignment, supplies, self.available) {
             Limit::Reservation
         } else if self.free_of_others == 0 {
             Limit::PoolFull

@@ -2,6 +2,7 @@
 //!
 //! `ROOM_SEEDS=n` sets the number of random clusters.
 
+mod rare;
 mod shortcuts;
 
 use std::collections::BTreeSet;
