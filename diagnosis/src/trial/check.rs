@@ -188,7 +188,11 @@ impl Trial<'_> {
             return BTreeMap::new();
         }
         let before = self.copy();
-        let after = after.copy();
+        let mut after = after.copy();
+        // The operator's copy cannot release, so only pools and reservations decide.
+        if matches!(change, Change::Release(_)) {
+            after.remove_blocks(|_| true);
+        }
         // The setting may have been all that kept pods from an address.
         let is_setting = matches!(change, Change::Configure(_));
         let users = users.into_iter();

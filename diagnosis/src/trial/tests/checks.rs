@@ -257,6 +257,22 @@ fn a_release_counts_once_if_the_room_is_only_counted() {
 }
 
 #[test]
+fn the_leaked_address_of_a_node_is_reserved_also_if_the_room_is_only_counted() {
+    let cluster = Cluster::new().pool("p", "10.0.0.0/29").block(8).running(6);
+    let cluster = cluster.node_at("b", "10.0.0.7");
+    let cluster = cluster.waiting("v", "a").waiting("w", "a");
+    let steps = cluster.with_facts(|mut facts| {
+        facts.requests = None;
+        diagnose(&facts).problems.remove(0).steps
+    });
+    assert_eq!(steps[0].text, "create an IPReservation for 10.0.0.7/32");
+    assert_eq!(
+        steps[1].text,
+        "release the 2 leaks, which should start 1 of the 2 pods"
+    );
+}
+
+#[test]
 fn an_address_without_an_allocation_is_unprotected_once_a_pool_can_assign_it() {
     let cluster = Cluster::new().pool("open", "10.0.0.0/24");
     let cluster = cluster.pool("closed", "10.1.0.0/24").disabled();
