@@ -80,4 +80,22 @@ mod tests {
             assert_eq!(in_one_clause(&outer), want);
         }
     }
+
+    #[test]
+    fn failures_of_a_socket_are_named_in_plain_words() {
+        let closed = "the connection was closed without a response";
+        let no_route = "there is no route to the host";
+        for (kind, want) in [
+            (ErrorKind::ConnectionReset, closed),
+            (ErrorKind::ConnectionAborted, closed),
+            (ErrorKind::BrokenPipe, closed),
+            (ErrorKind::HostUnreachable, no_route),
+            (ErrorKind::NetworkUnreachable, no_route),
+            (ErrorKind::TimedOut, "the connection timed out"),
+            (ErrorKind::Other, "why"),
+        ] {
+            let error = kube::Error::Service(io::Error::new(kind, "why").into());
+            assert_eq!(in_one_clause(&error), want, "{kind:?}");
+        }
+    }
 }

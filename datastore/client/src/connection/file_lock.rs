@@ -43,3 +43,16 @@ impl Drop for FileLock {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lock_that_cannot_be_created_is_not_held_by_another_program() {
+        let folder = tempfile::tempdir().expect("a folder");
+        // Unlike a folder that is read-only, a missing one also stops root.
+        let kubeconfig = folder.path().join("missing/config");
+        assert!(FileLock::take(&kubeconfig).await.is_ok());
+    }
+}

@@ -236,12 +236,17 @@ mod tests {
     fn no_mistake_selects_the_service_account() {
         let without_current = GOOD.replace("current-context: c", "current-context: ''");
         let without_cluster = GOOD.replace("cluster: c}", "cluster: d}");
+        let only = |line| decision(GOOD.lines().nth(line), None, None);
         for (found, want) in [
+            (only(0), "no context"),
+            (only(1), "no current"),
+            (only(2), "no current"),
             (decision(Some("a: ["), None, None), "is invalid"),
             (decision(Some(&without_current), None, None), "no current"),
             (decision(Some(&without_cluster), None, None), "no cluster"),
             (decision(None, None, Some("c")), "no context"),
             (decision(Some(GOOD), Some("/no/file"), None), "not exist"),
+            (decision(None, Some("/"), None), "failed to read"),
             (decision(None, Some(":"), None), "not exist"),
             (decision(None, Some("/dev/null"), None), "no current"),
         ] {

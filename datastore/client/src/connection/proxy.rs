@@ -147,6 +147,7 @@ mod tests {
         let v6 = "[2001:db8::7]:6443";
         for (server, exceptions, direct) in [
             (name, "", false),
+            ("api.corp.test.:6443", "", false),
             (name, "gate.test", false),
             (name, ",, ,", false),
             (name, "other.test, API.corp.test,", true),
@@ -193,6 +194,7 @@ mod tests {
             ("http://far.test", None, "http://me:secret@plain.test:80/"),
             ("https://near.test", Some(""), "direct"),
             ("https://near.test", Some("own:1"), "http://own:1/"),
+            ("https://far.test", Some("https://own"), "https://own:443/"),
             (
                 "https://far.test",
                 Some("ftp://me:secret@own"),

@@ -1,5 +1,7 @@
 //! Request counters, silence of dependencies and renewal of credentials.
 
+use std::io::IsTerminal as _;
+
 use ipam_objects::update::ResourceKind;
 use tokio::sync::oneshot;
 
@@ -157,24 +159,25 @@ async fn silence_is_measured_separately_for_each_dependency() {
     }
 }
 
-/// The kubeconfig is a pipe without a writer, which behaves like a credential plugin that never
-/// prints its credentials.
-#[tokio::test(start_paused = true)]
-async fn renewal_times_out_if_no_credentials_arrive() {
+/// Returns a kubeconfig that is a pipe without a writer, which behaves like a credential plugin
+/// that never prints its credentials.
+fn pipe() -> (tempfile::TempDir, PathBuf, Access) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("pipe");
-    assert!(
-        std::process::Command::new("mkfifo")
-            .arg(&path)
-            .status()
-            .expect("runs")
-            .success()
-    );
+    let made = std::process::Command::new("mkfifo").arg(&path).status();
+    assert!(made.expect("runs").success());
+    let access = Access {
+        kubeconfig: Some(path.clone()),
+        context: None,
+    };
+    (dir, path, access)
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_times_out_if_no_credentials_arrive() {
+    let (_dir, path, access) = pipe();
     let connection = Connection {
-        access: Access {
-            kubeconfig: Some(path.clone()),
-            context: None,
-        },
+        access,
         ..Server::new().connection
     };
     let start = now().await;
@@ -194,14 +197,7 @@ async fn renewal_times_out_if_no_credentials_arrive() {
 #[tokio::test(start_paused = true)]
 async fn only_a_person_at_a_terminal_may_take_longer_than_a_minute_to_log_in() {
     for is_attended in [false, true] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("pipe");
-        let made = std::process::Command::new("mkfifo").arg(&path).status();
-        assert!(made.expect("runs").success());
-        let access = Access {
-            kubeconfig: Some(path.clone()),
-            context: None,
-        };
+        let (_dir, path, access) = pipe();
         let mut login = std::pin::pin!(await_first_client(&access, is_attended));
         let early = timeout(Duration::from_secs(3600), &mut login).await;
         std::fs::write(&path, CONFIG).expect("written");
@@ -213,6 +209,25 @@ async fn only_a_person_at_a_terminal_may_take_longer_than_a_minute_to_log_in() {
             Err(_) => assert!(is_attended && login.await.is_ok()),
         }
     }
+}
+
+/// Runs itself again, with a terminal as standard input and a pipe as standard error.
+#[tokio::test(start_paused = true)]
+async fn a_person_may_take_long_although_errors_are_redirected() {
+    if std::io::stdin().is_terminal() {
+        let (_dir, path, access) = pipe();
+        let early = timeout(Duration::from_secs(3600), Connection::new(access)).await;
+        std::fs::write(&path, CONFIG).expect("written");
+        assert!(early.is_err(), "the login has no deadline");
+        return;
+    }
+    let terminal = std::fs::File::open("/dev/ptmx").expect("a new terminal");
+    assert!(terminal.is_terminal());
+    let mut again = std::process::Command::new(std::env::current_exe().expect("a path"));
+    again.arg("a_person_may_take_long_although_errors_are_redirected");
+    let output = again.stdin(terminal).output().expect("runs");
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains(" 1 passed"), "{report}");
 }
 
 #[test]
@@ -285,6 +300,23 @@ async fn requested_context_overrides_the_current_context() {
             url: url.clone(),
         };
         assert_eq!(*connection.endpoint(), endpoint);
+    }
+}
+
+#[tokio::test]
+async fn all_contexts_are_named() {
+    let (_file, connection) = renewable(&Server::new());
+    let names = context_names(&connection.access).expect("readable");
+    assert_eq!(names, ["one", "other"]);
+}
+
+#[tokio::test]
+async fn the_kubeconfig_is_read_again_if_the_server_is_not_trusted() {
+    let untrusted = rustls::Error::from(rustls::CertificateError::UnknownIssuer).to_string();
+    for (error, namespace) in [("connection refused", "default"), (&untrusted, "one")] {
+        let (_file, connection) = renewable(&Server::new());
+        connection.renew_if_untrusted(error).await;
+        assert_eq!(connection.client().default_namespace(), namespace);
     }
 }
 
@@ -456,6 +488,30 @@ async fn request_durations_add_up_to_at_most_the_elapsed_time() {
     assert!(
         durations.count == 20 && durations.sum > 0.0 && durations.sum <= all,
         "{durations:?} within {all} s"
+    );
+}
+
+#[tokio::test]
+async fn the_time_of_a_transfer_leaves_out_the_wait_for_the_headers() {
+    let clock = MonotonicClock::start();
+    let mut server = Server::new();
+    let connection = server.connection.clone();
+    let transfer = Transfer::default();
+    let target = Target {
+        transfer: Some(&transfer),
+        ..Target::from("/p")
+    };
+    let serve = async {
+        let request = server.request().await;
+        let answered = clock.elapsed();
+        request.page("1", "", &[]).await;
+        answered
+    };
+    let (_, answered) = tokio::join!(connection.read_page("Pod", target), serve);
+    let (time, at_most) = (transfer.time(), clock.elapsed() - answered);
+    assert!(
+        !time.is_zero() && time <= at_most,
+        "{time:?} within {at_most:?}"
     );
 }
 

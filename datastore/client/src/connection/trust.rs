@@ -203,3 +203,33 @@ impl ServerCertVerifier for Authorities {
         self.algorithms.supported_schemes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// See RFC 5280, section 4.1.2.5.
+    #[test]
+    fn a_certificate_is_valid_from_its_first_to_its_last_second() {
+        const DAY: u64 = 86_400;
+        let mut params = CertificateParams::default();
+        params.not_before = date_time_ymd(1970, 1, 2);
+        params.not_after = date_time_ymd(1970, 1, 3);
+        let key = KeyPair::generate().expect("a key");
+        let certificate = params.self_signed(&key).expect("a certificate");
+        let parsed = parse(certificate.der()).expect("valid");
+        for (seconds, want) in [
+            (DAY - 1, Err(CertificateError::NotValidYet)),
+            (DAY, Ok(())),
+            (2 * DAY, Ok(())),
+            (2 * DAY + 1, Err(CertificateError::Expired)),
+        ] {
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+            assert_eq!(check_validity(&parsed, now), want, "at {seconds} s");
+        }
+    }
+}

@@ -138,3 +138,23 @@ fn read_token_file(path: &str) -> Result<String, UserError> {
         Err(e) => Err(UserError::UnreadableTokenFile(path.into(), e)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// kube reads the file again from time to time, so a rotated token causes no rejection.
+    #[test]
+    fn a_token_file_is_followed_and_not_copied() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), "f").expect("written");
+        let path = file.path().display().to_string();
+        let user = AuthInfo {
+            token_file: Some(path.clone()),
+            ..AuthInfo::default()
+        };
+        let user = for_server(user, &Uri::from_static("https://api.test")).expect("usable");
+        assert_eq!(user.token_file, Some(path));
+        assert!(user.token.is_none());
+    }
+}
