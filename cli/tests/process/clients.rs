@@ -1,12 +1,14 @@
 //! How the program reaches a server: proxies, credential plugins and OIDC. All servers are mocks on
 //! loopback.
 
+use std::fs::File;
+
 use ipam_client::Connection;
 use ipam_client::admin::{OperatorPod, read_admin_port};
 use ipam_tests::control_plane::{ControlPlane, get};
 use serde_json::{Value, json};
 
-use crate::mock::{FUTURE, Mock, REFUSAL, id_token, issue, oidc_user};
+use crate::mock::{FUTURE, Mock, REFUSAL, Seen, id_token, issue, oidc_user};
 use crate::shell::{ipamctl, result};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,6 +170,22 @@ async fn a_credential_plugin_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_credential_plugin_may_use_the_terminal_unless_its_mode_is_never() {
+    for (mode, is_interactive) in [("IfAvailable", true), ("Never", false)] {
+        let server = Mock::refusing(true).await;
+        let mut user = server.plugin(json!({ "token": "t" }));
+        user["exec"]["interactiveMode"] = json!(mode);
+        server.configure(user);
+        let mut command = ipamctl(&["check", "--kubeconfig"]);
+        command.arg(server.file("kubeconfig"));
+        command.stdin(File::open("/dev/ptmx").expect("a new terminal"));
+        command.output().expect("runs");
+        let info: Value = serde_json::from_str(&server.read("runs")).expect("JSON");
+        assert_eq!(info["spec"]["interactive"], is_interactive, "{mode}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_credential_plugin_runs_again_only_for_an_expired_or_rejected_token() {
     let server = Mock::refusing(true).await;
     let expired = json!({ "token": "old", "expirationTimestamp": "2001-01-01T00:00:00Z" });
@@ -271,6 +289,52 @@ async fn an_expired_oidc_token_is_refreshed_once_and_stored() {
         let want = want.replace("refresh-1", "refresh-2");
         assert_eq!(server.read("kubeconfig"), want);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_oidc_secret_is_in_the_form_if_the_issuer_offers_nothing_else() {
+    let only_forms = |request: &Seen| {
+        let (status, mut answer) = issue(request);
+        answer["token_endpoint_auth_methods_supported"] = json!(["client_secret_post"]);
+        (status, answer)
+    };
+    let server = Mock::refusing(true).await;
+    let issuer = Mock::start(true, only_forms).await;
+    server.configure(oidc_user(&issuer, "refresh-1", "s"));
+    server.assert_reached(&[]);
+    let request = &issuer.seen()[1];
+    let form = "grant_type=refresh_token&refresh_token=refresh-1&client_id=cli&client_secret=s";
+    assert_eq!(
+        (request.body.as_str(), request.header("authorization")),
+        (form, "")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_refresh_token_does_not_replace_the_stored_one() {
+    let without_rotation = |request: &Seen| {
+        let (status, mut answer) = issue(request);
+        answer["refresh_token"] = json!("");
+        (status, answer)
+    };
+    let server = Mock::refusing(true).await;
+    let issuer = Mock::start(true, without_rotation).await;
+    server.configure(oidc_user(&issuer, "refresh-1", ""));
+    let before = server.read("kubeconfig");
+    server.assert_reached(&[]);
+    let want = before.replace(&id_token(2001), &id_token(2999));
+    assert_eq!(server.read("kubeconfig"), want);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_authority_of_an_oidc_issuer_may_be_a_file() {
+    let (server, issuer) = (Mock::refusing(true).await, Mock::start(true, issue).await);
+    let mut user = oidc_user(&issuer, "refresh-1", "");
+    let settings = &mut user["auth-provider"]["config"];
+    settings["idp-certificate-authority-data"] = json!("");
+    settings["idp-certificate-authority"] = json!(issuer.file("cert"));
+    server.configure(user);
+    server.assert_reached(&[]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -390,4 +454,19 @@ async fn the_command_of_the_provider_gcp_counts_as_a_plugin() {
     std::fs::write(&kuberc, preference.to_string()).expect("written");
     let error = server.check(&[("KUBERC", &kuberc)]);
     assert!(error.contains("plugin printf may not run"), "{error}");
+}
+
+/// kubectl ignores such a `~/.kube/kuberc`, so this is no row of the table of kubeconfigs.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_plugin_runs_if_an_entry_of_the_allowlist_names_two_programs() {
+    let server = Mock::refusing(true).await;
+    server.configure(server.plugin(json!({ "token": "t" })));
+    let kuberc = server.file("kuberc").display().to_string();
+    let preference = json!({ "apiVersion": "kubectl.config.k8s.io/v1beta1", "kind": "Preference",
+        "credentialPluginPolicy": "Allowlist",
+        "credentialPluginAllowlist": [{ "command": "sh", "name": "other" }] });
+    std::fs::write(&kuberc, preference.to_string()).expect("written");
+    let error = server.check(&[("KUBERC", &kuberc)]);
+    assert!(error.contains("invalid entry 1"), "{error}");
+    assert!(!server.file("runs").exists());
 }
