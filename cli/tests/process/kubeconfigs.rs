@@ -1,4 +1,4 @@
-//! A table of kubeconfigs, each of which kubectl and `ipamctl` must both refuse, or both use as
+//! Tables of kubeconfigs, each of which kubectl and `ipamctl` must both refuse, or both use as
 //! the same user. All servers are on loopback.
 
 mod certificates;
@@ -152,6 +152,12 @@ impl Row {
     }
 }
 
+#[track_caller]
+fn assert_outcomes(rows: &[Row]) {
+    let faults: Vec<_> = rows.iter().flat_map(Row::faults).collect();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
 fn base64(text: &str) -> String {
     BASE64.encode(text.as_bytes())
 }
@@ -161,7 +167,9 @@ fn with_line_breaks(text: &str) -> String {
     lines.map(|line| format!("{line}\n")).collect()
 }
 
-async fn server_certificates() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn a_server_is_trusted_as_by_kubectl() {
     let authority = Pair::authority(None, |_| ());
     let signed = Pair::server(Some(&authority), |_| ());
     let sibling = Pair::server(Some(&authority), |_| ());
@@ -236,10 +244,12 @@ async fn server_certificates() -> Vec<Row> {
     for (name, chain, trusted, outcome) in table {
         rows.push(Row::of_trust(name, chain, trusted, outcome).await);
     }
-    rows
+    assert_outcomes(&rows);
 }
 
-async fn extensions() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn extensions_of_certificates_count_as_for_kubectl() {
     use ExtendedKeyUsagePurpose::{Any, ClientAuth};
 
     let only_for = |purpose| move |p: &mut CertificateParams| p.extended_key_usages = vec![purpose];
@@ -307,10 +317,12 @@ async fn extensions() -> Vec<Row> {
         let server = Pair::server(Some(&intermediate), |_| ());
         rows.push(Row::of_trust(name, &[&server, &intermediate], &plain, outcome).await);
     }
-    rows
+    assert_outcomes(&rows);
 }
 
-async fn repeated_names() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn a_repeated_name_is_refused_as_by_kubectl() {
     let mut rows = Vec::new();
     for (list, cause) in [
         ("clusters", "two clusters named \"c\""),
@@ -319,15 +331,19 @@ async fn repeated_names() -> Vec<Row> {
     ] {
         rows.push(Row::changed(cause, Refused(cause), |row| row.repeated = Some(list)).await);
     }
-    rows
+    assert_outcomes(&rows);
 }
 
-async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn settings_mean_what_they_do_for_kubectl() {
     const DATA: &str = "certificate-authority-data";
+    let issuer = Mock::start(true, issue).await;
+    let proxy = SocksProxy::start("me", "p@ss").await;
     let through = |row: &mut Row, login: &str| {
         row.cluster["proxy-url"] = json!(format!("socks5://{login}{}", proxy.address));
     };
-    vec![
+    let rows = [
         Row::changed("authority in lines", REACHED, |row| {
             row.cluster[DATA] = json!(with_line_breaks(&row.mock.authority));
         })
@@ -367,7 +383,7 @@ async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
         })
         .await,
         Row::changed("OIDC secret in the form", REACHED, |row| {
-            row.user = oidc_user(issuer, "refresh-1", FORM_ONLY);
+            row.user = oidc_user(&issuer, "refresh-1", FORM_ONLY);
         })
         .await,
         Row::changed("SOCKS login", REACHED, |row| through(row, "me:p%40ss@")).await,
@@ -375,7 +391,8 @@ async fn settings(issuer: &Mock, proxy: &SocksProxy) -> Vec<Row> {
             through(row, "me:wrong@");
         })
         .await,
-    ]
+    ];
+    assert_outcomes(&rows);
 }
 
 /// Starts an API server that accepts the client certificates of an authority. Returns it with the
@@ -397,9 +414,13 @@ fn plugin_status(pair: &Pair, expiry: &str) -> Value {
         "expirationTimestamp": expiry })
 }
 
-async fn client_certificates(authority: &Pair, cluster: &Value) -> Vec<Row> {
-    let alice = Pair::user("alice", authority);
-    let first_version = Pair::user("alice", authority).in_version_1(authority);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn a_client_certificate_is_presented_as_by_kubectl() {
+    let authority = Pair::authority(None, |_| ());
+    let (_plane, cluster) = accepting(&authority).await;
+    let alice = Pair::user("alice", &authority);
+    let first_version = Pair::user("alice", &authority).in_version_1(&authority);
     let user = |certificate: &Pair, key: &Pair| {
         json!({ "client-certificate-data": base64(&certificate.certificate),
             "client-key-data": base64(&key.key.serialize_pem()) })
@@ -414,7 +435,7 @@ async fn client_certificates(authority: &Pair, cluster: &Value) -> Vec<Row> {
         ("version 1", user(&first_version, &first_version), ALICE),
         ("client in lines", in_lines, ALICE),
         ("no key", without_key, Refused("without its key")),
-        ("other key", user(&alice, authority), Refused("not belong")),
+        ("other key", user(&alice, &authority), Refused("not belong")),
     ] {
         let change = |row: &mut Row| {
             row.cluster = cluster.clone();
@@ -428,7 +449,7 @@ async fn client_certificates(authority: &Pair, cluster: &Value) -> Vec<Row> {
         row.runs_plugin = true;
     };
     rows.push(Row::changed("version 1 of a plugin", ALICE, of_plugin).await);
-    let bob = Pair::user("bob", authority);
+    let bob = Pair::user("bob", &authority);
     let beside_plugin = |row: &mut Row| {
         row.cluster = cluster.clone();
         row.user = user(&alice, &alice);
@@ -446,32 +467,7 @@ async fn client_certificates(authority: &Pair, cluster: &Value) -> Vec<Row> {
         };
         rows.push(Row::changed(setting, CONTRADICTION, also_as_file).await);
     }
-    rows
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn ipamctl_accepts_and_refuses_the_kubeconfigs_that_kubectl_does() {
-    let authority = Pair::authority(None, |_| ());
-    let (_plane, cluster) = accepting(&authority).await;
-    let issuer = Mock::start(true, issue).await;
-    let proxy = SocksProxy::start("me", "p@ss").await;
-    let mut rows = server_certificates().await;
-    rows.extend(settings(&issuer, &proxy).await);
-    rows.extend(client_certificates(&authority, &cluster).await);
-    rows.extend(extensions().await);
-    rows.extend(repeated_names().await);
-    let unused_issuer = Mock::start(true, issue).await;
-    rows.extend(users::without_tls(&unused_issuer).await);
-    rows.extend(users::schemes().await);
-    rows.extend(users::token_files().await);
-    rows.extend(users::several_credentials(&unused_issuer).await);
-    rows.extend(kuberc::policies().await);
-    rows.extend(kuberc::allowlists().await);
-    rows.extend(kuberc::locations().await);
-    let faults: Vec<_> = rows.iter().flat_map(Row::faults).collect();
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
-    assert_eq!(unused_issuer.seen().len(), 0, "no token is refreshed");
+    assert_outcomes(&rows);
 }
 
 #[tokio::test(flavor = "multi_thread")]

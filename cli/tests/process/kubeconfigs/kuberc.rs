@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 
 use serde_json::json;
 
-use super::{Outcome, REACHED, Refused, Row, Sent};
+use super::{Outcome, REACHED, Refused, Row, Sent, assert_outcomes};
 
 const HEAD: &str = "apiVersion: kubectl.config.k8s.io/v1beta1\nkind: Preference\n";
 const DENY: &str = "credentialPluginPolicy: DenyAll\n";
@@ -23,7 +23,9 @@ async fn with_kuberc(name: &'static str, text: &str, outcome: Outcome) -> Row {
     Row::changed(name, outcome, change).await
 }
 
-pub async fn policies() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn the_first_valid_policy_is_obeyed() {
     let policy = |text: &str| format!("{HEAD}credentialPluginPolicy: {text}\n");
     let deny = policy("DenyAll");
     let allow = policy("AllowAll");
@@ -63,12 +65,14 @@ pub async fn policies() -> Vec<Row> {
     }
     let with_token = |row: &mut Row| drop(row.write(IN_HOME, &deny));
     rows.push(Row::changed("DenyAll without a plugin", REACHED, with_token).await);
-    rows
+    assert_outcomes(&rows);
 }
 
 /// The folders `bin` and `other` of the mock each have a link `login` to the shell, and only `bin`
 /// is in `PATH`. In a command or an entry, `@` is the folder of the mock.
-pub async fn allowlists() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn only_a_listed_program_runs() {
     let invalid = Refused("invalid entry 1");
     let mut rows = Vec::new();
     for (name, command, entries, outcome) in [
@@ -96,6 +100,24 @@ pub async fn allowlists() -> Vec<Row> {
             "./bin/../other/login",
             "{command: '@other/login'}",
             RUNS,
+        ),
+        (
+            "listed in both ways",
+            "login",
+            "{command: login, name: login}",
+            RUNS,
+        ),
+        (
+            "entry in the parent folder",
+            "login",
+            "{command: ../x}, {command: login}",
+            RUNS,
+        ),
+        (
+            "listed path is missing",
+            "@none",
+            "{command: '@none'}",
+            Refused("cannot be started"),
         ),
         ("not listed", "login", "{command: x}", NOT_LISTED),
         (
@@ -132,7 +154,22 @@ pub async fn allowlists() -> Vec<Row> {
     let path = json!({ "name": "PATH", "value": path_with(&row, "other") });
     row.user["exec"]["env"] = json!([variables[0], path]);
     rows.push(row);
-    rows
+    for (name, file) in [
+        ("file that cannot run is first in PATH", "first/login"),
+        ("folder is first in PATH", "first/login/file"),
+    ] {
+        let mut row = with_kuberc(name, "", RUNS).await;
+        allow_only(&mut row, "login", "{command: login}");
+        row.write(file, "");
+        let path = format!(
+            "{}:{}",
+            row.mock.file("first").display(),
+            path_with(&row, "bin")
+        );
+        row.variables = vec![("PATH", path)];
+        rows.push(row);
+    }
+    assert_outcomes(&rows);
 }
 
 fn allow_only(row: &mut Row, command: &str, entries: &str) {
@@ -155,8 +192,11 @@ fn path_with(row: &Row, folder: &str) -> String {
     format!("{}:/usr/bin:/bin", row.mock.file(folder).display())
 }
 
-pub async fn locations() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn variables_select_the_file_or_turn_it_off() {
     let deny = format!("{HEAD}{DENY}");
+    let earlier = HEAD.replace("beta", "alpha");
     let mut rows = Vec::new();
     for (name, variable, value, outcome) in [
         ("KUBERC off", "KUBERC", "off", RUNS),
@@ -178,6 +218,12 @@ pub async fn locations() -> Vec<Row> {
         ("KUBERC denies", HEAD, deny.as_str(), DENIED),
         ("KUBERC replaces the default", deny.as_str(), "", RUNS),
         (
+            "KUBERC of an earlier version",
+            deny.as_str(),
+            earlier.as_str(),
+            RUNS,
+        ),
+        (
             "KUBERC invalid",
             HEAD,
             "a: [",
@@ -188,5 +234,5 @@ pub async fn locations() -> Vec<Row> {
         row.variables.push(("KUBERC", row.write("kuberc", named)));
         rows.push(row);
     }
-    rows
+    assert_outcomes(&rows);
 }

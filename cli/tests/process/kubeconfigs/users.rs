@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::certificates::Pair;
-use super::{CONTRADICTION, Outcome, Refused, Row, Sent, base64};
-use crate::mock::{Mock, oidc_user};
+use super::{CONTRADICTION, Outcome, Refused, Row, Sent, assert_outcomes, base64};
+use crate::mock::{Mock, issue, oidc_user};
 
 const ANONYMOUS: Outcome = Sent(&[("authorization", "")]);
 const INLINE_TOKEN: Outcome = Sent(&[("authorization", "Bearer t")]);
@@ -18,7 +18,10 @@ async fn plain(name: &'static str, prefix: &str, outcome: Outcome) -> Row {
     row
 }
 
-pub async fn without_tls(issuer: &Mock) -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn only_impersonation_is_sent_without_tls() {
+    let issuer = Mock::start(true, issue).await;
     let alice = Pair::user("alice", &Pair::authority(None, |_| ()));
     let certificate = json!({ "client-certificate-data": base64(&alice.certificate),
         "client-key-data": base64(&alice.key.serialize_pem()), "token": "t" });
@@ -45,7 +48,7 @@ pub async fn without_tls(issuer: &Mock) -> Vec<Row> {
             ANONYMOUS,
         ),
         ("http, certificate", certificate, ANONYMOUS),
-        ("http, OIDC", oidc_user(issuer, "refresh-1", ""), ANONYMOUS),
+        ("http, OIDC", oidc_user(&issuer, "refresh-1", ""), ANONYMOUS),
         ("http, impersonation", impersonating, as_carol),
         (
             "http, token and password",
@@ -68,10 +71,13 @@ pub async fn without_tls(issuer: &Mock) -> Vec<Row> {
         row.user = row.mock.plugin(json!({ "token": "t" }));
         rows.push(row);
     }
-    rows
+    assert_outcomes(&rows);
+    assert_eq!(issuer.seen().len(), 0, "no token is refreshed");
 }
 
-pub async fn schemes() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn a_server_without_a_scheme_has_no_tls() {
     let mut rows = vec![
         plain("HTTP", "HTTP://", ANONYMOUS).await,
         plain("no scheme", "", ANONYMOUS).await,
@@ -91,10 +97,12 @@ pub async fn schemes() -> Vec<Row> {
         row.cluster["server"] = json!(format!("HTTPS://{}", row.mock.address));
     };
     rows.push(Row::changed("HTTPS", INLINE_TOKEN, in_capitals).await);
-    rows
+    assert_outcomes(&rows);
 }
 
-pub async fn token_files() -> Vec<Row> {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn a_usable_token_file_replaces_the_token() {
     let of_file = Sent(&[("authorization", "Bearer f")]);
     let mut rows = Vec::new();
     for (name, token, content, outcome) in [
@@ -129,11 +137,14 @@ pub async fn token_files() -> Vec<Row> {
             json!({ "tokenFile": row.write("token", "f"), "username": "me", "password": "p" });
     };
     rows.push(Row::changed("token file and password", CONTRADICTION, beside_password).await);
-    rows
+    assert_outcomes(&rows);
 }
 
-pub async fn several_credentials(issuer: &Mock) -> Vec<Row> {
-    let oidc = oidc_user(issuer, "refresh-1", "");
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn of_several_credentials_at_most_one_is_sent() {
+    let issuer = Mock::start(true, issue).await;
+    let oidc = oidc_user(&issuer, "refresh-1", "");
     let mut token_and_oidc = oidc.clone();
     token_and_oidc["token"] = json!("t");
     let password = json!({ "username": "me", "password": "p" });
@@ -180,5 +191,6 @@ pub async fn several_credentials(issuer: &Mock) -> Vec<Row> {
         };
         rows.push(Row::changed(name, outcome, change).await);
     }
-    rows
+    assert_outcomes(&rows);
+    assert_eq!(issuer.seen().len(), 0, "no token is refreshed");
 }
