@@ -113,7 +113,8 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             .retain(|node| cache.concerns(*node) && cache.node_facts(*node).is_none());
         cache.set_time(policy.server_time(now));
         history::recall(self.view, self.ledger, policy, now);
-        if self.ledger.interrupted {
+        // Only a full scan names the absent nodes that own no block, whose leaks must wait as well.
+        if self.ledger.interrupted || self.ledger.observed.is_none() {
             self.view.cache.mark_all();
         }
         let dirty = self.view.take_dirty();
