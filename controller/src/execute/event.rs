@@ -209,17 +209,17 @@ impl ActionEvent {
         }
     }
 
-    /// Formats the event as a line of text, with the time relative to `since`.
-    pub fn line(&self, since: Time) -> String {
+    /// Describes an action that was refused or has failed. The second column is constant, and stays
+    /// for those who parse the log.
+    pub fn line(&self) -> String {
         let subject = match (&self.ip, &self.block, &self.node) {
             (Some(ip), _, _) => ip.to_string(),
             (None, Some(block), _) => block.clone(),
             (None, None, node) => node.clone().unwrap_or_default(),
         };
         let mut line = format!(
-            "{}  {:>8}  {:15}  {subject:22}",
+            "{}       +0s  {:15}  {subject:22}",
             to_rfc3339(self.at),
-            elapsed(self.at, since),
             self.action.as_str()
         );
         let owner = self.owner.as_deref().map(|o| format!("{o}: "));
@@ -231,22 +231,32 @@ impl ActionEvent {
         if let Some(node) = node {
             let _ = write!(line, " (node {node})");
         }
-        if !self.ips.is_empty() {
-            let ips: Vec<String> = self.ips.iter().map(ToString::to_string).collect();
-            let _ = write!(line, ": {}", ips.join(", "));
-        }
         line
     }
 }
 
-fn elapsed(at: Time, since: Time) -> String {
-    let seconds = (at - since).num_seconds();
-    let h = seconds / 3600;
-    let m = seconds / 60 % 60;
-    let s = seconds % 60;
-    match (h, m) {
-        (0, 0) => format!("+{s}s"),
-        (0, _) => format!("+{m}m{s:02}s"),
-        _ => format!("+{h}h{m:02}m{s:02}s"),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_names_the_node_once() {
+        let block = Action::ReleaseBlock {
+            node: "a".into(),
+            block: "10.0.0.0/30".parse().expect("a block"),
+            observed: Observed::EmptyBlock { seq: 1 },
+            departed: true,
+        };
+        let line = |action| ActionEvent::of(Time::UNIX_EPOCH, &action).line();
+        assert_eq!(
+            line(block),
+            "1970-01-01T00:00:00Z       +0s  release-block    10.0.0.0/30             \
+             empty, and the node has departed (node a)"
+        );
+        assert_eq!(
+            line(Action::ReleaseHost("a".into())),
+            "1970-01-01T00:00:00Z       +0s  release-host     a                       \
+             the node has departed, all its blocks are released"
+        );
     }
 }

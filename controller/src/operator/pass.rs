@@ -293,9 +293,9 @@ fn report_result(
         ActionOutcome::AlreadyDone | ActionOutcome::Deferred => {}
         ActionOutcome::Refused(why) => report
             .refusals
-            .push((why, format!("{}: {}", event.line(now.wall), why.reason()))),
+            .push((why, format!("{}: {}", event.line(), why.reason()))),
         ActionOutcome::Failed(why) => {
-            let text = format!("{}: {}", event.line(now.wall), chain(&why));
+            let text = format!("{}: {}", event.line(), chain(&why));
             report.failures.push(Failure {
                 action: event.action,
                 class: why.class(),

@@ -154,7 +154,7 @@ fn action(event: &ActionEvent, departed: &BTreeSet<&str>, braked: &BTreeSet<IpAd
         (None, None) => format!("node {}", node.unwrap_or_default()),
     };
     let verb = match event.action {
-        ActionKind::ReleaseHost if event.preview => "would clean up",
+        // Audit mode never gets as far as this step.
         ActionKind::ReleaseHost => "cleaned up",
         _ if event.preview && event.ip.is_some_and(|ip| braked.contains(&ip)) => "would hold back",
         _ if event.preview => "would release",
@@ -190,5 +190,23 @@ fn shorten_container_id(name: &str) -> String {
             format!("{network}.{first}…{last}")
         }
         _ => name.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_leaves_out_the_units_that_are_zero() {
+        for (milliseconds, text) in [
+            (0, "0 seconds"),
+            (1500, "1.5 seconds"),
+            (120_000, "2 minutes"),
+            (3_600_000, "1 hour"),
+            (7_263_000, "2 hours 1 minute 3 seconds"),
+        ] {
+            assert_eq!(duration(TimeDelta::milliseconds(milliseconds)), text);
+        }
     }
 }
