@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
+use ipam::mem::Verb;
 use ipam::{Ipam, MemStore, SystemClock};
 use ipam_accounting::facts::{Lookup, NodeFacts};
 use ipam_tests::script::start;
@@ -230,5 +231,32 @@ fn the_backlog_of_a_node_waits_once_the_node_turns_out_to_be_an_alias() {
         }
         run.now += TimeDelta::seconds(1);
         assert_eq!(run.pass().events.len(), released, "{is_proven}");
+    }
+}
+
+#[test]
+fn without_a_rate_the_rest_of_the_releases_is_due_at_once() {
+    let mut run = Run::new(1, limited(0, 1));
+    run.policy.rate.per_pass = 2;
+    run.pass();
+    run.now += TimeDelta::minutes(15);
+    let done = run.pass();
+    assert_eq!((done.events.len(), done.waiting), (2, 2));
+    assert_eq!(done.next_due, Some(run.now));
+}
+
+#[test]
+fn one_list_serves_all_passes_if_500_handles_wait_for_the_rate_limit() {
+    // Two handles of each node have leaked.
+    for (nodes, lists) in [(200, 0), (250, 1)] {
+        let mut run = Run::new(nodes, limited(100, 100));
+        let listed = |run: &Run| {
+            let requests = run.store.requests();
+            let of_handles = requests.get(&(Verb::List, "IPAMHandle"));
+            of_handles.copied().unwrap_or(0)
+        };
+        let before = listed(&run);
+        assert_eq!(run.finish(), 4 * nodes as u64);
+        assert_eq!(listed(&run) - before, lists, "{nodes} nodes");
     }
 }

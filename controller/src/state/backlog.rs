@@ -111,3 +111,33 @@ impl Backlog {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_waits_only_once_and_its_handle_leaves_with_it() {
+        let block: IpNet = "10.0.0.0/30".parse().expect("a CIDR");
+        let turn = |seconds| Turn {
+            on_existing_node: true,
+            due: Time::from_timestamp(seconds, 0).expect("a time"),
+            first: block.addr(),
+        };
+        let content = |backlog: &Backlog| {
+            let ordinals = Vec::from_iter(backlog.iter().map(|queued| queued.ordinal));
+            (ordinals, backlog.handles())
+        };
+        let mut backlog = Backlog::default();
+        backlog.insert(block, 0, turn(1), true);
+        backlog.insert(block, 1, turn(2), true);
+        backlog.insert(block, 2, turn(2), false);
+        assert_eq!(content(&backlog), (vec![0, 1, 2], 2));
+        backlog.insert(block, 0, turn(3), true);
+        assert_eq!(content(&backlog), (vec![1, 2, 0], 2));
+        backlog.remove(block, 0);
+        assert_eq!(content(&backlog), (vec![1, 2], 1));
+        backlog.remove_block(block);
+        assert_eq!(content(&backlog), (vec![], 0));
+    }
+}

@@ -107,3 +107,25 @@ impl Brake {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_count_only_against_the_allowance_that_has_permitted_them() {
+        let allowance = |up_to| Allowance {
+            up_to,
+            until: Time::UNIX_EPOCH,
+        };
+        let brake = Brake {
+            allowance_use: Some(AllowanceUse {
+                allowance: allowance(5),
+                released: 2,
+            }),
+            ..Brake::default()
+        };
+        assert_eq!(brake.rest_of(allowance(5)), allowance(3));
+        assert_eq!(brake.rest_of(allowance(6)), allowance(6));
+    }
+}

@@ -153,6 +153,7 @@ mod tests {
         assert!(journal.flush().now_or_never().is_some(), "no Lease");
         journal.set_has_lease(true);
         journal.record(released(2));
+        assert!(journal.awaited().now_or_never().is_none(), "no pass waits");
         let mut flush = Box::pin(journal.flush());
         assert!((&mut flush).now_or_never().is_none());
         assert!(journal.awaited().now_or_never().is_some());
@@ -166,6 +167,29 @@ mod tests {
         assert!((&mut flush).now_or_never().is_none());
         journal.set_has_lease(false);
         assert!(flush.now_or_never().is_some());
+    }
+
+    #[test]
+    fn flush_waits_for_the_pools_only_if_they_have_changed() {
+        let journal = Journal::default();
+        journal.set_has_lease(true);
+        let cidr = "10.0.0.0/24".parse().expect("a CIDR");
+        for is_new in [true, false] {
+            journal.change_pools(|pools| pools.extend([("p".into(), cidr)]));
+            assert_eq!(journal.flush().now_or_never().is_none(), is_new);
+            journal.stored(&journal.history());
+        }
+    }
+
+    #[test]
+    fn an_inherited_history_is_new_only_if_it_differs() {
+        let journal = Journal::default();
+        journal.record(released(1));
+        let known = journal.newer_than(None).map(|(generation, _)| generation);
+        for (count, new) in [(1, None), (2, Some(released(2)))] {
+            journal.inherit(released(count));
+            assert_eq!(journal.newer_than(known).map(|(_, history)| history), new);
+        }
     }
 
     /// Users have stored this form, so every later version must read it.

@@ -98,3 +98,27 @@ impl Tally {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_blocks_are_counted_again_after_a_change_of_the_grace_periods_or_the_aliases() {
+        let mut tally = Tally::default();
+        let mut counts_all = |minutes, aliases: &[&str]| {
+            let limits = GracePeriods {
+                grace: chrono::TimeDelta::minutes(minutes),
+                ..GracePeriods::default()
+            };
+            let aliases = aliases.iter().map(|name| Box::<str>::from(*name)).collect();
+            let outdated = tally.take_outdated(limits, &aliases, Time::UNIX_EPOCH);
+            outdated.is_none()
+        };
+        assert!(counts_all(15, &[]), "the first count");
+        assert!(!counts_all(15, &[]));
+        assert!(counts_all(5, &[]));
+        assert!(counts_all(5, &["a"]));
+        assert!(!counts_all(5, &["a"]));
+    }
+}

@@ -192,3 +192,20 @@ impl Unallocated {
 fn addresses(block: IpNet) -> impl Iterator<Item = IpAddr> {
     (0..=u16::MAX).map_while(move |ordinal| addr_at(block, ordinal.into()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::cluster;
+
+    #[test]
+    fn the_pause_between_reads_doubles_up_to_ten_minutes() {
+        let (_, _, mut view) = cluster("node a\npool p 10.0.0.0/24\npod ns/p on a ips 10.0.0.5");
+        let is_read = |seconds: &i64| {
+            let now = Time::UNIX_EPOCH + TimeDelta::seconds(*seconds);
+            !view.review_unallocated(now).is_empty()
+        };
+        let reads = Vec::from_iter((0..2000).filter(is_read));
+        assert_eq!(reads, [20, 40, 80, 160, 320, 640, 1240, 1840]);
+    }
+}

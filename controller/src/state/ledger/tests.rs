@@ -115,4 +115,7 @@ fn leaks_are_counted_by_block() {
     }
     let leaks = |cidr: &str| ledger.leaks_in(cidr.parse().expect("a CIDR"));
     assert_eq!((leaks("10.0.0.0/30"), leaks("10.0.0.4/30")), (3, 0));
+    // The tests of the cost of a pass rely on this counter.
+    let before = VISITS.get();
+    assert_eq!((ledger.leaks().count(), VISITS.get() - before), (3, 3));
 }

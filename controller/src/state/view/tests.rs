@@ -241,3 +241,47 @@ fn departed_node_stays_opted_out_until_it_returns() {
         assert_eq!(view.left_opted_out("n"), left, "case {n}");
     }
 }
+
+#[test]
+fn only_a_live_cluster_without_a_configuration_has_the_default_one() {
+    let strict = Config {
+        strict_affinity: true,
+        ..Config::default()
+    };
+    let configured = Update::Config(Ok(row::<ConfigKind>(strict.clone())));
+    let undecodable = Update::Config(Err("no object".into()));
+    assert_eq!(known([configured]).known_config(), Some(strict));
+    assert_eq!(known([undecodable]).known_config(), None);
+    assert_eq!(known([]).known_config(), Some(Config::default()));
+    assert_eq!(View::new().known_config(), None, "a dump");
+}
+
+#[test]
+fn room_is_not_counted_while_any_pool_or_block_may_be_unknown() {
+    for (unknown_pools, all_blocks, lacks_pools, is_counted) in [
+        (false, false, false, true),
+        (true, false, false, false),
+        (false, true, false, false),
+        (false, false, true, false),
+    ] {
+        let mut view = known([]);
+        view.cache.holds.unknown_pools = unknown_pools;
+        view.cache.holds.all_blocks = all_blocks;
+        view.missing.pools = lacks_pools;
+        assert_eq!(view.survey(Time::UNIX_EPOCH).is_some(), is_counted);
+    }
+}
+
+#[test]
+fn capabilities_follow_the_version_in_the_cluster_information() {
+    for (version, takes_over) in [("v3.31.0", false), ("v3.32.0", true)] {
+        let mut update = cluster(None);
+        if let Update::Cluster(Ok(RowEvent::Put(row))) = &mut update {
+            let object = serde_json::json!({"spec": {"calicoVersion": version}});
+            row.extra = Extra::new(&object.to_string());
+        }
+        let view = known([update]);
+        let calico = view.capabilities();
+        assert_eq!(calico.has(Feature::EmptyBlockTakeOver), takes_over);
+    }
+}

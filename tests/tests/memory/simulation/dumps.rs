@@ -53,6 +53,17 @@ fn list(items: &[&str]) -> String {
 }
 
 #[test]
+fn addresses_in_their_cooldown_are_counted() {
+    let spec = "{cidr: 10.0.0.0/30, allocations: [0, 0, null, null], unallocated: [2, 3], \
+                attributes: [{releasedAt: '2026-11-29T19:07:00Z'}], strictAffinity: false}";
+    let block = row(V1, "IPAMBlock", "10-0-0-0-30", spec);
+    // The datastore is locked, so they are not freed.
+    let mut session = load(&[&list(&[&block, &information(V1, false)])]).expect("loads");
+    let document = session.fast_forward(time("2026-11-29T20:00:00Z").expect("a time"));
+    assert_eq!(document.summary.verdicts, [("cooling", 2)].into());
+}
+
+#[test]
 fn unused_kinds_do_not_determine_the_api_group() {
     let other = row(V3, "GlobalNetworkPolicy", "n", "{}") + &row(V3, "IPAMConfig", "default", "{}");
     for items in [[&block(V1), &other], [&other, &block(V1)]] {
