@@ -184,3 +184,6 @@ pub(super) fn recall(view: &mut View, ledger: &mut Ledger, policy: &Policy, now:
         view.annotated.recall_pool(name, cidr);
     }
 }
+
+#[cfg(test)]
+mod tests;

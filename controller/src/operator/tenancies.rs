@@ -79,3 +79,6 @@ impl Operator {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

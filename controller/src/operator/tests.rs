@@ -8,6 +8,7 @@ use ipam::model::{BlockKind, HandleKind};
 use ipam::store::{Freshness, Listing, Table};
 use ipam::{Handle, HandleId};
 use ipam_accounting::inventory::{AffinityRow, RowState};
+use ipam_client::KubeStore;
 use ipam_metrics::Samples;
 use ipam_objects::Update;
 use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
@@ -46,6 +47,10 @@ pub(crate) struct Feed {
     every: Option<Duration>,
     /// If set, each drain delivers a changed grace period, which interrupts a pass.
     grace: Option<TimeDelta>,
+    /// The cluster that the source claims to watch.
+    pub(crate) cluster: Option<KubeStore>,
+    /// Number of updates that it claims to have left.
+    pub(crate) waiting: usize,
 }
 
 impl UpdateSource for Feed {
@@ -69,6 +74,14 @@ impl UpdateSource for Feed {
             Some(every) => pause(every).await,
             None => std::future::pending().await,
         }
+    }
+
+    fn cluster(&self) -> Option<KubeStore> {
+        self.cluster.clone()
+    }
+
+    fn queue(&self) -> (usize, usize) {
+        (self.waiting, self.waiting)
     }
 
     fn samples(&self) -> Samples {
@@ -114,6 +127,8 @@ impl Loop {
             passes: AtomicUsize::new(0),
             every: None,
             grace: None,
+            cluster: None,
+            waiting: 0,
         };
         Self {
             memory: store.clone(),
@@ -496,6 +511,23 @@ fn changed_mode_resets_previews() {
     config.mode = Mode::Enforce;
     test.operator.apply_config(&config);
     assert_eq!(test.operator.ledger.shown(), 0);
+}
+
+#[test]
+fn a_new_configuration_makes_an_audit_due_only_if_audits_were_off() {
+    for (before, is_due) in [
+        (IndexRepairMode::Off, true),
+        (IndexRepairMode::Report, false),
+    ] {
+        let mut operator = Loop::new(QUIET, |config| config.index_repair = before).operator;
+        let (now, hour) = (Time::UNIX_EPOCH, TimeDelta::hours(1));
+        let policy = operator.policy();
+        operator.index_repair.schedule(hour, before, &policy, now);
+        let mut config = operator.config.clone();
+        config.index_repair = IndexRepairMode::Repair;
+        operator.apply_config(&config);
+        assert_eq!(operator.index_repair.due(now), is_due, "{before:?}");
+    }
 }
 
 #[test]

@@ -13,7 +13,8 @@ use serde_json::json;
 use tokio::sync::{Notify, mpsc};
 
 use super::*;
-use crate::operator::tests::Loop;
+use crate::clocks::RealClocks;
+use crate::operator::tests::{Loop, QUIET};
 
 /// The pods on node `a`. The first has its allocation, and the block of the last two is lost.
 const PODS: [(&str, &str); 4] = [
@@ -280,6 +281,8 @@ async fn cancel_and_complete(cause: Cause, at: usize) -> bool {
     if stalls.recv().await.is_none() {
         return false;
     }
+    test.operator.end_forbidden_adoption();
+    assert!(test.operator.adoption.thread.is_some(), "still permitted");
     match cause {
         Cause::Leadership => {
             test.context.observer.status.stop();
@@ -336,4 +339,62 @@ fn blocks_are_looked_at_again_after_every_adoption_and_every_failure() {
     }
     let read = Ok(AdoptionStep::Read(Vec::new(), Ok(Survey::default())));
     assert!(!may_leave_blocks_unfinished(&read));
+}
+
+#[tokio::test]
+async fn blocks_are_looked_at_a_minute_after_a_failure() {
+    let (mut test, _) = operator();
+    let before = test.context.clocks.both().steady;
+    let failure = Err(ThreadError::Panicked("adoption"));
+    test.operator
+        .adoption_step_done(failure, &test.feed, &mut test.context);
+    let at = test.operator.adoption.finish_at.expect("a time");
+    assert_eq!((at - before).num_minutes(), 1);
+}
+
+/// Returns the addresses that are due for a second read; `None` if no read is due.
+fn due_after(test: &mut Loop, seconds: i64) -> Option<Vec<String>> {
+    let now = Time::UNIX_EPOCH + TimeDelta::seconds(seconds);
+    let due = test.operator.due_suspects(now)?;
+    Some(addresses(&due.cases).map(|ip| ip.to_string()).collect())
+}
+
+#[test]
+fn permission_to_adopt_causes_no_needless_reads() {
+    let mut healthy = Loop::new(QUIET, |config| config.adopt = true);
+    assert_eq!(due_after(&mut healthy, 0), None);
+    let (mut test, _) = operator();
+    let reads = [0, 20, 39, 40].map(|seconds| due_after(&mut test, seconds).is_some());
+    assert_eq!(reads, [false, true, false, true]);
+}
+
+#[test]
+fn of_two_unconfirmed_addresses_only_the_one_on_a_foreign_node_is_not_read_again() {
+    let script = "node a\nnode c migrating\npool p 10.0.0.0/24\n\
+                  block 10.0.0.0/29 a .0=h0:ns/p0@a\npod ns/p0 on a ips 10.0.0.0\n\
+                  pod ns/lost on a ips 10.0.0.5\npod ns/other on c ips 10.0.0.33 sandbox 1";
+    let mut test = Loop::new(script, |_| {});
+    assert_eq!(due_after(&mut test, 0), None);
+    let both = ["10.0.0.5", "10.0.0.33"];
+    assert_eq!(due_after(&mut test, 20).expect("a read"), both);
+    let read = both.map(|ip| ip.parse().expect("an address"));
+    let observer = &mut test.context.observer;
+    test.operator
+        .observe_suspects(&read, &Survey::default(), observer);
+    assert_eq!(due_after(&mut test, 40).expect("a read"), ["10.0.0.5"]);
+}
+
+#[test]
+fn suspects_are_reviewed_at_most_every_four_seconds() {
+    let (mut test, _) = operator();
+    let start = test.context.clocks.both().steady;
+    // They have settled after 20 s.
+    for (seconds, confirmed) in [(0, 0), (19, 0), (21, 0), (25, 3)] {
+        let now = start + TimeDelta::seconds(seconds);
+        test.context.clocks = RealClocks::starting_at(Some(now));
+        test.operator
+            .watch_unallocated(&test.feed, &mut test.context);
+        let found = test.operator.view.unallocated.confirmed().count();
+        assert_eq!(found, confirmed, "after {seconds} s");
+    }
 }
