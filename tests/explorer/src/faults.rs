@@ -137,7 +137,7 @@ pub fn patched(root: &Path, faults: &[Fault]) -> Result<BTreeMap<String, String>
         for Change { file, old, new } in changes {
             let at = locate(&read(file)?, old).map_err(|why| format!("{name}: {file}: {why}"))?;
             let of_file = branches.entry(file).or_default();
-            let branch = format!("if *ipam::PLANTED == {name:?} {{ {new} }} else ");
+            let branch = format!("if {} {{ {new} }} else ", is_active(name));
             of_file
                 .entry((at.start, at.end))
                 .or_default()
@@ -158,17 +158,15 @@ pub fn patched(root: &Path, faults: &[Fault]) -> Result<BTreeMap<String, String>
         }
         files.insert(file.to_owned(), text);
     }
-    let library = "ipam/src/lib.rs";
-    let switch = format!(
-        "extern crate self as ipam;
-        pub static PLANTED: std::sync::LazyLock<String> =
-            std::sync::LazyLock::new(|| std::env::var({VARIABLE:?}).unwrap_or_default());"
-    );
-    files
-        .entry(library.into())
-        .or_insert(read(library)?)
-        .push_str(&switch);
     Ok(files)
+}
+
+/// Returns an expression that tells whether a fault is active. It needs no other crate.
+fn is_active(name: &str) -> String {
+    format!(
+        "({{ static IS_ACTIVE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(||
+            std::env::var({VARIABLE:?}).is_ok_and(|active| active == {name:?})); *IS_ACTIVE }})"
+    )
 }
 
 /// Returns the place of the expression that `old` marks. White space is ignored, so that
@@ -200,7 +198,7 @@ mod tests {
         let faults = all();
         let files = patched(&ipam_tests::repo("."), &faults).unwrap_or_else(|e| panic!("{e}"));
         for Fault { name, changes, .. } in &faults {
-            let condition = format!("PLANTED == {name:?} ");
+            let condition = format!("active == {name:?})");
             let found = files.values().map(|text| text.matches(&condition).count());
             assert_eq!(found.sum::<usize>(), changes.len(), "{name}");
         }
