@@ -1,7 +1,6 @@
 //! Rooms and limits in clusters that the random ones hardly ever are.
 
 use super::*;
-use crate::store::Kind as _;
 
 const FULL: Option<u32> = Some(8);
 const HALF: Option<u32> = Some(4);
