@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, annotated, text};
-use crate::doctor::{Diagnosed, full, roomy};
+use crate::doctor::{Diagnosed, full, roomy, with_operator};
 use crate::tried_steps::{Simulated, created};
 
 const RELEASE: &str = "ipamctl release --all-leaked";
@@ -353,4 +353,30 @@ fn the_advice_for_a_namespace_does_not_grow_with_the_others_that_name_its_pool()
         let named = if n < 100 { 50 } else { 20 };
         assert_eq!(advice.matches("team-").count(), named, "{advice}");
     }
+}
+
+#[test]
+fn a_reserved_leak_gives_no_room() {
+    // Two free addresses of 16 are more than a tenth, but one is not.
+    assert_eq!(doctor(&full(2)).commands(), [RELEASE]);
+    let found = doctor(&full(2).reserve("10.0.0.7/32"));
+    let commands = found.commands();
+    let adds_pool = commands.iter().any(|c| c.contains("--add-pool"));
+    assert!(adds_pool, "{commands:?}");
+}
+
+#[test]
+fn a_shortage_needs_a_person_if_a_leak_must_be_reserved() {
+    let shortage = |ip: &str| {
+        let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": ip}]}});
+        let found = with_operator(&full(3).node("c").with(status), "mode: enforce");
+        let mut problems = found.item["problems"].as_array().expect("a list").iter();
+        let shortage = problems.find(|problem| problem["steps"].to_string().contains(RELEASE));
+        shortage.expect("a release").clone()
+    };
+    assert_eq!(shortage("192.0.2.1")["needsPerson"], false);
+    let exposed = shortage("10.0.0.7");
+    let first = "create an IPReservation for 10.0.0.7/32";
+    assert_eq!(exposed["steps"][0]["text"], first, "{exposed:#}");
+    assert_eq!(exposed["needsPerson"], true);
 }

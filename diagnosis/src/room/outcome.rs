@@ -66,12 +66,11 @@ impl Outcome {
     /// Counts the room instead, for a caller whose copy cannot assign. `is_shared` says that all
     /// nodes can use all free addresses.
     pub fn counted(facts: &Facts<'_>, trial: &Trial<'_>, queue: &Queue, is_shared: bool) -> Self {
-        let copy = trial.copy_for(queue.keys());
-        let mut survey = copy.survey(trial.now());
+        let mut survey = trial.copy_for(queue.keys()).survey(trial.now());
         let mut released = BTreeMap::<Option<NodeId>, u128>::new();
         for (_, block, _) in trial
             .released()
-            .filter(|ip| !copy.is_reserved(*ip))
+            .filter(|ip| !trial.ends_reserved(*ip))
             .flat_map(|ip| facts.cache.allocations_at(ip))
         {
             match block.owner {

@@ -150,7 +150,8 @@ impl<'a> Planner<'a> {
             let leaks = self
                 .forecast
                 .releasable_in(self.facts.cache, &side.key.pools);
-            free = free.saturating_add(leaks.len() as u128);
+            let usable = leaks.iter().filter(|l| !draft.trial.ends_reserved(l.ip));
+            free = free.saturating_add(usable.count() as u128);
         }
         let after = Usage {
             free: free.saturating_sub(side.shortage.pods.len() as u128),
@@ -188,7 +189,8 @@ impl<'a> Planner<'a> {
         let leaks = &self.unused.leaks;
         let operator = self.facts.operator.state();
         let by_operator = (!releases || leaks.iter().all(|l| l.fate.is_left_to_operator()))
-            && (!frees_blocks || operator.is_some_and(|state| state.writes() && state.is_read()));
+            && (!frees_blocks || operator.is_some_and(|state| state.writes() && state.is_read()))
+            && self.draft.trial.reservations().next().is_none();
         self.plan.ends_by_itself = is_enough && by_operator && !self.own.shortage.has_stuck_pod;
         is_enough
     }

@@ -156,6 +156,19 @@ impl Trial<'_> {
         })
     }
 
+    /// Returns the ranges that the changes reserve.
+    pub fn reservations(&self) -> impl Iterator<Item = &IpNet> {
+        self.changes.iter().flat_map(|change| match change {
+            Change::Reserve { nets, .. } => nets.as_slice(),
+            _ => &[],
+        })
+    }
+
+    /// Returns whether an address is reserved, already or by the changes.
+    pub fn ends_reserved(&self, ip: IpAddr) -> bool {
+        self.is_reserved(ip) || self.reservations().any(|net| net.contains(&ip))
+    }
+
     /// Returns a need as it is once no list names a pool that the changes disable.
     pub(super) fn redirected(&self, need: &Need) -> Need {
         let mut need = need.clone();
