@@ -263,17 +263,6 @@ impl Live {
         remove(&self.lab.plane.client().await, &path).await;
     }
 
-    /// Runs `adopt` on a terminal, answers its question, and returns the screen.
-    fn answer(&self, answer: &str) -> String {
-        let script = r#"echo "$1" | script -qec '"$IPAMCTL" adopt' /dev/null"#;
-        let mut shell = std::process::Command::new("sh");
-        shell
-            .args(["-c", script, "sh", answer])
-            .env("IPAMCTL", env!("CARGO_BIN_EXE_ipamctl"))
-            .env("KUBECONFIG", &self.lab.kubeconfig);
-        String::from_utf8(shell.output().expect("runs").stdout).expect("text")
-    }
-
     /// Runs a command, and requires a text in its output, and an exit status.
     #[track_caller]
     fn expect(&self, command: &str, part: &str, status: u8) -> String {
@@ -282,6 +271,17 @@ impl Live {
         assert!(fits, "{part}: {found}");
         found
     }
+}
+
+/// Runs `adopt` on a terminal, answers its question, and returns the screen.
+pub fn answered(lab: &Lab, answer: &str) -> String {
+    let script = r#"echo "$1" | script -qec '"$IPAMCTL" adopt' /dev/null"#;
+    let mut shell = std::process::Command::new("sh");
+    shell
+        .args(["-c", script, "sh", answer])
+        .env("IPAMCTL", env!("CARGO_BIN_EXE_ipamctl"))
+        .env("KUBECONFIG", &lab.kubeconfig);
+    String::from_utf8(shell.output().expect("runs").stdout).expect("text")
 }
 
 async fn restores_lost_blocks(group: ApiGroup) {
@@ -299,10 +299,10 @@ async fn restores_lost_blocks(group: ApiGroup) {
     live.expect("repair --yes --force --wait 0s", warning, 0);
     live.expect("adopt --dry-run", "7 would be adopted", 0);
     live.expect("adopt", "unallocated  pod default/p1", 1);
-    let screen = live.answer("n");
+    let screen = answered(&live.lab, "n");
     assert!(screen.contains("Adopt 7 addresses?"), "{screen}");
     assert_eq!(live.state().await, lost);
-    let screen = live.answer("y");
+    let screen = answered(&live.lab, "y");
     assert!(screen.contains("Adopted: 7. Refused: 0."), "{screen}");
     assert_eq!(live.state().await, before);
     live.expect("adopt --yes", "Nothing to adopt.", 0);

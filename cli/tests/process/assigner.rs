@@ -4,6 +4,7 @@ use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use serde_json::{Value, json};
 
+use crate::adopt::answered;
 use crate::cluster::{Cluster, text};
 use crate::doctor::{Diagnosed, with_operator};
 use crate::live::Lab;
@@ -223,6 +224,17 @@ async fn adopt_warns_if_the_pool_does_not_recognise_a_restored_block() {
             assert_eq!(has_warned, is_warned, "{mode}: {notes}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn adopt_warns_once_if_it_asks_and_doctor_then_names_the_cause() {
+    let lab = lab(&ambiguous().with_affinity("10.0.1.0/28", "confirmed")).await;
+    let screen = answered(&lab, "y");
+    assert!(screen.contains("10.0.1.0/28 is restored"), "{screen}");
+    assert_eq!(screen.matches("warning: pool").count(), 1, "{screen}");
+    let diagnosis = lab.session(&["doctor -o json"]);
+    assert!(diagnosis.contains("block-size-mismatch"), "{diagnosis}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

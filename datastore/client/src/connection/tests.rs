@@ -214,7 +214,7 @@ async fn only_a_person_at_a_terminal_may_take_longer_than_a_minute_to_log_in() {
 /// Runs itself again, with a terminal as standard input and a pipe as standard error.
 #[tokio::test(start_paused = true)]
 async fn a_person_may_take_long_although_errors_are_redirected() {
-    if std::io::stdin().is_terminal() {
+    if std::io::stdin().is_terminal() && !std::io::stderr().is_terminal() {
         let (_dir, path, access) = pipe();
         let early = timeout(Duration::from_secs(3600), Connection::new(access)).await;
         std::fs::write(&path, CONFIG).expect("written");
