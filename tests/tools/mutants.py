@@ -388,6 +388,10 @@ def report(known, accepted):
         missed |= share < wanted
         print(f"{group}: {sum(members)} of {len(members)} noticed, {share:.1%}; wanted are {wanted:.0%}")
     print(f"{len(unexplained)} survivors without a reason in {accepted.name}", *unexplained, sep="\n")
+    # Such a line would accept a survivor without a word, once the test that notices it is lost.
+    noticed = {without_place(name) for name in known["caught"]}
+    for name in sorted(name for name, unused in reasons.items() if unused > 0 and name in noticed):
+        print(f"may no longer need its line in {accepted.name}: {name}")
     return bool(unexplained) or missed
 
 
