@@ -283,9 +283,10 @@
         blocks.retain(|(_, result)| result.is_ok());
         blocks
 
-# An audit treats undecodable blocks as missing.
+# An audit treats undecodable objects as missing. With an undecodable block, this does no harm,
+# because the second read drops the findings.
 - name: AuditUndecodable
-  noticed_by: {seed: BadBlock, operations: [AssignA, Collect]}
+  noticed_by: {seed: BadAffinity, operations: [AssignA, Collect]}
   changes:
     - file: ipam/src/audit/unclear.rs
       old: 'missing: MissingKinds) -> Self { let of_kind = |kind: &''static str| «bad».iter()'
