@@ -14,6 +14,7 @@ use super::limits::{ALIASES, NESTING, OBJECT, VALUES, too_aliased, too_deep, too
 pub(super) struct Budget {
     values: Cell<usize>,
     bytes: Cell<usize>,
+    nesting: usize,
 }
 
 impl Budget {
@@ -21,6 +22,15 @@ impl Budget {
         Self {
             values: Cell::new(VALUES),
             bytes: Cell::new(OBJECT.min(ALIASES * (text.len() + 1))),
+            nesting: NESTING,
+        }
+    }
+
+    /// Returns the budget for an entry of a YAML list, whose dash is no level of its object.
+    pub fn for_entry(text: &str) -> Self {
+        Self {
+            nesting: NESTING + 1,
+            ..Self::for_text(text)
         }
     }
 
@@ -55,7 +65,7 @@ impl<'de> DeserializeSeed<'de> for AnyValue<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<Value, D::Error> {
-        if self.depth > NESTING {
+        if self.depth > self.budget.nesting {
             return Err(Error::custom(too_deep()));
         }
         self.budget.spend(1, 0)?;

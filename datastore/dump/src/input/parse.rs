@@ -55,9 +55,11 @@ pub(crate) fn value(text: &str, form: TextFormat) -> Result<Value, InputError> {
     };
     let as_yaml = scan(text).and_then(|_| {
         let reader = yaml_serde::Deserializer::from_str(text);
-        Budget::for_text(text)
-            .decode(reader)
-            .map_err(|e| from_yaml_error(&e))
+        let budget = match form {
+            TextFormat::Entry(_) => Budget::for_entry(text),
+            _ => Budget::for_text(text),
+        };
+        budget.decode(reader).map_err(|e| from_yaml_error(&e))
     });
     match (as_yaml.map_err(|error| as_json.unwrap_or(error))?, form) {
         (Value::Array(mut entries), TextFormat::Entry(_)) => match entries.pop() {

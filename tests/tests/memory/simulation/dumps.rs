@@ -431,6 +431,26 @@ fn reads_typed_lists_wherever_they_state_their_kind() {
     );
 }
 
+#[test]
+fn an_object_with_100_levels_is_read_again_after_it_was_saved() {
+    // The object and its `spec` are two of the levels.
+    let nested = |lists: usize| {
+        let deleted = (0..lists).fold(json!("x"), |inner, _| json!([inner]));
+        json!({"apiVersion": V1, "kind": "BlockAffinity", "metadata": {"name": "a-10-0-0-0-30"},
+            "spec": {"cidr": "10.0.0.0/30", "node": "a", "state": "pending", "deleted": deleted}})
+    };
+    let read = |file: &NamedTempFile| {
+        ipam_dump::load(&[file.path().into()], &[], &mut |_| {}, &mut |_| {})
+    };
+    let (from, to) = (file(&nested(98).to_string()), file(""));
+    let dump = read(&from).expect("loads");
+    save(&dump, to.path()).expect("saved");
+    assert_eq!(read(&to).expect("loads again").counts, dump.counts);
+
+    let error = refused(&[&list(&[&format!("- {}\n", nested(99))])]);
+    assert!(error.contains("deeper than 100 levels"), "{error}");
+}
+
 /// Saving writes the changed objects, including those without a kind of their own.
 #[test]
 fn saved_typed_lists_and_documents_can_be_loaded_again() {
