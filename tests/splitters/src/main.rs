@@ -95,8 +95,8 @@ fn shape(value: &Value) -> Value {
 }
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let file = (Stream::new(bytes), bytes.len() as u64);
-    unpack("f", Origin::Named, file, &mut |member| {
+    let (file, length) = (Stream::new(bytes), bytes.len() as u64);
+    unpack("f", Origin::Named, file, length, &mut |member| {
         let mut text = Vec::new();
         if member
             .text
