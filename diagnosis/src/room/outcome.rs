@@ -69,8 +69,7 @@ impl Outcome {
         let mut survey = trial.copy_for(queue.keys()).survey(trial.now());
         let mut released = BTreeMap::<Option<NodeId>, u128>::new();
         for (_, block, _) in trial
-            .released()
-            .filter(|ip| !trial.ends_reserved(*ip))
+            .unreserved(trial.released())
             .flat_map(|ip| facts.cache.allocations_at(ip))
         {
             match block.owner {

@@ -150,7 +150,7 @@ impl<'a> Planner<'a> {
             let leaks = self
                 .forecast
                 .releasable_in(self.facts.cache, &side.key.pools);
-            let usable = leaks.iter().filter(|l| !draft.trial.ends_reserved(l.ip));
+            let usable = draft.trial.unreserved(leaks.iter().map(|leak| leak.ip));
             free = free.saturating_add(usable.count() as u128);
         }
         let after = Usage {

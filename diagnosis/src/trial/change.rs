@@ -9,6 +9,7 @@ use ipam::adopt::Adopt;
 use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::capacity::Capacity;
 use ipam::model::{Allocatable, Config, Pool};
+use ipam_accounting::set::Ranges;
 use ipam_objects::capabilities::Feature;
 use ipnet::IpNet;
 
@@ -164,9 +165,10 @@ impl Trial<'_> {
         })
     }
 
-    /// Returns whether an address is reserved, already or by the changes.
-    pub fn ends_reserved(&self, ip: IpAddr) -> bool {
-        self.is_reserved(ip) || self.reservations().any(|net| net.contains(&ip))
+    /// Returns those of the addresses that are not reserved, neither already nor by the changes.
+    pub fn unreserved(&self, ips: impl Iterator<Item = IpAddr>) -> impl Iterator<Item = IpAddr> {
+        let planned = Ranges::from_iter(self.reservations().copied());
+        ips.filter(move |ip| !self.is_reserved(*ip) && !planned.contains(*ip))
     }
 
     /// Returns a need as it is once no list names a pool that the changes disable.
