@@ -359,24 +359,32 @@ fn the_advice_for_a_namespace_does_not_grow_with_the_others_that_name_its_pool()
 fn a_reserved_leak_gives_no_room() {
     // Two free addresses of 16 are more than a tenth, but one is not.
     assert_eq!(doctor(&full(2)).commands(), [RELEASE]);
-    let found = doctor(&full(2).reserve("10.0.0.7/32"));
-    let commands = found.commands();
-    let adds_pool = commands.iter().any(|c| c.contains("--add-pool"));
-    assert!(adds_pool, "{commands:?}");
+    let cluster = full(2).reserve("10.0.0.7/32");
+    let found = doctor(&cluster);
+    assert_cured(&with_pool(cluster, &found));
 }
 
 #[test]
-fn a_shortage_needs_a_person_if_a_leak_must_be_reserved() {
-    let shortage = |ip: &str| {
+fn a_shortage_needs_a_person_until_a_leak_is_reserved() {
+    let with_node_at = |ip: &str| {
         let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": ip}]}});
-        let found = with_operator(&full(3).node("c").with(status), "mode: enforce");
+        full(3).node("c").with(status)
+    };
+    let shortage = |cluster: &Cluster| {
+        let found = with_operator(cluster, "mode: enforce");
         let mut problems = found.item["problems"].as_array().expect("a list").iter();
         let shortage = problems.find(|problem| problem["steps"].to_string().contains(RELEASE));
         shortage.expect("a release").clone()
     };
-    assert_eq!(shortage("192.0.2.1")["needsPerson"], false);
-    let exposed = shortage("10.0.0.7");
+    assert_eq!(shortage(&with_node_at("192.0.2.1"))["needsPerson"], false);
+
+    let cluster = with_node_at("10.0.0.7");
+    let exposed = shortage(&cluster);
     let first = "create an IPReservation for 10.0.0.7/32";
     assert_eq!(exposed["steps"][0]["text"], first, "{exposed:#}");
     assert_eq!(exposed["needsPerson"], true);
+
+    let reserved = shortage(&cluster.reserve("10.0.0.7/32"));
+    assert_eq!(reserved["steps"][0]["command"], RELEASE, "{reserved:#}");
+    assert_eq!(reserved["needsPerson"], false);
 }
