@@ -154,7 +154,7 @@ fn action(event: &ActionEvent, departed: &BTreeSet<&str>, braked: &BTreeSet<IpAd
         (None, None) => format!("node {}", node.unwrap_or_default()),
     };
     let verb = match event.action {
-        // Audit mode never gets as far as this step.
+        ActionKind::ReleaseHost if event.preview => "would clean up",
         ActionKind::ReleaseHost => "cleaned up",
         _ if event.preview && event.ip.is_some_and(|ip| braked.contains(&ip)) => "would hold back",
         _ if event.preview => "would release",
