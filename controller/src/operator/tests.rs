@@ -520,7 +520,8 @@ fn a_new_configuration_makes_an_audit_due_only_if_audits_were_off() {
         (IndexRepairMode::Report, false),
     ] {
         let mut operator = Loop::new(QUIET, |config| config.index_repair = before).operator;
-        let (now, hour) = (Time::UNIX_EPOCH, TimeDelta::hours(1));
+        let now = Time::UNIX_EPOCH;
+        let hour = TimeDelta::hours(1);
         let policy = operator.policy();
         operator.index_repair.schedule(hour, before, &policy, now);
         let mut config = operator.config.clone();

@@ -95,7 +95,8 @@ fn shape(value: &Value) -> Value {
 }
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let (file, length) = (Stream::new(bytes), bytes.len() as u64);
+    let file = Stream::new(bytes);
+    let length = bytes.len() as u64;
     unpack("f", Origin::Named, file, length, &mut |member| {
         let mut text = Vec::new();
         if member

@@ -37,7 +37,8 @@ fn planned_releases_are_recorded_by_the_minute_of_the_api_server() {
         ..Policy::default()
     };
     let config = Config::default();
-    let (first, now) = (Now::both(at(0)), Now::both(at(1_000_000)));
+    let first = Now::both(at(0));
+    let now = Now::both(at(1_000_000));
     let dirty = view.take_dirty();
     let (_, ledger) = plan(&view, &running_ledger(), dirty, first, &policy, &config);
     let dirty = view.take_dirty();

@@ -508,7 +508,8 @@ async fn the_time_of_a_transfer_leaves_out_the_wait_for_the_headers() {
         answered
     };
     let (_, answered) = tokio::join!(connection.read_page("Pod", target), serve);
-    let (time, at_most) = (transfer.time(), clock.elapsed() - answered);
+    let time = transfer.time();
+    let at_most = clock.elapsed() - answered;
     assert!(
         !time.is_zero() && time <= at_most,
         "{time:?} within {at_most:?}"
