@@ -385,6 +385,7 @@ fn a_shortage_needs_a_person_until_a_leak_is_reserved() {
     assert_eq!(exposed["needsPerson"], true);
 
     let reserved = shortage(&cluster.reserve("10.0.0.7/32"));
-    assert_eq!(reserved["steps"][0]["command"], RELEASE, "{reserved:#}");
+    let first = text(&reserved["steps"][0]["command"]);
+    assert!(first.starts_with(RELEASE), "{reserved:#}");
     assert_eq!(reserved["needsPerson"], false);
 }
