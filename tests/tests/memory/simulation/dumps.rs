@@ -447,8 +447,11 @@ fn an_object_with_100_levels_is_read_again_after_it_was_saved() {
     save(&dump, to.path()).expect("saved");
     assert_eq!(read(&to).expect("loads again").counts, dump.counts);
 
-    let error = refused(&[&list(&[&format!("- {}\n", nested(99))])]);
-    assert!(error.contains("deeper than 100 levels"), "{error}");
+    let in_block_style = yaml_serde::to_string(&[nested(99)]).expect("YAML");
+    for entry in [format!("- {}\n", nested(99)), in_block_style] {
+        let error = refused(&[&list(&[&entry])]);
+        assert!(error.contains("deeper than 100 levels"), "{error}");
+    }
 }
 
 /// Saving writes the changed objects, including those without a kind of their own.
