@@ -8,7 +8,6 @@ use divan::counter::ItemsCount;
 use divan::{Bencher, black_box};
 use ipam::model::Config;
 use ipam_metrics::MetricsPage;
-use ipam_objects::Update;
 use ipam_operator::clocks::Now;
 use ipam_operator::execute::index_repair::IndexRepair;
 use ipam_operator::observe::census::Census;
@@ -19,12 +18,17 @@ use ipam_operator::observe::usage::usage;
 use ipam_operator::plan::plan;
 use ipam_operator::state::ledger::Ledger;
 use ipam_operator::state::policy::Policy;
-use ipam_tests::synthetic::{BLOCK, block, leak_one_a_block, now, view};
+use ipam_operator::state::view::View;
+use ipam_tests::generated::{Generated, PER_BLOCK, now};
 
-const SIZES: [u32; 3] = [64_000, 150_016, 1_000_000];
+const SIZES: [u32; 3] = [64_000, 150_000, 1_000_000];
 
 fn main() {
     divan::main();
+}
+
+fn view(addresses: u32) -> View {
+    Generated::new(addresses, 0).view
 }
 
 fn policy() -> Policy {
@@ -54,8 +58,8 @@ fn scan_and_plan(bencher: Bencher<'_, '_>, n: u32) {
 /// One in 64 addresses is leaked: each of them is evaluated with its handle, and gets a timer.
 #[divan::bench(args = SIZES, sample_count = 5, sample_size = 1)]
 fn scan_and_plan_leaky(bencher: Bencher<'_, '_>, n: u32) {
-    let (mut view, mut ledger) = (view(n), Ledger::default());
-    leak_one_a_block(&mut view, n);
+    let mut view = Generated::new(n, n / 64).view;
+    let mut ledger = Ledger::default();
     bencher.counter(ItemsCount::new(n)).bench_local(|| {
         view.cache.mark_all();
         let dirty = view.take_dirty();
@@ -75,21 +79,20 @@ fn scan_and_plan_leaky(bencher: Bencher<'_, '_>, n: u32) {
 /// Applies the change of one block and runs a pass.
 #[divan::bench(args = SIZES, sample_count = 200, sample_size = 1)]
 fn one_block_pass(bencher: Bencher<'_, '_>, n: u32) {
-    let (mut view, mut ledger, mut seq) = (view(n), Ledger::default(), 2);
+    let generated = Generated::new(n, 0);
+    let mut changes = generated.changes();
+    let mut view = generated.view;
     let dirty = view.take_dirty();
-    (_, ledger) = plan(
+    let (_, mut ledger) = plan(
         &view,
-        &ledger,
+        &Ledger::default(),
         dirty,
         Now::both(now()),
         &policy(),
         &Config::default(),
     );
     bencher
-        .with_inputs(|| {
-            seq += 1;
-            block(n / 2 / BLOCK * BLOCK, seq, seq % 2 == 0)
-        })
+        .with_inputs(|| changes.next().expect("endless"))
         .bench_local_values(|update| {
             view.apply(&update);
             let dirty = view.take_dirty();
@@ -109,14 +112,12 @@ fn one_block_pass(bencher: Bencher<'_, '_>, n: u32) {
 /// Applies a block whose allocations are all new.
 #[divan::bench(args = SIZES, sample_count = 200, sample_size = 1)]
 fn ingest_block(bencher: Bencher<'_, '_>, n: u32) {
-    let (mut view, mut seq) = (view(n), 2);
-    let update = |seq| -> Update { block(n / 2 / BLOCK * BLOCK, seq, false) };
+    let generated = Generated::new(n, 0);
+    let mut changes = generated.changes();
+    let mut view = generated.view;
     bencher
-        .counter(ItemsCount::new(BLOCK))
-        .with_inputs(|| {
-            seq += 1;
-            update(seq)
-        })
+        .counter(ItemsCount::new(PER_BLOCK))
+        .with_inputs(|| changes.next().expect("endless"))
         .bench_local_values(|update| view.apply(&update));
 }
 

@@ -11,13 +11,13 @@ pub mod control_plane;
 pub mod dumps;
 pub mod forms;
 pub mod fuzz;
+pub mod generated;
 pub mod golden;
 pub mod hammer;
 pub mod large;
 pub mod matrix;
 pub mod proxy;
 pub mod script;
-pub mod synthetic;
 pub mod terminal;
 pub mod tools;
 

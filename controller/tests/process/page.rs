@@ -24,9 +24,9 @@ use ipam_operator::plan::plan;
 use ipam_operator::state::ledger::Ledger;
 use ipam_operator::state::policy::{Mode, Policy};
 use ipam_tests::browser::{self, browse};
+use ipam_tests::generated::{Generated, PER_BLOCK, now};
 use ipam_tests::say;
 use ipam_tests::script::World;
-use ipam_tests::synthetic::{BLOCK, leak_one_a_block, now, view};
 
 use super::tasks::TIMEOUT;
 use super::{Running, operator};
@@ -389,10 +389,10 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
         active: true,
         ..PassSummary::default()
     });
+    let generate = || Generated::new(10_000 * PER_BLOCK, 10_000).view;
+    let mut view = tokio::task::spawn_blocking(generate).await.expect("a view");
     let answers = async {
-        let n = 10_000 * BLOCK;
-        let (mut view, policy) = (view(n), Policy::default());
-        leak_one_a_block(&mut view, n);
+        let policy = Policy::default();
         let dirty = view.take_dirty();
         let (_, ledger) = plan(
             &view,
@@ -440,7 +440,7 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
             ("/blocks?part=4&sort=-used", 1_000_000),
             ("/blocks?as=table", 200_000),
             ("/leaks", 300_000),
-            ("/search?q=ip-10-0000", 1_500_000),
+            ("/search?q=ip-172-16-100", 1_500_000),
         ] {
             let clock = MonotonicClock::start();
             let (head, text) = page(&admin, path);
@@ -460,7 +460,7 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
         );
         assert!(
             page(&admin, "/leaks").1.contains("1 of 50 (10000)"),
-            "one leak per block"
+            "all leaks"
         );
         let (dom, _) = browse(&["--dump-dom"], &format!("http://{admin}/blocks"));
         assert!(

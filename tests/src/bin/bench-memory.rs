@@ -16,7 +16,7 @@ use ipam_operator::plan::plan;
 use ipam_operator::state::ledger::Ledger;
 use ipam_operator::state::policy::Policy;
 use ipam_tests::dumps::file;
-use ipam_tests::synthetic::{now, view};
+use ipam_tests::generated::{Generated, now};
 
 /// Default number of handles of an audit.
 const HANDLES: u32 = 100_000;
@@ -40,15 +40,16 @@ fn main() {
     let number = |text: &str| text.parse().expect("a number");
     match args[..] {
         [] => {
-            for n in ["64000", "150016", "1000000"] {
-                run_self(&[n]);
+            for n in [64_000, 150_000, 1_000_000] {
+                serve("view-at", n);
             }
-            serve(HANDLES);
+            serve("audit-at", HANDLES);
         }
-        ["audit"] => serve(HANDLES),
-        ["audit", n] => serve(number(n)),
+        ["audit"] => serve("audit-at", HANDLES),
+        ["audit", n] => serve("audit-at", number(n)),
         ["audit-at", kubeconfig, n] => run(audits(kubeconfig, number(n))),
-        [n] => loads(number(n)),
+        ["view-at", kubeconfig, n] => loads(kubeconfig, number(n)),
+        [n] => serve("view-at", number(n)),
         _ => panic!("bench-memory [N | audit [N]]"),
     }
 }
@@ -73,8 +74,8 @@ fn run(task: impl Future<Output = ()>) {
         .block_on(task);
 }
 
-fn loads(n: u32) {
-    let mut view = view(n);
+fn loads(kubeconfig: &str, n: u32) {
+    let mut view = Generated::read(kubeconfig.as_ref()).view;
     let dirty = view.take_dirty();
     let policy = Policy::default();
     let (planned, _ledger) = plan(
@@ -94,12 +95,12 @@ fn loads(n: u32) {
     );
 }
 
-/// Serves `n` handles of one address each to a process that audits them.
-fn serve(n: u32) {
+/// Serves `n` addresses, each with a handle, to a process that runs `measurement`.
+fn serve(measurement: &str, n: u32) {
     let server = Server::start(n, 0, Limits::QUIET).expect("a server");
     let kubeconfig = file(&server.kubeconfig());
     let path = kubeconfig.path().to_str().expect("text");
-    run_self(&["audit-at", path, &n.to_string()]);
+    run_self(&[measurement, path, &n.to_string()]);
 }
 
 /// Audits a server with `n` handles.

@@ -9,7 +9,7 @@ use ipam_operator::observe::status::PassSummary;
 use ipam_operator::state::policy::Mode;
 use ipam_tests::browser::browse;
 use ipam_tests::control_plane::tool;
-use ipam_tests::synthetic::now;
+use ipam_tests::generated::now;
 
 use super::{links, overview_after, page, start_on_example};
 
