@@ -24,9 +24,14 @@ use crate::output::{CommandResult, List, OutputFormat, print};
 use crate::progress::Progress;
 use crate::snapshot::Loaded;
 
-/// Number of allocations that are sorted and printed together. Files contain blocks in any order,
-/// and the text of a million allocations should never be in memory as a whole.
+/// Number of allocations that are read and sorted together. Files contain blocks in any order, and
+/// a million decoded allocations should never be in memory at once. A compressed file is unpacked
+/// from its start for each batch.
 const BATCH: usize = 20_000;
+
+/// Number of parts in which the threads get a batch. Each thread holds several parts at a time, and
+/// a decoded allocation with its text takes more than 1 KB.
+const PARTS: usize = 5;
 
 /// The JSON of some entries of `allocations`.
 type Lines = Vec<Box<RawValue>>;
@@ -199,19 +204,35 @@ impl Serialize for Allocations<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let work = |rows: &Vec<Row<BlockKind>>| lines(self.args, self.checked, rows);
         let mut unread = batches(&self.checked.loaded).into_iter();
+        let mut waiting = parts(Vec::new());
         thread::scope(|scope| {
             let mut workers = Workers::new(scope, work);
             let mut next = || -> Result<Option<Lines>, Error> {
-                for blocks in unread.by_ref() {
-                    if let Some((_, lines)) = workers.start(self.read_batch(&blocks)?) {
-                        return Ok(Some(lines?));
+                loop {
+                    for rows in waiting.by_ref() {
+                        if let Some((_, lines)) = workers.start(rows) {
+                            return Ok(Some(lines?));
+                        }
                     }
+                    let Some(blocks) = unread.next() else {
+                        return Ok(workers.oldest().map(|(_, lines)| lines).transpose()?);
+                    };
+                    waiting = parts(self.read_batch(&blocks)?);
                 }
-                Ok(workers.oldest().map(|(_, lines)| lines).transpose()?)
             };
             self.write(from_fn(|| next().transpose()), serializer)
         })
     }
+}
+
+/// Splits the blocks of a batch into at most [`PARTS`] parts, in their order.
+fn parts(rows: Vec<Row<BlockKind>>) -> impl Iterator<Item = Vec<Row<BlockKind>>> {
+    let length = rows.len().div_ceil(PARTS);
+    let mut rest = rows.into_iter();
+    from_fn(move || {
+        let part: Vec<_> = rest.by_ref().take(length).collect();
+        (!part.is_empty()).then_some(part)
+    })
 }
 
 /// Prints indented JSON while it is serialised.
