@@ -22,7 +22,7 @@ use crate::dumps::file;
 
 /// Number of allocated addresses of a block.
 pub const PER_BLOCK: u32 = 50;
-/// Number of pools that replace the server's only one.
+/// Number of pools that replace the server's only one. They cover 1.28 million allocations.
 const POOLS: u32 = 50;
 
 /// Returns the time at which the cluster is examined, long after its objects were created.

@@ -386,6 +386,8 @@ fn a_shortage_needs_a_person_until_a_leak_is_reserved() {
 
     let reserved = shortage(&cluster.reserve("10.0.0.7/32"));
     let first = text(&reserved["steps"][0]["command"]);
-    assert!(first.starts_with(RELEASE), "{reserved:#}");
+    let (command, config) = first.split_once(" --config=").expect("the configuration");
+    assert_eq!(command, RELEASE, "{reserved:#}");
+    assert!(!config.contains(" --"), "{reserved:#}");
     assert_eq!(reserved["needsPerson"], false);
 }

@@ -378,7 +378,7 @@ fn browser_renders_light_and_dark_mode() {
     running.stop("-TERM");
 }
 
-/// Ten thousand blocks with 640 000 addresses, of which one in 64 is leaked.
+/// Ten thousand blocks with 500 000 addresses, of which one in 50 is leaked.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
@@ -462,6 +462,8 @@ async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
             page(&admin, "/leaks").1.contains("1 of 50 (10000)"),
             "all leaks"
         );
+        let (_, found) = page(&admin, "/search?q=ip-172-16-100");
+        assert!(found.contains("ip-172-16-100-100."), "the first node");
         let (dom, _) = browse(&["--dump-dom"], &format!("http://{admin}/blocks"));
         assert!(
             dom.contains("1 of 4 (10000)"),

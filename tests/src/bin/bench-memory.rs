@@ -1,5 +1,6 @@
-//! Measures resident memory: of a view by number of allocations, and of an audit by number of
-//! handles. Each size runs in a process of its own.
+//! Measures resident memory: of a process that has read a view, by number of allocations, and of an
+//! audit by number of handles. Each size runs in a process of its own. The figure of a view includes
+//! what the allocator keeps of the reader's memory.
 //!
 //! `bench-memory` runs everything, `bench-memory audit [N]` only the audit.
 
