@@ -19,8 +19,11 @@ use crate::control_plane::{ControlPlane, get};
 use crate::proxy::Proxy;
 use crate::say;
 
-/// Maximum time of a command as a multiple of that of its plain reader.
+/// Maximum time of a command as a multiple of that of its plain reader. The fastest runs are
+/// compared, because a garbage collection of the API server can double the time of any run.
 const TIMES_SECONDS: f64 = 1.5;
+/// Number of runs of each program in a round, so that some of them are not disturbed.
+const RUNS: u32 = 5;
 const CHECK_MB: f64 = 200.0;
 /// Limits for a question about one address.
 const REQUESTS: f64 = 12.0;
@@ -103,6 +106,11 @@ impl Program {
         median(&self.runs, |run| Some(run.spent.seconds))
     }
 
+    fn fastest(&self) -> Option<f64> {
+        let times = self.runs.iter().map(|run| run.spent.seconds);
+        times.reduce(f64::min)
+    }
+
     fn peak(&self) -> Option<f64> {
         let peaks = self.runs.iter().filter_map(|run| run.peak);
         peaks.reduce(f64::max)
@@ -159,7 +167,7 @@ pub fn measure(
         program.run(plane, &proxy.access());
         (program.requests, program.round_trips) = (proxy.seen().len(), proxy.round_trips());
     }
-    for _ in 0..rounds {
+    for _ in 0..u32::from(rounds) * RUNS {
         for program in &mut all {
             let run = program.run(plane, &plane.access());
             program.runs.push(run);
@@ -183,11 +191,11 @@ fn limits(all: &[Program], checks: &mut Checks) {
         checks.at_most(trips, Some(of(name).round_trips.into()), ROUND_TRIPS, "");
     }
     for (what, name, reader) in [
-        ("show --no-pods: time", "show --no-pods", BLOCKS),
-        ("check: time", "check", THREE),
+        ("show --no-pods: best time", "show --no-pods", BLOCKS),
+        ("check: best time", "check", THREE),
     ] {
-        let most = TIMES_SECONDS * of(reader).seconds().unwrap_or_default();
-        checks.at_most(what, of(name).seconds(), most, "s");
+        let most = TIMES_SECONDS * of(reader).fastest().unwrap_or_default();
+        checks.at_most(what, of(name).fastest(), most, "s");
     }
     checks.at_most("check: peak memory", of("check").peak(), CHECK_MB, "MB");
     let is_wrong = |p: &&Program| {
