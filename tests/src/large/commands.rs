@@ -36,6 +36,8 @@ const LATENCY: Duration = Duration::from_millis(250);
 
 const BLOCKS: &str = "plain reader of blocks";
 const THREE: &str = "plain reader of pods, handles and blocks";
+/// This form also prints every allocation, which the plain reader has no equivalent of.
+const JSON: &str = "check -o json";
 
 /// One run of a program.
 struct Run {
@@ -144,7 +146,8 @@ fn programs(ipamctl: &Path, version: &str, ip: &str) -> Vec<Program> {
         command("show --no-pods", &["show", "--no-pods"]),
         command("show", &["show"]),
         Program::new(THREE, &me, &["lists", &three]),
-        command("check", &["check", "-o", "json"]),
+        command("check", &["check"]),
+        command(JSON, &["check", "-o", "json"]),
     ]
 }
 
@@ -197,14 +200,19 @@ fn limits(all: &[Program], checks: &mut Checks) {
         let most = TIMES_SECONDS * of(reader).fastest().unwrap_or_default();
         checks.at_most(what, of(name).fastest(), most, "s");
     }
-    checks.at_most("check: peak memory", of("check").peak(), CHECK_MB, "MB");
+    for (what, name) in [
+        ("check: peak memory", "check"),
+        ("check -o json: peak memory", JSON),
+    ] {
+        checks.at_most(what, of(name).peak(), CHECK_MB, "MB");
+    }
     let is_wrong = |p: &&Program| {
-        let want = if p.name == "check" { 2 } else { 0 };
+        let want = if p.name.starts_with("check") { 2 } else { 0 };
         p.runs.iter().any(|run| run.status != Some(want))
     };
     let wrong: Vec<&str> = all.iter().filter(is_wrong).map(|p| p.name).collect();
     checks.is("programs with a wrong exit status", wrong.join(", "), "");
-    let result: Value = serde_json::from_str(&of("check").last().output).unwrap_or_default();
+    let result: Value = serde_json::from_str(&of(JSON).last().output).unwrap_or_default();
     let problems = result["items"].as_array().map_or(&[][..], Vec::as_slice);
     let count = |kind: &str| problems.iter().filter(|p| p["kind"] == kind).count();
     let (leaks, orphans) = (objects::LEAKS, objects::ORPHANS);
