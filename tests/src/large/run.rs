@@ -17,7 +17,7 @@ use super::observe::{Measured, Spent, Start, observe};
 use super::probe::sum;
 use super::reader::{self, ReaderReport};
 use super::report::Checks;
-use crate::control_plane::{ControlPlane, free_ports};
+use crate::control_plane::{ControlPlane, free_ports, get};
 use crate::say;
 
 /// Maximum time of the operator as a multiple of the plain reader's, plus [`MORE_SECONDS`].
@@ -103,13 +103,16 @@ fn measure_operator(
     let group = plane.group;
     let measure = |name: &str, program: &PathBuf, settle: bool| {
         let log = options.operator.with_file_name(format!("large-{name}.log"));
-        let (port, start) = (free_ports()[0], Start::now(plane));
+        let port = free_ports()[0];
+        runtime.block_on(collect_garbage(plane));
+        let start = Start::now(plane);
         let child = installed.start(program, port, &log);
         let measured = observe(runtime, child, port, &start, options.limit_mib, settle);
         say(format!("{name}: {}; {}", measured.brief(), log.display()));
         measured
     };
     let round = |number| {
+        runtime.block_on(collect_garbage(plane));
         let start = Start::now(plane);
         let plain = reader::start(&installed.access, group).expect("the plain reader succeeds");
         let reader = (plain.sets.seconds, start.spent(plain.with_lists.cpu));
@@ -129,6 +132,13 @@ fn measure_operator(
     let refused = plane.audited().into_iter().filter(|entry| entry.3 == 403);
     let refused = refused.count().to_string();
     checks.is("requests refused with status 403", refused, "0");
+}
+
+/// Lets the API server collect its garbage now. A collection amid a start doubles its time.
+async fn collect_garbage(plane: &ControlPlane) {
+    let request = get("/debug/pprof/heap?gc=1&debug=1");
+    let profile = plane.client().await.request_text(request).await;
+    profile.expect("the API server serves profiles");
 }
 
 /// Runs readers until one succeeds, which requires that the API server has filled its caches.
