@@ -14,16 +14,15 @@ use super::objects;
 use super::observe::{Spent, Start};
 use super::process::limit_memory;
 use super::report::Checks;
-use super::run::median;
+use super::run::{collect_garbage, median};
 use crate::control_plane::{ControlPlane, get};
 use crate::proxy::Proxy;
 use crate::say;
 
-/// Maximum time of a command as a multiple of that of its plain reader. The fastest runs are
-/// compared, because a garbage collection of the API server can double the time of any run.
+/// Maximum time of a command as a multiple of that of its plain reader.
 const TIMES_SECONDS: f64 = 1.5;
-/// Number of runs of each program in a round, so that some of them are not disturbed.
-const RUNS: u32 = 5;
+/// Maximum time of [`JSON`] as a multiple of that of `check`.
+const JSON_TIMES_SECONDS: f64 = 1.3;
 const CHECK_MB: f64 = 200.0;
 /// Limits for a question about one address.
 const REQUESTS: f64 = 12.0;
@@ -44,7 +43,6 @@ struct Run {
     spent: Spent,
     /// Peak resident memory in MB; `None` if the program ended before it was measured.
     peak: Option<f64>,
-    output: String,
     status: Option<i32>,
 }
 
@@ -54,6 +52,8 @@ struct Program {
     /// Returns the call for a kubeconfig.
     call: Box<dyn Fn(&Path) -> Command>,
     runs: Vec<Run>,
+    /// What the latest run printed.
+    output: String,
     requests: usize,
     round_trips: u32,
 }
@@ -73,13 +73,14 @@ impl Program {
             name,
             call: Box::new(call),
             runs: Vec::new(),
+            output: String::new(),
             requests: 0,
             round_trips: 0,
         }
     }
 
     #[expect(clippy::disallowed_methods, reason = "a thread watches the memory")]
-    fn run(&self, plane: &ControlPlane, access: &Access) -> Run {
+    fn run(&mut self, plane: &ControlPlane, access: &Access) -> Run {
         let mut file = tempfile::tempfile().expect("a file");
         let mut command = (self.call)(access.kubeconfig.as_ref().expect("a file"));
         command.stdout(file.try_clone().expect("a file"));
@@ -91,15 +92,14 @@ impl Program {
         let spent = start.spent(0.0);
         drop(stop);
         let peak = watch.join().expect("the thread ends").0.peak * 1.048_576;
-        let mut output = String::new();
+        self.output.clear();
         let read = file
             .rewind()
-            .and_then(|()| file.read_to_string(&mut output));
+            .and_then(|()| file.read_to_string(&mut self.output));
         read.expect("text");
         Run {
             spent,
             peak: Some(peak).filter(|peak| *peak > 0.0),
-            output,
             status,
         }
     }
@@ -108,18 +108,9 @@ impl Program {
         median(&self.runs, |run| Some(run.spent.seconds))
     }
 
-    fn fastest(&self) -> Option<f64> {
-        let times = self.runs.iter().map(|run| run.spent.seconds);
-        times.reduce(f64::min)
-    }
-
     fn peak(&self) -> Option<f64> {
         let peaks = self.runs.iter().filter_map(|run| run.peak);
         peaks.reduce(f64::max)
-    }
-
-    fn last(&self) -> &Run {
-        self.runs.last().expect("a round")
     }
 
     fn print(&self) {
@@ -170,15 +161,16 @@ pub fn measure(
         program.run(plane, &proxy.access());
         (program.requests, program.round_trips) = (proxy.seen().len(), proxy.round_trips());
     }
-    for _ in 0..u32::from(rounds) * RUNS {
+    for _ in 0..rounds {
         for program in &mut all {
+            runtime.block_on(collect_garbage(plane));
             let run = program.run(plane, &plane.access());
             program.runs.push(run);
         }
     }
     say(
-        "\n| | time, s | peak memory, MB | CPU of the API server, s | CPU of etcd, s | requests | \
-         round trips |\n|---|---|---|---|---|---|---|",
+        "\n| | median time, s | peak memory, MB | CPU of the API server, s | CPU of etcd, s | \
+         requests | round trips |\n|---|---|---|---|---|---|---|",
     );
     all.iter().for_each(Program::print);
     limits(&all, checks);
@@ -193,12 +185,18 @@ fn limits(all: &[Program], checks: &mut Checks) {
         checks.at_most(requests, Some(of(name).requests as f64), REQUESTS, "");
         checks.at_most(trips, Some(of(name).round_trips.into()), ROUND_TRIPS, "");
     }
-    for (what, name, reader) in [
-        ("show --no-pods: best time", "show --no-pods", BLOCKS),
-        ("check: best time", "check", THREE),
+    for (what, name, times, other) in [
+        (
+            "show --no-pods: time",
+            "show --no-pods",
+            TIMES_SECONDS,
+            BLOCKS,
+        ),
+        ("check: time", "check", TIMES_SECONDS, THREE),
+        ("check -o json: time", JSON, JSON_TIMES_SECONDS, "check"),
     ] {
-        let most = TIMES_SECONDS * of(reader).fastest().unwrap_or_default();
-        checks.at_most(what, of(name).fastest(), most, "s");
+        let most = times * of(other).seconds().unwrap_or_default();
+        checks.at_most(what, of(name).seconds(), most, "s");
     }
     for (what, name) in [
         ("check: peak memory", "check"),
@@ -212,12 +210,21 @@ fn limits(all: &[Program], checks: &mut Checks) {
     };
     let wrong: Vec<&str> = all.iter().filter(is_wrong).map(|p| p.name).collect();
     checks.is("programs with a wrong exit status", wrong.join(", "), "");
-    let result: Value = serde_json::from_str(&of(JSON).last().output).unwrap_or_default();
+    results(&of("check").output, &of(JSON).output, checks);
+}
+
+/// Checks that both forms of `check` report the planted problems and no others.
+fn results(text: &str, json: &str, checks: &mut Checks) {
+    let (leaks, orphans) = (objects::LEAKS, objects::ORPHANS);
+    let summary = text.lines().last().unwrap_or_default();
+    let found = summary.split_once("found ").map_or("", |(_, rest)| rest);
+    let found = found.split(' ').next().unwrap_or_default();
+    checks.is("check: all problems", found, (leaks + orphans).to_string());
+    let result: Value = serde_json::from_str(json).unwrap_or_default();
     let problems = result["items"].as_array().map_or(&[][..], Vec::as_slice);
     let count = |kind: &str| problems.iter().filter(|p| p["kind"] == kind).count();
-    let (leaks, orphans) = (objects::LEAKS, objects::ORPHANS);
     checks.is(
-        "check: leaks, orphaned handles, all problems",
+        "check -o json: leaks, orphaned handles, all problems",
         format!(
             "{}, {}, {}",
             count("leaked"),

@@ -31,6 +31,8 @@ const PEAK_MIB: f64 = 120.0;
 const SETTLED_MIB: f64 = 110.0;
 /// Maximum time by which a probe of the operator takes longer than one of an idle server.
 const HEALTH_MS: f64 = 200.0;
+/// Every five minutes, the API server would compare its caches with etcd, which takes both cores.
+const NO_CACHE_CHECK: &str = "--feature-gates=DetectCacheInconsistency=false";
 
 /// Measures the operator and `ipamctl` on a real API server with 100 000 pods.
 #[derive(Clone, Debug, Parser)]
@@ -51,7 +53,7 @@ pub struct LargeOptions {
         .range(i64::from(objects::ORPHANS)..=i64::from(objects::NODES)))]
     nodes: u32,
     /// Number of measurements of each program, of which the median counts.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// Resident memory in MiB above which an operator is killed.
     #[arg(long, default_value_t = 400.0)]
@@ -75,7 +77,7 @@ pub fn run(options: &LargeOptions) -> (usize, usize) {
         ApiGroup::V3
     };
     let data = runtime.block_on(fixture(group, options.nodes, Detail::Brief));
-    let plane = runtime.block_on(ControlPlane::over(group, &data, &[]));
+    let plane = runtime.block_on(ControlPlane::over(group, &data, &[NO_CACHE_CHECK]));
     let installed = runtime.block_on(LargeRelease::new(&plane));
     // The API server is slower the first time, so the first reader is not used for comparison.
     let mut failures = Vec::new();
@@ -134,8 +136,8 @@ fn measure_operator(
     checks.is("requests refused with status 403", refused, "0");
 }
 
-/// Lets the API server collect its garbage now. A collection amid a start doubles its time.
-async fn collect_garbage(plane: &ControlPlane) {
+/// Lets the API server collect its garbage now. A collection amid a run doubles its time.
+pub(super) async fn collect_garbage(plane: &ControlPlane) {
     let request = get("/debug/pprof/heap?gc=1&debug=1");
     let profile = plane.client().await.request_text(request).await;
     profile.expect("the API server serves profiles");
