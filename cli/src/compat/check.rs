@@ -29,8 +29,8 @@ use crate::snapshot::Loaded;
 /// from its start for each batch.
 const BATCH: usize = 20_000;
 
-/// Number of parts in which the threads get a batch. Each thread holds several parts at a time, and
-/// a decoded allocation with its text takes more than 1 KB.
+/// Number of parts into which a batch is split. Each thread holds several parts at a time, and a
+/// decoded allocation with its text takes more than 1 KB.
 const PARTS: usize = 5;
 
 /// The JSON of some entries of `allocations`.
