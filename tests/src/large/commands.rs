@@ -21,6 +21,8 @@ use crate::say;
 
 /// Maximum time of a command as a multiple of that of its plain reader.
 const TIMES_SECONDS: f64 = 1.5;
+/// Maximum time of [`JSON`] as a multiple of that of `check`.
+const JSON_TIMES_SECONDS: f64 = 1.3;
 const CHECK_MB: f64 = 200.0;
 /// Limits for a question about one address.
 const REQUESTS: f64 = 12.0;
@@ -33,6 +35,7 @@ const LATENCY: Duration = Duration::from_millis(250);
 
 const BLOCKS: &str = "plain reader of blocks";
 const THREE: &str = "plain reader of pods, handles and blocks";
+/// This form also prints every allocation, which the plain reader has no equivalent of.
 const JSON: &str = "check -o json";
 
 /// One run of a program.
@@ -182,12 +185,17 @@ fn limits(all: &[Program], checks: &mut Checks) {
         checks.at_most(requests, Some(of(name).requests as f64), REQUESTS, "");
         checks.at_most(trips, Some(of(name).round_trips.into()), ROUND_TRIPS, "");
     }
-    for (what, name, reader) in [
-        ("show --no-pods: time", "show --no-pods", BLOCKS),
-        ("check: time", "check", THREE),
-        ("check -o json: time", JSON, THREE),
+    for (what, name, times, other) in [
+        (
+            "show --no-pods: time",
+            "show --no-pods",
+            TIMES_SECONDS,
+            BLOCKS,
+        ),
+        ("check: time", "check", TIMES_SECONDS, THREE),
+        ("check -o json: time", JSON, JSON_TIMES_SECONDS, "check"),
     ] {
-        let most = TIMES_SECONDS * of(reader).seconds().unwrap_or_default();
+        let most = times * of(other).seconds().unwrap_or_default();
         checks.at_most(what, of(name).seconds(), most, "s");
     }
     for (what, name) in [
