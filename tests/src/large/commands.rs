@@ -178,31 +178,23 @@ pub fn measure(
 
 fn limits(all: &[Program], checks: &mut Checks) {
     let of = |name: &str| all.iter().find(|p| p.name == name).expect("measured");
-    for (name, requests, trips) in [
-        ("show --ip", "show --ip: requests", "show --ip: round trips"),
-        ("explain", "explain: requests", "explain: round trips"),
-    ] {
-        checks.at_most(requests, Some(of(name).requests as f64), REQUESTS, "");
-        checks.at_most(trips, Some(of(name).round_trips.into()), ROUND_TRIPS, "");
+    for name in ["show --ip", "explain"] {
+        let requests = Some(of(name).requests as f64);
+        let trips = Some(of(name).round_trips.into());
+        checks.at_most(format!("{name}: requests"), requests, REQUESTS, "");
+        checks.at_most(format!("{name}: round trips"), trips, ROUND_TRIPS, "");
     }
-    for (what, name, times, other) in [
-        (
-            "show --no-pods: time",
-            "show --no-pods",
-            TIMES_SECONDS,
-            BLOCKS,
-        ),
-        ("check: time", "check", TIMES_SECONDS, THREE),
-        ("check -o json: time", JSON, JSON_TIMES_SECONDS, "check"),
+    for (name, times, other) in [
+        ("show --no-pods", TIMES_SECONDS, BLOCKS),
+        ("check", TIMES_SECONDS, THREE),
+        (JSON, JSON_TIMES_SECONDS, "check"),
     ] {
         let most = times * of(other).seconds().unwrap_or_default();
-        checks.at_most(what, of(name).seconds(), most, "s");
+        checks.at_most(format!("{name}: time"), of(name).seconds(), most, "s");
     }
-    for (what, name) in [
-        ("check: peak memory", "check"),
-        ("check -o json: peak memory", JSON),
-    ] {
-        checks.at_most(what, of(name).peak(), CHECK_MB, "MB");
+    for name in ["check", JSON] {
+        let peak = of(name).peak();
+        checks.at_most(format!("{name}: peak memory"), peak, CHECK_MB, "MB");
     }
     let is_wrong = |p: &&Program| {
         let want = if p.name.starts_with("check") { 2 } else { 0 };
@@ -215,7 +207,8 @@ fn limits(all: &[Program], checks: &mut Checks) {
 
 /// Checks that both forms of `check` report the planted problems and no others.
 fn results(text: &str, json: &str, checks: &mut Checks) {
-    let (leaks, orphans) = (objects::LEAKS, objects::ORPHANS);
+    let leaks = objects::LEAKS;
+    let orphans = objects::ORPHANS;
     let summary = text.lines().last().unwrap_or_default();
     let found = summary.split_once("found ").map_or("", |(_, rest)| rest);
     let found = found.split(' ').next().unwrap_or_default();
