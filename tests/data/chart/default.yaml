@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -29,9 +29,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
 ---
@@ -44,9 +44,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -68,9 +68,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -113,9 +113,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -135,9 +135,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -157,9 +157,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -179,9 +179,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -204,9 +204,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -224,9 +224,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.2"
+        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.2
+        helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 8ab62b01ccc3f04a9a83a1a14e513eec65029dc956f7622fcd254c653c3c7c77
     spec:
@@ -293,7 +293,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.2"
+          image: "ipam-operator:0.1.3"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -361,7 +361,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -411,7 +411,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.2"
+      image: "ipam-operator:0.1.3"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

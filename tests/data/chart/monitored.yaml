@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -40,9 +40,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -61,9 +61,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
 ---
@@ -76,9 +76,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -102,9 +102,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -147,9 +147,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -169,9 +169,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -191,9 +191,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -213,9 +213,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -241,9 +241,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -261,9 +261,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.2"
+        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.2
+        helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 71371f9bf8cbcc522bc49b4db33c310d3aa03d19299da0844dfdbdfdf5ae4afa
     spec:
@@ -330,7 +330,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.2"
+          image: "ipam-operator:0.1.3"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -401,9 +401,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   namespaceSelector:
     matchNames: [ops]
@@ -432,7 +432,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -482,7 +482,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.2"
+      image: "ipam-operator:0.1.3"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -29,9 +29,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
 ---
@@ -44,9 +44,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -71,9 +71,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -116,9 +116,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -138,9 +138,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -160,9 +160,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -182,9 +182,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -207,9 +207,9 @@ metadata:
   labels:
     app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -227,9 +227,9 @@ spec:
       labels:
         app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.2"
+        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: ipam-operator-0.1.2
+        helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 74d46337e14c8a74df2df4e8c36da6ee92473d4f5db647b4422a3258606cf230
     spec:
@@ -296,7 +296,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.2"
+          image: "ipam-operator:0.1.3"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -364,7 +364,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.2
+    helm.sh/chart: ipam-operator-0.1.3
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -414,7 +414,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.2"
+      image: "ipam-operator:0.1.3"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck
