@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::CommandFactory as _;
 use clap::error::{ContextKind, ErrorKind};
-use ipam_allocator as _;
+use ipam_jemalloc as _;
 use ipam_objects::text::duration;
 use ipamctl::command::Cli;
 use ipamctl::help::with_help;

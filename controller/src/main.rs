@@ -16,12 +16,12 @@ use anyhow::Context as _;
 use chrono::SubsecRound as _;
 use clap::Parser as _;
 use ipam::{Clock as _, SystemClock};
-use ipam_allocator as _;
 use ipam_client::discovery::discover;
 use ipam_client::{Access, Connection, DISCOVERY_INTERVAL, controllers_settings};
 use ipam_dump::files::refuse_input;
 use ipam_dump::save;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutEffects};
+use ipam_jemalloc as _;
 use ipam_objects::ApiGroup;
 use ipam_objects::text::escape_json;
 use ipam_operator::args::{

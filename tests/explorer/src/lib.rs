@@ -37,7 +37,7 @@ use std::ops::Range;
 
 use gate::Choice;
 // Schedules spend much of their time allocating small values.
-use ipam_allocator as _;
+use ipam_jemalloc as _;
 use ipam_tests::say;
 use ops::Op;
 use search::{Schedule, search};

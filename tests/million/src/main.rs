@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 // The readers are compared with the operator, so they have its allocator.
-use ipam_allocator as _;
+use ipam_jemalloc as _;
 use ipam_million::reader;
 use ipam_million::run::{Options, run};
 

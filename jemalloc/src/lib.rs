@@ -1,4 +1,4 @@
-//! Makes jemalloc the global allocator of a program that contains `use ipam_allocator as _;`.
+//! Makes jemalloc the global allocator of a program that contains `use ipam_jemalloc as _;`.
 //!
 //! Paginated lists leave holes between the objects that are kept, and the allocator of glibc keeps
 //! those holes resident. Large dumps are decoded on several threads, and freed on another one.
