@@ -4,8 +4,8 @@
 //! # Why audits are not incremental
 //!
 //! Handles are not watched. There may be a million, and only audits, undecodable blocks and large
-//! releases need their list. So every audit lists all handles, as JSON. `tests/audit-cost`
-//! measures the alternatives on a real API server:
+//! releases need their list. So every audit lists all handles, as JSON. The alternatives
+//! were measured on a real API server:
 //!
 //! * An audit that lists only metadata, and reads the handles that have changed, would still cost
 //!   the server 62 % of the CPU time. Every replica would also have to keep all handles between

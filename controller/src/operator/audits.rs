@@ -1,7 +1,7 @@
 //! Runs audits beside the passes, and repairs what they find.
 //!
 //! Every audit lists all handles, because an incremental audit would save little. A list of their
-//! metadata alone costs the API server 62 % of the whole list (`tests/audit-cost`), and every replica
+//! metadata alone costs the API server 62 % of the whole list, and every replica
 //! would have to keep all handles between audits, about 100 MB for a million. A watch cannot start at
 //! the last audit either, because the server replays only the latest changes.
 
