@@ -2,7 +2,7 @@
 //!
 //! [`run`] compares their time and CPU usage with those of a plain reader of the same kinds on the
 //! same server, and with those of an earlier release, and prints a table of checks.
-//! `tests/large` builds and runs it.
+//! `tests/long/large` builds and runs it.
 
 mod commands;
 mod details;

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Mutation testing with one build for all mutants. Called by tests/mutants, which explains the usage.
+"""Mutation testing with one build for all mutants. Called by tests/long/mutants, which explains the usage.
 
 cargo-mutants lists the mutants, but building and testing them one by one takes about 20 s each, more than ten hours for this workspace.
 This program compiles all of them into a copy of the workspace instead. `a < b` becomes
@@ -29,7 +29,7 @@ import tree_sitter_rust
 # The tests that decide: without servers, and quick enough to run thousands of times. The schedule explorer reaches most mutants, but it
 # needs seconds for each.
 TESTS = "-p ipam-tests --test library --test memory --test churn --test laws --test adoption -p ipam-accounting -p ipam -p ipam-client -p ipam-inspect -p ipam-operator --lib"
-# Tests of these binaries start a program or a server. One takes part only for the files that tests/mutants.judges names for it.
+# Tests of these binaries start a program or a server. One takes part only for the files that tests/data/mutants.judges names for it.
 SLOW_BINARIES = ("process", "server")
 TESTS += " -p ipam-diagnosis -p ipamctl --test process --test server"
 FOLDERS = {
@@ -286,7 +286,7 @@ def run(tests, limit, **variables):
 
 
 def named_judges(path):
-    """Returns the lines of tests/mutants.judges: a file, and the start of the names of tests."""
+    """Returns the lines of tests/data/mutants.judges: a file, and the start of the names of tests."""
     return [tuple(line.split(": ")) for line in path.read_text().splitlines() if line and not line.startswith("#")]
 
 

@@ -99,7 +99,7 @@ async fn leaks_are_reclaimed_in_time_and_no_address_in_use_is_released_v3() {
     run(ApiGroup::V3).await;
 }
 
-/// `tests/load` does the same with 500 nodes and 10 000 pods.
+/// `tests/long/load` does the same with 500 nodes and 10 000 pods.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {

@@ -1,4 +1,4 @@
-//! The planted faults of `tests/faults.yaml`: wrong algorithms that the explorer or a test must
+//! The planted faults of `tests/data/faults.yaml`: wrong algorithms that the explorer or a test must
 //! notice.
 //!
 //! All faults are applied to one copy of the sources, each behind a condition on the environment
@@ -83,8 +83,8 @@ struct Change {
 /// # Panics
 /// The file is not valid.
 pub fn all() -> Vec<Fault> {
-    let text = fs::read_to_string(ipam_tests::repo("tests/faults.yaml")).expect("found");
-    yaml_serde::from_str(&text).expect("tests/faults.yaml is valid")
+    let text = fs::read_to_string(ipam_tests::repo("tests/data/faults.yaml")).expect("found");
+    yaml_serde::from_str(&text).expect("tests/data/faults.yaml is valid")
 }
 
 impl Schedules {

@@ -1,5 +1,5 @@
 //! Runs the operator and `ipamctl` as processes on a real API server with 100 000 pods;
-//! `tests/large` builds and starts this.
+//! `tests/long/large` builds and starts this.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,5 +1,5 @@
 //! Runs the operator on a large cluster with real controllers whose pods are replaced all the time;
-//! `tests/load` builds and starts this.
+//! `tests/long/load` builds and starts this.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
