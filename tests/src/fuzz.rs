@@ -42,7 +42,7 @@ pub struct Input<'a> {
 
 impl Input<'_> {
     /// Returns a text. A value of another type is returned as JSON, which is also valid YAML.
-    fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let text = self.changed.as_str().map(str::to_owned);
         text.unwrap_or_else(|| self.changed.to_string())
     }
@@ -62,21 +62,31 @@ const fn target(name: &'static str, check: fn(&Input<'_>), share: u64) -> Target
     Target { name, check, share }
 }
 
-/// All targets.
-pub const TARGETS: [Target; 10] = [
+/// All targets but that for reports, which the program `fuzz` adds.
+pub const TARGETS: [Target; 9] = [
     target("object", objects::check, 4000),
     target("cluster", cluster::check, 100),
     target("protobuf", protobuf::check, 1000),
     target("selector", texts::selector, 2000),
     target("name", texts::name, 2000),
     target("dump", texts::dump, 200),
-    target("report", texts::report, 2000),
     target("config", texts::config, 400),
     target("lease", requests::lease, 2000),
     target("request", requests::request, 200),
 ];
 
 impl Target {
+    /// Checks the unchanged inputs, and panics at a violation.
+    pub fn check_corpus(&self) {
+        for intact in corpus(self.name) {
+            (self.check)(&Input {
+                intact,
+                changed: intact.clone(),
+                mangled: false,
+            });
+        }
+    }
+
     /// Checks the inputs that these seeds generate, and returns the number of violations. Prints
     /// the input of each violation.
     pub fn run(&self, seeds: Range<u64>) -> usize {

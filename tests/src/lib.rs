@@ -15,7 +15,6 @@ pub mod generated;
 pub mod golden;
 pub mod hammer;
 pub mod large;
-pub mod matrix;
 pub mod proxy;
 pub mod script;
 pub mod terminal;

@@ -2,7 +2,7 @@
 //! network plugin that behaves like Calico's.
 //!
 //! Nodes become ready, and containers start and exit, by the stages of KWOK in
-//! `tests/data/kwok.yaml`. The order of the steps is that of the real kubelets in `tests/nodes`.
+//! `tests/data/kwok.yaml`. The order of the steps is that of the real kubelets in `tests/rigs/nodes`.
 
 mod sandboxes;
 

@@ -1,4 +1,4 @@
-//! Selectors, names, dumps, reports and configuration files.
+//! Selectors, names, dumps and configuration files.
 
 use ipam::Selector;
 use ipam::selector::Labels;
@@ -9,7 +9,6 @@ use ipam_objects::ApiGroup;
 use ipam_objects::names::{affinity_name, calico_uid, cidr_name, cidr_of_name};
 use ipam_objects::text::go_duration;
 use ipam_operator::config::{OperatorConfig, Overrides, Values};
-use ipamctl::check::Report;
 
 use super::Input;
 use crate::dumps::file;
@@ -58,23 +57,6 @@ pub fn dump(input: &Input<'_>) {
     }
     let again = load(&to, &[], &mut |_| {}, &mut |_| {}).expect("a valid dump");
     assert_eq!(again.counts, dump.counts);
-}
-
-/// Checks that an address counts as leaked only if the report says so explicitly.
-pub fn report(input: &Input<'_>) {
-    let Ok(report) = serde_json::from_str::<Report>(&input.text()) else {
-        return;
-    };
-    for (ip, allocations) in &report.allocations {
-        for (n, allocation) in allocations.iter().enumerate() {
-            let stated = &input.changed["allocations"][ip][n];
-            let leaked = stated["inUse"] == false && stated["coolingDown"] != true;
-            assert!(
-                leaked || allocation.in_use || allocation.cooling_down,
-                "{ip}"
-            );
-        }
-    }
 }
 
 /// Reads a configuration file. A value of the wrong type must not be replaced by a default.

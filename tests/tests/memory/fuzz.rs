@@ -17,13 +17,7 @@ fn random_changes_of_valid_inputs_violate_no_condition() {
 #[test]
 fn valid_inputs_violate_no_condition() {
     for target in &TARGETS {
-        for intact in corpus(target.name) {
-            (target.check)(&Input {
-                intact,
-                changed: intact.clone(),
-                mangled: false,
-            });
-        }
+        target.check_corpus();
     }
 }
 

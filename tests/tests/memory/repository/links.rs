@@ -49,7 +49,7 @@ fn pages() -> Vec<(PathBuf, String)> {
         "tests/cases",
         "tests/compat",
         "tests/data",
-        "tests/nodes",
+        "tests/rigs/nodes",
     ] {
         pages.extend(files(folder, &["md"]));
     }

@@ -1,5 +1,7 @@
 //! Runs the fuzz targets for as long as wanted, and prints the input of each violation.
 
+mod report;
+
 use std::process::ExitCode;
 use std::thread::{Builder, available_parallelism, scope};
 
@@ -24,7 +26,8 @@ struct Arguments {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let wanted = |target: &&Target| arguments.target.as_ref().is_none_or(|t| t == target.name);
-    let targets: Vec<&Target> = TARGETS.iter().filter(wanted).collect();
+    let all = TARGETS.iter().chain([&report::REPORT]);
+    let targets: Vec<&Target> = all.filter(wanted).collect();
     let shares: u64 = targets.iter().map(|target| target.share).sum();
     let mut violations = 0;
     for target in targets {

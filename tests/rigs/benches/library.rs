@@ -1,4 +1,4 @@
-//! CPU time of library calls in large clusters: `cargo bench -p ipam-tests --bench library`. The store is in memory,
+//! CPU time of library calls in large clusters: `cargo bench -p ipam-rigs --bench library`. The store is in memory,
 //! so the figures include copying what a call lists.
 
 use divan::{Bencher, black_box};

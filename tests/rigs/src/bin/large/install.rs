@@ -4,12 +4,11 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use ipam_client::Access;
+use ipam_tests::control_plane::{ControlPlane, create, get, replace};
+use ipam_tests::large::objects;
+use ipam_tests::repo;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use super::objects;
-use crate::control_plane::{ControlPlane, create, get, replace};
-use crate::repo;
 
 const NAMESPACE: &str = "ipam-system";
 const NAME: &str = "ipam-operator";

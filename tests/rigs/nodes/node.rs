@@ -56,7 +56,7 @@ impl Node {
     }
 
     pub fn switch_on(&mut self) {
-        let boot = repo("tests/nodes/boot");
+        let boot = repo("tests/rigs/nodes/boot");
         self.process = Some(Process::start(&boot, &self.arguments, &self.log()));
     }
 

@@ -12,12 +12,11 @@ use ipam::MonotonicClock;
 use ipam_client::{Access, Connection};
 use ipam_objects::ApiGroup;
 use ipam_objects::wire::stored_kinds;
+use ipam_tests::control_plane::get;
+use ipam_tests::large::process::cpu_seconds;
 use kube::Client;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
-
-use super::process::cpu_seconds;
-use crate::control_plane::get;
 
 const ACCEPT: &str = "application/vnd.kubernetes.protobuf, application/json";
 

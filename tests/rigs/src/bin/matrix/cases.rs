@@ -8,13 +8,12 @@ use std::time::Duration;
 use ipam::model::BlockKind;
 use ipam::{Freshness, MonotonicClock, Table};
 use ipam_client::{Access, KubeStore};
+use ipam_tests::control_plane::{ControlPlane, Process, Versions, create, free_ports, remove};
+use ipam_tests::large::probe::ask;
+use ipam_tests::proxy::{LastingFault, Proxy, Spoil};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
-
-use crate::control_plane::{ControlPlane, Process, Versions, create, free_ports, remove};
-use crate::large::probe::ask;
-use crate::proxy::{LastingFault, Proxy, Spoil};
 
 /// What lies between the operator and the API server.
 #[derive(Clone, Copy, Debug)]

@@ -3,12 +3,15 @@
 //!
 //! `matrix OPERATOR [MINUTES [CASE...]]`
 
+mod cases;
+
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ipam_tests::matrix::{CASES, Case};
 use ipam_tests::say;
+
+use crate::cases::{CASES, Case};
 
 /// The API server first compacts the history of etcd after ten minutes.
 const MINUTES: u64 = 12;

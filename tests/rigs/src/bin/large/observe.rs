@@ -7,13 +7,12 @@ use std::time::Duration;
 use ipam::MonotonicClock;
 use ipam_metrics::further::LAST_AUDIT;
 use ipam_million::server::{Limits, Server};
+use ipam_tests::control_plane::ControlPlane;
+use ipam_tests::large::probe::{Health, ask, sum, watch_health};
+use ipam_tests::large::process::{Memory, cpu_seconds, limit_memory, memory, signal};
+use ipam_tests::say;
 use tokio::runtime::Runtime;
 use tokio::time::{interval, timeout};
-
-use super::probe::{Health, ask, sum, watch_health};
-use super::process::{Memory, cpu_seconds, limit_memory, memory, signal};
-use crate::control_plane::ControlPlane;
-use crate::say;
 
 /// Maximum time until the operator is ready, and from then until the end of its first audit.
 const GIVE_UP: Duration = Duration::from_secs(300);

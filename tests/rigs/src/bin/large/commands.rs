@@ -7,17 +7,17 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use ipam_client::Access;
+use ipam_tests::control_plane::{ControlPlane, get};
+use ipam_tests::large::objects;
+use ipam_tests::large::process::limit_memory;
+use ipam_tests::large::report::Checks;
+use ipam_tests::proxy::Proxy;
+use ipam_tests::say;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::objects;
 use super::observe::{Spent, Start};
-use super::process::limit_memory;
-use super::report::Checks;
 use super::run::{collect_garbage, median};
-use crate::control_plane::{ControlPlane, get};
-use crate::proxy::Proxy;
-use crate::say;
 
 /// Maximum time of a command as a multiple of that of its plain reader.
 const TIMES_SECONDS: f64 = 1.5;

@@ -1,5 +1,5 @@
 //! Shows on a simulated cluster how leaked addresses fill a pool, and how the operator reclaims
-//! them. `tests/demo` builds and starts this.
+//! them. `tests/rigs/demo` builds and starts this.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Measures requests and latency of the library on a real API server, which this program starts.
 //!
-//! Run with `cargo run --profile dist -p ipam-tests --bin bench-api`. Times are also given as multiples
+//! Run with `cargo run --profile dist -p ipam-rigs --bin bench-api`. Times are also given as multiples
 //! of the median GET by name in the same run.
 
 use std::collections::BTreeMap;

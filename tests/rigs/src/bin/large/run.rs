@@ -6,19 +6,18 @@ use std::time::Duration;
 use clap::Parser;
 use ipam_metrics::further::{FINDINGS, LEADER, LEAKS, RECLAIMED};
 use ipam_objects::ApiGroup;
+use ipam_tests::control_plane::{ControlPlane, free_ports, get};
+use ipam_tests::large::probe::sum;
+use ipam_tests::large::report::Checks;
+use ipam_tests::large::{Detail, fixture, objects};
+use ipam_tests::say;
 use tokio::runtime::Runtime;
 use tokio::time::interval;
 
-use super::commands;
-use super::fixture::{Detail, fixture};
 use super::install::LargeRelease;
-use super::objects;
 use super::observe::{Measured, Spent, Start, observe};
-use super::probe::sum;
-use super::reader::{self, ReaderReport};
-use super::report::Checks;
-use crate::control_plane::{ControlPlane, free_ports, get};
-use crate::say;
+use super::reader::ReaderReport;
+use super::{commands, reader};
 
 /// Maximum time of the operator as a multiple of the plain reader's, plus [`MORE_SECONDS`].
 const TIMES_SECONDS: f64 = 1.3;

@@ -1,6 +1,12 @@
 //! Runs the operator and `ipamctl` as processes on a real API server with 100 000 pods;
 //! `tests/long/large` builds and starts this.
 
+mod commands;
+mod install;
+mod observe;
+mod reader;
+mod run;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -8,8 +14,9 @@ use clap::Parser as _;
 use ipam::MonotonicClock;
 use ipam_client::Access;
 use ipam_objects::ApiGroup;
-use ipam_tests::large::{LargeOptions, reader, run};
 use ipam_tests::say;
+
+use crate::run::{LargeOptions, run};
 
 fn main() -> ExitCode {
     let (clock, arguments): (_, Vec<String>) =
