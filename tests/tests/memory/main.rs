@@ -3,11 +3,14 @@
 
 /// The library together with the datastore crate.
 mod datastore {
+    mod contract;
     mod names;
     mod node_selectors;
     mod spawn;
 }
 
+#[path = "../common/findings.rs"]
+mod findings;
 mod fuzz;
 
 /// The operator on a simulated cluster or a dump.
@@ -22,6 +25,7 @@ mod simulation {
     mod invalid_input;
     mod partial_dumps;
     mod plans;
+    mod same_findings;
 }
 
 /// The documentation and the source code themselves.

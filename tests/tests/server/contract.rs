@@ -1,13 +1,8 @@
-//! The same contract tests for three stores: in memory, and a real API server with each API group.
+//! The contract of every store, on a real API server with each API group.
 
 use ipam_objects::ApiGroup;
-use ipam_tests::contract::{InMemory, LiveRow, contract};
+use ipam_tests::contract::{LiveRow, contract};
 use ipam_tests::control_plane::ControlPlane;
-
-#[tokio::test]
-async fn the_in_memory_store_fulfils_the_contract() {
-    contract(&InMemory::default()).await;
-}
 
 #[tokio::test]
 #[ignore = "needs tests/tools"]

@@ -4,6 +4,8 @@ mod calico;
 mod cluster_watcher;
 mod contract;
 mod control_planes;
+#[path = "../common/findings.rs"]
+mod findings;
 mod hammer;
 mod kind_watcher;
 mod live;

@@ -1,4 +1,4 @@
-//! The scenarios of `tests/scenarios`, in memory and on a real API server, in both API groups.
+//! The scenarios of `tests/scenarios`, on a real API server, in both API groups.
 
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Feature;
@@ -11,26 +11,10 @@ fn scenarios() -> Vec<(String, String)> {
     script::cases(&std::env::var("SCENARIOS").unwrap_or_else(|_| "tests/scenarios".into()))
 }
 
-/// Returns whether a scenario needs an API server.
-fn needs_a_server(text: &str) -> bool {
-    text.lines()
-        .any(|l| l.starts_with("meanwhile") || l.starts_with("without-marker"))
-}
-
 /// Returns whether the selected release of Calico can store the objects of a scenario.
 fn fits_the_schemas(text: &str) -> bool {
     let cools = |line: &str| line.starts_with("cooldown") && line != "cooldown 0";
     calico::has(Feature::Cooldown) || !text.lines().any(cools)
-}
-
-#[test]
-fn every_scenario_passes_in_memory() {
-    let wrong: Vec<String> = scenarios()
-        .iter()
-        .filter(|(_, text)| !needs_a_server(text))
-        .filter_map(|(name, text)| Some(format!("{name}: {}", script::run(text).err()?)))
-        .collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 async fn on_a_server(group: ApiGroup) {

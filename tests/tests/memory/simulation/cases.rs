@@ -103,3 +103,19 @@ fn series_and_events_about_the_room_of_nodes_are_limited() {
     let mut world = ipam_tests::script::World::default();
     world.say(&script).unwrap_or_else(|e| panic!("{e}"));
 }
+
+/// Returns whether a scenario needs an API server.
+fn needs_a_server(text: &str) -> bool {
+    text.lines()
+        .any(|l| l.starts_with("meanwhile") || l.starts_with("without-marker"))
+}
+
+#[test]
+fn every_scenario_passes_in_memory() {
+    let wrong: Vec<String> = script::cases("tests/scenarios")
+        .iter()
+        .filter(|(_, text)| !needs_a_server(text))
+        .filter_map(|(name, text)| Some(format!("{name}: {}", script::run(text).err()?)))
+        .collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
