@@ -533,7 +533,7 @@
 # reserves a whole pool, and brings a deleted pool back before its lost blocks are adopted.
 - name: SkipTrial
   noticed_by:
-    test: 'advice::following_doctor_harms_no_random_cluster'
+    test: 'doctor::random_clusters::following_doctor_harms_no_random_cluster'
     failures:
       - [HandsOutAddressInUse by EnablePool, '[NatExemption, DeletedPool]']
       - [TakesLastRoom by Reserve, PoolOverServices]

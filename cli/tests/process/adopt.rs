@@ -1,17 +1,19 @@
 //! `adopt`, and what other commands say about addresses that are in use without an allocation.
 
+mod advice;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::model::{AffinityKind, AffinitySelection, BlockKind, HandleKind};
 use ipam::{AutoAssign, Freshness, HandleId, Ipam, SystemClock, Table, Use};
 use ipam_objects::ApiGroup;
-use ipam_tests::control_plane::{ControlPlane, create, remove, replace};
+use ipam_tests::control_plane::{ControlPlane, create, remove};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, text};
-use crate::live::Lab;
-use crate::shell::{dump, name, run, session};
+use crate::support::cluster::{Cluster, text};
+use crate::support::lab::{Lab, PODS, add_pod, container};
+use crate::support::shell::{answered, dump, name, run, session};
 
 /// Returns a cluster after a restore: `web-1` has the address of a pod that is gone, `web-2` a free
 /// one, and the block of node `b` is lost.
@@ -84,7 +86,7 @@ fn filters_select_addresses_but_never_a_part_of_a_lost_block() {
             name(&file),
         ]);
         let list: Value = serde_json::from_str(&json).expect("JSON");
-        crate::docs::assert_described(&list);
+        crate::support::schema::assert_described(&list);
         let items = list["items"].as_array().expect("a list").iter();
         let handles = Vec::from_iter(items.map(|item| text(&item["handle"])));
         let want = Vec::from_iter(want.iter().map(|pod| format!("adopted.uid-{pod}")));
@@ -127,39 +129,10 @@ fn doctor_says_first_to_adopt_and_then_what_to_restart() {
     assert_eq!(commands, want);
 }
 
-const PODS: &str = "/api/v1/namespaces/default/pods";
-
-/// Adds pods to the example whose addresses are free: one in a block, and one in none.
-pub async fn add_unallocated_pods(plane: &ControlPlane) {
-    for (pod, ip) in [("p1", "10.48.7.60"), ("p2", "10.48.62.1")] {
-        add_pod(plane, pod, "node-a", &[ip.parse().expect("an address")]).await;
-    }
-}
-
-/// Creates a running pod, with the annotations of Calico's plugin.
-async fn add_pod(plane: &ControlPlane, pod: &str, node: &str, ips: &[IpAddr]) {
-    let cidrs = Vec::from_iter(ips.iter().map(|ip| ipnet::IpNet::from(*ip).to_string()));
-    let annotations = json!({"cni.projectcalico.org/containerID": container(pod),
-        "cni.projectcalico.org/podIP": cidrs[0], "cni.projectcalico.org/podIPs": cidrs.join(",")});
-    let object = json!({"metadata": {"name": pod, "annotations": annotations},
-        "spec": {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}});
-    let client = plane.client().await;
-    let mut object = create(&client, PODS, &object).await;
-    object["status"] = json!({"phase": "Running", "podIP": ips[0],
-        "podIPs": Value::from_iter(ips.iter().map(|ip| json!({ "ip": ip }))),
-        "containerStatuses": [{"name": "c", "image": "i", "imageID": "", "ready": true,
-            "restartCount": 0, "state": {"running": {}}}]});
-    replace(&client, &format!("{PODS}/{pod}/status"), &object).await;
-}
-
 /// A server on which pods get an address of each family, as from Calico's plugin.
 struct Live {
     lab: Lab,
     ipam: Ipam<ipam_client::KubeStore, SystemClock>,
-}
-
-fn container(pod: &str) -> String {
-    format!("{:0>64}", pod.trim_start_matches('p'))
 }
 
 fn handle(pod: &str) -> String {
@@ -271,17 +244,6 @@ impl Live {
         assert!(fits, "{part}: {found}");
         found
     }
-}
-
-/// Runs `adopt` on a terminal, answers its question, and returns the screen.
-pub fn answered(lab: &Lab, answer: &str) -> String {
-    let script = r#"echo "$1" | script -qec '"$IPAMCTL" adopt' /dev/null"#;
-    let mut shell = std::process::Command::new("sh");
-    shell
-        .args(["-c", script, "sh", answer])
-        .env("IPAMCTL", env!("CARGO_BIN_EXE_ipamctl"))
-        .env("KUBECONFIG", &lab.kubeconfig);
-    String::from_utf8(shell.output().expect("runs").stdout).expect("text")
 }
 
 async fn restores_lost_blocks(group: ApiGroup) {

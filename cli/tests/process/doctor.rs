@@ -1,143 +1,27 @@
 //! What `doctor` finds in a dump, and whether its commands end the problem.
 
-use serde_json::{Value, json};
+mod calico_controller;
+mod contexts;
+mod following;
+mod gaps;
+mod leak_advice;
+mod operator_state;
+mod random_clusters;
+mod room;
+mod rows;
+mod screen;
+mod tried_steps;
 
-use crate::cluster::{Cluster, annotated, text};
-use crate::sandboxes::{ADDRESS_TAKEN, POOL_FULL, of_calico};
-use crate::shell::{NOW, dump, golden, name, run, session};
+use serde_json::json;
 
-/// A diagnosis in JSON.
-pub struct Diagnosed {
-    pub item: Value,
-    pub status: i32,
-}
-
-impl Diagnosed {
-    pub fn of(cluster: &Cluster, options: &[&str]) -> Self {
-        let (items, _, status) = cluster
-            .complete()
-            .run(&[&["doctor", "--complete", "Pod"], options].concat());
-        let item = items[0].clone();
-        Self { item, status }
-    }
-
-    fn problems(&self) -> &[Value] {
-        self.item["problems"].as_array().expect("a list")
-    }
-
-    /// Asserts the kinds of the problems that need a person, and the exit status that follows.
-    #[track_caller]
-    pub fn needs(&self, kinds: &[&str]) -> &Self {
-        let needed = self.problems().iter().filter(|p| p["needsPerson"] == true);
-        let found = Vec::from_iter(needed.map(|problem| text(&problem["kind"])));
-        assert_eq!(found, kinds, "{:#}", self.item);
-        let status = if kinds.is_empty() { 0 } else { 2 };
-        assert_eq!(self.status, status, "{:#}", self.item);
-        self
-    }
-
-    /// Returns the commands of the first problem.
-    pub fn commands(&self) -> Vec<&str> {
-        let steps = self.problems()[0]["steps"].as_array().expect("a list");
-        let commands = steps.iter().filter_map(|step| step["command"].as_str());
-        commands.collect()
-    }
-
-    /// Asserts that the first problem contains a text.
-    #[track_caller]
-    pub fn says(&self, part: &str) -> &Self {
-        let problem = &self.problems()[0];
-        assert!(problem.to_string().contains(part), "{part}: {problem:#}");
-        self
-    }
-
-    fn row(&self, name: &str) -> &Value {
-        let areas = self.item["areas"].as_array().expect("a list");
-        let area = areas.iter().find(|area| area["area"] == name);
-        area.expect("exists")
-    }
-
-    pub fn area(&self, name: &str) -> &str {
-        text(&self.row(name)["status"])
-    }
-
-    pub fn figures(&self, name: &str) -> &str {
-        text(&self.row(name)["message"])
-    }
-}
-
-impl Cluster {
-    /// Gives each allocation a handle of its own, as in a cluster.
-    pub fn complete(&self) -> Self {
-        let mut objects = self.0.clone();
-        let mut handles = Self(Vec::new());
-        for block in objects.iter_mut().filter(|o| o["kind"] == "IPAMBlock") {
-            let name = text(&block["metadata"]["name"]).to_owned();
-            let cidr = text(&block["spec"]["cidr"]).to_owned();
-            let entries = block["spec"]["attributes"].as_array_mut().expect("a list");
-            let entries = entries.iter_mut().enumerate();
-            for (at, entry) in entries.filter(|(_, entry)| entry["releasedAt"].is_null()) {
-                let id = format!("k8s-pod-network.{name}-{at}");
-                entry["handle_id"] = json!(id);
-                let spec = json!({"handleID": id, "block": {&cidr: 1}});
-                handles = handles.calico("IPAMHandle", &id, spec);
-            }
-        }
-        Self([objects, handles.0].concat())
-    }
-
-    /// Adds a full block, of whose addresses the last `leaks` belong to pods that are gone.
-    pub fn leaking(self, cidr: &str, node: &str, leaks: usize) -> Self {
-        let mut cluster = self.used(cidr, node, 8);
-        // The pods come before the affinity and the block.
-        let end = cluster.0.len() - 2;
-        cluster.0.drain(end - leaks..end);
-        cluster
-    }
-
-    /// Adds so many waiting pods.
-    pub fn with_waiting(self, pods: usize, node: &str) -> Self {
-        (0..pods).fold(self, |all, n| all.waiting(&format!("w{n}"), node))
-    }
-
-    /// Adds an Event about the sandbox of a pod.
-    pub fn failing(self, pod: &str, message: &str) -> Self {
-        self.core("Event", pod).with(json!({
-            "metadata": {"namespace": "ns"}, "reason": "FailedCreatePodSandBox",
-            "involvedObject": {"kind": "Pod", "namespace": "ns", "name": pod},
-            "lastTimestamp": NOW, "message": message}))
-    }
-}
-
-/// Returns a cluster with a node and a pool of eight blocks.
-pub fn roomy() -> Cluster {
-    let cluster = Cluster::new("v3.31.0")
-        .node("a")
-        .pool("default", "10.0.0.0/26");
-    cluster.used("10.0.0.0/29", "a", 2)
-}
-
-/// Returns a cluster with a pool of two full blocks.
-pub fn full(leaks: usize) -> Cluster {
-    let cluster = Cluster::new("v3.31.0").pool("p", "10.0.0.0/28");
-    let cluster = cluster.node("a").leaking("10.0.0.0/29", "a", leaks);
-    cluster.node("b").used("10.0.0.8/29", "b", 8)
-}
+use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::diagnosed::Diagnosed;
+use crate::support::fixtures::{full, roomy, waiting_for_host_local, with_operator, young};
+use crate::support::sandbox_errors::{ADDRESS_TAKEN, POOL_FULL, of_calico};
+use crate::support::shell::{NOW, dump, golden, name, run, session};
 
 fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
-}
-
-/// Diagnoses a cluster whose operator has this configuration.
-pub fn with_operator(cluster: &Cluster, config: &str) -> Diagnosed {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    let head = "apiVersion: ipam-operator/v1\nkind: OperatorConfig";
-    std::fs::write(file.path(), format!("{head}\n{config}")).expect("written");
-    Diagnosed::of(cluster, &["--config", name(&file)])
-}
-
-pub fn young() -> Value {
-    json!({"metadata": {"creationTimestamp": "2026-11-29T20:35:00Z"}})
 }
 
 #[test]
@@ -384,19 +268,6 @@ fn screens_are_as_stored() {
         "doctor.txt",
         out + &session(&["doctor", "doctor -o wide"], &example, None),
     );
-}
-
-/// Returns a cluster whose pod `w` waits on a node with the plugin host-local.
-pub fn waiting_for_host_local() -> Cluster {
-    let cluster = Cluster::new("v3.31.0")
-        .pool("p", "10.9.0.0/16")
-        .node("a")
-        .with(json!({"spec": {"podCIDR": "10.0.0.0/29", "podCIDRs": ["10.0.0.0/29"]}}));
-    let running = |all: Cluster, n: u8| {
-        let pod = all.pod(&format!("p{n}"), "a", &format!("10.0.0.{n}"));
-        pod.with(annotated("podIP", &format!("10.0.0.{n}/32")))
-    };
-    (2..7).fold(cluster, running).waiting("w", "a")
 }
 
 #[test]

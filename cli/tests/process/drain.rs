@@ -1,10 +1,17 @@
 //! `drain` on dumps: what keeps a pool from being deleted, and the commands that it prints.
 
+mod live;
+mod outages;
+mod permissions;
+mod planned_pools;
+mod races;
+mod stops;
+
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, annotated, text};
-use crate::shell::{NOW, dump, golden, name, run, session};
-use crate::simulate::{listed, refuses};
+use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::shell::{NOW, dump, golden, name, run, session};
+use crate::support::simulated::{listed, refuses};
 
 pub const DRAIN: &str = "drain old --skip-templates";
 const OLD: &str = r#"["old"]"#;
@@ -85,7 +92,7 @@ pub fn only_reserves(list: &Value, ip: &str) {
     let [known, network] = commands_with_probe(list)[..] else {
         panic!("{list:#}");
     };
-    let reserved = &crate::tried_steps::created(known)["spec"]["reservedCIDRs"];
+    let reserved = &crate::support::simulated::created(known)["spec"]["reservedCIDRs"];
     assert_eq!(*reserved, json!([format!("{ip}/32")]));
     assert_eq!(network, "ipamctl simulate --reserve CIDR");
 }
@@ -537,7 +544,8 @@ fn a_watch_ends_when_the_pool_can_be_deleted() {
     // A script must not take the end of the output for that.
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let mut command = crate::shell::ipamctl(&["drain", "new", "--watch", "--from", name(&file)]);
+    let mut command =
+        crate::support::shell::ipamctl(&["drain", "new", "--watch", "--from", name(&file)]);
     let done = command.stdout(writer).output().expect("runs");
     assert_eq!(done.status.code(), Some(2));
 }
@@ -586,15 +594,15 @@ fn the_manual_shows_what_the_commands_print() {
 /// Returns a page in which the output of each command is what the command prints now.
 fn with_current_output(page: &str) -> String {
     let start = "```text\n$ ipamctl ";
-    let text = std::fs::read_to_string(crate::shell::repo(page)).expect("found");
+    let text = std::fs::read_to_string(crate::support::shell::repo(page)).expect("found");
     let mut parts = text.split(start);
     let mut made = parts.next().expect("an introduction").to_owned();
     for part in parts {
         let (command, rest) = part.split_once('\n').expect("a command");
         let (_, after) = rest.split_once("```").expect("an end");
-        let mut program = crate::shell::ipamctl(&Vec::from_iter(command.split(' ')));
+        let mut program = crate::support::shell::ipamctl(&Vec::from_iter(command.split(' ')));
         let (out, err, code) =
-            crate::shell::result(&program.env("COLUMNS", "100").output().expect("runs"));
+            crate::support::shell::result(&program.env("COLUMNS", "100").output().expect("runs"));
         assert_ne!(code, Some(1), "{err}");
         made += &format!("{start}{command}\n{out}```{after}");
     }

@@ -10,12 +10,11 @@ use ipam_operator::http::explain::explain;
 use ipam_operator::operator::session::Session;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, text};
-use crate::docs::assert_described;
-use crate::live::Lab;
-use crate::opt_outs::config;
-use crate::releases::{lab, of_pod, two_pools, words};
-use crate::shell::{NOW, dump, ipamctl, name, result, run};
+use crate::support::cluster::{Cluster, text};
+use crate::support::fixtures::{config, of_pod, two_pools};
+use crate::support::lab::{Lab, lab};
+use crate::support::schema::assert_described;
+use crate::support::shell::{NOW, dump, ipamctl, name, result, run, words};
 
 /// Runs a command on the dump of a cluster, and returns its standard output and error.
 fn on_dump(cluster: &Cluster, command: &str) -> (String, String) {

@@ -11,8 +11,8 @@ use ipam::Time;
 use ipam_inspect::tenancy::{Ended, Event, Line, LineId, Marker, MarkerKind, Tenancy};
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
-use crate::shell::{dump, folder, golden, ipamctl, name, result, run, session};
+use crate::support::cluster::Cluster;
+use crate::support::shell::{dump, folder, golden, ipamctl, name, result, run, session};
 
 const DUMPED: &str = "2026-12-22T15:00:00Z";
 
@@ -105,7 +105,7 @@ fn file(text: &str) -> tempfile::NamedTempFile {
 /// Returns the answer with its owners, and the reason.
 fn answer(stdout: &str) -> (String, String) {
     let result: Value = serde_json::from_str(stdout).expect(stdout);
-    crate::docs::assert_described(&result);
+    crate::support::schema::assert_described(&result);
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let owners = result["items"].as_array().expect("a list").iter();
     let mut words = vec![text(&result["summary"]["answer"])];

@@ -13,7 +13,7 @@ use ipamctl::snapshot::ClusterClient;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
-use crate::live::Lab;
+use crate::support::lab::Lab;
 
 const V1: &str = "/apis/crd.projectcalico.org/v1";
 const ORPHAN: &str = "k8s-pod-network.dead0000";
@@ -222,7 +222,7 @@ async fn help_names_the_wait_with_and_without_a_lock() {
     lab.session(&["lock"]);
     let locked = default_wait(&lab);
 
-    let (help, _, _) = crate::shell::run(&["repair", "--help"]);
+    let (help, _, _) = crate::support::shell::run(&["repair", "--help"]);
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
     for statement in [
         format!("[default: {locked}m]"),

@@ -3,8 +3,8 @@
 use ipam_tests::golden::golden_tables;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, annotated, text};
-use crate::shell::{GROUPS, NOW, dump, golden, ipamctl, name, result, session};
+use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::shell::{GROUPS, NOW, dump, golden, ipamctl, name, result, session};
 
 /// Returns a pool of four blocks, of which node `a` has filled one, and `b` has begun another.
 fn cluster(version: &str) -> Cluster {
@@ -207,7 +207,7 @@ fn the_example_of_the_manual_is_up_to_date() {
     let file = dump(&cluster.0);
     let mut command = ipamctl(&["room", "--complete", "Pod", "--from", name(&file)]);
     let (text, ..) = result(&command.env("COLUMNS", "80").output().expect("runs"));
-    let text = crate::shell::without_files(&text);
+    let text = crate::support::shell::without_files(&text);
     let example = format!("```console\n$ ipamctl room\n{text}```\n");
     golden_tables("docs/capacity.md", &[("an example of room", example)]);
 }

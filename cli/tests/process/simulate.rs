@@ -2,38 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, annotated, text};
-use crate::shell::{NOW, dump, name, run};
-
-/// Returns the result of a command as JSON, and its exit status.
-pub fn listed(cluster: Option<&Cluster>, command: &str) -> (Value, i32) {
-    let (out, err, code) = ran(cluster, &format!("{command} -o json"));
-    let list = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{command}: {err}"));
-    crate::docs::assert_described(&list);
-    (list, code)
-}
-
-fn ran(cluster: Option<&Cluster>, command: &str) -> (String, String, i32) {
-    let file = cluster.map(|cluster| dump(&cluster.0));
-    let mut args: Vec<&str> = command.split_whitespace().collect();
-    args.extend(
-        file.iter()
-            .flat_map(|file| ["--from", name(file), "--now", NOW]),
-    );
-    let (out, err, code) = run(&args);
-    (out, err, code.expect("not killed"))
-}
-
-/// Asserts that each command fails with an error that contains a text.
-pub fn refuses(cluster: Option<&Cluster>, cases: &[(&str, &str)]) {
-    for (command, why) in cases {
-        let (out, err, code) = ran(cluster, command);
-        assert!(
-            code == 1 && out.is_empty() && err.contains(why),
-            "{command}: {code}: {out}{err}"
-        );
-    }
-}
+use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::simulated::{listed, ran, refuses};
 
 /// A pool of four blocks of eight addresses, of which two nodes use six and two.
 fn small() -> Cluster {

@@ -11,7 +11,7 @@ use ipam_operator::state::policy::Mode;
 use ipam_tests::script::World;
 use tokio::net::TcpListener;
 
-use crate::shell::{ipamctl, result};
+use crate::support::shell::{ipamctl, result};
 
 /// A pool of two addresses, both of which pods have.
 const FULL: &str = "node a\npool p 10.0.0.0/31\npod ns/x on a ips 10.0.0.0\n\

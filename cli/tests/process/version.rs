@@ -4,25 +4,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::docs::assert_described;
-use crate::shell::{repo, run};
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// Returns version and revision as `--version` shows them.
-fn shown() -> String {
-    let (text, _, _) = run(&["--version"]);
-    text.trim().trim_start_matches("ipamctl ").to_owned()
-}
-
-/// Replaces the revision of the program, which changes with every commit.
-pub fn with_fixed_revision(text: &str) -> String {
-    if text.contains(&format!("{VERSION} (")) {
-        text.replace(&shown(), &format!("{VERSION} (COMMIT)"))
-    } else {
-        text.to_owned()
-    }
-}
+use crate::support::schema::assert_described;
+use crate::support::shell::{VERSION, repo, run, shown};
 
 #[test]
 fn flag_and_command_show_the_revision_of_the_sources() {

@@ -31,7 +31,7 @@ use crate::jobs::{Job, assert_linear};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Number of blocks of the smaller cluster. The larger one has 480 leaks, which `ipamctl release`
-/// takes in one batch; `cli/tests/process/batches.rs` counts the reads of several.
+/// takes in one batch; `cli/tests/process/release/batches.rs` counts the reads of several.
 const BLOCKS: u32 = 12;
 
 /// The same if the CPU time is limited, in which a square shows later.

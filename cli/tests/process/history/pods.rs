@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinSet, block_in_place};
 
 use super::{answer, ended, line, log, marker};
-use crate::shell::run;
+use crate::support::shell::run;
 
 /// Returns what a kubelet has of the logs. The beginning of the current one is rotated away, and it
 /// gets another marker only after it was read once.

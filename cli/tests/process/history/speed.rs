@@ -14,7 +14,7 @@ use ipam_tests::large::process::memory;
 use ipam_tests::{say, speed};
 
 use super::{answer, at, ended, line, marker};
-use crate::shell::{ipamctl, result};
+use crate::support::shell::{ipamctl, result};
 
 const ADDRESS: &str = "10.48.0.10";
 const ADDRESSES: u64 = 1 << 16;

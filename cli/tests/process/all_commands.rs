@@ -1,0 +1,12 @@
+//! What holds for all commands, or needs several of them.
+
+mod assigner;
+mod calico_versions;
+mod compat;
+mod conventions;
+mod dumps;
+mod live;
+mod opt_outs;
+mod other_ipam;
+mod windows;
+mod written_files;

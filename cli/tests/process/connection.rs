@@ -1,0 +1,7 @@
+//! How the program reaches a cluster, and what it reads there.
+
+mod clients;
+mod kubeconfigs;
+mod narrow;
+mod permissions;
+mod slow_link;

@@ -1,0 +1,281 @@
+//! Tests what `doctor` finds out about an operator that the chart has installed.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use ipam::{Clock as _, SystemClock};
+use ipam_objects::ApiGroup;
+use ipam_tests::control_plane::{create, create_namespace, get, remove, tool};
+use serde_json::{Value, json};
+
+use crate::support::cluster::text;
+use crate::support::fixtures::full;
+use crate::support::kubelet;
+use crate::support::lab::{Lab, lab};
+use crate::support::shell::{ipamctl, result, words};
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/ops/leases";
+const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/ops/deployments/ipam-operator";
+const LEADER: &str = "/api/v1/namespaces/ops/pods/leader";
+
+/// Asserts the status of the operator's line, and texts of the whole diagnosis.
+#[track_caller]
+fn assert_diagnosis(lab: &Lab, status: &str, parts: &[&str]) {
+    let args = ["doctor", "-o", "json", "--kubeconfig", &lab.kubeconfig];
+    let (text, errors, _) = result(&ipamctl(&args).output().expect("runs"));
+    let list: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{errors}"));
+    let mut areas = list["items"][0]["areas"].as_array().into_iter().flatten();
+    let line = areas.find(|line| line["area"] == "operator");
+    assert_eq!(line.expect("a line")["status"], status, "{text}");
+    for part in parts {
+        assert!(text.contains(part), "no {part}: {text}");
+    }
+}
+
+fn install(lab: &Lab, values: &str) {
+    let command = "upgrade --install ipam-operator charts/ipam-operator -n ops --set";
+    let args: Vec<&str> = command.split(' ').chain([values]).collect();
+    lab.plane.helm(&args);
+}
+
+/// Creates a Lease that the pod `leader` holds for longer than the test takes.
+async fn elect(lab: &Lab) {
+    let renewed = SystemClock.now().format("%FT%T%.6fZ").to_string();
+    let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+        "metadata": {"name": "ipam-operator"},
+        "spec": {"holderIdentity": "leader_1f", "leaseDurationSeconds": 3600, "renewTime": renewed}});
+    create(&lab.plane.client().await, LEASES, &lease).await;
+}
+
+/// Creates the pod `leader` of the Deployment on a node.
+async fn create_pod(lab: &Lab, node: &str) {
+    let mut pod = read(lab, DEPLOYMENT).await["spec"]["template"].take();
+    pod["apiVersion"] = "v1".into();
+    pod["kind"] = "Pod".into();
+    pod["metadata"]["name"] = "leader".into();
+    pod["spec"]["nodeName"] = node.into();
+    let client = lab.plane.client().await;
+    create(&client, "/api/v1/namespaces/ops/pods", &pod).await;
+}
+
+/// Runs the pod `leader` of the Deployment, on a node that has no address.
+async fn start_pod(lab: &Lab) {
+    let client = lab.plane.client().await;
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-op"}});
+    create(&client, "/api/v1/nodes", &node).await;
+    create_pod(lab, "node-op").await;
+    let container = json!({"name": "ipam-operator", "image": "", "imageID": "", "ready": true,
+        "restartCount": 0, "state": {"running": {}}});
+    let status = json!({"status": {"phase": "Running", "containerStatuses": [container]}});
+    lab.patch("/api/v1/namespaces/ops/pods/leader/status", status)
+        .await;
+}
+
+/// Lets the admin port of the pod answer as that of an earlier version does.
+async fn serve_status(lab: &Lab) {
+    let forbidden = json!({"type": "WritesPermitted", "status": "False", "reason": "NotGood",
+        "message": "may not update ipamblocks"});
+    let status = json!({"mode": "enforce", "paused": false, "leader": true,
+        "conditions": [forbidden]});
+    let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
+    use_kubelet(lab, port).await;
+}
+
+/// Lets the admin port answer as that of a leader to which the release of each leak is due since
+/// this time. Without one, it explains no address.
+async fn serve_leaks(lab: &Lab, due: Option<&'static str>) {
+    let answer = move |_: &str, path: &str| {
+        let body = if path == "/status" {
+            json!({"mode": "enforce", "leader": true, "lastPass": "2026-01-01T12:00:00Z"})
+        } else {
+            assert!(path.starts_with("/explain?ip="), "{path}");
+            json!({"state": "due", "due": due?})
+        };
+        Some(body.to_string())
+    };
+    use_kubelet(lab, kubelet::start_with(answer).await).await;
+}
+
+async fn use_kubelet(lab: &Lab, port: u16) {
+    let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": port}}}});
+    lab.patch("/api/v1/nodes/node-op/status", status).await;
+}
+
+// While the test waits for the program, a worker runs the kubelet.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn each_stage_of_an_installation_is_recognised() {
+    let lab = Lab::new(ApiGroup::V1).await;
+    let client = lab.plane.client().await;
+    create_namespace(&client, "ops").await;
+    assert_diagnosis(&lab, "ok", &["no operator is installed"]);
+
+    elect(&lab).await;
+    assert_diagnosis(&lab, "not-checked", &["Lease ops/ipam-operator"]);
+    remove(&client, &format!("{LEASES}/ipam-operator")).await;
+
+    install(&lab, "config.mode=audit");
+    assert_diagnosis(&lab, "problem", &["none of its pods runs"]);
+    start_pod(&lab).await;
+    assert_diagnosis(&lab, "problem", &["no replica is the leader"]);
+    elect(&lab).await;
+    let unread = "its conditions cannot be read";
+    assert_diagnosis(&lab, "not-checked", &["is in audit mode", unread]);
+
+    let enforce = "config.mode=enforce,config.gc.leakGracePeriod=15m";
+    install(&lab, enforce);
+    assert_diagnosis(&lab, "not-checked", &["it is unknown whether it does"]);
+    let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
+    install(&lab, &format!("{enforce},{tight}"));
+    assert_diagnosis(&lab, "not-checked", &["circuit breaker holds back"]);
+
+    serve_status(&lab).await;
+    assert_diagnosis(&lab, "problem", &["may not update ipamblocks"]);
+
+    install(&lab, enforce);
+    serve_leaks(&lab, Some("2026-01-01T11:59:00Z")).await;
+    assert_diagnosis(&lab, "ok", &["the operator releases leaks"]);
+    serve_leaks(&lab, Some("2026-01-01T11:20:00Z")).await;
+    let failing = [
+        "operator-releases-fail",
+        "due for 40 min",
+        "logs -n ops leader",
+    ];
+    assert_diagnosis(&lab, "problem", &failing);
+    serve_leaks(&lab, None).await;
+    let unchecked = ["its releases cannot be checked", "unknown whether it does"];
+    assert_diagnosis(&lab, "not-checked", &unchecked);
+
+    install(&lab, "replicaCount=0");
+    assert_diagnosis(&lab, "problem", &["scaled to 0"]);
+}
+
+/// Returns the problems of a diagnosis by their kinds.
+fn problems(lab: &Lab) -> BTreeMap<String, Value> {
+    let args = ["doctor", "-o", "json", "--kubeconfig", &lab.kubeconfig];
+    let (text, errors, _) = result(&ipamctl(&args).output().expect("runs"));
+    let list: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{errors}"));
+    let all = list["items"][0]["problems"].as_array().expect("a list");
+    let by_kind = |problem: &Value| (text(&problem["kind"]).into(), problem.clone());
+    all.iter().map(by_kind).collect()
+}
+
+/// Runs the command of the first step of a problem.
+fn follow(lab: &Lab, problem: &Value) {
+    let line = text(&problem["steps"][0]["command"]);
+    let args = line.strip_prefix("kubectl ").expect("kubectl");
+    let mut kubectl = Command::new(tool("kubectl"));
+    kubectl.args(args.split(' '));
+    kubectl.arg("--cache-dir").arg(lab.plane.file("kubectl"));
+    let done = kubectl.output().expect("runs");
+    assert!(done.status.success(), "{line}: {done:?}");
+}
+
+async fn read(lab: &Lab, path: &str) -> Value {
+    let client = lab.plane.client().await;
+    client.request(get(path)).await.expect("exists")
+}
+
+/// Installs an operator in enforce mode whose pod `leader` runs and holds the Lease.
+async fn with_leader() -> Lab {
+    let lab = Lab::new(ApiGroup::V1).await;
+    create_namespace(&lab.plane.client().await, "ops").await;
+    install(&lab, "config.mode=enforce,config.gc.leakGracePeriod=15m");
+    start_pod(&lab).await;
+    elect(&lab).await;
+    lab
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
+    let lab = with_leader().await;
+    let release_of_a_leak = || words(&lab.session(&["explain 10.48.7.10"]));
+    // This is all that Kubernetes changes in the pods of a node that has fallen silent.
+    let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
+    lab.patch(&format!("{LEADER}/status"), unready).await;
+    assert_diagnosis(&lab, "problem", &["leader still leads, although its node"]);
+    let screen = words(&lab.session(&["doctor"]));
+    let (_, row) = screen.split_once("Operator PROBLEM").expect("a row");
+    let (row, _) = row.split_once(" 1. ").expect("a problem");
+    assert_eq!(row.matches("although").count(), 1, "{row}");
+    let text = release_of_a_leak();
+    assert!(
+        text.contains("Released: only if the operator works"),
+        "{text}"
+    );
+
+    lab.patch(DEPLOYMENT, json!({"spec": {"replicas": 0}}))
+        .await;
+    assert_diagnosis(&lab, "problem", &["still leads, although its Deployment"]);
+    let text = release_of_a_leak();
+    assert!(
+        text.contains("Released: only if the operator works"),
+        "{text}"
+    );
+
+    // The tests of the operator show that it then gives up the Lease.
+    follow(&lab, &problems(&lab)["operator-adrift"]);
+    assert!(read(&lab, LEADER).await["metadata"]["deletionTimestamp"].is_string());
+    let vacant = json!({"spec": {"holderIdentity": null}});
+    lab.patch(&format!("{LEASES}/ipam-operator"), vacant).await;
+    assert_diagnosis(
+        &lab,
+        "problem",
+        &["does not work: its Deployment is scaled"],
+    );
+    let text = release_of_a_leak();
+    assert!(text.contains("releases nothing"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_setting_that_waits_is_named_with_the_restart() {
+    let lab = with_leader().await;
+    let waits = json!({"type": "ConfigNeedsRestart", "status": "True", "reason": "NotGood",
+        "message": "the change of log.tenancies takes effect only after a restart"});
+    let status = json!({"mode": "enforce", "leader": true, "conditions": [waits]});
+    let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
+    use_kubelet(&lab, port).await;
+    assert_diagnosis(&lab, "problem", &["log.tenancies"]);
+
+    let template = async || read(&lab, DEPLOYMENT).await["spec"]["template"].take();
+    let before = template().await;
+    follow(&lab, &problems(&lab)["operator-needs-restart"]);
+    assert_ne!(template().await, before, "the pods are replaced");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn the_waiting_pods_of_the_operator_are_a_part_of_the_shortage() {
+    let lab = lab(full(5)).await;
+    let client = lab.plane.client().await;
+    create_namespace(&client, "ops").await;
+    install(&lab, "config.mode=audit");
+    create_pod(&lab, "a").await;
+
+    let found = problems(&lab);
+    assert_eq!(Vec::from_iter(found.keys()), ["pool-full"]);
+    assert_diagnosis(&lab, "problem", &["ops/leader"]);
+    let screen = words(&lab.session(&["doctor"]));
+    for part in ["1 problem needs you", "hostNetwork=true", "--all-leaked"] {
+        assert!(screen.contains(part), "no {part}: {screen}");
+    }
+    let status = words(&lab.session(&["status"]));
+    for part in ["No pod of the operator runs", "ipamctl doctor"] {
+        assert!(status.contains(part), "no {part}: {status}");
+    }
+    assert!(!status.contains("refused"), "{status}");
+
+    // With the way out, the pod needs no address, and there is another reason if it does not run.
+    remove(&client, &format!("{LEADER}?gracePeriodSeconds=0")).await;
+    install(&lab, "hostNetwork=true");
+    create_pod(&lab, "a").await;
+    let found = problems(&lab);
+    assert_eq!(
+        Vec::from_iter(found.keys()),
+        ["operator-stopped", "pool-full"]
+    );
+    assert!(!found["pool-full"].to_string().contains("ops/leader"));
+}

@@ -1,0 +1,140 @@
+//! The dump of a cluster, as `collect` would write it, and the program that reads it.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use chrono::SecondsFormat;
+use ipam::Time;
+use ipam::mem::StoredKind;
+use ipam::model::{AffinityKind, BlockKind, ConfigKind, HandleKind, PoolKind, ReservationKind};
+use ipam_objects::wire::{Wire, encode};
+use ipnet::IpNet;
+use serde_json::{Value, json};
+
+use super::record::{NAMESPACE, Node, Pod, Record, Service};
+use super::world::{GROUP, World};
+use crate::support::shell::{name, run};
+
+/// The annotation of a Node with the address of its tunnel.
+pub const TUNNEL: &str = "projectcalico.org/IPv4VXLANTunnelAddr";
+/// The kinds of which a dump states that it has all objects.
+const COUNTED: [&str; 8] = [
+    "BlockAffinity",
+    "IPAMBlock",
+    "IPAMHandle",
+    "IPPool",
+    "Namespace",
+    "Node",
+    "Pod",
+    "Service",
+];
+
+fn rfc3339(time: Time) -> String {
+    time.to_rfc3339_opts(SecondsFormat::Secs, true)
+}
+
+fn rows<K: Wire + StoredKind>(world: &World) -> Vec<Value> {
+    let rows = world.store.rows::<K>();
+    rows.iter().map(|row| encode(row, GROUP).into()).collect()
+}
+
+fn node(record: &Record, node: &Node) -> Value {
+    let mut annotations = json!({});
+    let mut addresses = Vec::new();
+    for (ip, network) in node.addresses.iter().zip(&record.node_networks) {
+        let version = if ip.is_ipv4() { 4 } else { 6 };
+        let key = format!("projectcalico.org/IPv{version}Address");
+        annotations[key] = format!("{ip}/{}", network.prefix_len()).into();
+        addresses.push(json!({"type": "InternalIP", "address": ip}));
+    }
+    if let Some(ip) = node.tunnel {
+        annotations[TUNNEL] = json!(ip);
+    }
+    let created = rfc3339(ipam_tests::lab::start());
+    json!({"apiVersion": "v1", "kind": "Node",
+        "metadata": {"name": node.name, "creationTimestamp": created, "annotations": annotations},
+        "spec": {"podCIDR": node.pod_cidrs.first(), "podCIDRs": node.pod_cidrs},
+        "status": {"addresses": addresses, "conditions": [{"type": "Ready", "status": "True"}]}})
+}
+
+fn pod(pod: &Pod) -> Value {
+    let mut object = json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"namespace": NAMESPACE, "name": pod.name, "uid": format!("uid-{}", pod.name),
+            "creationTimestamp": rfc3339(pod.created)},
+        "spec": {"nodeName": pod.node}, "status": {"phase": "Pending"}});
+    let Some(sandbox) = &pod.sandbox else {
+        return object;
+    };
+    let ips = &sandbox.addresses;
+    let with_prefix = |ip: &IpAddr| IpNet::from(*ip).to_string();
+    let nets = Vec::from_iter(ips.iter().map(with_prefix));
+    object["metadata"]["annotations"] = json!({
+        "cni.projectcalico.org/containerID": sandbox.container,
+        "cni.projectcalico.org/podIP": nets[0],
+        "cni.projectcalico.org/podIPs": nets.join(",")});
+    object["status"] = json!({"phase": "Running", "podIP": ips[0],
+        "podIPs": Value::from_iter(ips.iter().map(|ip| json!({"ip": ip}))),
+        "containerStatuses": [{"name": "main", "state": {"running": {}}}]});
+    object
+}
+
+fn service(service: &Service) -> Value {
+    json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"namespace": NAMESPACE, "name": service.name},
+        "spec": {"type": "ClusterIP", "clusterIP": service.addresses[0],
+            "clusterIPs": service.addresses}})
+}
+
+pub fn write(world: &World, path: &Path) {
+    let record = &world.record;
+    let version = if world.takes_over {
+        "v3.32.1"
+    } else {
+        "v3.30.2"
+    };
+    let mut items = vec![
+        json!({"apiVersion": GROUP.api_version(), "kind": "ClusterInformation",
+            "metadata": {"name": "default"},
+            "spec": {"calicoVersion": version, "clusterType": "k8s,kdd", "datastoreReady": true}}),
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}),
+    ];
+    items.extend(rows::<ConfigKind>(world));
+    items.extend(rows::<PoolKind>(world));
+    items.extend(rows::<ReservationKind>(world));
+    items.extend(rows::<BlockKind>(world));
+    items.extend(rows::<AffinityKind>(world));
+    items.extend(rows::<HandleKind>(world));
+    items.extend(record.nodes.iter().map(|each| node(record, each)));
+    items.extend(record.pods.iter().map(pod));
+    items.extend(record.services.iter().map(service));
+    let counts = COUNTED.map(|kind| {
+        let count = items.iter().filter(|item| item["kind"] == kind).count();
+        format!("{kind}={count}")
+    });
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": items,
+        "metadata": {"annotations": {"ipam-operator/objects": counts.join(",")}}});
+    std::fs::write(path, list.to_string()).expect("written");
+}
+
+/// Runs a command of `ipamctl` on a dump of the cluster, and returns its output and its notes.
+pub fn run_on_dump(world: &World, command: &[&str]) -> (String, String) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    write(world, file.path());
+    let now = rfc3339(world.now);
+    let mut args = [command, &["--from", name(&file)]].concat();
+    if command[0] != "adopt" {
+        args.extend(["--now", &now]);
+    }
+    let (output, notes, _) = run(&args);
+    (output, notes)
+}
+
+/// Does the same, and returns the JSON, or else what the program has printed instead.
+pub fn ask(world: &World, command: &[&str]) -> Result<Value, String> {
+    let (output, notes) = run_on_dump(world, &[command, &["-o", "json"]].concat());
+    serde_json::from_str(&output).map_err(|_| format!("{output}{notes}"))
+}
+
+pub fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}

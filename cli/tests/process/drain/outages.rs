@@ -1,0 +1,250 @@
+//! `drain` on dumps in which the plain steps would lead into an outage, or never end.
+
+use serde_json::{Value, json};
+
+use crate::drain::{
+    DRAIN, advice, commands, commands_with_probe, drained, enabled, is_in_doubt, is_kept_by, items,
+    owned,
+};
+use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::shell::NOW;
+use crate::support::simulated::listed;
+
+const POOL: &str = "ippools.crd.projectcalico.org/old";
+const RESTART: &str = "kubectl -n ns rollout restart deployment/web";
+
+/// Returns a CNI configuration as Calico's manifests have it, with a list of IPv4 pools.
+pub fn cni_config(pools: &str) -> String {
+    format!(r#"{{"plugins": [{{"mtu": __CNI_MTU__, "ipam": {{"ipv4_pools": {pools}}}}}]}}"#)
+}
+
+impl Cluster {
+    pub fn calico_config(self, pools: &str) -> Self {
+        let data = json!({"cni_network_config": cni_config(pools)});
+        self.core("ConfigMap", "calico-config")
+            .with(json!({"metadata": {"namespace": "kube-system"}, "data": data}))
+    }
+
+    pub fn attachment(self, pools: &str) -> Self {
+        self.core("NetworkAttachmentDefinition", "side").with(
+            json!({"apiVersion": "k8s.cni.cncf.io/v1", "metadata": {"namespace": "ns"},
+                "spec": {"config": cni_config(pools)}}),
+        )
+    }
+
+    pub fn service(self, name: &str, cluster_ip: &str) -> Self {
+        self.core("Service", name)
+            .with(json!({"metadata": {"namespace": "ns"}, "spec": {"clusterIP": cluster_ip}}))
+    }
+
+    pub fn load_balancer(self, annotation: &str, value: &str) -> Self {
+        let annotations = json!({format!("projectcalico.org/{annotation}"): value});
+        self.service("front", "10.96.0.9").with(
+            json!({"metadata": {"annotations": annotations}, "spec": {"type": "LoadBalancer"}}),
+        )
+    }
+}
+
+/// A cluster with one pod of a Deployment in the disabled pool.
+pub fn web() -> Cluster {
+    let owner = owned("apps/v1", "ReplicaSet", "web-7d9c");
+    drained().resident().with(owner)
+}
+
+/// Returns the part of a node with its condition `Ready`.
+pub fn ready(status: &str) -> Value {
+    json!({"status": {"conditions": [{"type": "Ready", "status": status}]}})
+}
+
+pub fn plan(cluster: &Cluster) -> Value {
+    listed(Some(cluster), DRAIN).0
+}
+
+/// Asserts that there are steps or commands with these texts, in this order.
+#[track_caller]
+pub fn assert_order(list: &Value, parts: &[&str]) {
+    let mut lines = items(&list["summary"]["steps"]).flat_map(|step| {
+        let commands = items(&step["commands"]);
+        [&step["description"]].into_iter().chain(commands)
+    });
+    for part in parts {
+        let is_found = lines.any(|line| text(line).contains(part));
+        assert!(is_found, "{part}: {list:#}");
+    }
+}
+
+pub fn way_back(list: &Value) -> Vec<&str> {
+    let steps = items(&list["summary"]["steps"]);
+    let commands = steps.flat_map(|step| items(&step["wayBack"]));
+    commands.map(text).collect()
+}
+
+#[test]
+fn a_cni_configuration_that_names_the_pool_is_changed_before_it_is_disabled() {
+    let edit = [
+        "kubectl -n kube-system edit configmap/calico-config",
+        "kubectl -n kube-system rollout restart daemonset/calico-node",
+        "kubectl -n kube-system rollout status daemonset/calico-node",
+    ];
+    for pools in [r#"["old"]"#, r#"["new", "10.0.0.0/27"]"#] {
+        let resident = "cni-configuration ConfigMap/calico-config";
+        is_kept_by(&drained().calico_config(pools), resident, &edit);
+        let list = plan(&enabled(web().calico_config(pools)));
+        assert_order(&list, &[edit[0], edit[2], "Disable the pool", RESTART]);
+    }
+    is_kept_by(
+        &drained().attachment(r#"["old"]"#),
+        "cni-configuration NetworkAttachmentDefinition/side",
+        &["kubectl -n ns edit network-attachment-definitions.k8s.cni.cncf.io/side"],
+    );
+    let others = drained().calico_config("[]").attachment(r#"["new"]"#);
+    assert_eq!(plan(&others)["summary"]["verdict"], "safe");
+    let unclear = drained().calico_config("__POOLS__");
+    is_in_doubt(&unclear, DRAIN, "kube-system/calico-config");
+}
+
+#[test]
+fn an_unseen_cni_configuration_is_told_of_before_the_pool_is_disabled() {
+    let warning = "Check that no CNI configuration names the pool";
+    assert_order(&plan(&enabled(web())), &[warning, "Disable the pool"]);
+    let seen = plan(&enabled(web().calico_config("[]")));
+    assert!(!advice(&seen).concat().contains(warning), "{seen:#}");
+}
+
+#[test]
+fn one_new_pod_starts_before_any_is_replaced() {
+    let run = "kubectl -n ns run ipamctl-probe";
+    let wait = "kubectl -n ns wait pod/ipamctl-probe";
+    let list = plan(&enabled(web()));
+    assert_order(&list, &["Disable the pool", run, wait, RESTART]);
+    let enable =
+        format!(r#"kubectl patch {POOL} --type merge -p '{{"spec":{{"disabled":false}}}}'"#);
+    assert_eq!(way_back(&list)[0], enable);
+
+    let template = annotated("ipv4pools", r#"["old"]"#);
+    let closed = web().workload("apps/v1", "Deployment", "api", template);
+    assert_order(&plan(&closed), &[wait, "patch deployment/api", RESTART]);
+
+    // An annotation overrides the CNI configuration, so a pod of this namespace would prove nothing.
+    let pinned = web().change("Namespace", annotated("ipv4pools", r#"["new"]"#));
+    assert_order(&plan(&pinned), &["kubectl -n other run ipamctl-probe"]);
+}
+
+#[test]
+fn nothing_is_disabled_or_restarted_while_pods_hang() {
+    let since = |time: &str| json!({"metadata": {"creationTimestamp": time}});
+    let hanging = || {
+        web()
+            .waiting("try", "a")
+            .with(since("2020-01-01T00:00:00Z"))
+    };
+    for (cluster, ways_back) in [(hanging(), 1), (enabled(hanging()), 0)] {
+        let list = plan(&cluster);
+        assert_eq!(commands_with_probe(&list), ["ipamctl stuck"], "{list:#}");
+        assert!(advice(&list)[0].starts_with("Pod ns/try has"), "{list:#}");
+        assert_eq!(way_back(&list).len(), ways_back, "{list:#}");
+    }
+    for explained in [
+        hanging().with(since(NOW)),
+        hanging().with(annotated("ipv4pools", r#"["old"]"#)),
+        hanging().with(annotated("ipv4pools", r#"["typo"]"#)),
+        (hanging().with(json!({"spec": {"nodeName": "dead"}})))
+            .node("dead")
+            .with(ready("Unknown")),
+    ] {
+        assert_order(&plan(&explained), &[RESTART]);
+    }
+}
+
+#[test]
+fn an_entry_in_the_installation_is_changed_as_its_release_needs_before_the_deletion() {
+    let edit = "kubectl edit installation.operator.tigera.io/default";
+    let delete = format!("kubectl delete {POOL}");
+    for (version, says) in [
+        ("v3.26.5", "replace it there by 10.1.0.0/28"),
+        ("v3.27.4", "Never remove the entry"),
+        ("master", "Never remove the entry"),
+        ("v3.28.0", "remove the entry first"),
+    ] {
+        let spec = json!({"calicoVersion": version, "clusterType": "k8s,operator,kdd"});
+        let list = plan(&drained().change("ClusterInformation", json!({ "spec": spec })));
+        assert_order(&list, &[says, edit, &delete]);
+    }
+}
+
+/// A cluster whose disabled and empty pool `only6` is the last of its family.
+pub fn last_of_its_family() -> Cluster {
+    let cluster = drained().pool("only6", "fd00::/120");
+    cluster.with(json!({"spec": {"disabled": true}}))
+}
+
+#[test]
+fn default_pools_are_switched_off_before_the_last_pool_of_a_family_is_deleted() {
+    let drain = "drain only6 --skip-templates";
+    let (list, _) = listed(Some(&last_of_its_family()), drain);
+    let set = "kubectl -n kube-system set env daemonset/calico-node NO_DEFAULT_POOLS=true \
+               CALICO_IPV4POOL_CIDR- CALICO_IPV6POOL_CIDR-";
+    assert_order(&list, &[set, "rollout status", "kubectl delete"]);
+
+    let sibling = last_of_its_family().pool("other6", "fd01::/120");
+    let sibling = sibling.with(json!({"spec": {"disabled": true}}));
+    assert_eq!(commands(&listed(Some(&sibling), drain).0).len(), 1);
+}
+
+#[test]
+fn services_that_request_the_pool_keep_it() {
+    for (annotation, value) in [
+        ("ipv4pools", r#"["old", "new"]"#),
+        ("ipv4pools", r#"["10.0.0.0/27"]"#),
+        ("loadBalancerIPs", r#"["10.0.0.9"]"#),
+    ] {
+        let cluster = drained().load_balancer(annotation, value);
+        is_kept_by(&cluster, "service-annotation Service/front", &[]);
+        let internal = cluster.with(json!({"spec": {"type": "ClusterIP"}}));
+        assert_eq!(plan(&internal)["summary"]["verdict"], "safe");
+    }
+}
+
+#[test]
+fn a_pool_for_load_balancers_needs_all_services_with_their_annotations() {
+    let pool = drained().change("IPPool", json!({"spec": {"allowedUses": ["LoadBalancer"]}}));
+    is_in_doubt(&pool, DRAIN, "may lack Services");
+    let all = pool.service("dns", "10.96.0.10");
+    let all = all.with(json!({"metadata": {"namespace": "other"}}));
+    let all = all.load_balancer("ipv4pools", r#"["new"]"#);
+    assert_eq!(plan(&all)["summary"]["verdict"], "safe");
+    // As an earlier release of `collect` wrote it.
+    let stripped = json!({"metadata": {"annotations": null}, "spec": {"clusterIP": null}});
+    is_in_doubt(&all.with(stripped), DRAIN, "or their annotations");
+}
+
+#[test]
+fn an_address_that_is_requested_on_a_secondary_network_keeps_the_pool() {
+    let networks = r#"[{"name": "side", "ips": ["10.0.0.9/27"]}]"#;
+    let request = json!({"metadata": {"annotations": {"k8s.v1.cni.cncf.io/networks": networks}}});
+    let pod = drained().starting("x", "a").with(request.clone());
+    is_kept_by(&pod, "fixed-address Pod/x", &[]);
+    let idle = drained().workload("apps/v1", "StatefulSet", "s", request);
+    is_kept_by(&idle, "fixed-address StatefulSet/s", &[]);
+}
+
+#[test]
+fn nothing_waits_for_a_node_that_is_not_ready() {
+    let deleted = || web().with(json!({"metadata": {"deletionTimestamp": NOW}}));
+    let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
+    let tunnel = drained().block("10.0.0.0/29", "a", &[tunnel]);
+    for cluster in [web(), deleted(), tunnel] {
+        let dead = cluster.change("Node", ready("Unknown"));
+        is_kept_by(&dead, "node-not-ready Node/", &[]);
+    }
+    let alive = deleted().change("Node", ready("True"));
+    is_kept_by(&alive, "terminating Deployment/web", &[]);
+
+    // The rollout of a StatefulSet would stop at its pod on the dead node.
+    let db = || owned("apps/v1", "StatefulSet", "db");
+    let cluster = drained().resident().with(db());
+    let cluster = cluster.node("dead").with(ready("Unknown"));
+    let list = plan(&cluster.pod("db-1", "dead", "10.0.0.20").with(db()));
+    assert_eq!(commands(&list), [""; 0], "{list:#}");
+    assert!(advice(&list)[0].contains("(node-not-ready)"), "{list:#}");
+}

@@ -1,0 +1,187 @@
+//! Where the plan of `drain` has to stop or to ask, and that it goes on once its advice is followed.
+
+use serde_json::{Value, json};
+
+use crate::drain::outages::{assert_order, last_of_its_family, plan, ready, way_back, web};
+use crate::drain::{
+    DRAIN, advice, commands, commands_with_probe, drained, enabled, items, only_reserves, owned,
+};
+use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::simulated::listed;
+
+const NOT_READY: &str = "node dead is not ready";
+const DISABLE: &str = "Disable the pool";
+
+impl Cluster {
+    fn dead_node(self) -> Self {
+        self.node("dead").with(ready("Unknown"))
+    }
+
+    fn repaired(mut self) -> Self {
+        for object in &mut self.0 {
+            if object["kind"] == "Node" {
+                object["status"] = ready("True")["status"].clone();
+            }
+        }
+        self
+    }
+
+    /// Sets fields in the specification of the last object.
+    fn with_spec(self, spec: Value) -> Self {
+        self.with(json!({ "spec": spec }))
+    }
+}
+
+/// Asserts that one step has all of these texts.
+#[track_caller]
+fn assert_step(list: &Value, parts: &[&str]) {
+    let has_all = |step: &&str| parts.iter().all(|part| step.contains(part));
+    assert!(advice(list).iter().any(has_all), "{parts:?}: {list:#}");
+}
+
+#[test]
+fn nothing_relies_on_a_change_of_calico_config_that_cannot_reach_the_nodes() {
+    let closed = web().calico_config(r#"["old"]"#).dead_node();
+    let open = enabled(closed.clone());
+    for (cluster, ways_back) in [(&open, 0), (&closed, 1)] {
+        let list = plan(cluster);
+        assert_eq!(commands_with_probe(&list), [""; 0], "{list:#}");
+        assert_step(&list, &["calico-config", NOT_READY]);
+        assert_eq!(way_back(&list).len(), ways_back, "{list:#}");
+    }
+    let secondary = plan(&open.clone().attachment(r#"["old"]"#));
+    let edit = "kubectl -n ns edit network-attachment-definitions.k8s.cni.cncf.io/side";
+    assert_eq!(commands_with_probe(&secondary), [edit]);
+
+    let goes_on = ["edit configmap/calico-config", "rollout status", DISABLE];
+    assert_order(&plan(&open.clone().repaired()), &goes_on);
+    let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
+    assert_order(&plan(&open.with(windows)), &goes_on);
+}
+
+#[test]
+fn the_rollout_of_calico_config_is_told_of_before_the_pool_is_disabled() {
+    let warning = "counts only once the rollout of calico-node has ended";
+    for pools in ["[]", r#"["old"]"#] {
+        let list = plan(&enabled(web().calico_config(pools)));
+        assert_order(&list, &[warning, DISABLE]);
+    }
+    let edited = enabled(web().calico_config("[]").dead_node());
+    assert_step(&plan(&edited), &[warning, NOT_READY]);
+    assert!(!advice(&plan(&enabled(web()))).concat().contains(warning));
+}
+
+#[test]
+fn the_last_pool_of_a_family_stays_while_calico_node_cannot_roll_out() {
+    let drain = "drain only6 --skip-templates";
+    let cluster = last_of_its_family().dead_node();
+    let (list, code) = listed(Some(&cluster), drain);
+    assert_eq!((commands(&list), code), (vec![], 0), "{list:#}");
+    assert_step(&list, &["default pool", NOT_READY]);
+
+    let (list, _) = listed(Some(&cluster.repaired()), drain);
+    assert_order(&list, &["set env", "rollout status", "kubectl delete"]);
+}
+
+#[test]
+fn tunnels_are_not_left_to_a_rollout_that_cannot_end() {
+    let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
+    let list = plan(&drained().block("10.0.0.0/29", "a", &[tunnel]).dead_node());
+    assert_eq!(commands(&list), [""; 0], "{list:#}");
+    assert_step(&list, &["(tunnel)", NOT_READY, "delete its pods"]);
+}
+
+#[test]
+fn a_workload_whose_rollout_cannot_end_has_a_step() {
+    for (kind, way_on) in [
+        ("DaemonSet", "Or delete its pods on the other nodes"),
+        ("StatefulSet", "Do not delete its other pods"),
+    ] {
+        let owner = || owned("apps/v1", kind, "db");
+        let stalled = |running: Cluster| running.dead_node().starting("y", "dead").with(owner());
+        let running = drained().resident().with(owner());
+        let says = [&format!("{kind} ns/db"), NOT_READY, "Repair", way_on];
+
+        let cluster = stalled(running.clone());
+        let list = plan(&cluster);
+        assert_eq!(commands(&list), [""; 0], "{list:#}");
+        assert_step(&list, &says);
+        assert_order(&plan(&cluster.repaired()), &["rollout restart"]);
+
+        let names_pool = || annotated("ipv4pools", r#"["old"]"#);
+        let pinned = stalled(running.with(names_pool()));
+        let template = pinned.clone().workload("apps/v1", kind, "db", names_pool());
+        assert_step(&plan(&template), &says);
+        let patched = pinned.workload("apps/v1", kind, "db", json!({}));
+        assert_step(&plan(&patched), &says[..3]);
+    }
+}
+
+#[test]
+fn the_pools_to_which_tunnels_and_load_balancers_move_are_audited() {
+    let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
+    let balancer = json!({"namespace": "ns", "service": "s", "type": "LoadBalancer"});
+    let addresses = json!([{"type": "InternalIP", "address": "192.0.2.11"}]);
+    for (purpose, owner) in [("Tunnel", tunnel), ("LoadBalancer", balancer)] {
+        let only_pods = enabled(web())
+            .change("Node", json!({"status": { "addresses": addresses }}))
+            .pool("wide", "192.0.2.0/24")
+            .with_spec(json!({"allowedUses": [purpose], "ipipMode": "Always"}));
+        assert_order(&plan(&only_pods), &[DISABLE]);
+
+        let cluster = only_pods.block("10.0.0.8/29", "a", &[owner]);
+        let list = plan(&cluster);
+        let findings = items(&list["summary"]["room"]["findings"]);
+        let kinds = Vec::from_iter(findings.map(|finding| text(&finding["kind"])));
+        assert_eq!(kinds, ["pool-contains-nodes"], "{list:#}");
+        only_reserves(&list, "192.0.2.11");
+        assert_order(&plan(&cluster.reserve("192.0.2.8/29")), &[DISABLE]);
+    }
+}
+
+/// A cluster of the Tigera operator before v3.28, with one pod in the pool `new`.
+fn old_installation() -> Cluster {
+    let spec = json!({"calicoVersion": "v3.27.3", "clusterType": "k8s,operator,kdd"});
+    drained().change("ClusterInformation", json!({ "spec": spec }))
+}
+
+#[test]
+fn the_pool_that_serves_the_pods_takes_over_the_entry_in_the_installation() {
+    let idle = old_installation().pool("egress", "10.9.0.0/28");
+    let unselected = idle.clone().with_spec(json!({"nodeSelector": "!all()"}));
+    for cluster in [idle, unselected.used("10.9.0.0/29", "a", 2)] {
+        let replace = "replace it there by 10.1.0.0/28";
+        assert_order(&plan(&cluster), &[replace, "kubectl delete"]);
+    }
+}
+
+#[test]
+fn an_unclear_successor_in_the_installation_is_asked_for() {
+    let egress = || old_installation().pool("egress", "10.9.0.0/28");
+    let tie = egress().used("10.9.0.0/29", "a", 1);
+    let unselected = egress().with_spec(json!({"nodeSelector": "!all()"}));
+    let last = old_installation().pool("only6", "fd00::/120");
+    let last = last.with_spec(json!({"disabled": true}));
+    for (cluster, command) in [
+        (&tie, DRAIN),
+        (&unselected, "drain old --skip-templates --to egress"),
+        (&last, "drain only6 --skip-templates"),
+    ] {
+        let (list, code) = listed(Some(cluster), command);
+        assert_eq!((commands(&list), code), (vec![], 0), "{list:#}");
+        assert_step(&list, &["--to", "Never remove the entry"]);
+    }
+    let (list, _) = listed(Some(&tie), &format!("{DRAIN} --to new"));
+    assert_order(&list, &["by 10.1.0.0/28", "kubectl delete"]);
+}
+
+#[test]
+fn the_deletion_waits_for_pods_that_hang() {
+    let since = json!({"metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"}});
+    let (list, code) = listed(Some(&drained().waiting("try", "a").with(since)), DRAIN);
+    assert_eq!((text(&list["summary"]["verdict"]), code), ("safe", 0));
+    let wait = "Do not delete the pool until these pods run, are gone, or are known to wait for \
+                something else";
+    assert!(advice(&list)[0].contains(wait), "{list:#}");
+    assert_eq!(way_back(&list).len(), 1, "{list:#}");
+}
