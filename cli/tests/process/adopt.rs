@@ -9,9 +9,10 @@ use ipam::model::{AffinityKind, AffinitySelection, BlockKind, HandleKind};
 use ipam::{AutoAssign, Freshness, HandleId, Ipam, SystemClock, Table, Use};
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, remove};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::lab::{Lab, PODS, add_pod, container};
 use crate::support::shell::{answered, dump, name, run, session};
 

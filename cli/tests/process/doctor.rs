@@ -12,11 +12,14 @@ mod rows;
 mod screen;
 mod tried_steps;
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::fixtures::{full, roomy, waiting_for_host_local, with_operator, young};
+use crate::support::fixtures::{
+    SandboxEvents as _, full, roomy, waiting_for_host_local, with_operator, young,
+};
 use crate::support::sandbox_errors::{ADDRESS_TAKEN, POOL_FULL, of_calico};
 use crate::support::shell::{NOW, dump, golden, name, run, session};
 

@@ -7,9 +7,10 @@ mod planned_pools;
 mod races;
 mod stops;
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::text;
 use crate::support::shell::{NOW, dump, golden, name, run, session};
 use crate::support::simulated::{listed, refuses};
 
@@ -43,21 +44,28 @@ fn owner(pod: &str) -> Value {
     json!({"namespace": "ns", "pod": pod, "node": "a"})
 }
 
-impl Cluster {
+/// The workloads of a cluster whose pool is drained.
+pub trait Workloads {
     /// Adds a pod with the first address of the pool `old`.
-    pub fn resident(self) -> Self {
+    fn resident(self) -> Self;
+    /// Adds a pod that is just starting, and so does not hang.
+    fn starting(self, name: &str, node: &str) -> Self;
+    /// Adds a workload without pods.
+    fn workload(self, version: &str, kind: &str, name: &str, template: Value) -> Self;
+}
+
+impl Workloads for Cluster {
+    fn resident(self) -> Self {
         let cluster = self.block("10.0.0.0/29", "a", &[owner("x")]);
         cluster.pod("x", "a", "10.0.0.0")
     }
 
-    /// Adds a pod that is just starting, and so does not hang.
-    pub fn starting(self, name: &str, node: &str) -> Self {
+    fn starting(self, name: &str, node: &str) -> Self {
         self.waiting(name, node)
             .with(json!({"metadata": {"creationTimestamp": NOW}}))
     }
 
-    /// Adds a workload without pods.
-    pub fn workload(self, version: &str, kind: &str, name: &str, template: Value) -> Self {
+    fn workload(self, version: &str, kind: &str, name: &str, template: Value) -> Self {
         let spec = match kind {
             "CronJob" => json!({"jobTemplate": {"spec": {"template": template}}}),
             _ => json!({ "template": template }),

@@ -8,9 +8,10 @@ use ipam_operator::clocks::Now;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::http::explain::explain;
 use ipam_operator::operator::session::Session;
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::text;
 use crate::support::fixtures::{config, of_pod, two_pools};
 use crate::support::lab::{Lab, lab};
 use crate::support::schema::assert_described;

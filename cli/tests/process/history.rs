@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 use chrono::TimeDelta;
 use ipam::Time;
 use ipam_inspect::tenancy::{Ended, Event, Line, LineId, Marker, MarkerKind, Tenancy};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::Cluster;
 use crate::support::shell::{dump, folder, golden, ipamctl, name, result, run, session};
 
 const DUMPED: &str = "2026-12-22T15:00:00Z";

@@ -12,11 +12,12 @@ use chrono::TimeDelta;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::Time;
 use ipam_tests::control_plane::{create, create_namespace, remove};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::task::JoinSet;
 
-use crate::support::cluster::{Cluster, on_dump};
+use crate::support::cluster::on_dump;
 use crate::support::fixtures::{config, of_pod, of_tunnel, two_pools};
 use crate::support::lab::{Lab, lab};
 use crate::support::proxy::{Server, serve};

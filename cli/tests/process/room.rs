@@ -1,9 +1,10 @@
 //! The room of nodes and pools.
 
 use ipam_tests::golden::golden_tables;
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::shell::{GROUPS, NOW, dump, golden, ipamctl, name, result, session};
 
 /// Returns a pool of four blocks, of which node `a` has filled one, and `b` has begun another.

@@ -1,8 +1,9 @@
 //! `simulate`, on small clusters and without one. The expected figures are counted by hand.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::text;
 use crate::support::simulated::{listed, ran, refuses};
 
 /// A pool of four blocks of eight addresses, of which two nodes use six and two.

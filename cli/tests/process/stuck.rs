@@ -2,9 +2,10 @@
 
 mod sandboxes;
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 
 const FREE: &str = "IPAM has free addresses";
 const STRICT: &str = "strict affinity";

@@ -1,6 +1,8 @@
 //! An in-memory cluster for tests of the library. It needs no other part of the product.
 
+pub mod cluster;
 pub mod faulty;
+pub mod objects;
 pub mod speed;
 
 use std::cell::Cell;

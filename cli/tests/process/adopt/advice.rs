@@ -1,8 +1,9 @@
 //! All commands give the same advice for an address without an allocation, and it ends the problem.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, items, text};
+use crate::support::cluster::{items, text};
 use crate::support::diagnosed::Diagnosed;
 
 /// The address of the pod in question, which lies in the pod CIDR of its node `b`.

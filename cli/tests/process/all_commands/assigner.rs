@@ -2,11 +2,12 @@
 
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::fixtures::with_operator;
+use crate::support::fixtures::{SandboxEvents as _, with_operator};
 use crate::support::lab::Lab;
 use crate::support::shell::{answered, dump, name, run};
 
@@ -36,16 +37,15 @@ fn ambiguous() -> Cluster {
         .block("10.0.9.0/29", "a", &[owner])
 }
 
-impl Cluster {
-    /// Adds a `calico-config` with this type of IPAM.
-    pub fn configured(self, ipam: &str) -> Self {
-        let config =
-            format!(r#"{{"plugins": [{{"mtu": __CNI_MTU__, "ipam": {{"type": "{ipam}"}}}}]}}"#);
-        self.core("ConfigMap", "calico-config")
-            .with(json!({"metadata": {"namespace": "kube-system"},
-                "data": {"cni_network_config": config}}))
-    }
+/// Signs of who assigns the addresses.
+pub trait Evidence {
+    fn with_affinity(self, cidr: &str, state: &str) -> Self;
+    fn with_handle_of(self, cidr: &str) -> Self;
+    fn with_tunnel_at(self, ip: &str) -> Self;
+    fn of_type(self, words: &str) -> Self;
+}
 
+impl Evidence for Cluster {
     fn with_affinity(self, cidr: &str, state: &str) -> Self {
         let spec = json!({"cidr": cidr, "node": "a", "state": state, "deleted": "false"});
         let name = format!("a-{}", cidr.replace(['.', '/'], "-"));

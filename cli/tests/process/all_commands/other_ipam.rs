@@ -2,9 +2,10 @@
 
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::lab::Lab;
 use crate::support::shell::{dump, name, run};
 

@@ -1,8 +1,9 @@
 //! The one block of a Windows node, in every command that counts addresses.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::simulated::listed;
 
 const SINGLE_BLOCK: &str = "a Windows node gets only one block";

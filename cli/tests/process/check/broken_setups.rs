@@ -1,9 +1,10 @@
 //! Broken nodes, other plugins, missing pools and pools that namespaces name: what `check` and
 //! `room` find, and that it is gone once their advice is followed.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::shell::{NOW, dump, name, run};
 
 const LONG_AGO: &str = "2026-01-01T00:00:00Z";

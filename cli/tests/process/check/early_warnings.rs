@@ -1,9 +1,10 @@
 //! What `check` and `show --node` say about problems that have not hurt yet, and about the addresses
 //! of load balancers.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 
 /// Returns a cluster whose two blocks belong to the nodes a and b; that of b has `pods` pods.
 fn two_blocks(version: &str, pods: usize) -> Cluster {

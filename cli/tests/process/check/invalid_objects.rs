@@ -1,36 +1,18 @@
 //! Dumps with a certain problem, and what `check` says about it.
 
+use ipam_tests::lab::cluster::Cluster;
+use ipam_tests::lab::objects::{calico, node, pod};
 use serde_json::{Value, json};
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::Examined as _;
 use crate::support::shell::{NOW, dump, name, run};
-
-fn object(kind: &str, name: &str, spec: Value) -> Value {
-    json!({
-        "apiVersion": "crd.projectcalico.org/v1", "kind": kind, "metadata": { "name": name },
-        "spec": spec,
-    })
-}
 
 fn block(allocations: Value, unallocated: Value, attributes: Value) -> Value {
     let spec = json!({
         "cidr": "10.0.0.0/30", "affinity": "host:n", "strictAffinity": false, "deleted": false,
         "allocations": allocations, "unallocated": unallocated, "attributes": attributes,
     });
-    object("IPAMBlock", "10-0-0-0-30", spec)
-}
-
-fn pod(name: &str, ips: &[&str]) -> Value {
-    let all: Vec<Value> = ips.iter().map(|ip| json!({ "ip": ip })).collect();
-    json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "ns", "name": name},
-        "spec": {"nodeName": "n"},
-        "status": {"phase": "Running", "podIP": ips[0], "podIPs": all},
-    })
-}
-
-fn node(name: &str, annotations: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "annotations": annotations}})
+    calico("IPAMBlock", "10-0-0-0-30", spec)
 }
 
 /// Returns the output of `check` with all addresses, and the kind of each problem by object.
@@ -131,7 +113,7 @@ fn invalid_blocks_are_reported() {
 fn users_of_addresses_are_compared_with_the_allocations() {
     let entry = |handle: &str, owner: Value| json!({ "handle_id": handle, "secondary": owner });
     let (text, kinds) = checked(&[
-        object(
+        calico(
             "IPPool",
             "pool",
             json!({"cidr": "10.0.0.0/24", "blockSize": 30}),
@@ -153,10 +135,10 @@ fn users_of_addresses_are_compared_with_the_allocations() {
             ]),
         ),
         node("n", json!({})),
-        pod("unallocated", &["10.0.0.9"]),
-        pod("outside", &["192.0.2.9"]),
-        pod("first", &["10.0.0.10"]),
-        pod("second", &["10.0.0.10"]),
+        pod("ns", "unallocated", "n", &["10.0.0.9"]),
+        pod("ns", "outside", "n", &["192.0.2.9"]),
+        pod("ns", "first", "n", &["10.0.0.10"]),
+        pod("ns", "second", "n", &["10.0.0.10"]),
         json!({"apiVersion": "kubevirt.io/v1", "kind": "VirtualMachine",
             "metadata": {"namespace": "ns", "name": "stopped"}}),
     ]);
@@ -239,7 +221,7 @@ fn a_pod_whose_sandbox_keeps_failing_is_named() {
     let annotations = json!({"cni.projectcalico.org/containerID": id(3),
         "cni.projectcalico.org/podIP": "10.0.0.2/32"});
     let file = dump(&[
-        object(
+        calico(
             "IPPool",
             "p",
             json!({"cidr": "10.0.0.0/24", "blockSize": 30}),

@@ -1,8 +1,9 @@
 //! Who counts as a user of an address, and who as its owner.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, items, text};
+use crate::support::cluster::{Examined as _, items, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::roomy;
 use crate::support::shell::NOW;

@@ -1,8 +1,8 @@
 //! How `check` lays out its result, and whose remedies it gives.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
-use crate::support::cluster::Cluster;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::shell::{GROUPS, NOW, dump, ipamctl, name, result};
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use http::Method;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::ControlPlane;
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use ipam_tests::proxy::{Proxy, Spoil};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated};
 use crate::support::lab::Lab;
 use crate::support::roles::lister;
 use crate::support::shell::{NOTE, NOW, dump, golden, ipamctl, name, result};

@@ -1,8 +1,8 @@
 //! Calico's own controller is a part of the forecast.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::Cluster;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{not_ready, of_pod, two_pools, with_operator};
 use crate::support::shell::{NOW, dump, name, run, words};
@@ -27,8 +27,13 @@ fn leaking(time: &str) -> Cluster {
     two_pools().block("10.1.0.0/29", "a", &[allocated("db", "a", time)])
 }
 
-impl Cluster {
+/// Calico's controller in a cluster.
+pub trait Controller {
     /// Adds Calico's controller. Its pod is the last object.
+    fn with_controller(self, grace: &str) -> Self;
+}
+
+impl Controller for Cluster {
     fn with_controller(self, grace: &str) -> Self {
         let spec = json!({"controllers": {"node": {"leakGracePeriod": grace}}});
         self.calico("KubeControllersConfiguration", "default", spec)

@@ -11,11 +11,11 @@ mod user;
 use futures::future::LocalBoxFuture;
 use http::Method;
 use ipam_tests::cluster::faults::PluginFault;
+use ipam_tests::lab::cluster::annotated;
 use ipam_tests::say;
 use serde_json::json;
 
 use self::stage::{DEPLOYMENTS, Plane, STATEFUL_SETS, Stage, USERS_RANGE, template};
-use crate::support::cluster::annotated;
 
 /// Stages an incident, follows the advice, and checks the result.
 type Incident = for<'a> fn(&'a Stage<'a>) -> LocalBoxFuture<'a, ()>;

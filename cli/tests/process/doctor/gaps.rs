@@ -3,11 +3,12 @@
 
 use axum::Router;
 use http::{StatusCode, Uri};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::fixtures::{roomy, waiting_for_host_local, with_operator};
+use crate::support::fixtures::{SandboxEvents as _, roomy, waiting_for_host_local, with_operator};
 use crate::support::served::{response, run_against};
 
 /// Returns the areas that are not checked, except the operator, which a dump never shows.

@@ -3,9 +3,10 @@
 use chrono::{SubsecRound as _, TimeDelta};
 use ipam::{Clock as _, SystemClock};
 use ipam_objects::text::to_rfc3339;
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, annotated};
+use crate::support::cluster::Examined as _;
 use crate::support::fixtures::{of_pod, two_pools};
 use crate::support::lab::lab;
 use crate::support::shell::{NOW, dump, name, run, words};

@@ -8,7 +8,7 @@ use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{create, create_namespace, get, remove, tool};
 use serde_json::{Value, json};
 
-use crate::support::cluster::text;
+use crate::support::cluster;
 use crate::support::fixtures::full;
 use crate::support::kubelet;
 use crate::support::lab::{Lab, lab};
@@ -157,13 +157,13 @@ fn problems(lab: &Lab) -> BTreeMap<String, Value> {
     let (text, errors, _) = result(&ipamctl(&args).output().expect("runs"));
     let list: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{errors}"));
     let all = list["items"][0]["problems"].as_array().expect("a list");
-    let by_kind = |problem: &Value| (text(&problem["kind"]).into(), problem.clone());
+    let by_kind = |problem: &Value| (cluster::text(&problem["kind"]).into(), problem.clone());
     all.iter().map(by_kind).collect()
 }
 
 /// Runs the command of the first step of a problem.
 fn follow(lab: &Lab, problem: &Value) {
-    let line = text(&problem["steps"][0]["command"]);
+    let line = cluster::text(&problem["steps"][0]["command"]);
     let args = line.strip_prefix("kubectl ").expect("kubectl");
     let mut kubectl = Command::new(tool("kubectl"));
     kubectl.args(args.split(' '));

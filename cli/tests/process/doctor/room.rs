@@ -1,9 +1,10 @@
 //! The remedies of `doctor` for a lack of room. Each is applied to the dump, which must then be
 //! without a shortage.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy, with_operator};
 use crate::support::simulated::{pool_of, with_pool_at};

@@ -1,8 +1,8 @@
 //! The state of each row of `doctor` agrees with its figures.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::Cluster;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy};
 use crate::support::simulated::with_pool_at;

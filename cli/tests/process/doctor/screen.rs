@@ -1,8 +1,8 @@
 //! The screen of `doctor` adds up, and each of its lines can be understood.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
-use crate::support::cluster::Cluster;
 use crate::support::fixtures::roomy;
 use crate::support::shell::{GROUPS, NOW, dump, name, run, words};
 

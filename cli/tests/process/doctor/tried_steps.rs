@@ -1,8 +1,9 @@
 //! Steps that change pools, reservations or settings, in clusters where the obvious one does harm.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy};
 use crate::support::shell::{NOW, dump, name, run};

@@ -11,11 +11,12 @@ use ipam_tests::cluster::TestCluster;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::faults::PluginFault;
 use ipam_tests::control_plane::tool;
+use ipam_tests::lab::cluster::annotated;
 use serde_json::{Value, json};
 
 use crate::drain::outages::{cni_config, last_of_its_family};
 use crate::drain::{commands, commands_with_probe, items};
-use crate::support::cluster::{annotated, text};
+use crate::support::cluster::text;
 use crate::support::shell::{folder, result};
 
 const OLD: &str = "10.2.0.0/27";

@@ -1,12 +1,13 @@
 //! `drain` on dumps in which the plain steps would lead into an outage, or never end.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use crate::drain::{
-    DRAIN, advice, commands, commands_with_probe, drained, enabled, is_in_doubt, is_kept_by, items,
-    owned,
+    DRAIN, Workloads as _, advice, commands, commands_with_probe, drained, enabled, is_in_doubt,
+    is_kept_by, items, owned,
 };
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::text;
 use crate::support::shell::NOW;
 use crate::support::simulated::listed;
 
@@ -18,29 +19,23 @@ pub fn cni_config(pools: &str) -> String {
     format!(r#"{{"plugins": [{{"mtu": __CNI_MTU__, "ipam": {{"ipv4_pools": {pools}}}}}]}}"#)
 }
 
-impl Cluster {
-    pub fn calico_config(self, pools: &str) -> Self {
+/// What can name a pool, or use its addresses.
+pub trait PoolUsers {
+    fn calico_config(self, pools: &str) -> Self;
+    fn attachment(self, pools: &str) -> Self;
+}
+
+impl PoolUsers for Cluster {
+    fn calico_config(self, pools: &str) -> Self {
         let data = json!({"cni_network_config": cni_config(pools)});
         self.core("ConfigMap", "calico-config")
             .with(json!({"metadata": {"namespace": "kube-system"}, "data": data}))
     }
 
-    pub fn attachment(self, pools: &str) -> Self {
+    fn attachment(self, pools: &str) -> Self {
         self.core("NetworkAttachmentDefinition", "side").with(
             json!({"apiVersion": "k8s.cni.cncf.io/v1", "metadata": {"namespace": "ns"},
                 "spec": {"config": cni_config(pools)}}),
-        )
-    }
-
-    pub fn service(self, name: &str, cluster_ip: &str) -> Self {
-        self.core("Service", name)
-            .with(json!({"metadata": {"namespace": "ns"}, "spec": {"clusterIP": cluster_ip}}))
-    }
-
-    pub fn load_balancer(self, annotation: &str, value: &str) -> Self {
-        let annotations = json!({format!("projectcalico.org/{annotation}"): value});
-        self.service("front", "10.96.0.9").with(
-            json!({"metadata": {"annotations": annotations}, "spec": {"type": "LoadBalancer"}}),
         )
     }
 }

@@ -3,10 +3,12 @@
 
 use axum::Router;
 use http::{StatusCode, Uri};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::drain::items;
-use crate::support::cluster::{Cluster, text};
+use crate::drain::outages::PoolUsers as _;
+use crate::drain::{Workloads as _, items};
+use crate::support::cluster::text;
 use crate::support::served::{quiet, response, run_against};
 use crate::support::shell::{folder, run};
 

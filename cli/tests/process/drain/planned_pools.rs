@@ -1,11 +1,12 @@
 //! Pools over the addresses of nodes and Services: `check` finds them, and `drain` and `simulate`
 //! find them before pods move there.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
 use crate::drain::outages::web;
 use crate::drain::{DRAIN, advice, commands, enabled, items, only_reserves};
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::simulated::listed;
 
 fn node_at(cluster: Cluster, ip: &str) -> Cluster {

@@ -10,11 +10,12 @@ use std::time::Duration;
 use axum::Router;
 use http::Uri;
 use ipam::MonotonicClock;
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::drain::drained;
-use crate::support::cluster::{Cluster, text};
+use crate::drain::{Workloads as _, drained};
+use crate::support::cluster::text;
 use crate::support::served::{quiet, response, run_against};
 
 /// Runs `drain` on a cluster in which a pod starts in the pool, just before a list of blocks for

@@ -1,18 +1,28 @@
 //! Where the plan of `drain` has to stop or to ask, and that it goes on once its advice is followed.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::drain::outages::{assert_order, last_of_its_family, plan, ready, way_back, web};
-use crate::drain::{
-    DRAIN, advice, commands, commands_with_probe, drained, enabled, items, only_reserves, owned,
+use crate::drain::outages::{
+    PoolUsers as _, assert_order, last_of_its_family, plan, ready, way_back, web,
 };
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::drain::{
+    DRAIN, Workloads as _, advice, commands, commands_with_probe, drained, enabled, items,
+    only_reserves, owned,
+};
+use crate::support::cluster::text;
 use crate::support::simulated::listed;
 
 const NOT_READY: &str = "node dead is not ready";
 const DISABLE: &str = "Disable the pool";
 
-impl Cluster {
+/// A node that does not respond, and its repair.
+pub trait DeadNode {
+    fn dead_node(self) -> Self;
+    fn repaired(self) -> Self;
+}
+
+impl DeadNode for Cluster {
     fn dead_node(self) -> Self {
         self.node("dead").with(ready("Unknown"))
     }
@@ -24,11 +34,6 @@ impl Cluster {
             }
         }
         self
-    }
-
-    /// Sets fields in the specification of the last object.
-    fn with_spec(self, spec: Value) -> Self {
-        self.with(json!({ "spec": spec }))
     }
 }
 
@@ -126,7 +131,7 @@ fn the_pools_to_which_tunnels_and_load_balancers_move_are_audited() {
         let only_pods = enabled(web())
             .change("Node", json!({"status": { "addresses": addresses }}))
             .pool("wide", "192.0.2.0/24")
-            .with_spec(json!({"allowedUses": [purpose], "ipipMode": "Always"}));
+            .spec(json!({"allowedUses": [purpose], "ipipMode": "Always"}));
         assert_order(&plan(&only_pods), &[DISABLE]);
 
         let cluster = only_pods.block("10.0.0.8/29", "a", &[owner]);
@@ -148,7 +153,7 @@ fn old_installation() -> Cluster {
 #[test]
 fn the_pool_that_serves_the_pods_takes_over_the_entry_in_the_installation() {
     let idle = old_installation().pool("egress", "10.9.0.0/28");
-    let unselected = idle.clone().with_spec(json!({"nodeSelector": "!all()"}));
+    let unselected = idle.clone().spec(json!({"nodeSelector": "!all()"}));
     for cluster in [idle, unselected.used("10.9.0.0/29", "a", 2)] {
         let replace = "replace it there by 10.1.0.0/28";
         assert_order(&plan(&cluster), &[replace, "kubectl delete"]);
@@ -159,9 +164,9 @@ fn the_pool_that_serves_the_pods_takes_over_the_entry_in_the_installation() {
 fn an_unclear_successor_in_the_installation_is_asked_for() {
     let egress = || old_installation().pool("egress", "10.9.0.0/28");
     let tie = egress().used("10.9.0.0/29", "a", 1);
-    let unselected = egress().with_spec(json!({"nodeSelector": "!all()"}));
+    let unselected = egress().spec(json!({"nodeSelector": "!all()"}));
     let last = old_installation().pool("only6", "fd00::/120");
-    let last = last.with_spec(json!({"disabled": true}));
+    let last = last.spec(json!({"disabled": true}));
     for (cluster, command) in [
         (&tie, DRAIN),
         (&unselected, "drain old --skip-templates --to egress"),

@@ -2,10 +2,11 @@
 
 use clap::Parser as _;
 use ipam_objects::text::is_unprintable;
+use ipam_tests::lab::cluster::Cluster;
 use ipamctl::command::Cli;
 use serde_json::{Value, json};
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::Examined as _;
 use crate::support::shell::{GROUPS, NOW, dump, ipamctl, name, result, run};
 
 /// Pairs of command lines with the same meaning. `|` separates the words.

@@ -6,9 +6,10 @@ use std::path::Path;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::ControlPlane;
 use ipam_tests::forms::{Files, gzip, list, resource, tar, write, yaml};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::lab::Lab;
 use crate::support::shell::{GROUPS, NOW, dump, example, folder, name, run, without_files};
 

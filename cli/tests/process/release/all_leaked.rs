@@ -10,10 +10,11 @@ use axum::response::IntoResponse as _;
 use http::StatusCode;
 use ipam::MonotonicClock;
 use ipam_tests::control_plane::{create, get, remove};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::text;
 use crate::support::fixtures::{of_pod, of_tunnel, two_pools};
 use crate::support::lab::{Lab, lab};
 use crate::support::proxy::{Server, hold, serve, while_held};

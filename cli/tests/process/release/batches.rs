@@ -8,9 +8,9 @@ use axum::extract::Request;
 use http::Method;
 use ipam_objects::opt_out::DO_NOT_RELEASE;
 use ipam_tests::control_plane::create;
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
-use crate::support::cluster::Cluster;
 use crate::support::fixtures::{not_ready, of_pod};
 use crate::support::lab::{Lab, lab};
 use crate::support::proxy::{Treatment, while_held};

@@ -1,9 +1,10 @@
 //! `release --empty-blocks`, and what `explain` says about such blocks.
 
 use ipam_tests::control_plane::{create, get, remove};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, on_dump, text};
+use crate::support::cluster::{on_dump, text};
 use crate::support::fixtures::{config, of_pod, two_pools};
 use crate::support::lab::{Lab, lab};
 use crate::support::proxy::{hold, while_held};

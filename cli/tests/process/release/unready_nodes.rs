@@ -1,8 +1,9 @@
 //! A node that is not ready keeps its leaks, and every command says so.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated, text};
+use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{not_ready, of_pod, two_pools};
 use crate::support::lab::lab;

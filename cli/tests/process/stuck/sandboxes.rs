@@ -1,10 +1,11 @@
 //! What `doctor` and `stuck` make of failed sandboxes. The errors are those of Calico's source.
 
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, annotated};
+use crate::support::cluster::Examined as _;
 use crate::support::diagnosed::Diagnosed;
-use crate::support::fixtures::{roomy, waiting_for_host_local, young};
+use crate::support::fixtures::{SandboxEvents as _, roomy, waiting_for_host_local, young};
 use crate::support::sandbox_errors::{ADDRESS_TAKEN, BLOCK_LIMIT, POOL_FULL, SANDBOX, of_calico};
 use crate::support::simulated::with_pool_at;
 

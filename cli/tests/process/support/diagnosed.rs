@@ -1,9 +1,9 @@
 //! What `doctor` says about the dump of a cluster.
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::Value;
 
-use crate::support::cluster::{Cluster, text};
-use crate::support::shell::name;
+use crate::support::cluster::{Examined as _, text};
 
 /// A diagnosis in JSON.
 pub struct Diagnosed {
@@ -20,7 +20,7 @@ impl Diagnosed {
         Self { item, status }
     }
 
-    fn problems(&self) -> &[Value] {
+    pub fn problems(&self) -> &[Value] {
         self.item["problems"].as_array().expect("a list")
     }
 

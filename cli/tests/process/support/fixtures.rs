@@ -1,12 +1,11 @@
 //! Clusters and files that the tests of several commands use.
 
-use ipam::Clock as _;
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::support::cluster::{Cluster, annotated};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::shell::name;
+use crate::support::shell::{NOW, name};
 
 /// Returns a cluster with a node and a pool of eight blocks.
 pub fn roomy() -> Cluster {
@@ -74,4 +73,19 @@ pub fn config(body: &str) -> NamedTempFile {
     let text = format!("apiVersion: ipam-operator/v1\nkind: OperatorConfig\n{body}");
     std::fs::write(file.path(), text).expect("written");
     file
+}
+
+/// What the kubelets of a cluster report.
+pub trait SandboxEvents {
+    /// Adds an Event about the sandbox of a pod.
+    fn failing(self, pod: &str, message: &str) -> Self;
+}
+
+impl SandboxEvents for Cluster {
+    fn failing(self, pod: &str, message: &str) -> Self {
+        self.core("Event", pod).with(json!({
+            "metadata": {"namespace": "ns"}, "reason": "FailedCreatePodSandBox",
+            "involvedObject": {"kind": "Pod", "namespace": "ns", "name": pod},
+            "lastTimestamp": NOW, "message": message}))
+    }
 }

@@ -1,17 +1,16 @@
 //! A real API server with objects, and the commands that a user runs on it.
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
 use std::net::IpAddr;
 
 use ipam::model::{BlockKind, HandleKind, PoolKind};
-use ipam::{Clock as _, Freshness, HandleId, Row, Table};
+use ipam::{Freshness, HandleId, Row, Table};
 use ipam_client::KubeStore;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, replace};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
 use crate::support::shell::{GROUPS, dump, name, session};
 
 /// A server with the objects of the example.

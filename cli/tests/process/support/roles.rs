@@ -3,7 +3,6 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use clap::CommandFactory as _;
 use ipam_tests::control_plane::{ControlPlane, create, tool};
 use serde_json::{Value, json};
 use tokio::time::interval;

@@ -1,6 +1,5 @@
 //! The check that the schema of `ipamctl` describes a result.
 
-use clap::CommandFactory as _;
 use serde_json::Value;
 
 /// Checks a value against the parts of JSON schema that the schema of the program uses.

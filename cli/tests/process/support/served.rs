@@ -3,11 +3,12 @@
 use axum::Router;
 use http::StatusCode;
 use ipam_operator::http::ports::{PortLimits, serve};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::drain::drained;
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::text;
 use crate::support::shell::{folder, run};
 
 /// Returns the response of a server that has these objects.

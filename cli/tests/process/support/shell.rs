@@ -3,11 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use ipam::Clock as _;
 use ipam_tests::program;
 
-use crate::support::cluster::text;
-use crate::support::lab::{Lab, lab};
+use crate::support::lab::Lab;
 
 pub use ipam_tests::repo;
 

@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Cluster, text};
+use crate::support::cluster::text;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::shell::{NOW, dump, name, run};
 
@@ -64,7 +65,7 @@ impl Simulated {
     }
 
     #[track_caller]
-    fn assert_refused(&self, why: &str) {
+    pub fn assert_refused(&self, why: &str) {
         assert!(self.refusal.contains(why), "{}", self.refusal);
         assert_eq!(self.commands, [""; 0]);
         assert_eq!(self.status, 2);

@@ -7,7 +7,9 @@ mod owners;
 
 use futures::executor::block_on;
 use ipam::audit::{AuditSnapshot, audit};
-use ipam_client::fake::{self, ReceivedRequest, Server, absent, page, refusal, row};
+use ipam_client::fake;
+use ipam_client::fake::{ReceivedRequest, Server, absent, page, refusal, row};
+use ipam_lab::objects::block_spec;
 use serde_json::{Value, json};
 
 use super::*;
@@ -68,10 +70,7 @@ impl World {
             let owner = json!({"namespace": "ns", "pod": pod, "node": "n"});
             json!({"handle_id": pod, "secondary": owner})
         };
-        let spec = json!({"cidr": format!("10.0.0.{at}/30"), "affinity": "host:n",
-            "attributes": Value::from_iter(pods.iter().map(entry)),
-            "allocations": Value::from_iter((0..4).map(|n| (n < pods.len()).then_some(n))),
-            "unallocated": Value::from_iter(pods.len()..4)});
+        let spec = block_spec(&format!("10.0.0.{at}/30"), "n", pods.iter().map(entry));
         self.with("ipamblocks", row(&format!("10-0-0-{at}-30"), &spec))
     }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use ipam::Owner;
 use ipam_accounting::Time;
 use ipam_client::fake::{Server, absent, page, refusal, row};
-use ipam_objects::group::ApiGroup::{self, V1, V3};
+use ipam_lab::objects::{self, block_spec, merge};
+use ipam_objects::group::ApiGroup;
+use ipam_objects::group::ApiGroup::{V1, V3};
 use ipam_objects::names::{affinity_labels, cidr_name};
 use ipnet::IpNet;
 use percent_encoding::percent_decode_str;
@@ -96,20 +98,14 @@ impl Cluster {
     }
 
     fn pod(&mut self, name: &str, node: &str, ips: &[&str]) -> &mut Value {
-        let all = Value::from_iter(ips.iter().map(|ip| json!({ "ip": ip })));
-        let phase = if ips.is_empty() { "Pending" } else { "Running" };
-        let pod = self.add("pods", name, json!({ "nodeName": node }));
-        pod["status"] = json!({"phase": phase, "podIP": ips.first(), "podIPs": all});
+        let pod = self.add("pods", name, json!({}));
+        merge(pod, objects::pod("ns", name, node, ips));
         pod
     }
 
     fn block(&mut self, cidr: &str, node: &str, entries: &[Value]) {
         let net: IpNet = cidr.parse().expect("a CIDR");
-        let size = 1 << (net.max_prefix_len() - net.prefix_len());
-        let used = entries.len();
-        let spec = json!({"cidr": cidr, "affinity": format!("host:{node}"), "attributes": entries,
-            "allocations": Value::from_iter((0..size).map(|n| (n < used).then_some(n))),
-            "unallocated": Value::from_iter(used..size)});
+        let spec = block_spec(cidr, node, entries.to_vec());
         self.add("ipamblocks", &cidr_name(net), spec);
         let spec = json!({"cidr": cidr, "node": node, "state": "confirmed"});
         let name = format!("{node}-{}", cidr_name(net));

@@ -13,7 +13,7 @@ fn add(cidr: &str) -> Change {
 
 #[test]
 fn without_a_copy_the_only_step_is_to_ask_doctor() {
-    let steps = Cluster::new().with_facts(|mut facts| {
+    let steps = one_node().with_facts(|mut facts| {
         facts.capacity = None;
         creation_steps(&facts, &[], &[net("10.0.0.0/29")])
     });
@@ -22,7 +22,10 @@ fn without_a_copy_the_only_step_is_to_ask_doctor() {
 
 #[test]
 fn the_last_free_address_is_reserved_only_if_it_is_in_use() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/29").block(7).running(7);
+    let cluster = one_node()
+        .pool("p", "10.0.0.0/29")
+        .first_block(7)
+        .running(7);
     assert_eq!(
         cluster.take(reserve("10.0.0.7/32")).expect_err("refused"),
         "reserving 10.0.0.7/32 is not safe, because it would take the last room from pods on a; \
@@ -38,10 +41,10 @@ fn the_last_free_address_is_reserved_only_if_it_is_in_use() {
 
 #[test]
 fn an_adoption_names_the_nodes_that_lose_their_last_block() {
-    let cluster = Cluster::new().strict().pool("p", "10.0.0.0/29").node("b");
+    let cluster = one_node().strict().pool("p", "10.0.0.0/29").zone("b");
     let kind = AnyFindingKind::Basic(FindingKind::UsedUnallocated);
     let lost = cluster
-        .pod("10.0.0.1")
+        .pod_at("10.0.0.1")
         .finding(kind, ("IP", "10.0.0.1"), None);
     let text = &lost.advice()[0].text;
     let cost = "although that would take the last room from pods on b";
@@ -51,28 +54,28 @@ fn an_adoption_names_the_nodes_that_lose_their_last_block() {
 #[test]
 fn no_pool_is_taken_from_the_only_pods_that_use_it() {
     let manual = || json!({"assignmentMode": "Manual"});
-    let cluster = Cluster::new().pool("usual", "10.0.0.0/24");
+    let cluster = one_node().pool("usual", "10.0.0.0/24");
     let cluster = cluster.pool("other", "10.2.0.0/24").spec(manual());
     let cluster = cluster.pool("special", "10.1.0.0/24");
     let unused = cluster.clone().spec(manual());
     assert!(unused.take(reserve("10.1.0.0/24")).is_ok());
 
     let by_pod = |cluster: Cluster| {
-        let pod = cluster.pod("10.1.0.1");
+        let pod = cluster.pod_at("10.1.0.1");
         pod.annotated("cni.projectcalico.org/ipv4pools", r#"["special"]"#)
     };
     let by_config = |pool: &str| {
         let config = json!({"plugins": [{"ipam": {"ipv4_pools": [pool]}}]}).to_string();
-        let map = unused.clone().object("ConfigMap", "calico-config");
+        let map = unused.clone().core("ConfigMap", "calico-config");
         map.with(json!({"data": {"cni_network_config": config}}))
     };
     let selective = cluster.spec(json!({"namespaceSelector": "team == 'x'"}));
-    let selected = selective.object("Namespace", "x").labelled("team", "x");
+    let selected = selective.core("Namespace", "x").labelled("team", "x");
     for (user, cluster) in [
         ("pod", by_pod(unused.clone())),
         ("configuration", by_config("special")),
         ("pod, against the configuration", by_pod(by_config("other"))),
-        ("namespace", selected.reservation("10.0.0.0/24")),
+        ("namespace", selected.reserve("10.0.0.0/24")),
     ] {
         let refusal = cluster.take(reserve("10.1.0.0/24")).expect_err(user);
         assert!(refusal.contains("last room from pods on a"), "{refusal}");
@@ -84,13 +87,13 @@ fn with_zones(nodes: &[&str]) -> Cluster {
     let mut cluster = Cluster::default();
     for (n, node) in nodes.iter().enumerate() {
         let selector = json!({"nodeSelector": format!("zone == '{node}'")});
-        cluster = cluster.node(node).pool(node, &format!("10.0.{n}.0/24"));
+        cluster = cluster.zone(node).pool(node, &format!("10.0.{n}.0/24"));
         cluster = cluster.spec(selector);
     }
     cluster
 }
 
-fn reserve_all_zones(cluster: &Cluster) -> Result<Vec<Step>, Refusal> {
+fn reserve_all_zones(cluster: &impl Tried) -> Result<Vec<Step>, Refusal> {
     cluster.with_trial(|mut trial| trial.take_with_room(reserve("10.0.0.0/16")))
 }
 
@@ -104,14 +107,14 @@ fn at_most_four_pools_are_added_before_a_change() {
 
 #[test]
 fn a_pool_before_a_change_also_has_blocks_for_those_who_wait() {
-    let cluster = || with_zones(&["a"]).node("b");
+    let cluster = || with_zones(&["a"]).zone("b");
     let with_pods = (0..4).fold(cluster(), |all, n| all.waiting(&format!("w{n}"), "b"));
     for (cluster, size) in [
-        (cluster(), "/29"),
+        (cluster().audited(), "/29"),
         (cluster().waiting_tunnel("b", Family::V6), "/29"),
         (cluster().waiting_tunnel("b", Family::V4), "/28"),
         // With a tunnel and the four addresses that Windows keeps, `b` needs two blocks.
-        (with_pods, "/27"),
+        (with_pods.audited(), "/27"),
     ] {
         let steps = reserve_all_zones(&cluster).expect("advised");
         let step = steps[0].instruction();
@@ -144,8 +147,8 @@ fn a_setting_restricts_if_it_ends_borrowing_or_lowers_the_limit() {
 
 #[test]
 fn no_pool_is_opened_over_an_enabled_one() {
-    let cluster = Cluster::new().pool("old", "10.0.0.0/26").disabled();
-    let cluster = cluster.block(0).pool("wide", "10.0.0.0/24");
+    let cluster = one_node().pool("old", "10.0.0.0/26").disabled();
+    let cluster = cluster.first_block(0).pool("wide", "10.0.0.0/24");
     for change in [
         enable("old"),
         Change::Reopen("old".into()),
@@ -160,7 +163,7 @@ fn no_pool_is_opened_over_an_enabled_one() {
 /// The copy has the new pool in 240.0.0.0/4, which some clusters use.
 #[test]
 fn a_pool_whose_range_is_not_chosen_yet_collides_with_nothing() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/24");
+    let cluster = one_node().pool("p", "10.0.0.0/24");
     for cluster in [
         cluster.clone().pool("high", "240.0.0.0/24"),
         cluster.node_at("b", "240.0.0.1"),
@@ -180,7 +183,7 @@ fn not_allocatable() -> Value {
 #[test]
 fn a_new_pool_assigns_addresses_although_its_model_does_not() {
     let deleted = json!({"metadata": {"deletionTimestamp": "1970-01-01T00:00:00Z"}});
-    let model = || Cluster::new().pool("p", "10.0.0.0/24");
+    let model = || one_node().pool("p", "10.0.0.0/24");
     for cluster in [
         model().disabled(),
         model().with(deleted),
@@ -198,42 +201,40 @@ fn a_new_pool_assigns_addresses_although_its_model_does_not() {
 /// Calico's controller makes a pool allocatable again once it is enabled.
 #[test]
 fn an_adoption_comes_before_a_pool_that_is_not_allocatable_is_enabled() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/24").disabled();
-    let lost = cluster.with(not_allocatable()).pod("10.0.0.7");
+    let cluster = one_node().pool("p", "10.0.0.0/24").disabled();
+    let lost = cluster.with(not_allocatable()).pod_at("10.0.0.7");
     let steps = commands(&lost.take(enable("p")).expect("advised"));
     assert_eq!((steps[0].as_str(), steps.len()), ("ipamctl adopt", 2));
 }
 
 #[test]
 fn a_disabled_pool_that_is_full_is_not_enabled() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/29").disabled();
-    let steps = cluster.block(8).running(8).waiting("w", "a").advice();
+    let cluster = one_node().pool("p", "10.0.0.0/29").disabled();
+    let steps = cluster.first_block(8).running(8).waiting("w", "a").advice();
     assert_eq!(commands(&steps), ["ipamctl simulate --add-pool p-2=CIDR"]);
 }
 
 #[test]
 fn a_setting_needs_a_reservation_only_in_pools_that_pods_use() {
     let manual = json!({"assignmentMode": "Manual"});
-    let pool = |spec| Cluster::new().pool("p", "10.0.0.0/24").spec(spec);
+    let pool = |spec| one_node().pool("p", "10.0.0.0/24").spec(spec);
     for (cluster, is_reserved) in [
         (pool(json!({})), true),
         (pool(manual.clone()), false),
         (pool(json!({"nodeSelector": "!all()"})), false),
-        (pool(manual).block(0), true),
+        (pool(manual).first_block(0), true),
     ] {
         let cluster = cluster.node_at("b", "10.0.0.99");
         let steps = cluster.take(Change::Configure(Setting::PermitNewBlocks));
         let first = &steps.expect("advised")[0].text;
         let reserves = first == "create an IPReservation for 10.0.0.99/32";
-        assert_eq!(reserves, is_reserved, "{:?}", cluster.objects);
+        assert_eq!(reserves, is_reserved, "{:?}", cluster.0);
     }
 }
 
 #[test]
 fn the_address_of_a_node_is_not_reserved_twice() {
-    let cluster = Cluster::new()
-        .pool("p", "10.0.0.0/24")
-        .reservation("10.0.0.98/32");
+    let cluster = one_node().pool("p", "10.0.0.0/24").reserve("10.0.0.98/32");
     let cluster = cluster.node_at("b", "10.0.0.98").node_at("c", "10.0.0.99");
     let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
     let found = cluster.finding(kind, ("IPPool", "p"), None);
@@ -244,7 +245,10 @@ fn the_address_of_a_node_is_not_reserved_twice() {
 /// The operator does not know what pods request.
 #[test]
 fn a_release_counts_once_if_the_room_is_only_counted() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/29").block(8).running(7);
+    let cluster = one_node()
+        .pool("p", "10.0.0.0/29")
+        .first_block(8)
+        .running(7);
     let cluster = cluster.waiting("v", "a").waiting("w", "a");
     let steps = cluster.with_facts(|mut facts| {
         facts.requests = None;
@@ -258,7 +262,10 @@ fn a_release_counts_once_if_the_room_is_only_counted() {
 
 #[test]
 fn the_leaked_address_of_a_node_is_reserved_also_if_the_room_is_only_counted() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/29").block(8).running(6);
+    let cluster = one_node()
+        .pool("p", "10.0.0.0/29")
+        .first_block(8)
+        .running(6);
     let cluster = cluster.node_at("b", "10.0.0.7");
     let cluster = cluster.waiting("v", "a").waiting("w", "a");
     let steps = cluster.with_facts(|mut facts| {
@@ -274,12 +281,12 @@ fn the_leaked_address_of_a_node_is_reserved_also_if_the_room_is_only_counted() {
 
 #[test]
 fn an_address_without_an_allocation_is_unprotected_once_a_pool_can_assign_it() {
-    let cluster = Cluster::new().pool("open", "10.0.0.0/24");
+    let cluster = one_node().pool("open", "10.0.0.0/24");
     let cluster = cluster.pool("closed", "10.1.0.0/24").disabled();
-    let cluster = cluster.node_at("b", "192.0.2.1").reservation("10.0.0.2/32");
+    let cluster = cluster.node_at("b", "192.0.2.1").reserve("10.0.0.2/32");
     let pods = ["10.0.0.1", "10.0.0.2", "10.1.0.1", "10.2.0.1"];
     pods.into_iter()
-        .fold(cluster, Cluster::pod)
+        .fold(cluster, Cluster::pod_at)
         .with_trial(|trial| {
             assert_eq!(trial.unprotected_in(&[net("10.0.0.0/8")]), [ip("10.0.0.1")]);
             let outside = trial.unallocated_outside_pools(Family::V4);
@@ -289,14 +296,14 @@ fn an_address_without_an_allocation_is_unprotected_once_a_pool_can_assign_it() {
 
 #[test]
 fn the_least_room_is_that_of_the_tightest_node_that_has_some() {
-    let cluster = with_zones(&["a", "b"]).node("without-pool");
-    let cluster = cluster.reservation("10.0.0.0/25").strict();
+    let cluster = with_zones(&["a", "b"]).zone("without-pool");
+    let cluster = cluster.reserve("10.0.0.0/25").strict();
     assert_eq!(cluster.with_trial(|trial| trial.least_room()), 128);
 }
 
 #[test]
 fn a_node_with_two_families_has_a_need_and_a_tunnel_in_each() {
-    let cluster = Cluster::new()
+    let cluster = one_node()
         .pool("four", "10.0.0.0/24")
         .pool("six", "fd00::/120");
     cluster.waiting_tunnel("a", Family::V6).with_trial(|trial| {

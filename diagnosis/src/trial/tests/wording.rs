@@ -18,22 +18,22 @@ fn creation(cluster: &Cluster, name: &str, cidr: &str) -> Step {
 }
 
 fn managed() -> Cluster {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/24");
+    let cluster = one_node().pool("p", "10.0.0.0/24");
     cluster.labelled("app.kubernetes.io/managed-by", "tigera-operator")
 }
 
 #[test]
 fn a_pool_without_a_model_replaces_a_deleted_or_disabled_one_that_is_in_use() {
-    let pool = || Cluster::new().pool("p", "10.0.0.0/24");
+    let pool = || one_node().pool("p", "10.0.0.0/24");
     let unrelated = "to add a pool: `ipamctl simulate --add-pool ipv4-1=CIDR`";
     let deleted = "which contained 10.5.0.7/32; then check them, and run what this prints to \
                    create the pool again: `ipamctl simulate --add-pool ipv4-1=CIDR --block-size \
                    ipv4-1=26`";
     for (cluster, end) in [
-        (pool().block(1).running(1), unrelated),
+        (pool().first_block(1).running(1), unrelated),
         (pool().disabled(), unrelated),
-        (pool().disabled().block(0), "--add-pool p-2=CIDR`"),
-        (pool().pod("10.5.0.7"), deleted),
+        (pool().disabled().first_block(0), "--add-pool p-2=CIDR`"),
+        (pool().pod_at("10.5.0.7"), deleted),
     ] {
         let step = step_for_pool_like(&cluster, &[]);
         assert!(step.ends_with(end), "{end}: {step}");
@@ -47,7 +47,7 @@ fn only_a_pool_for_load_balancers_alone_lies_outside_the_cluster_cidr() {
         (json!(["LoadBalancer", "Workload"]), "cluster CIDR"),
         (json!(["Tunnel"]), "cluster CIDR"),
     ] {
-        let cluster = Cluster::new().pool("p", "10.0.0.0/24");
+        let cluster = one_node().pool("p", "10.0.0.0/24");
         let step = step_for_pool_like(&cluster.spec(json!({"allowedUses": uses})), &["p".into()]);
         assert!(step.contains(place), "{uses}: {step}");
     }
@@ -61,7 +61,7 @@ fn a_pool_like_one_of_the_tigera_operator_may_go_into_the_installation() {
 
 #[test]
 fn a_person_checks_a_chosen_range_and_the_settings_that_have_no_model() {
-    let cluster = Cluster::new().pool("p", "10.0.0.0/24").pod("10.0.0.1");
+    let cluster = one_node().pool("p", "10.0.0.0/24").pod_at("10.0.0.1");
     let range = "nothing outside the cluster and no Service that was not read uses 10.1.0.0/24, \
                  and that it lies within kube-proxy's cluster CIDR";
     let first = |name| creation(&cluster, name, "10.1.0.0/24").first;
@@ -72,10 +72,9 @@ fn a_person_checks_a_chosen_range_and_the_settings_that_have_no_model() {
 
 #[test]
 fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_of_the_tunnels() {
-    let tunnel = |kind: &str, ip| {
-        Cluster::new().annotated(&format!("projectcalico.org/{kind}TunnelAddr"), ip)
-    };
-    let pools = Cluster::new().pool("balancers", "192.0.2.0/24");
+    let tunnel =
+        |kind: &str, ip| one_node().annotated(&format!("projectcalico.org/{kind}TunnelAddr"), ip);
+    let pools = one_node().pool("balancers", "192.0.2.0/24");
     let pools = pools.spec(json!({"allowedUses": ["LoadBalancer"]}));
     let pools = pools
         .pool("pods", "10.0.0.0/24")
@@ -83,7 +82,7 @@ fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_of_the_tunnels(
     let [v4, v6] = ["10.1.0.0/24", "fd01::/120"];
     for (cluster, cidr, want) in [
         (pools, v4, json!({"ipipMode": "CrossSubnet"})),
-        (Cluster::new(), v4, json!({"natOutgoing": true})),
+        (one_node(), v4, json!({"natOutgoing": true})),
         (
             tunnel("IPv4VXLAN", "10.0.0.1"),
             v4,
@@ -105,7 +104,7 @@ fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_of_the_tunnels(
         let object: Value = serde_json::from_str(&command.input.expect("an object")).expect("JSON");
         let mut spec = object["spec"].as_object().expect("fields").clone();
         spec.retain(|key, _| key != "cidr" && key != "blockSize");
-        assert_eq!(Value::from(spec), want, "{:?}", cluster.objects);
+        assert_eq!(Value::from(spec), want, "{:?}", cluster.0);
     }
 }
 
@@ -128,7 +127,7 @@ fn the_tigera_operator_can_disable_a_pool_since_calico_3_29() {
 
 #[test]
 fn only_a_setting_that_ends_borrowing_warns_of_future_nodes() {
-    let lax = || Cluster::new().pool("p", "10.0.0.0/24");
+    let lax = || one_node().pool("p", "10.0.0.0/24");
     for (cluster, setting, warns) in [
         (lax(), Setting::StrictAffinity(true), true),
         (lax(), Setting::BlockLimit(40), true),

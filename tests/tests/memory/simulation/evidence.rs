@@ -11,6 +11,7 @@ use ipam_inspect::release_rules::AnyLeakState;
 use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
+use ipam_tests::lab::objects::{calico, node};
 use ipamctl::check::{CheckReport, check};
 use ipamctl::show::assignment;
 use ipamctl::snapshot::{Loaded, loaded};
@@ -28,8 +29,7 @@ fn dump(objects: &[Value]) -> NamedTempFile {
             json!({}),
             json!({ "phase": "Running", "podIP": "10.9.9.9" }),
         ),
-        json!({ "apiVersion": "crd.projectcalico.org/v1", "kind": "IPPool",
-            "metadata": { "name": "p" }, "spec": { "cidr": "10.0.0.0/16" } }),
+        calico("IPPool", "p", json!({ "cidr": "10.0.0.0/16" })),
     ];
     items.extend_from_slice(objects);
     let mut file = NamedTempFile::new().expect("a file");
@@ -37,11 +37,6 @@ fn dump(objects: &[Value]) -> NamedTempFile {
     file.write_all(list.to_string().as_bytes())
         .expect("written");
     file
-}
-
-fn node(name: &str, annotations: Value) -> Value {
-    json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name,
-        "annotations": annotations } })
 }
 
 fn pod(name: &str, mut metadata: Value, status: Value) -> Value {

@@ -22,6 +22,7 @@ use ipam_operator::operator::session::Session;
 use ipam_tests::dumps::file;
 use ipam_tests::fuzz::objects::rewritten;
 use ipam_tests::golden::golden_tables;
+use ipam_tests::lab::objects;
 use ipam_tests::repo;
 use ipamctl::args::InputArgs;
 use ipamctl::check::{CheckReport, check};
@@ -89,9 +90,7 @@ fn stored(object: &Value, group: ApiGroup) -> Value {
 
 /// Returns a pod on the only node, which reports an address.
 fn pod(namespace: &str, name: &str, ip: IpAddr) -> Value {
-    json!({ "apiVersion": "v1", "kind": "Pod",
-        "metadata": { "name": name, "namespace": namespace }, "spec": { "nodeName": "node-1" },
-        "status": { "phase": "Running", "podIP": ip } })
+    objects::pod(namespace, name, "node-1", &[&ip.to_string()])
 }
 
 /// Writes a dump of the objects, in a cluster with one node and no pods of the corpus.

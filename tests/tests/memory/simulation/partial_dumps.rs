@@ -5,6 +5,7 @@ use ipam_objects::text::time;
 use ipam_operator::config::OperatorConfig;
 use ipam_operator::operator::session::Session;
 use ipam_tests::dumps::file;
+use ipam_tests::lab::objects::{self, core, with};
 use serde_json::{Value, json};
 
 const CALICO: &str = "crd.projectcalico.org/v1";
@@ -14,17 +15,10 @@ const LEAK: &str = "10.0.0.1";
 const EMPTIED: &str = "10.0.0.4";
 const NOTHING: [&str; 0] = [];
 
-fn core(kind: &str, name: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}})
-}
-
 fn pod(namespace: &str, name: &str, node: &str, ip: &str) -> Value {
-    json!({
-        "apiVersion": "v1", "kind": "Pod",
-        "metadata": {"namespace": namespace, "name": name, "resourceVersion": "1"},
-        "spec": {"nodeName": node, "hostNetwork": !ip.starts_with("10.")},
-        "status": {"phase": "Running", "podIP": ip},
-    })
+    let more = json!({"metadata": {"resourceVersion": "1"},
+        "spec": {"hostNetwork": !ip.starts_with("10.")}});
+    with(objects::pod(namespace, name, node, &[ip]), more)
 }
 
 fn vm(kind: &str, namespace: &str) -> Value {
@@ -37,15 +31,8 @@ fn block(net: &str, node: &str, owners: &[Value]) -> Value {
     let attributes = owners.iter().enumerate();
     let attributes =
         attributes.map(|(n, o)| json!({"handle_id": format!("{net}-{n}"), "secondary": o}));
-    let allocations = (0..16).map(|n| (n < owners.len()).then_some(n));
-    json!({
-        "apiVersion": CALICO, "kind": "IPAMBlock",
-        "metadata": {"name": format!("{}-28", net.replace('.', "-")), "resourceVersion": "1"},
-        "spec": {"cidr": format!("{net}/28"), "affinity": format!("host:{node}"),
-            "allocations": allocations.collect::<Vec<_>>(), "strictAffinity": false,
-            "attributes": attributes.collect::<Vec<_>>(),
-            "unallocated": (owners.len()..16).collect::<Vec<_>>()},
-    })
+    let block = objects::block(&format!("{net}/28"), node, attributes);
+    with(block, json!({"metadata": {"resourceVersion": "1"}}))
 }
 
 /// Returns a cluster in the order of kubectl, with pods last. Only [`LEAK`] and [`EMPTIED`] are

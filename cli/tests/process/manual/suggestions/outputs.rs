@@ -1,11 +1,11 @@
 //! The commands in what `ipamctl` prints about clusters in all kinds of trouble, and in its help.
 
 use clap::CommandFactory as _;
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use ipamctl::command::Cli;
 use serde_json::{Value, json};
 
 use super::{Suggestions, command_lines, inline_commands};
-use crate::support::cluster::{Cluster, annotated};
 use crate::support::shell::{NOW, dump, example, ipamctl, name, result};
 
 /// The commands that read a dump. The names are those of [`troubles`].
