@@ -2,7 +2,7 @@
 
 mod allocations;
 mod filter;
-mod problem;
+mod item;
 pub(crate) mod report;
 mod uncertain;
 
@@ -19,7 +19,7 @@ use serde::Serialize;
 pub use self::allocations::each_allocation;
 pub(crate) use self::allocations::{Suspects, Verdicts, each_allocation_of, each_suspect};
 pub use self::filter::FilterArgs;
-pub use self::problem::Problem;
+pub use self::item::CheckItem;
 pub(crate) use self::uncertain::UncertainOwners;
 use crate::output::{as_optional_text, as_text};
 

@@ -19,7 +19,7 @@ pub use self::arguments::parse;
 pub(crate) use self::check::check;
 pub(crate) use self::show::{assignment, utilization};
 use crate::Error;
-use crate::checked::Problem;
+use crate::checked::CheckItem;
 use crate::commands::explain::ExplainedAddress;
 use crate::commands::show::AddressAssignment;
 use crate::output::{Item, List};
@@ -66,7 +66,7 @@ pub(crate) fn selected() -> Result<bool, Error> {
 /// Adds the old top-level keys to the schema of a list of this kind.
 pub(crate) fn describe(kind: &str, schema: &mut Value) {
     let keys = match kind {
-        Problem::KIND => &["allocations", "findings"],
+        CheckItem::KIND => &["allocations", "findings"],
         ExplainedAddress::KIND => EXPLANATION_KEYS,
         AddressAssignment::KIND => &["active", "alternate", "block", "handle", "ip", "state"],
         _ => &[][..],

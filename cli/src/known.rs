@@ -6,7 +6,7 @@ use ipam::model::{Config, PoolKind};
 use ipam::{Row, StoreError};
 use ipam_accounting::Time;
 use ipam_client::networks::readable_networks;
-use ipam_diagnosis::{Facts, Lock, Operator, Requests, Target};
+use ipam_diagnosis::{Facts, Lock, OperatorPresence, Requests, Target};
 use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
 use ipam_objects::ApiGroup;
 use ipam_objects::requests::add_networks;
@@ -25,14 +25,14 @@ pub(crate) struct Known<'a> {
     config: Option<Config>,
     scope: IpamScope,
     lock: Lock,
-    operator: Operator,
+    operator: OperatorPresence,
     capacity: Option<Capacity>,
     events: Option<Vec<SandboxFailure>>,
 }
 
 impl<'a> Known<'a> {
     /// Collects what is known as of `now`.
-    pub fn of(loaded: &'a Loaded, now: Time, operator: Operator) -> Self {
+    pub fn of(loaded: &'a Loaded, now: Time, operator: OperatorPresence) -> Self {
         Self {
             loaded,
             now,

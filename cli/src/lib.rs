@@ -90,7 +90,7 @@ fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
     match &cli.command {
         Command::Adopt(args) => commands::adopt::run(args),
         Command::Check(args) => {
-            without_calico::<check::Problem>(compat::check(args), &args.common.output)
+            without_calico::<check::CheckItem>(compat::check(args), &args.common.output)
         }
         Command::Collect(args) => collect::run(args),
         Command::Completion(args) => Ok(completion::run(args, Cli::command())),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ipam::{Clock as _, StoreError, Time};
 use ipam_client::admin::{OperatorPod, read_admin_port};
-use ipam_diagnosis::{Condition, Health, Operator, OperatorState};
+use ipam_diagnosis::{Condition, Health, OperatorPresence, OperatorState};
 use ipam_dump::config_file;
 use ipam_inspect::brake::Counted;
 use ipam_inspect::installed::{ConfiguredValues, Installation, InstalledOperators, InstalledPod};
@@ -31,7 +31,7 @@ const READ_LIMIT: Duration = Duration::from_secs(3);
 
 /// Returns what is known of the operator. The file `config` stands in for a configuration that
 /// cannot be read from the cluster. After `OptOutArgs::apply`, its search is not repeated.
-pub fn read(loaded: &Loaded, config: Option<&Path>) -> Operator {
+pub fn read(loaded: &Loaded, config: Option<&Path>) -> OperatorPresence {
     // `OptOutArgs::apply` refuses a file that cannot be read.
     let file = config.and_then(|path| config_file::parse(&config_file::read(path).ok()?).ok());
     let given = file.map(ConfiguredValues::of_file);
@@ -51,16 +51,21 @@ pub fn read(loaded: &Loaded, config: Option<&Path>) -> Operator {
         }
         match timeout(SEARCH_LIMIT, find_operators(cluster)).await {
             Ok(found) => reader.operator(&found).await,
-            Err(_) => Operator::Unknown(format!("the search has had {}", silence(SEARCH_LIMIT))),
+            Err(_) => {
+                OperatorPresence::Unknown(format!("the search has had {}", silence(SEARCH_LIMIT)))
+            }
         }
     })
 }
 
-fn of_dump(given: Option<&ConfiguredValues>, calico: Option<ControllerSettings>) -> Operator {
+fn of_dump(
+    given: Option<&ConfiguredValues>,
+    calico: Option<ControllerSettings>,
+) -> OperatorPresence {
     match given.map(|values| values.state(calico)) {
-        None => Operator::Unknown("a dump does not show it".into()),
-        Some(Err(why)) => Operator::Unknown(why.to_string()),
-        Some(Ok(state)) => Operator::Present(OperatorState {
+        None => OperatorPresence::Unknown("a dump does not show it".into()),
+        Some(Err(why)) => OperatorPresence::Unknown(why.to_string()),
+        Some(Ok(state)) => OperatorPresence::Present(OperatorState {
             health: Health::Unverified("a dump does not show whether it runs".into()),
             ..state
         }),
@@ -78,7 +83,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    async fn operator(&self, found: &InstalledOperators) -> Operator {
+    async fn operator(&self, found: &InstalledOperators) -> OperatorPresence {
         let mut operators = Vec::new();
         for installation in &found.installations {
             operators.push(self.installed(installation).await);
@@ -90,25 +95,27 @@ impl Reader<'_> {
             return operator;
         }
         match &found.failed_search {
-            Some(why) => Operator::Unknown(why.clone()),
+            Some(why) => OperatorPresence::Unknown(why.clone()),
             None if found.configs.may_be_stopped => {
-                Operator::Unknown("it has no pod, and Deployments may not be listed".into())
+                OperatorPresence::Unknown("it has no pod, and Deployments may not be listed".into())
             }
-            None => Operator::Absent,
+            None => OperatorPresence::Absent,
         }
     }
 
-    async fn installed(&self, installation: &Installation) -> Operator {
+    async fn installed(&self, installation: &Installation) -> OperatorPresence {
         let values = match (&installation.unread_file, &self.given) {
             (None, _) => &installation.values,
             (Some(_), Some(given)) => given,
             (Some(why), None) => {
-                return Operator::Unknown(format!("its configuration cannot be read: {why}"));
+                return OperatorPresence::Unknown(format!(
+                    "its configuration cannot be read: {why}"
+                ));
             }
         };
         let mut state = match values.state(self.calico) {
             Ok(state) => state,
-            Err(why) => return Operator::Unknown(why.to_string()),
+            Err(why) => return OperatorPresence::Unknown(why.to_string()),
         };
         let election = if values.elects() {
             let name = values.lease(&installation.namespace);
@@ -135,7 +142,7 @@ impl Reader<'_> {
             if matches!(state.health, Health::Adrift { .. }) {
                 state.conditions_unread = Some(SCALED_DOWN.into());
             }
-            return Operator::Present(state);
+            return OperatorPresence::Present(state);
         }
         let port = values.admin_port();
         match self.status(&installation.namespace, leader, port).await {
@@ -145,7 +152,7 @@ impl Reader<'_> {
             }
             Err(why) => state.conditions_unread = Some(why),
         }
-        Operator::Present(state)
+        OperatorPresence::Present(state)
     }
 
     /// Reads the status of the leader from its admin port.
@@ -165,13 +172,13 @@ impl Reader<'_> {
     }
 
     /// Looks for an operator that runs outside of the cluster, which only its Lease shows.
-    async fn outside(&self) -> Option<Operator> {
+    async fn outside(&self) -> Option<OperatorPresence> {
         let name = self.given.clone().unwrap_or_default().lease("");
         let leases = promptly(Lease::list(&self.cluster.store, &name)).await;
         let is_held = |lease: &Lease| lease.holder.is_some() && lease.is_fresh(self.now);
         let lease = leases.ok()?.into_iter().find(is_held)?;
         let Some(given) = &self.given else {
-            return Some(Operator::Unknown(format!(
+            return Some(OperatorPresence::Unknown(format!(
                 "it holds the Lease {}, but has no pod; name its configuration with --config",
                 lease.name
             )));
@@ -180,9 +187,9 @@ impl Reader<'_> {
             Ok(mut state) => {
                 add_history(&mut state, &lease, self.now);
                 state.conditions_unread = Some("it runs outside of the cluster".into());
-                Operator::Present(state)
+                OperatorPresence::Present(state)
             }
-            Err(why) => Operator::Unknown(why.to_string()),
+            Err(why) => OperatorPresence::Unknown(why.to_string()),
         })
     }
 }
@@ -216,7 +223,7 @@ async fn promptly<T>(read: impl Future<Output = Result<T, StoreError>>) -> Resul
 }
 
 /// Ranks several operators of one cluster: that which may release addresses counts.
-fn influence(operator: &Operator) -> u8 {
+fn influence(operator: &OperatorPresence) -> u8 {
     match operator.state() {
         Some(state) if state.writes() => 3,
         None => 2,

@@ -5,7 +5,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use crate::commands::adopt::{AdoptionResult, AdoptionSummary};
-use crate::commands::check::{CheckSummary, Problem};
+use crate::commands::check::{CheckItem, CheckSummary};
 use crate::commands::diff::ChangedAddress;
 use crate::commands::doctor::DiagnosedCluster;
 use crate::commands::drain::{DrainSummary, Resident};
@@ -56,7 +56,7 @@ pub fn schema() -> Value {
     let adoption = AdoptionSummary::json_schema(g);
     let history = HistorySummary::json_schema(g);
     let lists = [
-        list::<Problem>(g, Some(summary)),
+        list::<CheckItem>(g, Some(summary)),
         list::<PoolRow>(g, None),
         list::<PoolCounts>(g, None),
         list::<NodeBlocks>(g, None),

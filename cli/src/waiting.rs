@@ -6,7 +6,7 @@ use ipam::model::NodeKind;
 use ipam::pools::{Family, PoolRequest, Use, enabled, qualify_borrowed};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::BlockOwner;
-use ipam_diagnosis::{Operator, Step, Target, Waiting, WaitingPod};
+use ipam_diagnosis::{OperatorPresence, Step, Target, Waiting, WaitingPod};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::PodRequest;
@@ -85,7 +85,7 @@ pub(crate) fn find(
     loaded: &Loaded,
     now: Time,
     events: Option<Vec<SandboxFailure>>,
-    operator: impl FnOnce() -> Operator,
+    operator: impl FnOnce() -> OperatorPresence,
     select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
 ) -> Result<Waiting, Error> {
     if !Waiting::has_pods(&loaded.cache, &loaded.dump, &select) {
@@ -164,7 +164,7 @@ pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>
         is_in_its_pools && blocks.all(|(_, block)| may_use(block.owner))
     };
     // No remedy is shown, so the operator plays no part.
-    let operator = || Operator::Unknown(String::new());
+    let operator = || OperatorPresence::Unknown(String::new());
     let pods = find(loaded, now, None, operator, could_receive)?.pods;
     let pods = pods.iter().filter(|pod| pod.is_shortage);
     let names = pods.map(|pod| format!("{}/{}", pod.namespace, pod.name));

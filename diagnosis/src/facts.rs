@@ -20,7 +20,7 @@ use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
 
-use crate::{Area, Forecast, Lock, Operator};
+use crate::{Area, Forecast, Lock, OperatorPresence};
 
 /// What is known of a cluster. What depends on a part that is `None` is reported as not checked.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ pub struct Facts<'a> {
     /// Whether the datastore is locked.
     pub lock: &'a Lock,
     /// What is known of the operator.
-    pub operator: &'a Operator,
+    pub operator: &'a OperatorPresence,
     /// The findings of an audit.
     pub findings: Option<&'a [AnyFinding]>,
     /// What a second read has found out about the free addresses in use.

@@ -25,7 +25,7 @@ use ipam_objects::update::ControllerSettings;
 use self::calico::CalicoController;
 pub use self::fate::Fate;
 use self::young::Young;
-use crate::{Command, Health, Operator, OperatorState, Step, Target};
+use crate::{Command, Health, OperatorPresence, OperatorState, Step, Target};
 
 /// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
 pub const LACKS_OWNER: [Unknown; 4] = [
@@ -77,7 +77,7 @@ impl Leak {
 /// breaker, so the cache must have the whole cluster.
 #[derive(Clone, Debug)]
 pub struct Forecast<'a> {
-    operator: &'a Operator,
+    operator: &'a OperatorPresence,
     /// Sorted by allocation.
     leaks: Vec<Leak>,
     /// Indices of the leaks that can be released, by the name of their pool.
@@ -96,13 +96,13 @@ impl<'a> Forecast<'a> {
     pub fn new(
         cache: &Inventory,
         rules: ReleaseRules<'_>,
-        operator: &'a Operator,
+        operator: &'a OperatorPresence,
         now: Time,
     ) -> Self {
         let (found, uncertain) = find_leaks(cache, rules, now);
         let open = found.iter().filter(|leak| leak.obstacle.is_none());
         let breaker = breaker_hold(cache, open.map(|leak| leak.at), operator, now);
-        let enforcing = Operator::Present(OperatorState {
+        let enforcing = OperatorPresence::Present(OperatorState {
             enforces: true,
             paused: false,
             health: Health::Working,
@@ -110,13 +110,13 @@ impl<'a> Forecast<'a> {
             ..operator.state().cloned().unwrap_or_default()
         });
         let holds = breaker.is_some();
-        let fate_under = |leak: &Found, operator: &Operator| match leak.fate(operator, holds, now) {
-            fate @ (Fate::Released | Fate::UnreadOperator | Fate::NodeNotReady | Fate::Kept) => {
+        let fate_under =
+            |leak: &Found, operator: &OperatorPresence| match leak.fate(operator, holds, now) {
                 fate
-            }
-            _ if leak.has_left_en_masse => Fate::MassDeparture,
-            fate => fate,
-        };
+                @ (Fate::Released | Fate::UnreadOperator | Fate::NodeNotReady | Fate::Kept) => fate,
+                _ if leak.has_left_en_masse => Fate::MassDeparture,
+                fate => fate,
+            };
         let mut young = YoungUnits::default();
         let leaks = found.into_iter().map(|leak| Leak {
             at: leak.at,
@@ -335,17 +335,17 @@ struct Found {
 }
 
 impl Found {
-    fn fate(&self, operator: &Operator, breaker_holds: bool, now: Time) -> Fate {
+    fn fate(&self, operator: &OperatorPresence, breaker_holds: bool, now: Time) -> Fate {
         let is_held = breaker_holds && self.is_counted_by_breaker;
         let state = match operator {
             _ if matches!(self.obstacle, Some(Obstacle::NodeNotReady(_))) => {
                 return Fate::NodeNotReady;
             }
             _ if self.obstacle.is_some() => return Fate::Kept,
-            Operator::Unknown(_) if is_held => return Fate::UnknownOperatorBreaker,
-            Operator::Unknown(_) => return Fate::UnknownOperator,
-            Operator::Absent => return Fate::NoOperator,
-            Operator::Present(state) => state,
+            OperatorPresence::Unknown(_) if is_held => return Fate::UnknownOperatorBreaker,
+            OperatorPresence::Unknown(_) => return Fate::UnknownOperator,
+            OperatorPresence::Absent => return Fate::NoOperator,
+            OperatorPresence::Present(state) => state,
         };
         if !state.enforces {
             Fate::Audit
@@ -407,7 +407,7 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Fou
 }
 
 /// Says why the circuit breaker holds back releases with these numbers.
-fn why_breaker_holds(counted: Counted, operator: &Operator) -> String {
+fn why_breaker_holds(counted: Counted, operator: &OperatorPresence) -> String {
     let limit = operator.state().map(|state| state.breaker.limit);
     let limit = limit.unwrap_or_default();
     let Counted {
@@ -432,7 +432,7 @@ fn why_breaker_holds(counted: Counted, operator: &Operator) -> String {
 fn breaker_hold(
     cache: &Inventory,
     leaks: impl Iterator<Item = AllocRef>,
-    operator: &Operator,
+    operator: &OperatorPresence,
     now: Time,
 ) -> Option<Counted> {
     let breaker = operator.state().map(|state| state.breaker);
@@ -457,7 +457,7 @@ mod tests {
                 total,
                 released,
             };
-            why_breaker_holds(counted, &Operator::Absent)
+            why_breaker_holds(counted, &OperatorPresence::Absent)
         };
         assert!(why(150, 182, 0).starts_with("150 of 182 addresses is enough"));
         let after_releases = why(1, 33, 150);

@@ -5,7 +5,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `facts`, `operator`, `lock` | the input: [`Facts`], [`Operator`] and [`Lock`] |
+//! | `facts`, `operator`, `lock` | the input: [`Facts`], [`OperatorPresence`] and [`Lock`] |
 //! | `problem`, `step`, `figures` | the output: [`Diagnosis`], [`Problem`], [`Step`] and [`Command`] |
 //! | `leaks` | [`Forecast`]: what will happen to the leaks |
 //! | `findings` | [`Remedies`]: the causes of findings, and their steps |
@@ -53,9 +53,9 @@ pub use self::findings::{FindingGroup, Remedies};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
 pub use self::need::{Need, PodNeeds};
-pub use self::operator::Operator;
+pub use self::operator::OperatorPresence;
 pub use self::problem::{
-    Affected, Area, Diagnosis, Line, Problem, Severity, Status, Verdict, with_short_ids,
+    Affected, Area, ClusterVerdict, Diagnosis, Line, Problem, Severity, Status, with_short_ids,
 };
 pub use self::restarts::{CalicoNodes, restart_steps};
 pub use self::room::RoomAdvice;

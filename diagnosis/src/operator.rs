@@ -17,7 +17,7 @@ const PASSING: [&str; 3] = ["BrakeAllowed", "MassDeparture", "OtherCollectorActi
 /// Whether the operator is installed, and what it does.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "a diagnosis has one")]
-pub enum Operator {
+pub enum OperatorPresence {
     /// It could not be looked for, for this reason, such as "a dump does not show it".
     Unknown(String),
     /// None is installed.
@@ -26,7 +26,7 @@ pub enum Operator {
     Present(OperatorState),
 }
 
-impl Operator {
+impl OperatorPresence {
     /// Returns the state of an installed operator.
     pub fn state(&self) -> Option<&OperatorState> {
         match self {

@@ -260,7 +260,7 @@ pub struct Line {
 /// Whether a cluster is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum ClusterVerdict {
     /// Nothing needs a person. The operator may be unchecked, as in a dump.
     Healthy,
     /// Nothing that was checked needs a person, but a part of IPAM was not checked.
@@ -269,7 +269,7 @@ pub enum Verdict {
     Unhealthy,
 }
 
-impl Verdict {
+impl ClusterVerdict {
     /// Returns the name in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -296,7 +296,7 @@ const PROTECTIONS: [&str; 7] = [
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
     /// Whether it is healthy.
-    pub verdict: Verdict,
+    pub verdict: ClusterVerdict,
     /// One line for each area.
     pub lines: Vec<Line>,
     /// The problems: those that need a person first, and among them the worst.
@@ -333,11 +333,11 @@ impl Diagnosis {
             Line { area, status, text }
         };
         let verdict = if problems.iter().any(|problem| problem.needs_person) {
-            Verdict::Unhealthy
+            ClusterVerdict::Unhealthy
         } else if gaps.iter().any(|gap| !gap.is_harmless) {
-            Verdict::Incomplete
+            ClusterVerdict::Incomplete
         } else {
-            Verdict::Healthy
+            ClusterVerdict::Healthy
         };
         Self {
             verdict,
@@ -352,10 +352,12 @@ impl Diagnosis {
         let unchecked = Vec::from_iter(unchecked.map(|line| line.area.title().to_lowercase()));
         let unchecked = unchecked.join(", ");
         match self.verdict {
-            Verdict::Healthy if unchecked.is_empty() => "IPAM is healthy.".into(),
-            Verdict::Healthy => format!("IPAM is healthy. Not checked: {unchecked}."),
-            Verdict::Incomplete => format!("No problem found, but not checked: {unchecked}."),
-            Verdict::Unhealthy => {
+            ClusterVerdict::Healthy if unchecked.is_empty() => "IPAM is healthy.".into(),
+            ClusterVerdict::Healthy => format!("IPAM is healthy. Not checked: {unchecked}."),
+            ClusterVerdict::Incomplete => {
+                format!("No problem found, but not checked: {unchecked}.")
+            }
+            ClusterVerdict::Unhealthy => {
                 let count = self.problems.iter().filter(|p| p.needs_person).count();
                 let need = quantity(count, "problem needs", "problems need");
                 format!("IPAM is not healthy: {need} you.")

@@ -13,7 +13,7 @@ use ipam::model::BlockKind;
 use ipam::{Clock as _, Row};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
-use ipam_diagnosis::{Facts, Lock, Operator, Target};
+use ipam_diagnosis::{Facts, Lock, OperatorPresence, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
 use serde::Serialize;
@@ -23,7 +23,7 @@ use crate::Error;
 use crate::args::CommonArgs;
 use crate::assigner::AssignerArgs;
 pub use crate::checked::report::{Report, read_report};
-pub use crate::checked::{CheckSummary, CheckedAllocation, Problem};
+pub use crate::checked::{CheckItem, CheckSummary, CheckedAllocation};
 use crate::checked::{
     FilterArgs, Suspects, UncertainOwners, each_allocation, each_suspect, is_shown, report,
 };
@@ -144,7 +144,7 @@ pub(crate) struct Checked {
     /// The findings that the filters select.
     pub findings: Vec<AnyFinding>,
     pub now: Time,
-    pub problems: Vec<Problem>,
+    pub problems: Vec<CheckItem>,
     pub summary: CheckSummary,
     not_judged: NotJudged,
     /// Number of addresses by verdict, whatever verdicts the filters select.
@@ -214,7 +214,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         if args.filter.selects(&loaded, &checked) {
             summary.count(&checked);
             if is_shown(&checked) || args.show_all_ips {
-                problems.push(Problem::from_allocation(checked));
+                problems.push(CheckItem::from_allocation(checked));
             }
         }
     };
@@ -270,11 +270,11 @@ fn operator(
     loaded: &Loaded,
     summary: &CheckSummary,
     findings: &[AnyFinding],
-) -> Operator {
+) -> OperatorPresence {
     let has_leaks = summary.verdicts.contains_key(VerdictKind::Leaked.as_str());
     if (has_leaks || !findings.is_empty()) && args.common.output.output != OutputFormat::Name {
         crate::operator_state::read(loaded, args.common.opt_outs.config.as_deref())
     } else {
-        Operator::Unknown("it was not looked for".into())
+        OperatorPresence::Unknown("it was not looked for".into())
     }
 }

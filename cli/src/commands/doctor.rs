@@ -8,7 +8,7 @@ mod text;
 use chrono::{DateTime, Utc};
 use clap::{ArgAction, Args};
 use ipam::Clock as _;
-use ipam_diagnosis::{Diagnosis, Facts, Target, Verdict, diagnose_with};
+use ipam_diagnosis::{ClusterVerdict, Diagnosis, Facts, Target, diagnose_with};
 use ipam_dump::CompleteKind;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::time;
@@ -86,7 +86,7 @@ pub fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
         text: args
             .output
             .render(&[item], |screen| text::screen(&diagnosis, &target, screen))?,
-        problems: diagnosis.verdict != Verdict::Healthy,
+        problems: diagnosis.verdict != ClusterVerdict::Healthy,
     })
 }
 

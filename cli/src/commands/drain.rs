@@ -19,7 +19,7 @@ use ipam_client::templates::templates;
 use ipam_diagnosis::drain::{Drain, DrainInput, Stage, Templates};
 pub use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
 use ipam_diagnosis::placement::Shortfall;
-use ipam_diagnosis::{Command, Operator, Target};
+use ipam_diagnosis::{Command, OperatorPresence, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::networks::{Networks, networks_in_files};
 use ipam_objects::text::pool_or_cidr;
@@ -29,7 +29,7 @@ use serde::Serialize;
 
 use crate::Error;
 use crate::args::CommonArgs;
-use crate::checked::Problem;
+use crate::checked::CheckItem;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item};
@@ -97,7 +97,7 @@ pub struct RoomElsewhere {
     pub shortfalls: Vec<Shortfall>,
     /// What `check` would find about the pools that take over.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub findings: Vec<Problem>,
+    pub findings: Vec<CheckItem>,
 }
 
 /// How far a pool is drained, and what is left to do.
@@ -213,7 +213,7 @@ fn assess(
     now: Time,
 ) -> Result<(Vec<Resident>, DrainSummary), Error> {
     let _progress = Progress::new("trying the move");
-    let operator = Operator::Unknown("it was not looked for".into());
+    let operator = OperatorPresence::Unknown("it was not looked for".into());
     let known = Known::of(loaded, now, operator).with_requests(None)?;
     let facts = known.facts();
     let drain = Drain::plan(&DrainInput {
@@ -240,7 +240,7 @@ fn assess(
         verdict: drain.verdict,
         reasons: drain.reasons,
         room: drain.room.map(|room| RoomElsewhere {
-            findings: Problem::of_planned(&facts, &room.findings),
+            findings: CheckItem::of_planned(&facts, &room.findings),
             pods: room.pods,
             shortfalls: room.shortfalls,
         }),

@@ -13,7 +13,7 @@ use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, PoolRoom, Survey, conte
 use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
-use ipam_diagnosis::{Facts, Lock, Operator};
+use ipam_diagnosis::{Facts, Lock, OperatorPresence};
 use ipam_inspect::Kinds;
 use ipam_inspect::named_pools::{NamedPools, NamespaceRoom, cidrs_of_pools};
 use ipam_inspect::narrow::Subject;
@@ -297,7 +297,7 @@ fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms
     let known = Known::of(
         loaded,
         now,
-        Operator::Unknown("it was not looked for".into()),
+        OperatorPresence::Unknown("it was not looked for".into()),
     );
     let has_other_ipam = known.facts().scope.of_cluster().is_some();
     if !has_other_ipam {

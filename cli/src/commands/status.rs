@@ -6,7 +6,7 @@ use ipam_accounting::plural::quantity;
 use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
-use ipam_diagnosis::{Area, Command, Diagnosis, Step, Target, Verdict};
+use ipam_diagnosis::{Area, ClusterVerdict, Command, Diagnosis, Step, Target};
 use ipam_inspect::brake::allowance_command;
 use ipam_objects::text::{integer, namespace_name, one_line, url};
 use schemars::JsonSchema;
@@ -136,7 +136,7 @@ impl Replica {
         }
         if self.is_leader() && self.bad_conditions().next().is_none() {
             lines.push(match self.diagnosis().map(|found| found.verdict) {
-                Some(Verdict::Unhealthy) => "The operator itself has no problem.".into(),
+                Some(ClusterVerdict::Unhealthy) => "The operator itself has no problem.".into(),
                 _ => "All conditions are normal.".into(),
             });
         }
@@ -209,7 +209,7 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
     if let Some(worst) = problems.find(|p| p.needs_person && p.area != Area::Operator) {
         text += &problem_text("", worst, target, screen);
     }
-    if diagnosis.verdict != Verdict::Healthy {
+    if diagnosis.verdict != ClusterVerdict::Healthy {
         text += &format!("For a check of everything as it is now, run `{doctor}`.\n");
     }
     text

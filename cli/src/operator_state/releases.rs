@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use chrono::{DateTime, TimeDelta};
 use futures::future::try_join_all;
 use ipam::Time;
-use ipam_diagnosis::{Fate, Forecast, Health, IdleLeader, Operator, Overdue};
+use ipam_diagnosis::{Fate, Forecast, Health, IdleLeader, OperatorPresence, Overdue};
 use serde_json::Value;
 
 use super::ask;
@@ -39,7 +39,11 @@ pub(super) fn idle_leader(pod: &str, port: u16, status: &Value) -> Option<IdleLe
 
 /// Returns the operator with the leaks that it fails to release, among a sample of those that the
 /// forecast leaves to it.
-pub fn with_overdue(loaded: &Loaded, operator: &Operator, forecast: &Forecast<'_>) -> Operator {
+pub fn with_overdue(
+    loaded: &Loaded,
+    operator: &OperatorPresence,
+    forecast: &Forecast<'_>,
+) -> OperatorPresence {
     let (Some(cluster), Some(state)) = (&loaded.cluster, operator.state()) else {
         return operator.clone();
     };
@@ -58,7 +62,7 @@ pub fn with_overdue(loaded: &Loaded, operator: &Operator, forecast: &Forecast<'_
             state.health = Health::Unverified(format!("its releases cannot be checked: {why}"));
         }
     }
-    Operator::Present(state)
+    OperatorPresence::Present(state)
 }
 
 /// Returns leaks that the operator should release, from blocks all over the cluster: the releases of

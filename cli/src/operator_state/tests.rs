@@ -145,7 +145,7 @@ fn the_leader_knows_better_than_the_configuration() {
 
 #[test]
 fn a_dump_shows_no_operator_unless_its_configuration_is_given() {
-    assert!(matches!(of_dump(None, None), Operator::Unknown(_)));
+    assert!(matches!(of_dump(None, None), OperatorPresence::Unknown(_)));
     let given = |text| {
         let values = ConfiguredValues::of_file(config_file::parse(text).expect("YAML"));
         of_dump(Some(&values), None)
@@ -154,5 +154,5 @@ fn a_dump_shows_no_operator_unless_its_configuration_is_given() {
     let state = operator.state().expect("present");
     assert!(!state.enforces && matches!(state.health, Health::Unverified(_)));
     let why = r#"its configuration is invalid: mode is "dry""#;
-    assert_eq!(given("mode: dry"), Operator::Unknown(why.into()));
+    assert_eq!(given("mode: dry"), OperatorPresence::Unknown(why.into()));
 }

@@ -10,9 +10,10 @@ use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{
-    Affected, CalicoNodes, Command, Facts, Operator, Remedies, Step, Target, steps_for_unprotected,
+    Affected, CalicoNodes, Command, Facts, OperatorPresence, Remedies, Step, Target,
+    steps_for_unprotected,
 };
-use ipam_inspect::adoption::{self, Case, Obstacle, Survey, User};
+use ipam_inspect::adoption::{self, Case, Survey, Unadoptable, User};
 
 use super::Loaded;
 use crate::known::Known;
@@ -28,7 +29,7 @@ pub(crate) struct SharedAddress {
 
 /// Returns the users of an allocated address other than its owner.
 fn strangers(case: &Case) -> Vec<String> {
-    if case.obstacle != Some(Obstacle::NoIpam) {
+    if case.obstacle != Some(Unadoptable::NoIpam) {
         return case.to_restart().map(ToString::to_string).collect();
     }
     // A restart does not move a pod that bypasses IPAM, so there the owner is among those to restart.
@@ -107,7 +108,11 @@ impl Loaded {
         if cases.is_empty() {
             return BTreeMap::new();
         }
-        let known = Known::of(self, now, Operator::Unknown("it was not looked for".into()));
+        let known = Known::of(
+            self,
+            now,
+            OperatorPresence::Unknown("it was not looked for".into()),
+        );
         // Without a copy, the step is to ask `doctor`.
         let capacity = self.capacity().ok();
         let facts = Facts {
@@ -172,7 +177,11 @@ impl Loaded {
         let is_adoptable = |case: &Case| case.obstacle.is_none();
         // A narrow read does not show the other addresses.
         let must_adopt = self.is_narrow() || self.survey_users().cases.iter().any(is_adoptable);
-        let known = Known::of(self, now, Operator::Unknown("it was not looked for".into()));
+        let known = Known::of(
+            self,
+            now,
+            OperatorPresence::Unknown("it was not looked for".into()),
+        );
         let remedies = Remedies::new(&known.facts()).with_adoption(must_adopt);
         let shared = |case: &Case| SharedAddress {
             ip: case.ip,

@@ -9,8 +9,8 @@ use ipam::capacity::{Capacity, Survey};
 use ipam::model::{Config, PoolKind};
 use ipam_accounting::inventory::Trust;
 use ipam_diagnosis::{
-    Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock, Operator,
-    OperatorState, Unlock, diagnose_with,
+    Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock,
+    OperatorPresence, OperatorState, Unlock, diagnose_with,
 };
 use ipam_inspect::adoption::Reviewed;
 use ipam_objects::ApiGroup;
@@ -29,7 +29,7 @@ pub(crate) struct Known<'a> {
     config: Option<Config>,
     scope: IpamScope,
     lock: Lock,
-    operator: Operator,
+    operator: OperatorPresence,
     /// `None` while nothing was checked.
     findings: Option<Vec<AnyFinding>>,
     reviewed: Reviewed,
@@ -57,7 +57,7 @@ impl<'a> Known<'a> {
             config: view.known_config(),
             scope: view.scope(),
             lock: lock(view),
-            operator: Operator::Present(operator_state(state, report)),
+            operator: OperatorPresence::Present(operator_state(state, report)),
             findings: findings(state),
             reviewed: view.unallocated.confirmed().cloned().collect(),
             gaps: gaps(view),

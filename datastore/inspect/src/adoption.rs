@@ -37,7 +37,7 @@ mod users;
 
 use std::time::Duration;
 
-pub use self::case::{Case, Obstacle, PodUser, User, UserKind};
+pub use self::case::{Case, PodUser, Unadoptable, User, UserKind};
 pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
 pub use self::review::{FindingReview, Reviewed, review};
 pub use self::second_read::{confirm, plan};

@@ -10,7 +10,7 @@ use super::cause::{Cause, address};
 use super::restarts::{MOST_COMMANDS, MOST_NAMES, first_steps, restart_calico};
 use crate::room::require_strict_affinity;
 use crate::trial::{Change, Trial, edit_pool};
-use crate::{Affected, Command, Facts, Lock, Operator, Step};
+use crate::{Affected, Command, Facts, Lock, OperatorPresence, Step};
 
 /// Returns the names of the objects that findings are about, each once.
 fn names<'f>(findings: &[&'f AnyFinding]) -> BTreeSet<&'f str> {
@@ -126,7 +126,7 @@ impl Remedies<'_> {
             return Step::say("wait: the operator corrects this after its next audits");
         }
         let text = match self.facts.operator {
-            Operator::Present(state) if !state.enforces || !state.repairs_index => format!(
+            OperatorPresence::Present(state) if !state.enforces || !state.repairs_index => format!(
                 "{text}, as the operator does only with `mode: enforce` and `gc.indexRepair: repair`"
             ),
             _ => text.into(),

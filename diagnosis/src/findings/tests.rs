@@ -7,7 +7,7 @@ use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
 
 use super::*;
-use crate::{Lock, Operator};
+use crate::{Lock, OperatorPresence};
 
 fn finding(kind: AnyFindingKind, name: &str) -> AnyFinding {
     let object = ObjectName {
@@ -33,7 +33,7 @@ fn with_facts<T>(findings: &[AnyFinding], test: impl FnOnce(&Facts<'_>) -> T) ->
         scope: &IpamScope::default(),
         opt_outs: ActiveOptOuts::new(&cache, &annotations, &configured),
         lock: &Lock::Open,
-        operator: &Operator::Absent,
+        operator: &OperatorPresence::Absent,
         findings: Some(findings),
         reviewed: None,
         capacity: None,

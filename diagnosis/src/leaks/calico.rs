@@ -17,7 +17,7 @@ use ipam_inspect::release_rules::{Obstacle, keeps_leaks};
 use ipam_objects::update::ControllerSettings;
 
 use super::{Fate, Leak};
-use crate::{Operator, OperatorState, Step};
+use crate::{OperatorPresence, OperatorState, Step};
 
 /// Start of the names of its pods.
 const POD: &str = "calico-kube-controllers-";
@@ -128,7 +128,7 @@ fn has_pod(cache: &Inventory) -> bool {
 
 /// Returns the step for leaks that it releases although they are held back. Without an operator
 /// that takes over, a stop would let the pools fill up.
-pub(super) fn switch_off(operator: &Operator) -> Step {
+pub(super) fn switch_off(operator: &OperatorPresence) -> Step {
     if operator.state().is_some_and(OperatorState::writes) {
         Step::say(
             "stop Calico's own controller from releasing leaks, as docs/migration.md describes: it \

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipam_inspect::adoption::{Case, Obstacle, PodUser};
+use ipam_inspect::adoption::{Case, PodUser, Unadoptable};
 use ipnet::IpNet;
 
 use crate::restarts::{CalicoNodes, PodKind, PodRestarts};
@@ -52,11 +52,11 @@ pub fn restart_steps<'a>(
                 nodes.insert(user.node.as_str());
             }
         }
-        if case.obstacle == Some(Obstacle::NoIpam) {
+        if case.obstacle == Some(Unadoptable::NoIpam) {
             bypassing.push(case.ip);
-        } else if case.obstacle.is_some_and(Obstacle::is_of_other_ipam) {
+        } else if case.obstacle.is_some_and(Unadoptable::is_of_other_ipam) {
             foreign.push(case.ip);
-        } else if case.obstacle == Some(Obstacle::StaleStatus) {
+        } else if case.obstacle == Some(Unadoptable::StaleStatus) {
             left.push(case.ip);
         } else if case.holder.is_none() {
             let restarted = case.to_restart().count();

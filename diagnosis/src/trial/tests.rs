@@ -18,7 +18,7 @@ use ipam_objects::{ApiGroup, Update};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Lock, Operator, Requests, Target, diagnose};
+use crate::{Lock, OperatorPresence, Requests, Target, diagnose};
 
 const NOW: Time = Time::UNIX_EPOCH;
 
@@ -179,7 +179,7 @@ trait Tried {
             scope: &IpamScope::default(),
             opt_outs: ActiveOptOuts::new(&cache, &annotations, &configured),
             lock: &Lock::Open,
-            operator: &Operator::Absent,
+            operator: &OperatorPresence::Absent,
             findings: Some(&findings),
             reviewed: None,
             capacity: Some(&capacity.with_config(config.clone())),

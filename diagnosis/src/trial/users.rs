@@ -12,7 +12,7 @@ use ipam::pools::Family;
 use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, NodeId};
-use ipam_inspect::adoption::{Obstacle, UserKind, case_in_any_pool};
+use ipam_inspect::adoption::{Unadoptable, UserKind, case_in_any_pool};
 use ipam_objects::requests::{PodRequest, RequestAnnotations};
 use ipnet::IpNet;
 
@@ -143,7 +143,7 @@ fn pod_or_tunnel(facts: &Facts<'_>, ip: IpAddr) -> Option<User> {
     let case = facts.case(ip, case_in_any_pool)?;
     let user = case.users.first()?;
     let protection = match (case.obstacle, &user.kind) {
-        (Some(Obstacle::StaleAnnotation | Obstacle::StaleStatus), _) => return None,
+        (Some(Unadoptable::StaleAnnotation | Unadoptable::StaleStatus), _) => return None,
         (Some(_), _) => Protection::Reservation,
         (None, UserKind::Tunnel(tunnel)) => {
             Protection::Adoption(Adoption::tunnel(ip, &user.node, *tunnel))

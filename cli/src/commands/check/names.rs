@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use ipam_accounting::plural::quantity;
 
-use super::{CheckArgs, Checked, Problem};
+use super::{CheckArgs, CheckItem, Checked};
 use crate::output::{OutputFormat, note};
 
 /// Returns the problems to print. The names of `--only leaked -o name` have no column for the state,
 /// so they leave out what must be kept.
-pub(super) fn listed<'a>(args: &CheckArgs, checked: &'a Checked) -> Cow<'a, [Problem]> {
+pub(super) fn listed<'a>(args: &CheckArgs, checked: &'a Checked) -> Cow<'a, [CheckItem]> {
     let problems = checked.problems.as_slice();
     if args.common.output.output != OutputFormat::Name || !args.filter.selects_only_leaks() {
         return Cow::Borrowed(problems);

@@ -8,7 +8,7 @@ use ipam::audit::AnyFinding;
 use ipam_accounting::VerdictKind;
 use ipam_diagnosis::{Command, Facts, Fate, Forecast, Leak, Remedies, Step, Target};
 
-use super::{FilterArgs, Problem};
+use super::{CheckItem, FilterArgs};
 
 /// What to do about some of the shown addresses.
 pub(super) struct AddressRemedy {
@@ -50,7 +50,7 @@ pub(super) struct Adviser<'a> {
 impl Adviser<'_> {
     /// Fills in the advice of the problems, which are addresses. Returns each remedy once, the most
     /// frequent first.
-    pub fn advise_addresses(&self, problems: &mut [Problem]) -> Vec<AddressRemedy> {
+    pub fn advise_addresses(&self, problems: &mut [CheckItem]) -> Vec<AddressRemedy> {
         if !problems
             .iter()
             .flat_map(|p| &p.allocation)
@@ -59,7 +59,7 @@ impl Adviser<'_> {
             return Vec::new();
         }
         let forecast = self.facts.forecast();
-        let mut classes = BTreeMap::<Class, Vec<(IpAddr, &mut Problem)>>::new();
+        let mut classes = BTreeMap::<Class, Vec<(IpAddr, &mut CheckItem)>>::new();
         let mut leaks = BTreeMap::<Class, Vec<&Leak>>::new();
         for problem in problems {
             if let Some((ip, leak)) = self.classify(problem, &forecast) {
@@ -93,7 +93,7 @@ impl Adviser<'_> {
     /// Returns the address of a problem with its leak, or without one if its verdict is unknown.
     fn classify<'f>(
         &self,
-        problem: &Problem,
+        problem: &CheckItem,
         forecast: &'f Forecast<'_>,
     ) -> Option<(IpAddr, Option<&'f Leak>)> {
         let allocation = problem.allocation.as_ref()?;
@@ -148,12 +148,12 @@ impl Adviser<'_> {
     pub fn advise_findings(
         &self,
         findings: &[AnyFinding],
-        problems: &mut Vec<Problem>,
+        problems: &mut Vec<CheckItem>,
     ) -> Vec<FindingRemedy> {
         let remedies = Remedies::new(&self.facts);
         for finding in findings {
             let advice = Step::joined(&remedies.steps_for(finding), self.target);
-            problems.push(Problem::of_finding(finding, &advice));
+            problems.push(CheckItem::of_finding(finding, &advice));
         }
         let groups = remedies.groups(findings).into_iter();
         let groups = groups.map(|group| FindingRemedy {

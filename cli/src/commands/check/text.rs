@@ -11,7 +11,7 @@ use ipam_diagnosis::{Affected, Command, Step, Target};
 use ipam_inspect::release_rules::AnyLeakState;
 
 use super::remedies::{AddressRemedy, FindingRemedy};
-use super::{Checked, CheckedAllocation, Problem, is_shown};
+use super::{CheckItem, Checked, CheckedAllocation, is_shown};
 use crate::output::{Screen, TextTable, WIDE, folded, number, text as column};
 use crate::steps::StepPrinter;
 
@@ -22,7 +22,7 @@ const ROWS_ON_A_TERMINAL: usize = 10;
 const MAX_NAMED: usize = 3;
 
 /// Returns the number of problems, without mere information.
-pub(super) fn count(problems: &[Problem]) -> usize {
+pub(super) fn count(problems: &[CheckItem]) -> usize {
     problems
         .iter()
         .filter(|p| p.severity > Severity::Info)
@@ -339,7 +339,7 @@ fn attributes(a: &CheckedAllocation) -> String {
     format!("Main:{handle} Extra:{active} Alternate:{alternate}")
 }
 
-impl Problem {
+impl CheckItem {
     /// Formats a finding, with its remedy below it.
     pub(crate) fn finding_text(&self, screen: &Screen) -> String {
         let Self {

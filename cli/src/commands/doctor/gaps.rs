@@ -2,7 +2,7 @@
 
 use ipam_accounting::inventory::{ServiceState, Trust};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Area, Forecast, Gap, Operator};
+use ipam_diagnosis::{Area, Forecast, Gap, OperatorPresence};
 use ipam_objects::networks::{CALICO_CONFIG, CalicoConfig, networks_in_files};
 
 use crate::snapshot::{Loaded, NotJudged};
@@ -22,7 +22,11 @@ const OF_VERDICTS: &[&str] = &["Pod", "Node", "IPAMBlock"];
 const OF_FATES: &[&str] = &["Pod", "Node", "Namespace", "IPAMBlock", "IPPool"];
 
 /// Returns the areas that depend on objects that are missing, refused or cannot be decoded.
-pub(super) fn gaps(loaded: &Loaded, operator: &Operator, forecast: &Forecast<'_>) -> Vec<Gap> {
+pub(super) fn gaps(
+    loaded: &Loaded,
+    operator: &OperatorPresence,
+    forecast: &Forecast<'_>,
+) -> Vec<Gap> {
     let areas = [
         (Area::Pools, of_pools(loaded)),
         (Area::Pods, loaded.not_judged(&["Pod"])),

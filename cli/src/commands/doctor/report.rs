@@ -93,7 +93,7 @@ impl DiagnosedCluster {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.verdict == ipam_diagnosis::Verdict::Healthy.as_str()
+        self.verdict == ipam_diagnosis::ClusterVerdict::Healthy.as_str()
     }
 }
 

@@ -1,7 +1,7 @@
 //! A diagnosis as one screen.
 
 use console::Color;
-use ipam_diagnosis::{Diagnosis, Line, Problem, Status, Target, Verdict};
+use ipam_diagnosis::{ClusterVerdict, Diagnosis, Line, Problem, Status, Target};
 
 use crate::output::Screen;
 use crate::steps::{heading, problem_text};
@@ -28,9 +28,9 @@ pub(super) fn narrowed(screen: &Screen) -> Screen {
 pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) -> String {
     let screen = &narrowed(screen);
     let colour = match diagnosis.verdict {
-        Verdict::Healthy => Color::Green,
-        Verdict::Incomplete => Color::Yellow,
-        Verdict::Unhealthy => Color::Red,
+        ClusterVerdict::Healthy => Color::Green,
+        ClusterVerdict::Incomplete => Color::Yellow,
+        ClusterVerdict::Unhealthy => Color::Red,
     };
     let headline = screen.fold(&diagnosis.headline(), 0);
     let mut out = screen.paint(headline.trim_end(), colour) + "\n\n";

@@ -4,7 +4,7 @@ use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::{GracePeriods, Wait};
-use ipam_diagnosis::{Fate, Forecast, Operator, Step};
+use ipam_diagnosis::{Fate, Forecast, OperatorPresence, Step};
 
 use crate::snapshot::Loaded;
 
@@ -25,7 +25,12 @@ pub(super) struct Prospect {
 }
 
 impl<'a> Outlook<'a> {
-    pub fn new(loaded: &Loaded, operator: &'a Operator, given: GracePeriods, now: Time) -> Self {
+    pub fn new(
+        loaded: &Loaded,
+        operator: &'a OperatorPresence,
+        given: GracePeriods,
+        now: Time,
+    ) -> Self {
         Self {
             forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
                 .with_calico(&loaded.cache, loaded.dump.settings, now)

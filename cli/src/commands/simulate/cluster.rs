@@ -13,7 +13,7 @@ use ipam::{Row, Time};
 use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
 use ipam_accounting::{Evidence as _, Inventory, judge};
 use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Shortfall};
-use ipam_diagnosis::{Facts, Need, Operator, PodNeeds};
+use ipam_diagnosis::{Facts, Need, OperatorPresence, PodNeeds};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::requests::{PodRequest, RequestAnnotations};
@@ -27,7 +27,7 @@ use super::figures::{PoolFigures, figures};
 use super::plan::Plan;
 use super::refused;
 use crate::Error;
-use crate::checked::Problem;
+use crate::checked::CheckItem;
 use crate::known::Known;
 use crate::output::{CommandResult, Item, Screen, note};
 use crate::progress::Progress;
@@ -89,7 +89,7 @@ pub struct SimulationSummary {
     pub first_failure: Option<Shortfall>,
     /// What `check` would find about the pools after the changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub findings: Vec<Problem>,
+    pub findings: Vec<CheckItem>,
     /// The steps that create the new pools and reservations, without the other changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<DiagnosedStep>,
@@ -397,7 +397,7 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let mut loaded = load(args)?;
     let now = args.judging.now();
     loaded.cache.set_time(Some(now));
-    let operator = Operator::Unknown("it was not looked for".into());
+    let operator = OperatorPresence::Unknown("it was not looked for".into());
     let cluster = Known::of(&loaded, now, operator).with_requests(None)?;
     let facts = cluster.facts();
     let before = loaded.capacity()?;
@@ -459,7 +459,7 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
         },
         reclaimed: allocations.reclaimed,
         first_failure: shortfalls.into_iter().next(),
-        findings: Problem::of_planned(&planned, &findings),
+        findings: CheckItem::of_planned(&planned, &findings),
         steps: Vec::from_iter(
             creation
                 .steps

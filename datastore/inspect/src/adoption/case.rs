@@ -26,7 +26,7 @@ const TUNNELS: [Tunnel; 5] = [
 
 /// Why an address cannot be adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
+pub enum Unadoptable {
     /// The address is allocated to another owner, which may be gone.
     Held,
     /// Several pods or nodes report the address.
@@ -55,7 +55,7 @@ pub enum Obstacle {
     TunnelHandleTaken,
 }
 
-impl Obstacle {
+impl Unadoptable {
     /// Returns the name in JSON.
     pub fn name(self) -> &'static str {
         match self {
@@ -83,7 +83,7 @@ impl Obstacle {
     }
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for Unadoptable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Held => "it is allocated to another owner",
@@ -161,7 +161,7 @@ pub struct User {
     /// The pod or tunnel.
     pub kind: UserKind,
     /// What keeps the address from being adopted even if it is free and nobody else reports it.
-    pub(super) obstacle: Option<Obstacle>,
+    pub(super) obstacle: Option<Unadoptable>,
     /// Whether the address is from another IPAM that serves the whole cluster.
     pub(super) is_foreign: bool,
     /// Whether only the annotations of the pod can tell if its node just looks foreign. A cache does
@@ -174,7 +174,7 @@ pub struct User {
 }
 
 impl User {
-    fn new(node: &str, kind: UserKind, obstacle: Option<Obstacle>) -> Self {
+    fn new(node: &str, kind: UserKind, obstacle: Option<Unadoptable>) -> Self {
         Self {
             node: node.into(),
             kind,
@@ -198,17 +198,17 @@ impl User {
         // The addresses of the status come first.
         let first = primary.iter().find(|own| own.is_ipv4() == ip.is_ipv4());
         let obstacle = if !primary.contains(&ip) {
-            Some(Obstacle::SecondaryNetwork)
+            Some(Unadoptable::SecondaryNetwork)
         } else if sandbox.is_some_and(|s| s.bypasses_ipam) {
-            Some(Obstacle::NoIpam)
+            Some(Unadoptable::NoIpam)
         } else if !facts.reported || node.is_empty() {
-            Some(Obstacle::NotInStatus)
+            Some(Unadoptable::NotInStatus)
         } else if first != Some(&ip) {
-            Some(Obstacle::StaleAnnotation)
+            Some(Unadoptable::StaleAnnotation)
         } else if name.starts_with(LAUNCHER) {
-            Some(Obstacle::VirtualMachine)
+            Some(Unadoptable::VirtualMachine)
         } else if sandbox.is_some_and(|s| s.starting) {
-            Some(Obstacle::NotRunning)
+            Some(Unadoptable::NotRunning)
         } else {
             None
         };
@@ -227,18 +227,18 @@ impl User {
         let node = pod.facts.node.as_deref().unwrap_or_default();
         let mut user = Self::of_facts(ip, name, node, &pod.facts);
         let obstacle = if !pod.status.contains(&ip) {
-            Some(Obstacle::NotInStatus)
+            Some(Unadoptable::NotInStatus)
         } else if pod.is_of_vm {
-            Some(Obstacle::VirtualMachine)
+            Some(Unadoptable::VirtualMachine)
         } else if !pod.runs {
-            Some(Obstacle::NotRunning)
+            Some(Unadoptable::NotRunning)
         } else {
             None
         };
         user.obstacle = user.obstacle.or(obstacle);
         user.is_annotated = pod.status.contains(&ip) && pod.annotated.contains(&ip);
         if pod.status.contains(&ip) && pod.of_other_plugins.contains(&ip) {
-            user.refuse_as_foreign(Obstacle::OtherPlugin);
+            user.refuse_as_foreign(Unadoptable::OtherPlugin);
         }
         if let UserKind::Pod(known) = &mut user.kind {
             known.uid.clone_from(&pod.uid);
@@ -248,8 +248,8 @@ impl User {
     }
 
     /// Records that Calico's IPAM has not assigned the address, which makes other obstacles moot.
-    pub(super) fn refuse_as_foreign(&mut self, obstacle: Obstacle) {
-        if self.obstacle != Some(Obstacle::NoIpam) {
+    pub(super) fn refuse_as_foreign(&mut self, obstacle: Unadoptable) {
+        if self.obstacle != Some(Unadoptable::NoIpam) {
             self.obstacle = Some(obstacle);
         }
     }
@@ -261,7 +261,7 @@ impl User {
         let is_calicos = earlier.is_in_doubt && self.is_annotated && !is_reserved;
         let still_holds = matches!(
             earlier.obstacle,
-            Some(Obstacle::TunnelHandleTaken | Obstacle::ForeignNode)
+            Some(Unadoptable::TunnelHandleTaken | Unadoptable::ForeignNode)
         );
         if still_holds && !is_calicos {
             self.obstacle = earlier.obstacle;
@@ -330,7 +330,7 @@ pub struct Case {
     /// The same for a review, which reads no block.
     pub(super) owner: Option<Holder>,
     /// Why it cannot be adopted; `None` if it can, as far as is known.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<Unadoptable>,
     /// The handle under which it is adopted, once that is chosen.
     pub handle: Option<String>,
     /// Its block, if a second read has found that it does not exist.
@@ -357,12 +357,12 @@ impl Case {
         if is_in_order {
             return None;
         }
-        let bypasses = |user: &User| user.obstacle == Some(Obstacle::NoIpam);
+        let bypasses = |user: &User| user.obstacle == Some(Unadoptable::NoIpam);
         let obstacle = match users.as_slice() {
-            _ if users.iter().any(bypasses) => Some(Obstacle::NoIpam),
-            [_] if holder.is_some() => Some(Obstacle::Held),
+            _ if users.iter().any(bypasses) => Some(Unadoptable::NoIpam),
+            [_] if holder.is_some() => Some(Unadoptable::Held),
             [user] => user.obstacle,
-            _ => Some(Obstacle::ReportedTwice),
+            _ => Some(Unadoptable::ReportedTwice),
         };
         Some(Self {
             ip,
@@ -380,10 +380,14 @@ impl Case {
     pub fn is_unprotected(&self) -> bool {
         let needs_allocation = |user: &User| {
             !user.is_foreign
-                && !user.obstacle.is_some_and(Obstacle::is_of_other_ipam)
+                && !user.obstacle.is_some_and(Unadoptable::is_of_other_ipam)
                 && !matches!(
                     user.obstacle,
-                    Some(Obstacle::NoIpam | Obstacle::StaleAnnotation | Obstacle::StaleStatus)
+                    Some(
+                        Unadoptable::NoIpam
+                            | Unadoptable::StaleAnnotation
+                            | Unadoptable::StaleStatus
+                    )
                 )
         };
         self.holder.is_none() && self.users.iter().any(needs_allocation)
@@ -398,13 +402,13 @@ impl Case {
     /// Returns whether an IPReservation ends the case, also for an audit.
     pub(super) fn needs_only_reservation(&self) -> bool {
         let bypasses =
-            |obstacle: Obstacle| obstacle == Obstacle::NoIpam || obstacle.is_of_other_ipam();
+            |obstacle: Unadoptable| obstacle == Unadoptable::NoIpam || obstacle.is_of_other_ipam();
         self.obstacle.is_some_and(bypasses)
     }
 
     /// Returns whether the address is free, and only secondary interfaces have it.
     pub fn is_only_secondary(&self) -> bool {
-        let is_secondary = |user: &User| user.obstacle == Some(Obstacle::SecondaryNetwork);
+        let is_secondary = |user: &User| user.obstacle == Some(Unadoptable::SecondaryNetwork);
         self.holder.is_none() && self.users.iter().all(is_secondary)
     }
 
@@ -436,7 +440,7 @@ impl Case {
     /// Returns why the address cannot be adopted, with its owner if it has one.
     pub fn reason(&self) -> Option<String> {
         Some(match (self.obstacle?, &self.holder) {
-            (Obstacle::Held, Some(holder)) => format!("it is allocated to {holder}"),
+            (Unadoptable::Held, Some(holder)) => format!("it is allocated to {holder}"),
             (obstacle, Some(holder)) => format!("{obstacle}, and it is allocated to {holder}"),
             (obstacle, None) => obstacle.to_string(),
         })
@@ -453,9 +457,9 @@ impl Case {
         let tunnel_stays =
             self.holder.is_none() && is_adoptable && self.users.iter().any(is_unowned_pod);
         self.users.iter().filter(move |user| match self.obstacle {
-            None | Some(Obstacle::StaleStatus) => false,
+            None | Some(Unadoptable::StaleStatus) => false,
             Some(obstacle) if obstacle.is_of_other_ipam() => false,
-            Some(Obstacle::NoIpam) => user.obstacle != Some(Obstacle::NoIpam),
+            Some(Unadoptable::NoIpam) => user.obstacle != Some(Unadoptable::NoIpam),
             Some(_) => is_unowned_pod(user) || !(user.is_owner || tunnel_stays),
         })
     }

@@ -10,7 +10,7 @@ use ipam::store::Freshness;
 use ipam::{StoreError, Table};
 use ipam_accounting::set::Ranges;
 
-use super::case::{Case, Obstacle, User};
+use super::case::{Case, Unadoptable, User};
 use super::holder::Holder;
 use super::survey::Survey;
 use super::users::Found;
@@ -41,13 +41,13 @@ impl CurrentUsers {
                 if let Some((name, pod)) = found.pod_of(user)
                     && pod.has_left(*ip, survey.handles.time_of_annotated(name, pod))
                 {
-                    user.obstacle = Some(Obstacle::StaleStatus);
+                    user.obstacle = Some(Unadoptable::StaleStatus);
                 }
             }
         }
         let has_other_plugin = (found.pods.values()).any(|pod| !pod.of_other_plugins.is_empty());
         let mut reserved = Ranges::default();
-        let is_secondary = |user: &User| user.obstacle == Some(Obstacle::SecondaryNetwork);
+        let is_secondary = |user: &User| user.obstacle == Some(Unadoptable::SecondaryNetwork);
         let has_secondary = users.values().flatten().any(is_secondary);
         if has_other_plugin
             || has_secondary
@@ -66,7 +66,7 @@ impl CurrentUsers {
         let mut users = self.users.remove(&before.ip)?;
         // A sandbox that was replaced is in nobody's way.
         if holder.is_some() || users.len() > 1 {
-            users.retain(|user| user.obstacle != Some(Obstacle::StaleStatus));
+            users.retain(|user| user.obstacle != Some(Unadoptable::StaleStatus));
         }
         let is_reserved = self.reserved.contains(before.ip);
         let mut has_same_user = false;

@@ -9,7 +9,7 @@ use ipam::{BlockCidr, Clock, Datastore, Error, HandleId, IpNet, Ipam, Release, S
 use ipam_accounting::facts::WINDOWS_HANDLE;
 use ipam_objects::facts::PodNetwork;
 
-use super::case::{Case, Obstacle, User, UserKind};
+use super::case::{Case, Unadoptable, User, UserKind};
 use super::second_read::plan_with_users;
 use super::survey::Survey;
 use super::users::{Found, Users, Wanted};
@@ -160,7 +160,7 @@ fn request(cases: &[Case], found: &Found, foreign_nodes: &BTreeSet<String>) -> A
     for (ip, users) in found.users() {
         for user in users.iter().filter(|user| !user.node.is_empty()) {
             let is_foreign = foreign_nodes.contains(&user.node)
-                || user.obstacle.is_some_and(Obstacle::is_of_other_ipam);
+                || user.obstacle.is_some_and(Unadoptable::is_of_other_ipam);
             let claimant = if is_foreign { "" } else { user.node.as_str() };
             request.avoid(ip, claimant);
         }
@@ -195,10 +195,10 @@ fn outcome(case: &mut Case, written: Option<Written>) -> Outcome {
         Some(Written::Unchanged) => Outcome::Changed,
         Some(Written::Held) => {
             case.holder = Some("another owner, who has just got it".into());
-            refuse(case, Obstacle::Held)
+            refuse(case, Unadoptable::Held)
         }
         Some(Written::Failed(Error::HandleHasOthers(..))) => {
-            refuse(case, Obstacle::TunnelHandleTaken)
+            refuse(case, Unadoptable::TunnelHandleTaken)
         }
         Some(Written::Failed(e)) => Outcome::Failed(e),
         None if case.obstacle.is_some() => Outcome::NotAdopted,
@@ -206,7 +206,7 @@ fn outcome(case: &mut Case, written: Option<Written>) -> Outcome {
     }
 }
 
-fn refuse(case: &mut Case, obstacle: Obstacle) -> Outcome {
+fn refuse(case: &mut Case, obstacle: Unadoptable) -> Outcome {
     case.obstacle = Some(obstacle);
     case.handle = None;
     Outcome::NotAdopted

@@ -8,7 +8,7 @@ use ipam::model::{HandleKind, ReservationKind};
 use ipam::{StoreError, Table};
 use ipam_accounting::Inventory;
 
-use super::case::{Case, Obstacle};
+use super::case::{Case, Unadoptable};
 use super::current::CurrentUsers;
 use super::second_read::refuse_fixed_addresses;
 use super::survey::{Survey, survey_of};
@@ -172,7 +172,7 @@ impl Reviewed {
 
 /// Returns a finding as its reviewed case has it; `None` if that disproves it.
 fn finding_of(case: &Case, mut finding: AnyFinding) -> Option<AnyFinding> {
-    if case.obstacle == Some(Obstacle::StaleStatus) {
+    if case.obstacle == Some(Unadoptable::StaleStatus) {
         return None;
     }
     let is_shared = case.users.len() > 1;

@@ -16,7 +16,7 @@ use ipam::{Attribute, Block, BlockCidr, Datastore, Family, IpNet, StoreError, Ta
 use ipam_accounting::facts::classify;
 use ipam_objects::facts::PodNetwork;
 
-use super::case::{Case, Obstacle, User, UserKind};
+use super::case::{Case, Unadoptable, User, UserKind};
 use super::current::CurrentUsers;
 use super::handles::of_unknown_sandbox;
 use super::holder::Holder;
@@ -114,7 +114,7 @@ async fn choose_handles(
             match case.handle {
                 Some(_) => {}
                 // The next sandbox would be refused its address.
-                None if pod.has_fixed_addresses => case.obstacle = Some(Obstacle::FixedAddress),
+                None if pod.has_fixed_addresses => case.obstacle = Some(Unadoptable::FixedAddress),
                 None => case.handle = of_unknown_sandbox(pod),
             }
         }

@@ -10,7 +10,7 @@ use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId};
 use ipam_accounting::inventory::{BlockOwner, RowState, Slot};
 use ipam_accounting::{Evidence as _, Inventory};
 
-use super::case::{Case, Obstacle, User, UserKind};
+use super::case::{Case, Unadoptable, User, UserKind};
 use super::handles::KnownHandles;
 use super::holder::Holder;
 
@@ -243,9 +243,9 @@ fn refuse_on_foreign_node(
             .take(facts.primary.into())
             .any(|own| *own == ip)
     {
-        user.refuse_as_foreign(Obstacle::ForeignNode);
+        user.refuse_as_foreign(Unadoptable::ForeignNode);
         user.is_in_doubt =
-            user.obstacle == Some(Obstacle::ForeignNode) && scope.trusts_plugin(cache, node, ip);
+            user.obstacle == Some(Unadoptable::ForeignNode) && scope.trusts_plugin(cache, node, ip);
     }
 }
 
@@ -256,7 +256,7 @@ fn node_user(cache: &Inventory, scope: &IpamScope, ip: IpAddr, node: NodeId) -> 
         && let Some(handle) = cache.handle_id(&handle_ids::tunnel(tunnel, &user.node))
         && !cache.members(handle).is_empty()
     {
-        user.obstacle = Some(Obstacle::TunnelHandleTaken);
+        user.obstacle = Some(Unadoptable::TunnelHandleTaken);
     }
     Some(user)
 }

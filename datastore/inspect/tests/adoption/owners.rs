@@ -73,7 +73,7 @@ fn a_pod_that_bypasses_ipam_is_not_restarted_for_the_owner_of_its_address() {
     let bypass = annotated(pod("bypass", &[IP]), "ipAddrsNoIpam", r#"["10.0.0.1"]"#);
     let owner = [("namespace", "ns"), ("pod", "web")];
     let case = case(&owner, [bypass, web()]).expect("a case");
-    assert_eq!(case.obstacle, Some(Obstacle::NoIpam));
+    assert_eq!(case.obstacle, Some(Unadoptable::NoIpam));
     assert_eq!(to_restart(&case), ["pod ns/web"]);
 }
 

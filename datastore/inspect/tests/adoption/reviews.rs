@@ -13,7 +13,7 @@ fn without_sandbox(name: &str) -> Value {
 }
 
 fn obstacles(cases: &[Case]) -> Vec<&'static str> {
-    let name = |case: &Case| case.obstacle.map_or("none", Obstacle::name);
+    let name = |case: &Case| case.obstacle.map_or("none", Unadoptable::name);
     cases.iter().map(name).collect()
 }
 

@@ -10,24 +10,24 @@ use ipam::audit::AnyFindingKind;
 use ipam_accounting::Verdict;
 use ipam_client::direct_reads::CONTRADICTED;
 use ipam_client::traffic::Relist;
-use ipam_inspect::adoption::Obstacle;
+use ipam_inspect::adoption::Unadoptable;
 use ipam_tests::repo;
 use sha2::{Digest as _, Sha256};
 
 /// The reasons for which an address is not adopted.
-const NOT_ADOPTED: [Obstacle; 12] = [
-    Obstacle::Held,
-    Obstacle::ReportedTwice,
-    Obstacle::NoIpam,
-    Obstacle::ForeignNode,
-    Obstacle::OtherPlugin,
-    Obstacle::VirtualMachine,
-    Obstacle::StaleAnnotation,
-    Obstacle::StaleStatus,
-    Obstacle::NotInStatus,
-    Obstacle::NotRunning,
-    Obstacle::FixedAddress,
-    Obstacle::TunnelHandleTaken,
+const NOT_ADOPTED: [Unadoptable; 12] = [
+    Unadoptable::Held,
+    Unadoptable::ReportedTwice,
+    Unadoptable::NoIpam,
+    Unadoptable::ForeignNode,
+    Unadoptable::OtherPlugin,
+    Unadoptable::VirtualMachine,
+    Unadoptable::StaleAnnotation,
+    Unadoptable::StaleStatus,
+    Unadoptable::NotInStatus,
+    Unadoptable::NotRunning,
+    Unadoptable::FixedAddress,
+    Unadoptable::TunnelHandleTaken,
 ];
 
 /// Returns every file of every release.
@@ -105,7 +105,7 @@ fn released_names_of_rules_findings_and_faults_still_exist() {
     names.extend(Relist::ALL.map(Relist::as_str));
     names.insert(CONTRADICTED);
     names.extend(ErrorClass::ALL.map(ErrorClass::as_str));
-    names.extend(NOT_ADOPTED.map(Obstacle::name));
+    names.extend(NOT_ADOPTED.map(Unadoptable::name));
     let files = recorded()
         .into_iter()
         .filter(|path| path.ends_with("names.txt"));

@@ -13,7 +13,8 @@ use crate::output::{Item, as_text, name_of};
 
 /// A problem that `check` found, or an address without one.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Problem {
+#[schemars(rename = "Problem")]
+pub struct CheckItem {
     /// `leaked`, `unknown`, `in-use` or `cooling` for an address, otherwise the kind of the finding.
     pub kind: &'static str,
     /// `error`, `warning` or `info`.
@@ -35,7 +36,7 @@ pub struct Problem {
     pub allocation: Option<CheckedAllocation>,
 }
 
-impl Item for Problem {
+impl Item for CheckItem {
     const KIND: &'static str = "Problem";
 
     fn name(&self) -> String {
@@ -43,7 +44,7 @@ impl Item for Problem {
     }
 }
 
-impl Problem {
+impl CheckItem {
     pub(crate) fn from_allocation(a: CheckedAllocation) -> Self {
         Self {
             kind: a.verdict.as_str(),
