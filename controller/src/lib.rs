@@ -28,6 +28,7 @@
 //! | [`own_pod`] | notices that the operator's pod is being deleted |
 //! | [`operator`] | the main loop, on a cluster or on a dump |
 //! | [`http`] | metrics, probes, explanations and the status page |
+//! | `program` | the commands, which [`run`] starts |
 
 // The futures of the main loop nest more deeply than an optimised build allows by default.
 #![recursion_limit = "256"]
@@ -43,8 +44,11 @@ pub mod observe;
 pub mod operator;
 pub mod own_pod;
 pub mod plan;
+mod program;
 pub mod state;
 pub mod threads;
 
 #[cfg(test)]
 mod testing;
+
+pub use self::program::run;
