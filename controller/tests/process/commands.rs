@@ -133,7 +133,7 @@ impl Shell {
         shell.script(
             "cargo",
             "[[ $1 == install || $1 == test ]] && exit\n\
-             program=ipam-operator; [[ \" $* \" == *' -p ipamctl '* ]] && program=ipamctl\n\
+             program=ipam-operator; [[ \" $* \" == *' --bin ipamctl '* ]] && program=ipamctl\n\
              while [[ $1 != -- ]]; do shift; done; shift\n\
              if [[ $1 == run && \" $* \" != *' --fast-forward '* && ${!#} != --fast-forward ]]; then exec timeout -s INT --preserve-status 5 $program \"$@\" --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0; fi\n\
              exec $program \"$@\"",

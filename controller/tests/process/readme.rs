@@ -14,7 +14,7 @@ use super::{Running, get, repo};
 
 const CARGO: &str = concat!(
     "case \"$*\" in\n",
-    "  'run -p ",
+    "  'run --bin ",
     env!("CARGO_PKG_NAME"),
     " -- '*) exec '",
     env!("CARGO_BIN_EXE_ipam-operator"),

@@ -39,7 +39,7 @@ fn the_readme_begins_with_doctor_and_its_screen() {
     let text = std::fs::read_to_string(repo("README.md")).expect("found");
     let (_, commands) = text.split_once("```sh\n").expect("commands");
     let first = commands.lines().next().expect("a command");
-    let arguments = first.strip_prefix("cargo run -p ipamctl -- ");
+    let arguments = first.strip_prefix("cargo run --bin ipamctl -- ");
     let arguments = Vec::from_iter(arguments.expect("a call of ipamctl").split(' '));
     assert_eq!(arguments[0], "doctor");
     let (screen, notes, status) = run(&arguments);
