@@ -2,13 +2,13 @@
 
 use ipam::model::ClusterKind;
 use ipam::{Row, Table};
-use ipam_diagnosis::Unlock;
+use ipam_diagnosis::{Lock, Unlock};
 use ipam_objects::ApiGroup;
 use ipam_objects::migration::Migration;
 use ipam_objects::wire::ClusterDetails;
 
 use crate::Error;
-use crate::snapshot::{ClusterClient, Loaded, origin};
+use crate::snapshot::{ClusterClient, Loaded};
 use crate::write_guard::is_our_lock;
 
 /// Returns the cluster information.
@@ -34,7 +34,7 @@ pub(crate) fn may_unlock(loaded: &Loaded) -> Unlock {
 pub(crate) fn locked_by(loaded: &Loaded) -> Option<String> {
     let information = loaded.information()?;
     let is_locked = information.value.ready == Some(false);
-    is_locked.then(|| origin(&ClusterDetails::of(&information).lock_reason))
+    is_locked.then(|| Lock::origin(&ClusterDetails::of(&information).lock_reason))
 }
 
 fn judge_lock(loaded: &Loaded) -> Unlock {

@@ -15,7 +15,7 @@ use ipam_objects::wire::ClusterDetails;
 use crate::args::{ClusterArgs, InputArgs};
 use crate::datastore_lock::may_unlock;
 use crate::opt_outs::OptOutArgs;
-use crate::snapshot::{Loaded, origin};
+use crate::snapshot::Loaded;
 
 /// The loaded objects, and what [`Facts`] borrows beside them.
 pub(crate) struct Known<'a> {
@@ -121,7 +121,7 @@ fn lock(loaded: &Loaded) -> Lock {
     match loaded.information() {
         None => Lock::Unknown,
         Some(row) if row.value.ready == Some(false) => Lock::Locked {
-            origin: origin(&ClusterDetails::of(&row).lock_reason),
+            origin: Lock::origin(&ClusterDetails::of(&row).lock_reason),
             unlock: may_unlock(loaded),
         },
         Some(_) => Lock::Open,

@@ -5,7 +5,7 @@
 //! use clap::Parser as _;
 //!
 //! let file = "../examples/leaky-cluster.yaml";
-//! let cli = ipamctl::command::Cli::parse_from(["ipamctl", "show", "--from", file]);
+//! let cli = ipamctl::command_line::Cli::parse_from(["ipamctl", "show", "--from", file]);
 //! assert_eq!(ipamctl::run(&cli), std::process::ExitCode::SUCCESS);
 //! ```
 //!
@@ -21,8 +21,8 @@
 //! | [`snapshot`] | the connection to a cluster, and loading of objects |
 //! | `datastore_lock` | who has locked the datastore, and whether it may be unlocked |
 //! | `write_guard` | the API group to which a command may write |
-//! | [`opt_outs`] | the opt-outs of the operator's configuration |
-//! | [`operator_state`] | whether the operator is installed, and what it does |
+//! | `opt_outs` | the opt-outs of the operator's configuration |
+//! | `operator_state` | whether the operator is installed, and what it does |
 //! | `releasable` | what keeps a leaked address, and the clock of the API server |
 //! | `known` | the loaded objects as the input of a diagnosis |
 //! | `checked` | allocations with their verdicts, findings, filters for both, and reports |
@@ -31,7 +31,7 @@
 //! | `steps` | problems and their steps as text |
 //! | `user` | the name of the user, and confirmations |
 //! | [`output`] | tables, JSON and YAML |
-//! | [`progress`], [`watch`] | progress on standard error, and repetition of a command |
+//! | `progress`, `watch` | progress on standard error, and repetition of a command |
 //! | [`schema`] | the JSON schema of all results |
 //! | `compat` | arguments and JSON of earlier versions |
 
@@ -49,10 +49,10 @@ mod files;
 pub mod help;
 mod known;
 mod leading;
-pub mod operator_state;
-pub mod opt_outs;
+mod operator_state;
+mod opt_outs;
 pub mod output;
-pub mod progress;
+mod progress;
 mod releasable;
 pub mod schema;
 mod settings;
@@ -61,7 +61,7 @@ mod steps;
 mod target;
 mod user;
 mod waiting;
-pub mod watch;
+mod watch;
 mod write_guard;
 
 use std::process::ExitCode;
@@ -69,12 +69,12 @@ use std::process::ExitCode;
 use clap::CommandFactory as _;
 use ipam_objects::text::one_line;
 
-pub use crate::command_line as command;
 use crate::command_line::{Cli, Command};
-pub use crate::commands::{
-    check, collect, completion, configure, diff, doctor, drain, explain, history, lock, release,
-    repair, room, show, simulate, split, status, stuck, top, version,
+use crate::commands::{
+    adopt, collect, completion, configure, diff, doctor, drain, explain, history, lock, release,
+    room, simulate, split, status, stuck, top, version,
 };
+pub use crate::commands::{check, repair, show};
 pub use crate::error::Error;
 use crate::output::{CommandResult, note_lines, print};
 use crate::snapshot::without_calico;
@@ -88,7 +88,7 @@ pub const PROBLEMS: u8 = 2;
 fn outcome(cli: &Cli) -> Result<CommandResult, Error> {
     compat::selected()?;
     match &cli.command {
-        Command::Adopt(args) => commands::adopt::run(args),
+        Command::Adopt(args) => adopt::run(args),
         Command::Check(args) => {
             without_calico::<check::CheckItem>(compat::check(args), &args.common.output)
         }

@@ -7,7 +7,7 @@ use clap::CommandFactory as _;
 use clap::error::{ContextKind, ErrorKind};
 use ipam_jemalloc as _;
 use ipam_objects::text::duration;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use ipamctl::help::with_help;
 
 /// Parses the command line. A program that is installed as `kubectl-ipam` is called as a plugin of

@@ -21,7 +21,7 @@ mod unprotected;
 pub(crate) use self::confirm::{basic_findings, note_changed};
 pub use self::connection::ClusterClient;
 pub(crate) use self::connection::has_configuration;
-pub use self::model::{Loaded, namespace_of, origin};
+pub use self::model::Loaded;
 pub use self::narrow::FullArgs;
 pub(crate) use self::narrow::{Need, Question};
 pub(crate) use self::not_judged::NotJudged;

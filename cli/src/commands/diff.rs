@@ -8,13 +8,14 @@ use clap::Args;
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::EntryFingerprint;
 use ipam_inspect::Kinds;
+use ipam_inspect::opt_outs::namespace_of;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Error;
 use crate::args::{ClusterArgs, InputArgs, NamespaceArgs};
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, text as column};
-use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source, namespace_of};
+use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 
 /// Arguments of `diff`.
 #[derive(Debug, Args)]

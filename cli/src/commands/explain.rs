@@ -16,7 +16,7 @@ use ipam_accounting::Time;
 use ipam_inspect::Kinds;
 use ipam_objects::text::namespace_name;
 
-pub use self::address::{ExplainedAddress, RelatedAddress};
+pub use self::address::ExplainedAddress;
 use self::explainer::Explainer;
 use self::outlook::Outlook;
 use crate::Error;

@@ -22,7 +22,7 @@ use ipnet::IpNet;
 
 use self::logs::PodLogs;
 use self::result::Period;
-pub use self::result::{HistoryGap, HistorySummary, TenancyRow};
+pub use self::result::{HistorySummary, TenancyRow};
 use crate::Error;
 use crate::args::InputArgs;
 use crate::output::{CommandResult, OutputArgs, Screen, note};

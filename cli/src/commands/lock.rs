@@ -2,7 +2,8 @@
 //! controller and the operator change no IPAM objects. calico-node ignores the lock.
 
 use clap::Args;
-use ipam::{StoreError, Table};
+use ipam::{StoreError, Table as _};
+use ipam_diagnosis::Lock;
 use ipam_objects::wire::{ClusterDetails, locked};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -11,7 +12,7 @@ use crate::Error;
 use crate::args::ClusterArgs;
 use crate::datastore_lock::information;
 use crate::output::{CommandResult, Item, OutputArgs};
-use crate::snapshot::{ClusterClient, origin};
+use crate::snapshot::ClusterClient;
 use crate::user::user_name;
 
 /// Arguments of `lock`.
@@ -130,7 +131,10 @@ pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
          tunnel address."
             .into()
     } else {
-        format!("The datastore was already locked {}.", origin(&before))
+        format!(
+            "The datastore was already locked {}.",
+            Lock::origin(&before)
+        )
     };
     let state = DatastoreLock {
         locked: true,
@@ -153,7 +157,7 @@ pub fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
     let LockChange { changed, before } = set_lock(&cluster, None)?;
     let text = if changed {
-        let origin = origin(&before);
+        let origin = Lock::origin(&before);
         format!("The datastore is unlocked. It had been locked {origin}.")
     } else {
         "The datastore was not locked.".into()

@@ -9,6 +9,7 @@ use ipam::model::PoolKind;
 use ipam::pools::PoolState;
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::{Counts, Evidence as _, Inventory, Verdict, judge};
+use ipam_inspect::opt_outs::namespace_of;
 use ipam_objects::text::{integer, percent};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -16,7 +17,7 @@ use serde::Serialize;
 use crate::Error;
 use crate::args::{CommonArgs, NamespaceArgs};
 use crate::output::{CommandResult, Item, Screen, TextTable, WIDE, number, text as column};
-use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Order, Read, namespace_of};
+use crate::snapshot::{About, LEAK_COUNTS, Leaks, Loaded, Order, Read};
 use crate::watch::{WatchArgs, watched};
 
 /// Arguments of `top`.

@@ -3,7 +3,7 @@
 use clap::error::ErrorKind;
 use clap::{Command as Parser, FromArgMatches as _};
 
-use crate::command::{Cli, Command};
+use crate::command_line::{Cli, Command};
 use crate::leading::{command_line, tolerant};
 
 /// Parses the command line of the process with `parser`, the parser of [`Cli`].

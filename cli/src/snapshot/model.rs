@@ -8,17 +8,18 @@ use ipam::capacity::Capacity;
 use ipam::model::{ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
 use ipam::{HandleId, Row};
 use ipam_accounting::explain::{Explanation, UNREPORTED};
-use ipam_accounting::facts::OwnerClass;
-use ipam_accounting::inventory::{AllocRef, Slot};
+use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
-use ipam_diagnosis::{Lock, Unlock};
+use ipam_diagnosis::Unlock;
 use ipam_dump::{Dump, DumpRows};
 use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::installed::InstalledOperators;
 use ipam_inspect::narrow::Excerpt;
-use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts};
+use ipam_inspect::opt_outs::{
+    ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts, namespace_of,
+};
 use ipam_inspect::release_rules::{AnyLeakState, Hold, Obstacle};
 use ipam_objects::capabilities::Capabilities;
 
@@ -202,18 +203,4 @@ impl Loaded {
         };
         (state, obstacle)
     }
-}
-
-/// Returns the namespace of the pod or VM that owns an allocation.
-pub fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
-    match slot.class() {
-        OwnerClass::Pod(pod) => Some(cache.pod_name(pod).0),
-        OwnerClass::Vm(Some(vm)) => Some(cache.vm_name(vm).0),
-        _ => None,
-    }
-}
-
-/// Describes who has locked the datastore, and why.
-pub fn origin(lock_reason: &Option<String>) -> String {
-    Lock::origin(lock_reason)
 }

@@ -23,13 +23,14 @@ use std::path::PathBuf;
 use ipam::RowEvent;
 use ipam::audit::IpamScope;
 use ipam_accounting::Inventory;
+use ipam_diagnosis::Lock;
 use ipam_dump::{CompleteKind, Dump, load_facts};
 use ipam_inspect::opt_outs::{OptOutAnnotations, OptOutReview};
 use ipam_inspect::{ClusterRead, Kinds};
 use ipam_objects::Update;
 use ipam_objects::wire::ClusterDetails;
 
-use super::{ClusterClient, Loaded, Question, not_judged, origin, scope};
+use super::{ClusterClient, Loaded, Question, not_judged, scope};
 use crate::Error;
 use crate::args::{InputArgs, NamespaceArgs};
 use crate::output::note;
@@ -308,7 +309,7 @@ pub(super) fn why_nothing_is_released(update: &Update) -> Option<String> {
         Update::Cluster(Ok(RowEvent::Put(row))) if row.value.ready == Some(false) => Some(format!(
             "the datastore is locked ({}), so pods that need an address do not start, and the \
              operator releases nothing",
-            origin(&ClusterDetails::of(row).lock_reason)
+            Lock::origin(&ClusterDetails::of(row).lock_reason)
         )),
         _ => None,
     }

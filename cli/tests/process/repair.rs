@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Parser as _;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{create, get, replace};
-use ipamctl::command::{Cli, Command};
+use ipamctl::command_line::{Cli, Command};
 use ipamctl::repair::{Timer, run_with};
 use ipamctl::snapshot::ClusterClient;
 use serde_json::{Value, json};

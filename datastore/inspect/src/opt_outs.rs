@@ -111,7 +111,7 @@ fn because(watched: ResourceKind) -> Option<OptOutKind> {
 }
 
 /// Returns the namespace of the pod or VM that owns an allocation.
-fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
+pub fn namespace_of<'a>(cache: &'a Inventory, slot: &Slot) -> Option<&'a str> {
     match slot.class() {
         OwnerClass::Pod(pod) => Some(cache.pod_name(pod).0),
         OwnerClass::Vm(Some(vm)) => Some(cache.vm_name(vm).0),

@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 
 use crate::cluster::{Cluster, LEAKED, USED};
 

@@ -78,7 +78,7 @@ fn every_command_is_measured() {
     lines.extend(ON_DUMPS);
     lines.push(ON_THE_OPERATOR);
     let measured = lines.iter().filter_map(|line| line.split(' ').next());
-    let ipamctl = ipamctl::command::Cli::command();
+    let ipamctl = ipamctl::command_line::Cli::command();
     assert_eq!(names(&ipamctl), BTreeSet::from_iter(measured));
 
     // Only `run` reads the objects of a cluster.

@@ -6,7 +6,7 @@ use clap::CommandFactory as _;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::golden::golden_tables;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use serde_json::json;
 use tokio::time::interval;
 

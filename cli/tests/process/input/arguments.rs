@@ -3,7 +3,7 @@
 use clap::Parser as _;
 use ipam_objects::text::is_unprintable;
 use ipam_tests::lab::cluster::Cluster;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use serde_json::{Value, json};
 
 use crate::support::cluster::Examined as _;

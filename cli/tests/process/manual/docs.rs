@@ -3,7 +3,7 @@
 use clap::CommandFactory as _;
 use clap::error::ErrorKind;
 use ipam_tests::golden::golden;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use serde_json::Value;
 
 use crate::support::schema::check;

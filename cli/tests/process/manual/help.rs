@@ -1,7 +1,7 @@
 //! The groups and examples of `--help`.
 
 use clap::CommandFactory as _;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use ipamctl::help::GROUPS;
 
 use crate::support::shell::{folder, run};

@@ -12,7 +12,7 @@ use std::process::Command;
 use clap::Parser as _;
 use ipam_tests::control_plane::tool;
 use ipam_tests::terminal::{PROGRAMS, command_lines, starts_a_command};
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 
 /// Stands for a part of a command that a program fills in.
 const COMPUTED: &str = "COMPUTED";

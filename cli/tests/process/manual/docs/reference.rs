@@ -3,7 +3,7 @@
 
 use clap::{Arg, Command, CommandFactory as _};
 use ipam_tests::golden::golden_tables;
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use ipamctl::help::{GROUPS, with_help};
 
 /// An option that at least this number of commands have is described once, and not in each section.

@@ -2,7 +2,7 @@
 
 use clap::CommandFactory as _;
 use ipam_tests::lab::cluster::{Cluster, annotated};
-use ipamctl::command::Cli;
+use ipamctl::command_line::Cli;
 use serde_json::{Value, json};
 
 use super::{Suggestions, command_lines, inline_commands};
