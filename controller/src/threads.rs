@@ -14,6 +14,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use futures::FutureExt as _;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -64,7 +65,7 @@ where
 {
     let runtime = Handle::current();
     start(name, move |outcome| {
-        runtime.block_on(run_until_dropped(outcome, work))
+        runtime.block_on(run_until_dropped(outcome, work).boxed_local())
     })
 }
 
@@ -86,7 +87,7 @@ where
         .build()
         .map_err(|e| ThreadError::NotStarted(name, e))?;
     start(name, move |outcome| {
-        runtime.block_on(run_until_dropped(outcome, work))
+        runtime.block_on(run_until_dropped(outcome, work).boxed_local())
     })
 }
 

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::future::Future;
 use std::sync::{Mutex, PoisonError};
 
+use futures::FutureExt as _;
 use ipam::Table;
 use ipam::model::ClusterKind;
 use ipam_client::discovery::{discover, with_served_schemas};
@@ -55,7 +56,7 @@ impl ClusterClient {
             .enable_all()
             .build()
             .map_err(Error::Runtime)?;
-        let store = runtime.block_on(async {
+        let store = block_on(&runtime, async {
             let access = Access {
                 kubeconfig: args.kubeconfig.clone(),
                 context: args.context.clone(),
@@ -105,8 +106,17 @@ impl ClusterClient {
 
     /// Runs a request to its end.
     pub fn wait<T>(&self, work: impl Future<Output = T>) -> T {
-        self.runtime.block_on(work)
+        block_on(&self.runtime, work)
     }
+}
+
+/// Runs a future on a runtime. The future's type is erased, because tokio's loop would otherwise be
+/// compiled for each type, with several copies of the future in each loop.
+fn block_on<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
+    let mut result = None;
+    let work = Box::pin(work);
+    runtime.block_on(async { result = Some(work.await) }.boxed_local());
+    result.expect("the future has completed")
 }
 
 /// Returns whether something may name a cluster. The connection decides what is used.
