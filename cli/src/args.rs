@@ -131,7 +131,7 @@ impl GracePeriodArgs {
 }
 
 /// The options of the commands that judge a cluster or dump, and print the result. `O` is
-/// [`OptOutArgs`](crate::opt_outs::OptOutArgs) for those that have the option `--config`.
+/// `OptOutArgs` for those that have the option `--config`.
 #[derive(Debug, Args)]
 pub struct CommonArgs<O: Args = ()> {
     /// Options for verdicts and grace periods.

@@ -16,9 +16,9 @@ use ipam_inspect::release_rules::AnyLeakState;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use self::allocations::each_allocation;
+pub(crate) use self::allocations::each_allocation;
 pub(crate) use self::allocations::{Suspects, Verdicts, each_allocation_of, each_suspect};
-pub use self::filter::FilterArgs;
+pub(crate) use self::filter::FilterArgs;
 pub use self::item::CheckItem;
 pub(crate) use self::uncertain::UncertainOwners;
 use crate::output::{as_optional_text, as_text};

@@ -15,7 +15,7 @@ use crate::write_guard::is_our_lock;
 ///
 /// # Errors
 /// There is none, or it cannot be read.
-pub fn information(cluster: &ClusterClient) -> Result<Row<ClusterKind>, Error> {
+pub(crate) fn information(cluster: &ClusterClient) -> Result<Row<ClusterKind>, Error> {
     let row = cluster.wait(Table::<ClusterKind>::get(&cluster.store, &()))?;
     row.ok_or(Error::NoClusterInformation)
 }

@@ -32,7 +32,7 @@ pub(crate) struct Known<'a> {
 
 impl<'a> Known<'a> {
     /// Collects what is known as of `now`.
-    pub fn of(loaded: &'a Loaded, now: Time, operator: OperatorPresence) -> Self {
+    pub(crate) fn of(loaded: &'a Loaded, now: Time, operator: OperatorPresence) -> Self {
         Self {
             loaded,
             now,
@@ -51,7 +51,10 @@ impl<'a> Known<'a> {
     ///
     /// # Errors
     /// The blocks cannot be read.
-    pub fn with_requests(self, events: Option<Vec<SandboxFailure>>) -> Result<Self, StoreError> {
+    pub(crate) fn with_requests(
+        self,
+        events: Option<Vec<SandboxFailure>>,
+    ) -> Result<Self, StoreError> {
         Ok(Self {
             capacity: Some(self.loaded.capacity()?),
             events,
@@ -60,7 +63,7 @@ impl<'a> Known<'a> {
     }
 
     /// Returns the facts without findings and gaps, which the caller may add.
-    pub fn facts(&self) -> Facts<'_> {
+    pub(crate) fn facts(&self) -> Facts<'_> {
         let loaded = self.loaded;
         Facts {
             cache: &loaded.cache,

@@ -35,6 +35,8 @@
 //! | [`schema`] | the JSON schema of all results |
 //! | `compat` | arguments and JSON of earlier versions |
 
+#![warn(unreachable_pub)]
+
 pub mod args;
 mod as_of;
 mod assigner;

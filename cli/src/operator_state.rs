@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use self::releases::idle_leader;
-pub use self::releases::with_overdue;
+pub(crate) use self::releases::with_overdue;
 use crate::opt_outs::find_operators;
 use crate::snapshot::{ClusterClient, Loaded};
 
@@ -31,7 +31,7 @@ const READ_LIMIT: Duration = Duration::from_secs(3);
 
 /// Returns what is known of the operator. The file `config` stands in for a configuration that
 /// cannot be read from the cluster. After `OptOutArgs::apply`, its search is not repeated.
-pub fn read(loaded: &Loaded, config: Option<&Path>) -> OperatorPresence {
+pub(crate) fn read(loaded: &Loaded, config: Option<&Path>) -> OperatorPresence {
     // `OptOutArgs::apply` refuses a file that cannot be read.
     let file = config.and_then(|path| config_file::parse(&config_file::read(path).ok()?).ok());
     let given = file.map(ConfiguredValues::of_file);

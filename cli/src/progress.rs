@@ -17,12 +17,12 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 /// A line that appears on standard error once a step takes longer than a second, if that is a
 /// terminal. It disappears when the value is dropped.
 #[derive(Debug)]
-pub struct Progress(ProgressBar);
+pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
     /// Starts a step, such as `objects read`. The number of processed objects is shown before the
     /// text, if there is one.
-    pub fn new(step: &'static str) -> Self {
+    pub(crate) fn new(step: &'static str) -> Self {
         if cluster_of_thread().is_some() {
             return Self(ProgressBar::hidden());
         }
@@ -48,12 +48,12 @@ impl Progress {
     }
 
     /// Sets the number of processed objects.
-    pub fn set(&self, n: u64) {
+    pub(crate) fn set(&self, n: u64) {
         self.0.set_position(n);
     }
 
     /// Counts one more object.
-    pub fn add(&self) {
+    pub(crate) fn add(&self) {
         self.0.inc(1);
     }
 }

@@ -25,7 +25,7 @@ impl Item for Setting {
 }
 
 /// Returns the settings of an IPAM configuration.
-pub fn settings(config: &Config) -> Vec<Setting> {
+pub(crate) fn settings(config: &Config) -> Vec<Setting> {
     let persistence = if config.vm_address_persistence {
         "Enabled"
     } else {

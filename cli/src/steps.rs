@@ -19,7 +19,7 @@ const COMMANDS_AT: usize = 6;
 /// One thing to do.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct DiagnosedStep {
+pub(crate) struct DiagnosedStep {
     /// What to do, and what it achieves.
     pub text: String,
     /// What a person must make sure of first.
@@ -54,7 +54,7 @@ pub(crate) struct StepPrinter {
 
 impl StepPrinter {
     /// Formats the steps of the next remedy.
-    pub fn text(&self, steps: &[Step], target: &Target, screen: &Screen) -> String {
+    pub(crate) fn text(&self, steps: &[Step], target: &Target, screen: &Screen) -> String {
         let mut printed = self.printed.borrow_mut();
         let mut steps = steps.to_vec();
         for step in &mut steps {

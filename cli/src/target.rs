@@ -15,7 +15,7 @@ use crate::snapshot::Loaded;
 
 /// An object to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ExplainTarget {
+pub(crate) enum ExplainTarget {
     /// An address.
     Address(IpAddr),
     /// A pod.
@@ -45,7 +45,7 @@ pub(crate) struct TargetName<'a> {
 }
 
 impl<'a> TargetName<'a> {
-    pub fn parse(text: &'a str, namespace: Option<&'a str>) -> Self {
+    pub(crate) fn parse(text: &'a str, namespace: Option<&'a str>) -> Self {
         let text = text.trim();
         let (kind, name) = ObjectKind::split(text);
         Self {
@@ -59,7 +59,7 @@ impl<'a> TargetName<'a> {
     }
 
     /// Rejects a text that is meant as an address but is none, before anything is loaded.
-    pub fn reject_malformed_address(&self) -> Result<(), Error> {
+    pub(crate) fn reject_malformed_address(&self) -> Result<(), Error> {
         let text = self.text;
         let is_numeric = !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || c == '.');
         let is_like_ipv6 = text.contains("::") && !text.contains('/');
@@ -70,7 +70,7 @@ impl<'a> TargetName<'a> {
     }
 
     /// Splits `namespace/name`, or pairs a plain name with the namespace of `-n`.
-    pub fn with_namespace(&self, name: &'a str) -> Option<(&'a str, &'a str)> {
+    pub(crate) fn with_namespace(&self, name: &'a str) -> Option<(&'a str, &'a str)> {
         name.split_once('/')
             .or_else(|| Some((self.namespace?, name)))
     }
@@ -79,7 +79,7 @@ impl<'a> TargetName<'a> {
     ///
     /// # Errors
     /// There is no such object, or there are pods of this name in several namespaces.
-    pub fn find(&self, loaded: &Loaded) -> Result<ExplainTarget, Error> {
+    pub(crate) fn find(&self, loaded: &Loaded) -> Result<ExplainTarget, Error> {
         let cache = &loaded.cache;
         if let Some(ip) = self.address {
             return Ok(ExplainTarget::Address(ip));
@@ -161,17 +161,8 @@ fn find_handle(loaded: &Loaded, id: &str) -> Option<ExplainTarget> {
 }
 
 impl ExplainTarget {
-    /// Finds the object that a text names. A pod is searched in all namespaces if neither the text
-    /// nor `namespace` names one.
-    ///
-    /// # Errors
-    /// There is no such object, or there are pods of this name in several namespaces.
-    pub fn find(loaded: &Loaded, text: &str, namespace: Option<&str>) -> Result<Self, Error> {
-        TargetName::parse(text, namespace).find(loaded)
-    }
-
     /// Returns the addresses that belong to the object, in their order.
-    pub fn addresses(&self, loaded: &Loaded) -> BTreeSet<IpAddr> {
+    pub(crate) fn addresses(&self, loaded: &Loaded) -> BTreeSet<IpAddr> {
         let cache: &Inventory = &loaded.cache;
         let at = |allocations: &[ipam_accounting::inventory::AllocRef]| -> BTreeSet<IpAddr> {
             let slots = allocations.iter().filter_map(|at| cache.slot(*at));

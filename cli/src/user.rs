@@ -11,7 +11,7 @@ use crate::snapshot::ClusterClient;
 ///
 /// # Errors
 /// Standard input is not a terminal.
-pub fn confirmed(question: &str) -> Result<bool, Error> {
+pub(crate) fn confirmed(question: &str) -> Result<bool, Error> {
     if !std::io::stdin().is_terminal() {
         return Err(Error::Unconfirmed);
     }

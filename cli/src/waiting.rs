@@ -26,7 +26,7 @@ const HAS_ROOM: &str = "IPAM has free addresses for the pod, so it waits for som
 
 /// A pod that waits for an address.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct StuckPod {
+pub(crate) struct StuckPod {
     /// Namespace of the pod.
     pub namespace: String,
     /// Name of the pod.
@@ -75,7 +75,7 @@ impl StuckPod {
     }
 
     /// Returns the namespace and name of the pod.
-    pub fn full_name(&self) -> String {
+    pub(crate) fn full_name(&self) -> String {
         format!("{}/{}", self.namespace, self.pod)
     }
 }
@@ -100,7 +100,7 @@ pub(crate) fn find(
 ///
 /// # Errors
 /// The blocks cannot be read.
-pub fn waiting(
+pub(crate) fn waiting(
     loaded: &Loaded,
     now: Time,
     target: &Target,
@@ -121,7 +121,7 @@ pub fn waiting(
 ///
 /// # Errors
 /// The blocks cannot be read.
-pub fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>, Error> {
+pub(crate) fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<String>, Error> {
     if locked_by(loaded).is_some() {
         return Ok(Vec::new());
     }

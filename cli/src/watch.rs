@@ -52,7 +52,7 @@ pub(crate) async fn pause(duration: Duration) {
 ///
 /// # Errors
 /// Those of the command.
-pub fn watched(
+pub(crate) fn watched(
     args: &WatchArgs,
     command: impl FnMut() -> Result<CommandResult, Error>,
 ) -> Result<CommandResult, Error> {

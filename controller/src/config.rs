@@ -8,7 +8,7 @@ pub mod chart;
 pub mod file;
 pub mod keys;
 mod schema;
-pub mod show;
+pub(crate) mod show;
 pub mod sources;
 mod spelling;
 mod variables;

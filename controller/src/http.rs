@@ -5,7 +5,7 @@
 
 pub mod admin;
 pub mod explain;
-pub mod healthcheck;
+pub(crate) mod healthcheck;
 pub mod page;
 pub mod ports;
 pub mod serve;

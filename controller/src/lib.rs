@@ -25,13 +25,14 @@
 //! | `compat` | what version 251a9ad offered; `config` uses it for the timing of the Lease |
 //! | [`leadership`] | leader election |
 //! | [`observe`] | reports through logs, events, metrics and conditions |
-//! | [`own_pod`] | notices that the operator's pod is being deleted |
+//! | `own_pod` | notices that the operator's pod is being deleted |
 //! | [`operator`] | the main loop, on a cluster or on a dump |
 //! | [`http`] | metrics, probes, explanations and the status page |
 //! | `program` | the commands, which [`run`] starts |
 
 // The futures of the main loop nest more deeply than an optimised build allows by default.
 #![recursion_limit = "256"]
+#![warn(unreachable_pub)]
 
 pub mod args;
 pub mod clocks;
@@ -42,7 +43,7 @@ pub mod http;
 pub mod leadership;
 pub mod observe;
 pub mod operator;
-pub mod own_pod;
+mod own_pod;
 pub mod plan;
 mod program;
 pub mod state;

@@ -26,7 +26,11 @@ const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Completes when the pod of this process is being deleted, or has been. Admits `leadership` once a
 /// list has shown that this is not so.
-pub async fn deletion(connection: &Connection, identity: &Identity, leadership: &Leadership) {
+pub(crate) async fn deletion(
+    connection: &Connection,
+    identity: &Identity,
+    leadership: &Leadership,
+) {
     let mut pod = Watched {
         connection,
         identity,

@@ -33,7 +33,7 @@ pub(crate) struct Balancers<'a> {
 
 impl<'a> Balancers<'a> {
     /// Asks for the next Service of each family, and for those that have no address.
-    pub fn survey(facts: &'a Facts<'a>) -> Self {
+    pub(crate) fn survey(facts: &'a Facts<'a>) -> Self {
         let mut balancers = Self {
             facts,
             shortages: BTreeMap::new(),
@@ -77,13 +77,13 @@ impl<'a> Balancers<'a> {
     }
 
     /// Says if Services that were not read may wait.
-    pub fn gap(&self) -> Option<Gap> {
+    pub(crate) fn gap(&self) -> Option<Gap> {
         let full = self.shortages.keys().next()?.are_full();
         let why = format!("{full}, and Services that were not read may wait for an address");
         (self.facts.cache.services().trust != Trust::Full).then(|| Gap::new(Area::Pools, why))
     }
 
-    pub fn problems(&self) -> Vec<Problem> {
+    pub(crate) fn problems(&self) -> Vec<Problem> {
         let all = self.shortages.iter();
         all.map(|(key, shortage)| shortage.problem(self.facts, key))
             .collect()

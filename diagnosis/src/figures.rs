@@ -24,7 +24,7 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    pub fn fine(text: impl Into<String>) -> Self {
+    pub(crate) fn fine(text: impl Into<String>) -> Self {
         Self {
             text: text.into(),
             is_fine: true,
@@ -39,7 +39,7 @@ impl Figure {
     }
 
     /// Returns this figure, followed by the parts that are wrong.
-    pub fn with_bad(self, parts: &[String]) -> Self {
+    pub(crate) fn with_bad(self, parts: &[String]) -> Self {
         if parts.is_empty() {
             return self;
         }
@@ -62,7 +62,7 @@ pub(crate) struct Figures<'a> {
 }
 
 impl<'a> Figures<'a> {
-    pub fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>) -> Self {
+    pub(crate) fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>) -> Self {
         Self {
             facts,
             forecast,
@@ -73,7 +73,7 @@ impl<'a> Figures<'a> {
         }
     }
 
-    pub fn count(&mut self, waiting: &Waiting, shortages: &Shortages<'_>) {
+    pub(crate) fn count(&mut self, waiting: &Waiting, shortages: &Shortages<'_>) {
         let stuck = waiting.pods.iter().filter(|pod| pod.is_stuck).count();
         self.stuck_pods = stuck + waiting.unexplained;
         self.starting_pods = waiting.pods.len() - stuck;
@@ -82,7 +82,7 @@ impl<'a> Figures<'a> {
     }
 
     /// Returns the figures of an area, and what is wrong with it as far as they do not show that.
-    pub fn of(&self, area: Area, problems: &[Problem]) -> Figure {
+    pub(crate) fn of(&self, area: Area, problems: &[Problem]) -> Figure {
         let figure = match area {
             Area::Pools => self.pools(),
             Area::Pods => self.pods(),

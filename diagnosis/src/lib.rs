@@ -20,6 +20,8 @@
 //! | [`drain`] | how to move everything out of a pool |
 //! | `symptoms` | which findings and waiting pods have the same cause |
 
+#![warn(unreachable_pub)]
+
 mod assigner;
 mod balancers;
 pub mod drain;

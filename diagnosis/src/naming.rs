@@ -62,7 +62,7 @@ impl Unusable {
 
 impl Naming {
     /// Returns the pools of a family that the CNI configuration names, if that is known.
-    pub fn of_cni_config(facts: &Facts<'_>, family: Family) -> Option<Self> {
+    pub(crate) fn of_cni_config(facts: &Facts<'_>, family: Family) -> Option<Self> {
         let config = facts.cni_config()?;
         let is_of_family = |entry: &&String| {
             let cidrs = cidrs_of_pools(facts.pools, std::slice::from_ref(entry));
@@ -129,17 +129,17 @@ pub(crate) fn first_unusable(
 pub(crate) struct Namings(BTreeMap<Naming, Vec<String>>);
 
 impl Namings {
-    pub fn add(&mut self, naming: &Naming, pod: Option<&str>) {
+    pub(crate) fn add(&mut self, naming: &Naming, pod: Option<&str>) {
         let pods = self.0.entry(naming.clone()).or_default();
         pods.extend(pod.map(str::to_owned));
     }
 
-    pub fn has(&self, naming: &Naming) -> bool {
+    pub(crate) fn has(&self, naming: &Naming) -> bool {
         self.0.contains_key(naming)
     }
 
     /// Returns the namespaces whose annotations name the pools.
-    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.0.keys().filter_map(|naming| match &naming.by {
             NamedBy::Namespace(name) => Some(name.as_str()),
             _ => None,
@@ -147,7 +147,7 @@ impl Namings {
     }
 
     /// Returns who names the pools, with the verb; `None` if nobody does.
-    pub fn subject(&self) -> Option<String> {
+    pub(crate) fn subject(&self) -> Option<String> {
         let mut namespaces = BTreeSet::new();
         let mut others = BTreeSet::new();
         for naming in self.0.keys() {
@@ -179,7 +179,7 @@ impl Namings {
     }
 
     /// Returns the steps that replace each list by what `new` makes of it.
-    pub fn steps(
+    pub(crate) fn steps(
         &self,
         calico: CalicoNodes<'_>,
         family: Family,

@@ -53,7 +53,7 @@ pub(crate) struct Shortages<'a> {
 impl<'a> Shortages<'a> {
     /// Asks for the next pod of each node, and of each namespace that has pools of its own.
     /// Returns `None` if the facts lack the objects for that.
-    pub fn survey(facts: &Facts<'a>) -> Option<Self> {
+    pub(crate) fn survey(facts: &Facts<'a>) -> Option<Self> {
         let mut shortages = Self {
             facts: *facts,
             survey: facts.capacity?.survey(facts.now),
@@ -221,7 +221,7 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns the room for a need, before any waiting pod has got an address.
-    pub fn room(&mut self, node: NodeId, need: &Need) -> NodeRoom {
+    pub(crate) fn room(&mut self, node: NodeId, need: &Need) -> NodeRoom {
         need.room(&mut self.survey, &Host::of(self.facts.cache, node))
     }
 
@@ -254,14 +254,14 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns the shortage that a need meets once the room is used up.
-    pub fn key(&mut self, node: NodeId, need: &Need) -> Key {
+    pub(crate) fn key(&mut self, node: NodeId, need: &Need) -> Key {
         let room = self.room(node, need);
         Key::of(&self.facts, node, need, &room)
     }
 
     /// Records a waiting pod, as `namespace/name`, that cannot meet the need with the index `at`.
     /// Returns its shortage.
-    pub fn add_pod(
+    pub(crate) fn add_pod(
         &mut self,
         node: NodeId,
         needs: &[Need],
@@ -310,7 +310,7 @@ impl<'a> Shortages<'a> {
 
     /// Records a pod whose request is unknown, if the next pod of its node gets no address, and
     /// returns that shortage.
-    pub fn add_pod_on(&mut self, node: NodeId, pod: &str) -> Option<Key> {
+    pub(crate) fn add_pod_on(&mut self, node: NodeId, pod: &str) -> Option<Key> {
         let mut all = self.all.iter_mut();
         let (key, shortage) = all.find(|(_, shortage)| shortage.full_nodes.contains(&node))?;
         let needs = Vec::new();
@@ -325,7 +325,7 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns whether a finding about a tunnel without room has the cause of a shortage.
-    pub fn has_tunnel_of(&self, finding: &AnyFinding) -> bool {
+    pub(crate) fn has_tunnel_of(&self, finding: &AnyFinding) -> bool {
         let mut all = self.all.iter();
         all.any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
     }
@@ -372,7 +372,7 @@ impl<'a> Shortages<'a> {
 
     /// Returns the problem of each shortage. One for which no pod waits has none if the remedy of
     /// another covers it.
-    pub fn problems(&self, forecast: &Forecast<'_>) -> BTreeMap<&Key, Problem> {
+    pub(crate) fn problems(&self, forecast: &Forecast<'_>) -> BTreeMap<&Key, Problem> {
         let is_acute =
             |shortage: &Shortage| !(shortage.pods.is_empty() && shortage.full_nodes.is_empty());
         let acute = self.all.iter().filter(|(_, shortage)| is_acute(shortage));
@@ -406,7 +406,7 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns the number of nodes on which some next pod gets no address.
-    pub fn full_nodes(&self) -> usize {
+    pub(crate) fn full_nodes(&self) -> usize {
         let all = self.all.iter();
         let full = all.filter(|(key, shortage)| shortage.leaves_nodes_without_room(key));
         let nodes = full.flat_map(|(_, shortage)| &shortage.full_nodes);
@@ -414,7 +414,7 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns the problem of the nodes that are low on room in pools without a shortage.
-    pub fn low_nodes(&self) -> Option<Problem> {
+    pub(crate) fn low_nodes(&self) -> Option<Problem> {
         let short = BTreeSet::from_iter(self.all.keys().map(|key| &key.pools));
         let low = self
             .low

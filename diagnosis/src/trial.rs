@@ -65,7 +65,7 @@ pub(crate) struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     /// Begins with the cluster as it is; `None` if the facts lack the objects for a copy.
-    pub fn new(facts: &Facts<'a>) -> Option<Self> {
+    pub(crate) fn new(facts: &Facts<'a>) -> Option<Self> {
         Some(Self {
             subject: Rc::new(Subject::new(*facts, facts.capacity?)),
             changes: Vec::new(),
@@ -73,7 +73,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Returns the step for a caller that cannot make a trial.
-    pub fn ask_doctor() -> Vec<Step> {
+    pub(crate) fn ask_doctor() -> Vec<Step> {
         let doctor = Command::ipamctl("doctor");
         vec![Step::run("find out what helps", doctor)]
     }
@@ -83,7 +83,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Returns the cluster after a change that has not been checked, and so has no steps.
-    pub fn after(&self, change: Change) -> Self {
+    pub(crate) fn after(&self, change: Change) -> Self {
         let mut after = self.clone();
         after.changes.push(change);
         after
@@ -94,14 +94,14 @@ impl<'a> Trial<'a> {
     ///
     /// # Errors
     /// The change is refused, and the trial is as it was.
-    pub fn take(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
+    pub(crate) fn take(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
         let harm = self.harm_of(&change);
         self.conclude(change, harm)
     }
 
     /// Does the same as [`Self::take`], and first adds pools for the pods that would lose their
     /// last room.
-    pub fn take_with_room(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
+    pub(crate) fn take_with_room(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
         let harm = self.harm_of(&change);
         if let Some(Harm::LastRoom(losers)) = &harm {
             let mut trial = self.clone();
@@ -118,7 +118,7 @@ impl<'a> Trial<'a> {
 
     /// Returns the steps of [`Self::take_with_room`], of which the last `achieves` something, or else
     /// the step that says why not.
-    pub fn advise(&mut self, change: Change, achieves: &str) -> Vec<Step> {
+    pub(crate) fn advise(&mut self, change: Change, achieves: &str) -> Vec<Step> {
         match self.take_with_room(change) {
             Ok(steps) => Step::achieving(steps, achieves),
             Err(refusal) => vec![Step::say(refusal.to_string())],

@@ -21,7 +21,7 @@ use crate::snapshot::Loaded;
 ///
 /// # Errors
 /// The files cannot be read again.
-pub fn each_allocation(
+pub(crate) fn each_allocation(
     loaded: &Loaded,
     limits: &GracePeriods,
     now: Time,

@@ -171,7 +171,7 @@ impl Report {
 
 /// Returns the version that a report of this cluster has. Calico's tool has the version of the
 /// cluster, and accepts only reports of its own version.
-pub fn version(details: &ClusterDetails) -> String {
+pub(crate) fn version(details: &ClusterDetails) -> String {
     if details.calico_version.is_empty() {
         env!("CARGO_PKG_VERSION").into()
     } else {

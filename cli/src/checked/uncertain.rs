@@ -18,7 +18,7 @@ pub(crate) struct UncertainOwners {
 }
 
 impl UncertainOwners {
-    pub fn new(filter: &FilterArgs) -> Self {
+    pub(crate) fn new(filter: &FilterArgs) -> Self {
         Self {
             filter: filter.by_place(),
             addresses: 0,
@@ -26,7 +26,7 @@ impl UncertainOwners {
         }
     }
 
-    pub fn count(&mut self, loaded: &Loaded, allocation: &CheckedAllocation) {
+    pub(crate) fn count(&mut self, loaded: &Loaded, allocation: &CheckedAllocation) {
         if allocation.verdict != VerdictKind::Unknown || !self.filter.selects(loaded, allocation) {
             return;
         }
@@ -40,13 +40,13 @@ impl UncertainOwners {
     }
 
     /// Returns the addresses of pods, nodes and virtual machines as a noun phrase, if there are any.
-    pub fn phrase(&self) -> Option<String> {
+    pub(crate) fn phrase(&self) -> Option<String> {
         let addresses = quantity(self.addresses, "address", "addresses");
         (self.addresses > 0).then(|| format!("{addresses} with an uncertain owner"))
     }
 
     /// Returns these addresses, and all else that the check could not judge.
-    pub fn not_judged(&self, loaded: &Loaded) -> NotJudged {
+    pub(crate) fn not_judged(&self, loaded: &Loaded) -> NotJudged {
         let mut not_judged = loaded.not_judged_with_config(NotJudged::AUDITED);
         if loaded.were_services_refused() {
             not_judged.add_cluster_ips();

@@ -17,7 +17,7 @@ use ipam_inspect::Kinds;
 use ipam_inspect::adoption::{self, Case, Outcome, SETTLED, Survey};
 
 use self::result::Results;
-pub use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
+pub(crate) use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
 use crate::Error;
 use crate::args::{InputArgs, WriteArgs};
 use crate::assigner::AssignerArgs;
@@ -92,7 +92,7 @@ fn read(args: &AdoptArgs) -> Result<Loaded, Error> {
 /// # Errors
 /// The objects cannot be read, it is uncertain who assigns the addresses, or the adoption cannot be
 /// confirmed.
-pub fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     let loaded = read(args)?;
     args.filter.require_known(&loaded)?;
     loaded.require_assigner()?;

@@ -158,7 +158,7 @@ pub(crate) struct Checked {
 
 impl Checked {
     /// Returns whether the exit status reports problems.
-    pub fn has_problems(&self) -> bool {
+    pub(crate) fn has_problems(&self) -> bool {
         text::count(&self.problems) > 0
     }
 }

@@ -46,7 +46,7 @@ pub struct CollectArgs {
 ///
 /// # Errors
 /// The cluster cannot be read, or the file cannot be written.
-pub fn run(args: &CollectArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &CollectArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect(&args.cluster)?;
     let names = args.pseudonymize.then(Pseudonyms::default);
     if args.file == Path::new("-") {

@@ -33,7 +33,7 @@ pub struct ManArgs {
 }
 
 /// Runs the command `completion` for the command line `cli`.
-pub fn run(args: &CompletionArgs, mut cli: Command) -> CommandResult {
+pub(crate) fn run(args: &CompletionArgs, mut cli: Command) -> CommandResult {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut cli, "ipamctl", &mut script);
     CommandResult::done(String::from_utf8_lossy(&script))
@@ -43,7 +43,7 @@ pub fn run(args: &CompletionArgs, mut cli: Command) -> CommandResult {
 ///
 /// # Errors
 /// A page cannot be written.
-pub fn man(args: &ManArgs, cli: Command) -> Result<CommandResult, Error> {
+pub(crate) fn man(args: &ManArgs, cli: Command) -> Result<CommandResult, Error> {
     let failed = |e| Error::File(args.folder.display().to_string(), e);
     std::fs::create_dir_all(&args.folder).map_err(failed)?;
     let mut cli = cli.disable_help_subcommand(true);

@@ -185,7 +185,7 @@ fn require_stored(sent: &Config, stored: &Config) -> Result<(), Error> {
 /// # Errors
 /// The settings contradict each other or need a newer Calico, or the configuration cannot be read
 /// or written.
-pub fn run(args: &ConfigureArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &ConfigureArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
     args.require_features(&cluster)?;
     let Applied { config, set } = cluster.wait(args.write(&cluster.store))?;

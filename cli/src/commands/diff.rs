@@ -43,7 +43,7 @@ pub struct DiffArgs {
 
 /// An address whose allocation differs between two states.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct ChangedAddress {
+pub(crate) struct ChangedAddress {
     /// The address.
     pub ip: IpAddr,
     /// `allocated`, `released`, `reallocated`, `moved` to another node, or `owner-changed`.
@@ -66,7 +66,7 @@ impl Item for ChangedAddress {
 
 /// Who has an address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Holder {
+pub(crate) struct Holder {
     /// Owner of the allocation; empty if it names none.
     pub owner: String,
     /// Node of the allocation; empty if it names none.
@@ -102,7 +102,7 @@ fn holders(cache: &Inventory) -> BTreeMap<IpAddr, Holder> {
 }
 
 /// Returns the addresses whose allocation differs, in their order.
-pub fn changes(before: &Inventory, after: &Inventory) -> Vec<ChangedAddress> {
+pub(crate) fn changes(before: &Inventory, after: &Inventory) -> Vec<ChangedAddress> {
     let mut old = holders(before);
     let new = holders(after);
     let mut found = Vec::new();
@@ -165,7 +165,7 @@ fn text(rows: &[ChangedAddress], screen: &Screen) -> String {
 ///
 /// # Errors
 /// One of the states cannot be loaded.
-pub fn run(args: &DiffArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &DiffArgs) -> Result<CommandResult, Error> {
     let read = Read {
         kinds: Kinds::BLOCKS.with(args.scope.kinds()),
         about: About::Everything,

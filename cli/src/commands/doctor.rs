@@ -15,7 +15,7 @@ use ipam_objects::text::time;
 
 use self::contexts::Contexts;
 use self::gaps::gaps;
-pub use self::report::DiagnosedCluster;
+pub(crate) use self::report::DiagnosedCluster;
 use crate::args::InputArgs;
 use crate::assigner::AssignerArgs;
 use crate::known::Known;
@@ -75,7 +75,7 @@ impl DoctorArgs {
 ///
 /// # Errors
 /// The only cluster or the files cannot be read.
-pub fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &DoctorArgs) -> Result<CommandResult, Error> {
     if args.all_contexts || args.contexts.are_several() {
         return contexts::run(args);
     }

@@ -17,7 +17,7 @@ use ipam::error::chain;
 use ipam_client::networks::networks;
 use ipam_client::templates::templates;
 use ipam_diagnosis::drain::{Drain, DrainInput, Stage, Templates};
-pub use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
+pub(crate) use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
 use ipam_diagnosis::placement::Shortfall;
 use ipam_diagnosis::{Command, OperatorPresence, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
@@ -89,7 +89,7 @@ impl Item for Resident {
 /// Whether the other pools have room, if every pod stays on its node.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct RoomElsewhere {
+pub(crate) struct RoomElsewhere {
     /// Number of pods that would move to each pool.
     pub pods: BTreeMap<String, usize>,
     /// The addresses that are missing. A node on which nothing moves is listed with one, if it has
@@ -103,7 +103,7 @@ pub struct RoomElsewhere {
 /// How far a pool is drained, and what is left to do.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct DrainSummary {
+pub(crate) struct DrainSummary {
     /// Name of the pool.
     pub pool: String,
     /// CIDR of the pool.
@@ -128,7 +128,7 @@ pub struct DrainSummary {
 /// One step of a drain.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct Step {
+pub(crate) struct Step {
     /// What to do, and why.
     pub description: String,
     /// Commands for a POSIX shell; none if the step needs a decision.
@@ -253,7 +253,7 @@ fn assess(
 ///
 /// # Errors
 /// The objects cannot be loaded, or a pool does not exist or cannot be the target.
-pub fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
     let look = |loaded: &mut Loaded| {
         let now = args.common.now();
         loaded.cache.set_time(Some(now));

@@ -16,7 +16,7 @@ use ipam_accounting::Time;
 use ipam_inspect::Kinds;
 use ipam_objects::text::namespace_name;
 
-pub use self::address::ExplainedAddress;
+pub(crate) use self::address::ExplainedAddress;
 use self::explainer::Explainer;
 use self::outlook::Outlook;
 use crate::Error;
@@ -24,7 +24,7 @@ use crate::args::CommonArgs;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputFormat};
 use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Read};
-pub use crate::target::ExplainTarget;
+pub(crate) use crate::target::ExplainTarget;
 use crate::target::TargetName;
 use crate::waiting::{StuckPod, waiting, waiting_for};
 use crate::{as_of, compat, operator_state};
@@ -59,7 +59,7 @@ pub struct ExplainArgs {
 ///
 /// # Errors
 /// There is no such object, or the objects cannot be loaded.
-pub fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     let name = TargetName::parse(&args.target, args.namespace.as_deref());
     name.reject_malformed_address()?;
     let mut loaded = load(args, &name)?;

@@ -22,7 +22,7 @@ use ipnet::IpNet;
 
 use self::logs::PodLogs;
 use self::result::Period;
-pub use self::result::{HistorySummary, TenancyRow};
+pub(crate) use self::result::{HistorySummary, TenancyRow};
 use crate::Error;
 use crate::args::InputArgs;
 use crate::output::{CommandResult, OutputArgs, Screen, note};
@@ -291,7 +291,7 @@ fn check_clusters(reader: &LogReader, own: Option<&str>) -> Result<(), Error> {
 ///
 /// # Errors
 /// The arguments are invalid, or the present state or a named log cannot be read.
-pub fn run(args: &HistoryArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &HistoryArgs) -> Result<CommandResult, Error> {
     let subject = args.subject()?;
     args.check()?;
     // The state comes first: the logs must reach up to it.

@@ -50,7 +50,7 @@ pub struct UnlockArgs {
 
 /// State of the datastore after the command `lock` or `unlock`.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct DatastoreLock {
+pub(crate) struct DatastoreLock {
     /// Whether the datastore is locked.
     pub locked: bool,
     /// Whether the command has changed that.
@@ -119,7 +119,7 @@ fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange,
 ///
 /// # Errors
 /// The cluster information cannot be read or written.
-pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
+pub(crate) fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
     cluster.require_group_to_lock(&args.cluster)?;
     let origin_of_lock = format!("{}: {}", user_name(&cluster), args.reason);
@@ -153,7 +153,7 @@ pub fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
 ///
 /// # Errors
 /// The cluster information cannot be read or written.
-pub fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
+pub(crate) fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
     let cluster = ClusterClient::connect_to_write(&args.cluster, false)?;
     let LockChange { changed, before } = set_lock(&cluster, None)?;
     let text = if changed {

@@ -45,7 +45,7 @@ use self::candidates::{Candidate, Decision, Expected, decide};
 use self::events::Events;
 use self::evidence::Circumstances;
 use self::refresh::{Refresher, read};
-pub use self::results::{ReleaseResult, ReleaseStatus};
+pub(crate) use self::results::{ReleaseResult, ReleaseStatus};
 use self::results::{table, text};
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, addresses_of};
@@ -172,7 +172,7 @@ struct Wanted {
 /// # Errors
 /// An argument or report is invalid, the cluster cannot be read, or the release cannot be
 /// confirmed.
-pub fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     let named = addresses_of(args.addresses.iter().chain(&args.ip))?;
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.write.dry_run)?;
     let mut loaded = read(cluster)?;

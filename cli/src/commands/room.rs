@@ -23,7 +23,7 @@ use ipam_objects::text::{integer, namespace_name, node_name};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-pub use self::namespaces::RoomOfNamespace;
+pub(crate) use self::namespaces::RoomOfNamespace;
 use self::remedies::{Counted, Remedy};
 use crate::Error;
 use crate::args::CommonArgs;
@@ -70,7 +70,7 @@ impl RoomArgs {
 /// The addresses of one family that a node would get if it alone grew.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct RoomOfNode {
+pub(crate) struct RoomOfNode {
     /// Name of the node.
     pub node: String,
     /// `IPv4` or `IPv6`.
@@ -128,7 +128,7 @@ impl Item for RoomOfNode {
 /// What an enabled pool has for further nodes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct RoomOfPool {
+pub(crate) struct RoomOfPool {
     /// Name of the pool.
     pub name: String,
     /// CIDR of the pool.
@@ -162,7 +162,7 @@ impl From<PoolRoom> for RoomOfPool {
 /// Totals of `room`.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct RoomSummary {
+pub(crate) struct RoomSummary {
     /// Number of the nodes in `items`.
     pub nodes: usize,
     /// Number of those whose next pod gets no address.
@@ -476,7 +476,7 @@ fn depends_on_others(loaded: &Loaded, name: &str) -> bool {
 ///
 /// # Errors
 /// The objects cannot be loaded or are incomplete, or the node or namespace does not exist.
-pub fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
     let mut kinds = OF_ASSIGNMENTS.with(Kinds::NODES).with(Kinds::PODS);
     if args.namespace.is_some() {
         kinds = kinds.with(Kinds::NAMESPACES);

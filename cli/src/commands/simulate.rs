@@ -13,10 +13,10 @@ mod figures;
 mod plan;
 mod planned_pool;
 
-pub use self::args::SimulateArgs;
-pub use self::calculator::BlockSizePlan;
-pub use self::cluster::{SimulatedPool, SimulationSummary};
-pub use self::plan::PoolSizePlan;
+pub(crate) use self::args::SimulateArgs;
+pub(crate) use self::calculator::BlockSizePlan;
+pub(crate) use self::cluster::{SimulatedPool, SimulationSummary};
+pub(crate) use self::plan::PoolSizePlan;
 use crate::Error;
 use crate::output::CommandResult;
 
@@ -28,7 +28,7 @@ fn refused<T>(why: impl Into<String>) -> Result<T, Error> {
 ///
 /// # Errors
 /// The arguments contradict each other or the cluster, or the objects cannot be loaded.
-pub fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     match args.cidr {
         Some(cidr) => calculator::run(args, cidr.trunc()),
         None if args.new_cluster || args.has_only_a_plan() => plan::run(args),

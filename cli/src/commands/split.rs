@@ -26,7 +26,7 @@ use crate::watch::pause;
 use crate::write_guard::is_our_lock;
 
 /// Usage of the command: the pool and the number can be given in three ways.
-pub const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       \
+pub(crate) const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       \
                          ipamctl split [OPTIONS] <NUMBER> --name <POOL>\n       \
                          ipamctl split [OPTIONS] <NUMBER> --cidr <CIDR>";
 
@@ -72,7 +72,7 @@ pub struct SplitArgs {
 
 /// A pool that replaces a part of another one.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct PoolPart {
+pub(crate) struct PoolPart {
     /// Name of the pool.
     pub name: String,
     /// CIDR of the pool.
@@ -156,11 +156,6 @@ impl SplitArgs {
 ///
 /// # Errors
 /// The parts would be smaller than a block.
-pub fn parts(name: &str, pool: &Pool, number: u32) -> Result<Vec<(String, IpNet)>, Error> {
-    let parts = plan_parts(name, pool, number)?.into_iter();
-    Ok(parts.map(|part| (part.name, part.cidr)).collect())
-}
-
 fn plan_parts(name: &str, pool: &Pool, number: u32) -> Result<Vec<PlannedPart>, Error> {
     let Ok(cidr) = &pool.cidr else {
         return refused(format!("the CIDR of pool {name} is invalid"));
@@ -209,7 +204,7 @@ fn find_by_name_or_cidr(
 ///
 /// # Errors
 /// An argument is invalid, the datastore is not locked, or a pool cannot be written.
-pub fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &SplitArgs) -> Result<CommandResult, Error> {
     let Request { name, number } = args.request()?;
     let cluster = ClusterClient::connect_to_write(&args.cluster, args.dry_run)?;
     run_on(&cluster, args, name.as_deref(), number).map_err(|e| {
@@ -543,16 +538,19 @@ mod tests {
     #[test]
     fn parts_are_not_smaller_than_a_block_and_have_valid_names() {
         let pool = pool("10.0.1.0/24", 27);
-        assert!(parts("p", &pool, 16).is_err(), "/28 is smaller than /27");
-        assert_eq!(parts("p", &pool, 8).expect("fits").len(), 8);
+        assert!(
+            plan_parts("p", &pool, 16).is_err(),
+            "/28 is smaller than /27"
+        );
+        assert_eq!(plan_parts("p", &pool, 8).expect("fits").len(), 8);
         let wide = Pool {
             block_size: 30,
             ..pool
         };
-        let names: std::collections::BTreeSet<String> = parts(&"n".repeat(253), &wide, 16)
+        let names: std::collections::BTreeSet<String> = plan_parts(&"n".repeat(253), &wide, 16)
             .expect("fits")
             .into_iter()
-            .map(|(name, _)| name)
+            .map(|part| part.name)
             .collect();
         assert_eq!(names.len(), 16);
         assert!(names.iter().all(|name| name.len() <= 253));

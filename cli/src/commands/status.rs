@@ -71,7 +71,7 @@ fn host_and_port(text: &str) -> Result<String, InvalidAddress> {
 
 /// State of one replica of the operator.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Replica {
+pub(crate) struct Replica {
     /// Pod as `namespace/name`, or the address at which the operator was read.
     pub replica: String,
     /// Phase of the pod, such as `Running`.
@@ -303,7 +303,7 @@ fn brake(status: &Value, namespace: &str, screen: &Screen) -> Option<String> {
 ///
 /// # Errors
 /// The pods of the operator cannot be listed, or there are none.
-pub fn run(args: &StatusArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &StatusArgs) -> Result<CommandResult, Error> {
     let replicas = match &args.address {
         Some(address) => {
             let runtime = tokio::runtime::Builder::new_current_thread()

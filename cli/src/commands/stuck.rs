@@ -14,7 +14,7 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Screen};
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, OF_ASSIGNMENTS, Order, Read};
 use crate::steps::steps_text;
-pub use crate::waiting::StuckPod;
+pub(crate) use crate::waiting::StuckPod;
 use crate::waiting::find;
 use crate::{Error, operator_state};
 
@@ -128,7 +128,7 @@ impl Listing<'_> {
 ///
 /// # Errors
 /// The objects or events cannot be read.
-pub fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     let requesters = Kinds::PODS.with(Kinds::NODES).with(Kinds::NAMESPACES);
     let kinds = OF_ASSIGNMENTS.with(requesters);
     let read = Read {

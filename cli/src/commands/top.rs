@@ -60,7 +60,7 @@ pub enum Grouping {
 
 /// Use of addresses by a node, namespace or pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Usage {
+pub(crate) struct Usage {
     /// `node`, `namespace` or `ippool`.
     #[serde(rename = "type")]
     pub kind: &'static str,
@@ -104,7 +104,7 @@ const STRICT: &str = "strictAffinity is true, so only the node itself can use it
 
 /// Counts the addresses of all nodes, namespaces or pools, the largest first. If `scope` selects a
 /// namespace, only its addresses are counted, and no blocks.
-pub fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec<Usage> {
+pub(crate) fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec<Usage> {
     let cache = &loaded.cache;
     let pools = loaded.pools();
     let strict = loaded.config().strict_affinity;
@@ -299,7 +299,7 @@ fn stranded_text(all: &[Usage], screen: &Screen) -> String {
 ///
 /// # Errors
 /// The objects cannot be loaded.
-pub fn run(args: &TopArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &TopArgs) -> Result<CommandResult, Error> {
     watched(&args.watch, || {
         let kinds = LEAK_COUNTS.with(args.scope.kinds());
         let read = Read {

@@ -36,7 +36,7 @@ pub struct VersionArgs {
 
 /// Version of a program.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct Version {
+pub(crate) struct Version {
     /// `ipamctl`, `ipam-operator`, `Calico`, `API server`, `API group`, `cluster type`, `IPAM
     /// controllers`, or a feature that only some versions of Calico have.
     pub component: &'static str,
@@ -82,7 +82,7 @@ fn text(versions: &[Version], screen: &Screen) -> String {
 ///
 /// # Errors
 /// The versions cannot be written as JSON or YAML.
-pub fn run(args: &VersionArgs) -> Result<CommandResult, Error> {
+pub(crate) fn run(args: &VersionArgs) -> Result<CommandResult, Error> {
     let mut versions = vec![Version {
         component: "ipamctl",
         version: program::VERSION.into(),

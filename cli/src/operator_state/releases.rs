@@ -39,7 +39,7 @@ pub(super) fn idle_leader(pod: &str, port: u16, status: &Value) -> Option<IdleLe
 
 /// Returns the operator with the leaks that it fails to release, among a sample of those that the
 /// forecast leaves to it.
-pub fn with_overdue(
+pub(crate) fn with_overdue(
     loaded: &Loaded,
     operator: &OperatorPresence,
     forecast: &Forecast<'_>,

@@ -15,7 +15,7 @@ pub(crate) struct NotJudged(pub Vec<String>);
 
 impl NotJudged {
     /// The kinds that an audit compares.
-    pub const AUDITED: &[&str] = &[
+    pub(crate) const AUDITED: &[&str] = &[
         "Pod",
         "Node",
         "IPAMBlock",
@@ -25,18 +25,22 @@ impl NotJudged {
     ];
 
     /// Adds the comparison of pools with the addresses of Services.
-    pub fn add_cluster_ips(&mut self) {
+    pub(crate) fn add_cluster_ips(&mut self) {
         let phrase = "whether pools contain cluster IPs of Services";
         self.0.push(phrase.into());
     }
 
     /// Returns the sentence that ends a result; `None` if everything was judged.
-    pub fn sentence(&self) -> Option<String> {
+    pub(crate) fn sentence(&self) -> Option<String> {
         (!self.0.is_empty()).then(|| format!("Not judged: {}.", self.0.join("; ")))
     }
 
     /// Ends a result for people with the sentence. Other formats stay as they are.
-    pub fn append_to(&self, mut result: CommandResult, output: &OutputArgs) -> CommandResult {
+    pub(crate) fn append_to(
+        &self,
+        mut result: CommandResult,
+        output: &OutputArgs,
+    ) -> CommandResult {
         if let Some(sentence) = self.sentence()
             && matches!(output.output, OutputFormat::Table | OutputFormat::Wide)
         {

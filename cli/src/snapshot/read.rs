@@ -76,12 +76,12 @@ pub(crate) enum Source<'a> {
 
 impl<'a> Source<'a> {
     /// Returns the source that the options name. Files count as complete for the kinds `complete`.
-    pub fn input(args: &'a InputArgs, complete: &'a [CompleteKind]) -> Self {
+    pub(crate) fn input(args: &'a InputArgs, complete: &'a [CompleteKind]) -> Self {
         Self::Input { args, complete }
     }
 
     /// Returns the cluster behind a connection.
-    pub fn connected(cluster: ClusterClient) -> Self {
+    pub(crate) fn connected(cluster: ClusterClient) -> Self {
         Self::Connected(Box::new(cluster))
     }
 }
@@ -127,7 +127,7 @@ pub(crate) enum Leaks {
 
 impl Read<'_> {
     /// For a command that rechecks each of its writes.
-    pub const ALL_UNCONFIRMED: Self = Self {
+    pub(crate) const ALL_UNCONFIRMED: Self = Self {
         kinds: Kinds::ALL,
         about: About::Everything,
         order: Order::BlocksFirst,

@@ -32,7 +32,7 @@ pub(crate) struct WaitingPod<'a> {
 
 impl WaitingPod<'_> {
     /// Returns whether the pod has waited for longer than a start takes, or its age is unknown.
-    pub fn hangs(&self, now: Time) -> bool {
+    pub(crate) fn hangs(&self, now: Time) -> bool {
         !self.facts.is_young(now)
     }
 }

@@ -11,7 +11,7 @@ use super::{ValueSource, Values};
 
 /// An entry of the effective configuration.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Line {
+pub(crate) struct Line {
     /// Path of the key.
     pub key: &'static str,
     /// Effective value.
@@ -24,7 +24,7 @@ pub struct Line {
 
 /// Returns an entry for every key. If no grace period is configured, the setting of the cluster's
 /// `KubeControllersConfiguration` takes its place.
-pub fn lines(values: &Values, settings: Option<ControllerSettings>) -> Vec<Line> {
+pub(crate) fn lines(values: &Values, settings: Option<ControllerSettings>) -> Vec<Line> {
     let line = |key: &Key| {
         let (value, source) = values.get(key.path).clone();
         let note = values
@@ -63,7 +63,7 @@ pub(super) fn plain(value: &Value) -> String {
 }
 
 /// Formats the entries as a text table.
-pub fn table(lines: &[Line]) -> String {
+pub(crate) fn table(lines: &[Line]) -> String {
     let rows: Vec<[String; 4]> = lines
         .iter()
         .map(|l| {
@@ -99,7 +99,7 @@ pub fn table(lines: &[Line]) -> String {
 }
 
 /// Formats the entries as a JSON list.
-pub fn list(lines: &[Line]) -> Value {
+pub(crate) fn list(lines: &[Line]) -> Value {
     let object = |l: &Line| {
         let mut object = json!({ "key": l.key, "value": l.value, "source": l.source.to_string() });
         if !l.note.is_empty() {
@@ -111,6 +111,6 @@ pub fn list(lines: &[Line]) -> Value {
 }
 
 /// Returns the JSON schema of the configuration file, with the usual form of each value.
-pub fn schema() -> Value {
+pub(crate) fn schema() -> Value {
     super::schema::tree(&"object".into(), super::schema::usual)
 }

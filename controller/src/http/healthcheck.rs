@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reason for which a health check failed.
 #[derive(Debug, thiserror::Error)]
-pub enum HealthcheckError {
+pub(crate) enum HealthcheckError {
     /// The URL is invalid.
     #[error("{0} is not a valid URL, such as http://localhost:9094/readyz")]
     NoAddress(String),
@@ -25,7 +25,7 @@ pub enum HealthcheckError {
 ///
 /// # Errors
 /// Fails if the URL is invalid, the request fails, or the status is not 2xx.
-pub async fn healthcheck(url: &str, insecure: bool) -> Result<String, HealthcheckError> {
+pub(crate) async fn healthcheck(url: &str, insecure: bool) -> Result<String, HealthcheckError> {
     let no_address = || HealthcheckError::NoAddress(url.into());
     let not_well = |e: kube::Error| HealthcheckError::No(url.into(), Box::new(e));
     let uri = text::url(url).map_err(|_| no_address())?;

@@ -49,7 +49,7 @@ pub(crate) struct Outlook {
 
 impl<'a> Known<'a> {
     /// Collects what is known.
-    pub fn of(state: &StateSnapshot<'a>, report: &PassSummary) -> Self {
+    pub(crate) fn of(state: &StateSnapshot<'a>, report: &PassSummary) -> Self {
         let view = state.view;
         Self {
             state: *state,
@@ -66,7 +66,7 @@ impl<'a> Known<'a> {
     }
 
     /// Returns the input of a diagnosis. The cache lacks what waiting pods request.
-    pub fn facts(&self) -> Facts<'_> {
+    pub(crate) fn facts(&self) -> Facts<'_> {
         let StateSnapshot {
             view, policy, now, ..
         } = self.state;
@@ -94,7 +94,7 @@ impl<'a> Known<'a> {
     ///
     /// # Errors
     /// The cache may be incomplete or outdated.
-    pub fn diagnosis(&self) -> Result<Diagnosis, NotReady> {
+    pub(crate) fn diagnosis(&self) -> Result<Diagnosis, NotReady> {
         self.diagnosis_with(&self.facts().forecast())
     }
 
@@ -102,7 +102,7 @@ impl<'a> Known<'a> {
     ///
     /// # Errors
     /// The cache may be incomplete or outdated.
-    pub fn diagnosis_with(&self, forecast: &Forecast<'_>) -> Result<Diagnosis, NotReady> {
+    pub(crate) fn diagnosis_with(&self, forecast: &Forecast<'_>) -> Result<Diagnosis, NotReady> {
         let view = self.state.view;
         view.at(Gate::ApiGroupStable)?;
         view.at(Gate::Synced)?;
@@ -112,7 +112,7 @@ impl<'a> Known<'a> {
 
 impl Outlook {
     /// Returns what becomes of the leaks in enforce mode and without a pause.
-    pub fn of(forecast: &Forecast<'_>) -> Self {
+    pub(crate) fn of(forecast: &Forecast<'_>) -> Self {
         let count = |fate: Fate| {
             let leaks = forecast.leaks().iter();
             leaks.filter(|leak| leak.fate_if_enforced == fate).count()

@@ -16,7 +16,7 @@ use crate::state::policy::Mode;
 /// Formats the fields of the text log with escaped control characters. Errors and names may quote
 /// any text of an object, which could otherwise forge log lines or control a terminal.
 #[derive(Clone, Copy, Debug)]
-pub struct EscapedFields;
+pub(crate) struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut out: Writer<'w>, fields: R) -> std::fmt::Result {
@@ -28,7 +28,7 @@ impl<'w> FormatFields<'w> for EscapedFields {
 
 /// Writes whole lines of the JSON log, with the control characters escaped that JSON permits.
 #[derive(Debug)]
-pub struct EscapedJson<W>(pub W);
+pub(crate) struct EscapedJson<W>(pub W);
 
 impl<W: std::io::Write> std::io::Write for EscapedJson<W> {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
@@ -44,7 +44,7 @@ impl<W: std::io::Write> std::io::Write for EscapedJson<W> {
 
 /// Escapes all control characters, and the tag of a tenancy, so that a text can neither forge lines
 /// nor control a terminal.
-pub fn escape_controls(text: &str) -> String {
+pub(crate) fn escape_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in defuse(text).chars() {
         if is_unprintable(c) {
@@ -58,7 +58,7 @@ pub fn escape_controls(text: &str) -> String {
 
 /// Writes the audit trail: one log line per event, with all details that explain the action.
 /// `simulated` is true on a dump, where no cluster is changed.
-pub fn action(e: &ActionEvent, simulated: bool) {
+pub(crate) fn action(e: &ActionEvent, simulated: bool) {
     let audit = e.preview;
     let ip = e.ip.map(|ip| ip.to_string());
     let block = e.block.as_deref();
@@ -133,7 +133,7 @@ fn group_by_key<'a, K: Ord>(texts: impl Iterator<Item = (K, &'a str)>) -> BTreeM
 }
 
 /// Logs refused releases, grouped by reason.
-pub fn refusals(refusals: &[(Refusal, String)]) {
+pub(crate) fn refusals(refusals: &[(Refusal, String)]) {
     let texts = refusals
         .iter()
         .map(|(reason, text)| (*reason, text.as_str()));
@@ -143,7 +143,7 @@ pub fn refusals(refusals: &[(Refusal, String)]) {
 }
 
 /// Logs failed actions, grouped by action and error class.
-pub fn failures(failures: &[Failure]) {
+pub(crate) fn failures(failures: &[Failure]) {
     let texts = failures
         .iter()
         .map(|f| ((f.action, f.class), f.text.as_str()));
@@ -159,7 +159,7 @@ pub fn failures(failures: &[Failure]) {
 }
 
 /// Logs the findings of one kind from an audit.
-pub fn found(kind: AnyFindingKind, found: &[&AnyFinding]) {
+pub(crate) fn found(kind: AnyFindingKind, found: &[&AnyFinding]) {
     let examples: Vec<String> = found
         .iter()
         .take(EXAMPLES)

@@ -17,7 +17,7 @@ use crate::observe::events::{PendingEvent, Regarding};
 
 /// Identity of the operator's own pod, for events.
 #[derive(Clone, Debug, Default)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// Namespace of the pod; empty outside of a pod.
     pub namespace: String,
     /// Name of the pod.
@@ -28,7 +28,7 @@ pub struct Identity {
 
 impl Identity {
     /// Reads the identity from environment variables.
-    pub fn from_variables(get: impl Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn from_variables(get: impl Fn(&str) -> Option<String>) -> Self {
         let variable = |name: &str| get(name).unwrap_or_default();
         Self {
             namespace: variable("POD_NAMESPACE"),
@@ -38,7 +38,7 @@ impl Identity {
     }
 
     /// Returns whether the operator runs in a pod.
-    pub fn is_pod(&self) -> bool {
+    pub(crate) fn is_pod(&self) -> bool {
         !self.namespace.is_empty() && !self.name.is_empty()
     }
 }
@@ -75,7 +75,7 @@ enum SendError {
 
 /// Sends the received events one after the other. Events that cannot be sent are dropped and
 /// counted in `unsent`.
-pub async fn send(
+pub(crate) async fn send(
     connection: &Connection,
     group: &Mutex<ApiGroup>,
     me: &Identity,

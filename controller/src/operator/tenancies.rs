@@ -25,7 +25,7 @@ pub(super) struct Tenancies {
 
 impl Tenancies {
     /// Creates the recorder for a new cache of a cluster.
-    pub fn new(log: &TenancyLog, connection: Connection, clocks: RealClocks) -> Self {
+    pub(super) fn new(log: &TenancyLog, connection: Connection, clocks: RealClocks) -> Self {
         let state = move || {
             let correction = clock_correction(connection.traffic().skew());
             let mut watch = continuity::of(&connection, "IPAMBlock");

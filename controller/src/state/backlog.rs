@@ -48,27 +48,27 @@ pub(crate) struct Backlog {
 
 impl Backlog {
     /// Returns the number of addresses.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.queue.len()
     }
 
     /// Returns the number of handles.
-    pub fn handles(&self) -> usize {
+    pub(crate) fn handles(&self) -> usize {
         self.handles
     }
 
     /// Returns the addresses in the order of their turn.
-    pub fn iter(&self) -> impl Iterator<Item = Queued> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Queued> + '_ {
         self.queue.iter().copied()
     }
 
     /// Returns when the first addresses may be released; `None` if none is waiting.
-    pub fn next_due(&self) -> Option<Time> {
+    pub(crate) fn next_due(&self) -> Option<Time> {
         (!self.queue.is_empty()).then_some(self.opens)
     }
 
     /// Adds an address, or changes its turn.
-    pub fn insert(&mut self, block: IpNet, ordinal: u16, turn: Turn, starts_handle: bool) {
+    pub(crate) fn insert(&mut self, block: IpNet, ordinal: u16, turn: Turn, starts_handle: bool) {
         self.remove(block, ordinal);
         let addresses = self.by_block.entry(block).or_default();
         addresses.insert(
@@ -87,7 +87,7 @@ impl Backlog {
     }
 
     /// Removes an address.
-    pub fn remove(&mut self, block: IpNet, ordinal: u16) {
+    pub(crate) fn remove(&mut self, block: IpNet, ordinal: u16) {
         let addresses = self.by_block.get_mut(&block);
         if let Some(waiting) = addresses.and_then(|addresses| addresses.remove(&ordinal)) {
             self.queue.remove(&Queued {
@@ -100,7 +100,7 @@ impl Backlog {
     }
 
     /// Removes all addresses of a block.
-    pub fn remove_block(&mut self, block: IpNet) {
+    pub(crate) fn remove_block(&mut self, block: IpNet) {
         for (ordinal, waiting) in self.by_block.remove(&block).unwrap_or_default() {
             self.queue.remove(&Queued {
                 turn: waiting.turn,

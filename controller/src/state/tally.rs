@@ -44,19 +44,19 @@ impl std::fmt::Debug for Tally {
 
 impl Tally {
     /// Returns the sum of all blocks.
-    pub fn sum(&self) -> Count {
+    pub(crate) fn sum(&self) -> Count {
         self.sum
     }
 
     /// Records that a block, its leaks or the actions on it may have changed.
-    pub fn outdate(&mut self, block: IpNet) {
+    pub(crate) fn outdate(&mut self, block: IpNet) {
         if self.basis.is_some() && !self.outdated.contains(&block) {
             self.outdated.insert(block);
         }
     }
 
     /// Returns the blocks that must be counted again; `None` if all must be.
-    pub fn take_outdated(
+    pub(crate) fn take_outdated(
         &mut self,
         limits: GracePeriods,
         aliases: &HashSet<Box<str>>,
@@ -82,7 +82,7 @@ impl Tally {
     }
 
     /// Sets the count of a block, and the time at which it changes by itself.
-    pub fn set(&mut self, block: IpNet, count: Count, expires: Option<Time>) {
+    pub(crate) fn set(&mut self, block: IpNet, count: Count, expires: Option<Time>) {
         let before = match count.total {
             0 => self.by_block.remove(&block),
             _ => self.by_block.insert(block, count),

@@ -40,7 +40,7 @@ pub(super) struct Drained {
 }
 
 impl Drained {
-    pub fn find(input: &DrainInput<'_>) -> Result<Self, UnfitPool> {
+    pub(super) fn find(input: &DrainInput<'_>) -> Result<Self, UnfitPool> {
         let pools = input.facts.pools.to_vec();
         let mut bad = input.dump.bad.iter();
         if let Some(object) = bad.find(|b| b.kind == "IPPool" && b.name == input.pool) {
@@ -63,28 +63,28 @@ impl Drained {
         })
     }
 
-    pub fn family(&self) -> Family {
+    pub(super) fn family(&self) -> Family {
         Family::of(self.cidr)
     }
 
     /// Returns the change that ends the assignments of the pool.
-    pub fn disabling(&self) -> Change {
+    pub(super) fn disabling(&self) -> Change {
         Change::Disable {
             pool: self.name.clone(),
             successor: self.target.as_ref().map(|target| target.cidr),
         }
     }
 
-    pub fn contains(&self, ip: IpAddr) -> bool {
+    pub(super) fn contains(&self, ip: IpAddr) -> bool {
         self.cidr.contains(&ip)
     }
 
-    pub fn allows(&self, purpose: Use) -> bool {
+    pub(super) fn allows(&self, purpose: Use) -> bool {
         allows(&self.row.value, purpose)
     }
 
     /// Returns whether an entry of a list of pools is the name or the CIDR of this pool.
-    pub fn is_named_by(&self, entry: &str) -> bool {
+    pub(super) fn is_named_by(&self, entry: &str) -> bool {
         entry == self.name
             || entry
                 .parse()
@@ -92,13 +92,13 @@ impl Drained {
     }
 
     /// Returns whether all entries of a list of pools name an enabled one.
-    pub fn are_enabled(&self, entries: &[String]) -> bool {
+    pub(super) fn are_enabled(&self, entries: &[String]) -> bool {
         let is_enabled = |cidr: &IpNet| self.enabled.contains(&cidr.trunc());
         cidrs_of_pools(&self.pools, entries).is_ok_and(|cidrs| cidrs.iter().all(is_enabled))
     }
 
     /// Returns whether annotations request a certain address of the pool.
-    pub fn has_fixed(&self, annotations: &RequestAnnotations) -> bool {
+    pub(super) fn has_fixed(&self, annotations: &RequestAnnotations) -> bool {
         let entries = [ADDRESSES, NO_IPAM, FLOATING].map(|key| annotations.list(key));
         let ips = entries.iter().flatten().filter_map(|entry| address(entry));
         let mut ips = ips.chain(secondary_addresses(annotations));
@@ -107,7 +107,7 @@ impl Drained {
 
     /// Returns the changes after which annotations no longer name the pool. A list that names a
     /// disabled pool is refused as a whole, whatever else it names.
-    pub fn edits(&self, annotations: &RequestAnnotations) -> Edits {
+    pub(super) fn edits(&self, annotations: &RequestAnnotations) -> Edits {
         let is_this = |entry: &String| self.is_named_by(entry);
         let edit = |key| {
             let mut list = annotations.list(key);
@@ -128,7 +128,7 @@ impl Drained {
 
     /// Returns what a pod requests after the [`Self::edits`]. Returns `None` if it would not start,
     /// because an annotation is invalid, or names another pool that is not enabled.
-    pub fn next_request(
+    pub(super) fn next_request(
         &self,
         pod: &RequestAnnotations,
         namespace: Option<&RequestAnnotations>,
@@ -144,7 +144,7 @@ impl Drained {
     }
 
     /// Returns the settings for the traffic of pods in which another pool differs.
-    pub fn differences(&self, other: &str) -> Vec<&'static str> {
+    pub(super) fn differences(&self, other: &str) -> Vec<&'static str> {
         let tunnels = tunnel_pools(&self.pools).unwrap_or_default();
         let settings = |name: &str| {
             let row = self.pools.iter().find(|row| row.key == name);

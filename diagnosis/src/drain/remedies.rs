@@ -49,7 +49,7 @@ impl Remedy {
 mod requests {
     use super::RemedyText;
 
-    pub const CNI_CONFIGURATION: RemedyText = RemedyText {
+    pub(super) const CNI_CONFIGURATION: RemedyText = RemedyText {
         name: "cni-configuration",
         instruction: "Take the pool out of ipv4_pools or ipv6_pools in these CNI configurations, \
                       also where they are maintained: while one names a disabled pool, no pod of \
@@ -57,34 +57,34 @@ mod requests {
                       a changed calico-config when calico-node restarts",
     };
 
-    pub const FIXED_ADDRESS: RemedyText = RemedyText {
+    pub(super) const FIXED_ADDRESS: RemedyText = RemedyText {
         name: "fixed-address",
         instruction: "Give these pods and templates an address of another pool in the annotation \
                       ipAddrs, ipAddrsNoIpam, floatingIPs or k8s.v1.cni.cncf.io/networks. Until \
                       then, do not restart them",
     };
 
-    pub const POD_ANNOTATION: RemedyText = RemedyText {
+    pub(super) const POD_ANNOTATION: RemedyText = RemedyText {
         name: "pod-annotation",
         instruction: "Replace these pods by ones that do not name the pool. No template that can \
                       be changed has their annotation: it comes from an earlier revision, a Job, \
                       a webhook, another controller or the pod's own manifest",
     };
 
-    pub const INVALID_ANNOTATION: RemedyText = RemedyText {
+    pub(super) const INVALID_ANNOTATION: RemedyText = RemedyText {
         name: "invalid-annotation",
         instruction: "Correct the annotations of Calico on these pods or their namespaces: a new \
                       pod would not start, because one is invalid or names another pool that is \
                       not enabled",
     };
 
-    pub const SECONDARY_NETWORK: RemedyText = RemedyText {
+    pub(super) const SECONDARY_NETWORK: RemedyText = RemedyText {
         name: "secondary-network",
         instruction: "Change the NetworkAttachmentDefinitions of these pods so that they do not \
                       name the pool, and restart the pods once it is disabled",
     };
 
-    pub const SERVICE_ANNOTATION: RemedyText = RemedyText {
+    pub(super) const SERVICE_ANNOTATION: RemedyText = RemedyText {
         name: "service-annotation",
         instruction: "Name another pool or address in the annotation \
                       projectcalico.org/ipv4pools, ipv6pools or loadBalancerIPs of these \
@@ -93,13 +93,13 @@ mod requests {
                       must follow",
     };
 
-    pub const NAMESPACE_ANNOTATION: RemedyText = RemedyText {
+    pub(super) const NAMESPACE_ANNOTATION: RemedyText = RemedyText {
         name: "namespace-annotation",
         instruction: "Change the namespaces that name the pool: their new pods would hang once \
                       it is disabled",
     };
 
-    pub const TEMPLATE_ANNOTATION: RemedyText = RemedyText {
+    pub(super) const TEMPLATE_ANNOTATION: RemedyText = RemedyText {
         name: "template-annotation",
         instruction: "Change the templates that name the pool, also where they are maintained, \
                       such as in Helm values. This replaces running pods",
@@ -110,40 +110,40 @@ mod requests {
 mod pods {
     use super::RemedyText;
 
-    pub const RESTART: RemedyText = RemedyText {
+    pub(super) const RESTART: RemedyText = RemedyText {
         name: "restart",
         instruction: "Restart the workloads, one after the other. With the update strategy \
                       OnDelete, a partition or a paused rollout, delete the pods instead",
     };
 
-    pub const DELETE_PODS: RemedyText = RemedyText {
+    pub(super) const DELETE_PODS: RemedyText = RemedyText {
         name: "delete-pods",
         instruction: "Delete the pods of these controllers one at a time, and wait until each is \
                       replaced; `-o wide` names them",
     };
 
-    pub const JOB: RemedyText = RemedyText {
+    pub(super) const JOB: RemedyText = RemedyText {
         name: "job",
         instruction: "Wait until these Jobs have finished",
     };
 
-    pub const TERMINATING: RemedyText = RemedyText {
+    pub(super) const TERMINATING: RemedyText = RemedyText {
         name: "terminating",
         instruction: "Wait until the pods that are being deleted have ended",
     };
 
-    pub const NO_CONTROLLER: RemedyText = RemedyText {
+    pub(super) const NO_CONTROLLER: RemedyText = RemedyText {
         name: "no-controller",
         instruction: "Save the manifests of these pods, then delete them and create them again: \
                       nothing else would",
     };
 
-    pub const UNKNOWN_CONTROLLER: RemedyText = RemedyText {
+    pub(super) const UNKNOWN_CONTROLLER: RemedyText = RemedyText {
         name: "unknown-controller",
         instruction: "Find the controllers of these pods in the cluster",
     };
 
-    pub const STATIC_POD: RemedyText = RemedyText {
+    pub(super) const STATIC_POD: RemedyText = RemedyText {
         name: "static-pod",
         instruction: "On the nodes of these static pods, move each manifest out of the kubelet's \
                       folder and back",
@@ -154,7 +154,7 @@ mod pods {
 mod nodes {
     use super::RemedyText;
 
-    pub const NOT_READY: RemedyText = RemedyText {
+    pub(super) const NOT_READY: RemedyText = RemedyText {
         name: "node-not-ready",
         instruction: "Repair the nodes that are not ready; `-o wide` names them. Delete a Node \
                       only if its machine is switched off for good. Until then, their pods and \
@@ -162,13 +162,13 @@ mod nodes {
                       with pods there cannot end",
     };
 
-    pub const TUNNEL: RemedyText = RemedyText {
+    pub(super) const TUNNEL: RemedyText = RemedyText {
         name: "tunnel",
         instruction: "calico-node moves tunnel addresses out of a disabled pool by itself, which \
                       interrupts traffic briefly. Only if they stay, restart it",
     };
 
-    pub const WINDOWS_BLOCK: RemedyText = RemedyText {
+    pub(super) const WINDOWS_BLOCK: RemedyText = RemedyText {
         name: "windows-block",
         instruction: "These Windows nodes use addresses of their blocks themselves. Move their \
                       pods, let the operator release the empty blocks, and restart Calico there",
@@ -179,31 +179,31 @@ mod nodes {
 mod addresses {
     use super::RemedyText;
 
-    pub const VIRTUAL_MACHINE: RemedyText = RemedyText {
+    pub(super) const VIRTUAL_MACHINE: RemedyText = RemedyText {
         name: "virtual-machine",
         instruction: "Restart these virtual machines, once their annotations name neither the \
                       pool nor one of its addresses. One that keeps its address across restarts \
                       must be deleted and created again: preserve its disks",
     };
 
-    pub const LOAD_BALANCER: RemedyText = RemedyText {
+    pub(super) const LOAD_BALANCER: RemedyText = RemedyText {
         name: "load-balancer",
         instruction: "Give these Services an address of another pool, for example with the \
                       annotation projectcalico.org/loadBalancerIPs. Their clients must follow",
     };
 
-    pub const LEAKED: RemedyText = RemedyText {
+    pub(super) const LEAKED: RemedyText = RemedyText {
         name: "leaked",
         instruction: "release the leaked addresses, or wait for the operator",
     };
 
-    pub const KEPT: RemedyText = RemedyText {
+    pub(super) const KEPT: RemedyText = RemedyText {
         name: "kept",
         instruction: "Neither the operator nor ipamctl releases these leaked addresses. \
                       Find out what keeps them, and remove the cause",
     };
 
-    pub const UNKNOWN: RemedyText = RemedyText {
+    pub(super) const UNKNOWN: RemedyText = RemedyText {
         name: "unknown",
         instruction: "Find out what uses the addresses without a known owner. If nothing does, \
                       `ipamctl release --unowned ADDRESS...` releases them",

@@ -101,7 +101,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the steps for a pool that is enabled or in use.
-    pub fn drain(&self, room: Option<&Elsewhere>) -> Vec<Stage> {
+    pub(super) fn drain(&self, room: Option<&Elsewhere>) -> Vec<Stage> {
         let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
         if steps.is_empty() {
             steps.extend(self.disabling.as_ref().err().map(Stage::refused));

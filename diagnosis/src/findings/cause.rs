@@ -64,7 +64,7 @@ pub(super) enum Cause {
 
 impl Cause {
     /// Returns whether its steps give pods other addresses, and do not begin with an adoption.
-    pub fn restarts_pods(&self) -> bool {
+    pub(super) fn restarts_pods(&self) -> bool {
         matches!(
             self,
             Self::SharedAddress

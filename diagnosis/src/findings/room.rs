@@ -70,20 +70,20 @@ impl<'a> RoomRemedies<'a> {
         remedies
     }
 
-    pub fn of_finding(&self, finding: &AnyFinding) -> Option<usize> {
+    pub(super) fn of_finding(&self, finding: &AnyFinding) -> Option<usize> {
         self.by_finding.get(finding).copied()
     }
 
-    pub fn of_namespace(&self, finding: &AnyFinding) -> Option<Vec<Step>> {
+    pub(super) fn of_namespace(&self, finding: &AnyFinding) -> Option<Vec<Step>> {
         self.of_namespaces.get(finding).cloned()
     }
 
-    pub fn of_family(&self, family: Family) -> Option<usize> {
+    pub(super) fn of_family(&self, family: Family) -> Option<usize> {
         self.by_family.get(&family).copied()
     }
 
     /// Returns the steps of a shortage, or without an index the way to find them.
-    pub fn steps(&self, index: Option<usize>) -> Vec<Step> {
+    pub(super) fn steps(&self, index: Option<usize>) -> Vec<Step> {
         let known = index.and_then(|index| self.steps.get(index)).cloned();
         known.unwrap_or_else(Trial::ask_doctor)
     }

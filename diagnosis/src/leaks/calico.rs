@@ -33,7 +33,7 @@ pub(super) struct CalicoController<'a> {
 
 impl<'a> CalicoController<'a> {
     /// Returns `None` unless it runs.
-    pub fn find(
+    pub(super) fn find(
         cache: &'a Inventory,
         settings: Option<ControllerSettings>,
         now: Time,
@@ -44,7 +44,7 @@ impl<'a> CalicoController<'a> {
     }
 
     /// Corrects the forecast of a leak, which so far knows only the operator.
-    pub fn revise(&self, leak: &mut Leak) {
+    pub(super) fn revise(&self, leak: &mut Leak) {
         let Some((block, slot)) = self.cache.slot(leak.at) else {
             return;
         };

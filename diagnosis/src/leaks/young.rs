@@ -17,7 +17,7 @@ pub(super) struct Young {
 
 impl Young {
     /// Returns `None` if none of the leaks is young.
-    pub fn among<'a>(leaks: impl Iterator<Item = &'a Leak> + Clone) -> Option<Self> {
+    pub(super) fn among<'a>(leaks: impl Iterator<Item = &'a Leak> + Clone) -> Option<Self> {
         let times = leaks.clone().filter_map(|leak| leak.young_until);
         let count = times.clone().count();
         Some(Self {
@@ -28,7 +28,7 @@ impl Young {
     }
 
     /// Adds to the text of a step from when it works.
-    pub fn qualify(self, text: &str) -> String {
+    pub(super) fn qualify(self, text: &str) -> String {
         let until = to_rfc3339(self.until);
         if self.are_all {
             return format!(

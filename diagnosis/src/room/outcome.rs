@@ -25,7 +25,7 @@ pub(super) type Queue = BTreeMap<PodNeeds, usize>;
 
 impl Outcome {
     /// Returns the result if all pods start, and there is room for the next ones.
-    pub fn best(queue: &Queue) -> Self {
+    pub(super) fn best(queue: &Queue) -> Self {
         Self {
             started: queue.values().sum(),
             with_room: queue.len(),
@@ -33,7 +33,7 @@ impl Outcome {
     }
 
     /// Assigns the addresses of the waiting pods in a copy.
-    pub fn simulated(facts: &Facts<'_>, trial: &Trial<'_>, queue: &Queue) -> Self {
+    pub(super) fn simulated(facts: &Facts<'_>, trial: &Trial<'_>, queue: &Queue) -> Self {
         let mut capacity = trial.copy_for(queue.keys());
         let mut outcome = Self::default();
         // calico-node asks again by itself, so its tunnel takes the first address that becomes free.
@@ -65,7 +65,12 @@ impl Outcome {
 
     /// Counts the room instead, for a caller whose copy cannot assign. `is_shared` says that all
     /// nodes can use all free addresses.
-    pub fn counted(facts: &Facts<'_>, trial: &Trial<'_>, queue: &Queue, is_shared: bool) -> Self {
+    pub(super) fn counted(
+        facts: &Facts<'_>,
+        trial: &Trial<'_>,
+        queue: &Queue,
+        is_shared: bool,
+    ) -> Self {
         let mut survey = trial.copy_for(queue.keys()).survey(trial.now());
         let mut released = BTreeMap::<Option<NodeId>, u128>::new();
         for (_, block, _) in trial

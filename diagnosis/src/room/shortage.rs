@@ -66,13 +66,13 @@ pub(crate) struct Usage {
 
 impl Usage {
     /// Returns whether less than a tenth is free, as the alert does.
-    pub fn is_nearly_full(self) -> bool {
+    pub(crate) fn is_nearly_full(self) -> bool {
         self.free.saturating_mul(10) < self.usable
     }
 }
 
 impl Key {
-    pub fn of(facts: &Facts<'_>, node: NodeId, need: &Need, room: &NodeRoom) -> Self {
+    pub(crate) fn of(facts: &Facts<'_>, node: NodeId, need: &Need, room: &NodeRoom) -> Self {
         let is_windows = facts.cache.node_facts(node).is_some_and(|n| n.host.windows);
         let has_single_block =
             is_windows && room.block_limit == 1 && room.blocks as u128 + room.new_blocks > 0;
@@ -109,7 +109,7 @@ impl Key {
     }
 
     /// Counts the addresses of the pools, which takes a pass over their blocks.
-    pub fn usage(&self, facts: &Facts<'_>) -> Usage {
+    pub(crate) fn usage(&self, facts: &Facts<'_>) -> Usage {
         let tracker = &facts.cache.tracker;
         let mut usage = Usage::default();
         let used = BTreeSet::from_iter(self.pools.iter().map(String::as_str));
@@ -124,13 +124,13 @@ impl Key {
     }
 
     /// Returns "pool a" or "pools a, b".
-    pub fn pools_phrase(&self) -> String {
+    pub(crate) fn pools_phrase(&self) -> String {
         let noun = self.by_number("pool", "pools");
         format!("{noun} {}", Affected::of(&self.pools).phrase(3))
     }
 
     /// Returns "pool a is full" or "pools a, b are full".
-    pub fn are_full(&self) -> String {
+    pub(crate) fn are_full(&self) -> String {
         let is = self.by_number("is", "are");
         format!("{} {is} full", self.pools_phrase())
     }
@@ -186,7 +186,7 @@ pub(crate) struct Shortage {
 }
 
 impl Shortage {
-    pub fn new(room: NodeRoom, usage: Usage) -> Self {
+    pub(crate) fn new(room: NodeRoom, usage: Usage) -> Self {
         Self {
             room,
             usage,
@@ -201,7 +201,7 @@ impl Shortage {
     }
 
     /// Records the room of a node that the remedy must give more.
-    pub fn note_room(&mut self, room: &NodeRoom) {
+    pub(crate) fn note_room(&mut self, room: &NodeRoom) {
         if room.blocks >= room.block_limit as usize {
             self.blocks_at_limit = self.blocks_at_limit.max(room.blocks);
         }
@@ -209,7 +209,7 @@ impl Shortage {
 
     /// Adds so many pods. `family` is that of the shortage, and `pod` the name of one of them within
     /// its namespace.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         family: Family,
         node: NodeId,
@@ -231,7 +231,7 @@ impl Shortage {
 
     /// Returns its pods with their needs of one family, or of all. Those that name pools also name
     /// the `further` ones.
-    pub fn queue(&self, family: Option<Family>, further: &[IpNet]) -> Queue {
+    pub(crate) fn queue(&self, family: Option<Family>, further: &[IpNet]) -> Queue {
         let mut queue = Queue::new();
         for (pods, count) in &self.needs {
             let mut pods = pods.clone();
@@ -257,7 +257,7 @@ impl Shortage {
     }
 
     /// Returns the cause as a clause that does not say who is affected.
-    pub fn summary(&self, facts: &Facts<'_>, key: &Key) -> String {
+    pub(crate) fn summary(&self, facts: &Facts<'_>, key: &Key) -> String {
         let pools = key.pools_phrase();
         let has = key.by_number("has", "have");
         let version = key.family.number();
@@ -342,7 +342,7 @@ impl Shortage {
     }
 
     /// Returns whether nodes have no room, and not only a list of pools is wrong.
-    pub fn leaves_nodes_without_room(&self, key: &Key) -> bool {
+    pub(crate) fn leaves_nodes_without_room(&self, key: &Key) -> bool {
         !self.full_nodes.is_empty() && !matches!(key.lack, Lack::Unusable(_))
     }
 

@@ -60,7 +60,7 @@ pub(crate) enum Setting {
 }
 
 impl Setting {
-    pub fn applied_to(self, mut config: Config) -> Config {
+    pub(crate) fn applied_to(self, mut config: Config) -> Config {
         match self {
             Self::StrictAffinity(is_strict) => config.strict_affinity = is_strict,
             Self::BlockLimit(limit) => {
@@ -73,7 +73,7 @@ impl Setting {
     }
 
     /// Returns whether it forbids an assignment that `config` permits.
-    pub fn restricts(self, config: &Config) -> bool {
+    pub(crate) fn restricts(self, config: &Config) -> bool {
         let limit = match config.max_blocks_per_host {
             0 => DEFAULT_MAX_BLOCKS,
             limit => limit,
@@ -88,7 +88,7 @@ impl Setting {
 
 impl Change {
     /// Returns the reservation of single addresses.
-    pub fn reserve(prefix: &'static str, ips: impl IntoIterator<Item = IpAddr>) -> Self {
+    pub(crate) fn reserve(prefix: &'static str, ips: impl IntoIterator<Item = IpAddr>) -> Self {
         let nets = IpNet::aggregate(&ips.into_iter().map(IpNet::from).collect());
         Self::Reserve { prefix, nets }
     }
@@ -108,7 +108,7 @@ impl Change {
 
 impl Trial<'_> {
     /// Returns the time after the changes.
-    pub fn now(&self) -> Time {
+    pub(crate) fn now(&self) -> Time {
         let now = self.facts().now;
         if !self.changes.iter().any(|c| matches!(c, Change::Cool)) {
             return now;
@@ -118,7 +118,7 @@ impl Trial<'_> {
     }
 
     /// Returns the IPAM configuration after the changes.
-    pub fn config(&self) -> Config {
+    pub(crate) fn config(&self) -> Config {
         let mut config = self.facts().config.cloned().unwrap_or_default();
         for change in &self.changes {
             if let Change::Configure(setting) = change {
@@ -150,7 +150,7 @@ impl Trial<'_> {
     }
 
     /// Returns the addresses that the changes release.
-    pub fn released(&self) -> impl Iterator<Item = IpAddr> {
+    pub(crate) fn released(&self) -> impl Iterator<Item = IpAddr> {
         self.changes.iter().flat_map(|change| match change {
             Change::Release(ips) => ips.clone(),
             _ => Vec::new(),
@@ -158,7 +158,7 @@ impl Trial<'_> {
     }
 
     /// Returns the ranges that the changes reserve.
-    pub fn reservations(&self) -> impl Iterator<Item = &IpNet> {
+    pub(crate) fn reservations(&self) -> impl Iterator<Item = &IpNet> {
         self.changes.iter().flat_map(|change| match change {
             Change::Reserve { nets, .. } => nets.as_slice(),
             _ => &[],
@@ -166,7 +166,10 @@ impl Trial<'_> {
     }
 
     /// Returns those of the addresses that are not reserved, neither already nor by the changes.
-    pub fn unreserved(&self, ips: impl Iterator<Item = IpAddr>) -> impl Iterator<Item = IpAddr> {
+    pub(crate) fn unreserved(
+        &self,
+        ips: impl Iterator<Item = IpAddr>,
+    ) -> impl Iterator<Item = IpAddr> {
         let planned = Ranges::from_iter(self.reservations().copied());
         ips.filter(move |ip| !self.is_reserved(*ip) && !planned.contains(*ip))
     }
@@ -187,13 +190,13 @@ impl Trial<'_> {
     }
 
     /// Returns the IPAM objects after the changes.
-    pub fn copy(&self) -> Capacity {
+    pub(crate) fn copy(&self) -> Capacity {
         self.apply(self.subject.capacity.clone())
     }
 
     /// Returns as much of [`Self::copy`] as decides about these pods. A cluster may have a shortage
     /// in each of a thousand pools.
-    pub fn copy_for<'p>(&self, pods: impl Iterator<Item = &'p PodNeeds>) -> Capacity {
+    pub(crate) fn copy_for<'p>(&self, pods: impl Iterator<Item = &'p PodNeeds>) -> Capacity {
         if self.changes.iter().any(Change::regroups_pools) {
             return self.copy();
         }

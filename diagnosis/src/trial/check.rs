@@ -131,7 +131,7 @@ impl Trial<'_> {
     }
 
     /// Returns whose last room an adoption would take. That is no reason against it.
-    pub fn cost_of_adoption(&self) -> Option<Harm> {
+    pub(crate) fn cost_of_adoption(&self) -> Option<Harm> {
         self.harm_of(&Change::Adopt)
     }
 
@@ -254,12 +254,12 @@ impl Trial<'_> {
     }
 
     /// Returns whether the tunnel of a node waits for an address of a family.
-    pub fn has_waiting_tunnel(&self, node: NodeId, family: Family) -> bool {
+    pub(crate) fn has_waiting_tunnel(&self, node: NodeId, family: Family) -> bool {
         self.subject.waiting_tunnels().contains(&(node, family))
     }
 
     /// Returns what the next pods of a node need of the other family, if they name no pools for it.
-    pub fn other_need(&self, node: NodeId, family: Family) -> Option<&Need> {
+    pub(crate) fn other_need(&self, node: NodeId, family: Family) -> Option<&Need> {
         let mut needs = self.subject.needs().iter();
         let (need, _) = needs.find(|(need, nodes)| {
             need.family != family
@@ -271,7 +271,7 @@ impl Trial<'_> {
     }
 
     /// Returns the smallest room that any pod has which has some.
-    pub fn least_room(&self) -> u128 {
+    pub(crate) fn least_room(&self) -> u128 {
         let mut survey = self.survey();
         let mut least = u128::MAX;
         for (need, nodes) in self.subject.needs() {
@@ -310,7 +310,7 @@ impl Trial<'_> {
 
     /// Returns the addresses of pods and tunnels that lie in no enabled pool, and have no
     /// allocation.
-    pub fn unallocated_outside_pools(&self, family: Family) -> Vec<IpAddr> {
+    pub(crate) fn unallocated_outside_pools(&self, family: Family) -> Vec<IpAddr> {
         let everything = match family {
             Family::V4 => IpNet::V4(Default::default()),
             Family::V6 => IpNet::V6(Default::default()),
@@ -323,12 +323,12 @@ impl Trial<'_> {
     }
 
     /// Returns whether a reservation has an address before the changes.
-    pub fn is_reserved(&self, ip: IpAddr) -> bool {
+    pub(crate) fn is_reserved(&self, ip: IpAddr) -> bool {
         self.subject.capacity.is_reserved(ip)
     }
 
     /// Returns the addresses in these ranges that pods or tunnels use, and that can be assigned.
-    pub fn unprotected_in(&self, nets: &[IpNet]) -> Vec<IpAddr> {
+    pub(crate) fn unprotected_in(&self, nets: &[IpNet]) -> Vec<IpAddr> {
         let mut users = self.subject.users_in(nets);
         users.retain(|_, user| user.can_be_protected());
         if !users.is_empty() {

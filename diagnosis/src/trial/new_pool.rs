@@ -107,7 +107,7 @@ impl NewPool {
 
     /// Returns a pool of one block, with the settings of the first of `like`. Without such a pool, it
     /// takes the place of a deleted one, or else of a disabled one that is in use.
-    pub fn like(trial: &Trial<'_>, family: Family, like: &[String]) -> Self {
+    pub(crate) fn like(trial: &Trial<'_>, family: Family, like: &[String]) -> Self {
         let facts = trial.facts();
         let find = |name: &String| facts.pools.iter().find(|row| row.key == *name);
         let model = like.iter().find_map(find);
@@ -151,7 +151,7 @@ impl NewPool {
 
     /// Makes it large enough to give each node blocks for its number of pods, and to have at least
     /// so many addresses.
-    pub fn for_nodes(mut self, pods: impl Iterator<Item = usize>, addresses: u128) -> Self {
+    pub(crate) fn for_nodes(mut self, pods: impl Iterator<Item = usize>, addresses: u128) -> Self {
         let per_block = self.block_addresses();
         // Windows keeps four addresses of its block, and a tunnel takes one.
         let for_nodes = pods.map(|pods| (pods as u128 + 5).div_ceil(per_block));
@@ -173,12 +173,12 @@ impl NewPool {
     }
 
     /// Returns whether it takes the place of a deleted pool, whose size is unknown.
-    pub fn is_deleted_one(&self) -> bool {
+    pub(crate) fn is_deleted_one(&self) -> bool {
         matches!(self.range, Range::OfDeleted(_))
     }
 
     /// Returns the number of addresses in each of its blocks.
-    pub fn block_addresses(&self) -> u128 {
+    pub(crate) fn block_addresses(&self) -> u128 {
         let host_bits = self.family().bits().saturating_sub(self.pool.block_size);
         1 << host_bits.min(64)
     }
@@ -197,7 +197,7 @@ impl NewPool {
     }
 
     /// Returns the command that tries the range which a person has chosen.
-    pub fn check_command(&self) -> Command {
+    pub(crate) fn check_command(&self) -> Command {
         let name = &self.name;
         let command = Command::simulate_pool(name);
         if !self.is_deleted_one() {

@@ -41,7 +41,7 @@ pub(crate) struct User {
 }
 
 impl User {
-    pub fn can_be_protected(&self) -> bool {
+    pub(crate) fn can_be_protected(&self) -> bool {
         !matches!(self.protection, Protection::Nothing)
     }
 }
@@ -56,7 +56,7 @@ pub(super) struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    pub fn new(facts: Facts<'a>, capacity: &'a Capacity) -> Self {
+    pub(super) fn new(facts: Facts<'a>, capacity: &'a Capacity) -> Self {
         Self {
             facts,
             capacity,
@@ -67,7 +67,7 @@ impl<'a> Subject<'a> {
     }
 
     /// Returns the users of addresses in these ranges.
-    pub fn users_in(&self, nets: &[IpNet]) -> BTreeMap<IpAddr, &User> {
+    pub(super) fn users_in(&self, nets: &[IpNet]) -> BTreeMap<IpAddr, &User> {
         let mut found = BTreeMap::new();
         for net in nets {
             let all = self.users.get_or_init(|| users(&self.facts));
@@ -78,7 +78,7 @@ impl<'a> Subject<'a> {
     }
 
     /// Returns the nodes whose tunnel waits for an address, each with the family.
-    pub fn waiting_tunnels(&self) -> &BTreeSet<(NodeId, Family)> {
+    pub(super) fn waiting_tunnels(&self) -> &BTreeSet<(NodeId, Family)> {
         self.tunnels.get_or_init(|| {
             let findings = self.facts.findings.unwrap_or_default().iter();
             let findings =
@@ -91,7 +91,7 @@ impl<'a> Subject<'a> {
 
     /// Returns the nodes on which a pod, or a tunnel of a family, waits for an address, each with
     /// the number of such pods. A pod counts whatever it asks for.
-    pub fn waiting_by_node(&self, family: Family) -> BTreeMap<&'a str, usize> {
+    pub(super) fn waiting_by_node(&self, family: Family) -> BTreeMap<&'a str, usize> {
         let cache = self.facts.cache;
         let tunnels = self.waiting_tunnels().iter();
         let tunnels = tunnels.filter(|(_, of_tunnel)| *of_tunnel == family);
@@ -105,7 +105,7 @@ impl<'a> Subject<'a> {
     }
 
     /// Returns the needs of the next pods, each with the nodes on which it arises.
-    pub fn needs(&self) -> &BTreeMap<Need, BTreeSet<NodeId>> {
+    pub(super) fn needs(&self) -> &BTreeMap<Need, BTreeSet<NodeId>> {
         self.needs.get_or_init(|| NextPods::new(&self.facts).all())
     }
 }

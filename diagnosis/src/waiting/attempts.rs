@@ -84,7 +84,7 @@ impl Doubt {
 }
 
 impl<'a> Attempts<'a> {
-    pub fn new(
+    pub(super) fn new(
         facts: &'a Facts<'a>,
         forecast: &'a Forecast<'a>,
         requests: Requests<'a>,
@@ -116,7 +116,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Returns what a pod meets, unless the datastore is locked.
-    pub fn run(&mut self, pod: &Pod<'_>) -> Tried {
+    pub(super) fn run(&mut self, pod: &Pod<'_>) -> Tried {
         let attempts = self.facts.cache.start_attempts(pod.id);
         if attempts > 1 {
             let refusal = self.refusal_now(pod);

@@ -49,7 +49,7 @@ fn describe(pod: &Pod<'_>, text: &str) -> Step {
 
 impl Cause {
     /// Returns a cause for which IPAM refuses a pod.
-    pub fn refusal(kind: &'static str, reason: String, steps: Vec<Step>) -> Self {
+    pub(super) fn refusal(kind: &'static str, reason: String, steps: Vec<Step>) -> Self {
         Self {
             kind,
             summary: reason.clone(),
@@ -63,7 +63,7 @@ impl Cause {
     }
 
     /// Returns a cause that lies outside of IPAM. It is harmless only if the sandbox does not fail.
-    pub fn elsewhere(kind: &'static str, pod: &Pod<'_>, reason: String) -> Self {
+    pub(super) fn elsewhere(kind: &'static str, pod: &Pod<'_>, reason: String) -> Self {
         Self {
             is_shortage: false,
             needs_person: pod.is_failing(),
@@ -76,7 +76,7 @@ impl Cause {
     }
 
     /// Returns the cause for a pod about which too little is known.
-    pub fn unknown(pod: &Pod<'_>, reason: String) -> Self {
+    pub(super) fn unknown(pod: &Pod<'_>, reason: String) -> Self {
         Self {
             needs_person: true,
             ..Self::elsewhere("waits-unexplained", pod, reason)
@@ -89,7 +89,7 @@ impl Cause {
     }
 
     /// Adds the shortage, if any, that the pod meets under a condition.
-    pub fn with_shortage_if(mut self, condition: &str, refusal: Option<String>) -> Self {
+    pub(super) fn with_shortage_if(mut self, condition: &str, refusal: Option<String>) -> Self {
         if let Some(refusal) = refusal {
             self.reason = format!("{}; {condition}: {refusal}", self.reason);
             self.summary = format!("{}; {condition}", self.summary);
@@ -100,7 +100,7 @@ impl Cause {
         self
     }
 
-    pub fn invalid(pod: &Pod<'_>, annotation: &InvalidAnnotation) -> Self {
+    pub(super) fn invalid(pod: &Pod<'_>, annotation: &InvalidAnnotation) -> Self {
         let step = if annotation.of_namespace {
             let command = Command::kubectl("edit namespace").value(pod.namespace);
             Step::run("correct the annotation", command)
@@ -111,7 +111,7 @@ impl Cause {
         Self::refusal("invalid-annotation", annotation.to_string(), vec![step]).summed_up(&summary)
     }
 
-    pub fn missing_node(pod: &Pod<'_>, node: &str) -> Self {
+    pub(super) fn missing_node(pod: &Pod<'_>, node: &str) -> Self {
         let text = "delete the pod, so that it is scheduled again";
         let step = end_pod((pod.namespace, pod.name), pod.facts, text);
         let step = step.after_checking(format!("the machine of node {node} is gone"));
@@ -122,7 +122,7 @@ impl Cause {
         )
     }
 
-    pub fn without_calico_node(pod: &Pod<'_>) -> Self {
+    pub(super) fn without_calico_node(pod: &Pod<'_>) -> Self {
         let reason = "IPAM has free addresses, but calico-node has not set up the node";
         Self {
             kind: WAITS_FOR_CALICO_NODE,
@@ -131,7 +131,7 @@ impl Cause {
     }
 
     /// Returns the cause for a pod of an installation that calico-node has not completed.
-    pub fn before_calico_node(facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
+    pub(super) fn before_calico_node(facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
         let reason = "calico-node has not started on the node, and there is no pool yet";
         let text = "see why calico-node fails; its first start usually creates the pool";
         Self {
@@ -142,7 +142,7 @@ impl Cause {
     }
 
     /// Returns the cause for a pod that does not get its address from Calico's IPAM.
-    pub fn other_ipam(facts: &Facts<'_>, pod: &Pod<'_>, other: OtherIpam) -> Self {
+    pub(super) fn other_ipam(facts: &Facts<'_>, pod: &Pod<'_>, other: OtherIpam) -> Self {
         let is_certain = other == OtherIpam::VirtualNode || facts.scope.assigner().is_some();
         let gets = if is_certain { "gets" } else { "seems to get" };
         let source = format!(
@@ -165,7 +165,7 @@ impl Cause {
     }
 
     /// Returns the cause for a pod whose sandbox has its address.
-    pub fn holds_address(pod: &Pod<'_>, ip: IpAddr) -> Self {
+    pub(super) fn holds_address(pod: &Pod<'_>, ip: IpAddr) -> Self {
         let reason =
             format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs");
         Self::elsewhere("waits-with-address", pod, reason)
@@ -173,14 +173,14 @@ impl Cause {
     }
 
     /// Returns the cause for a fixed address that cannot be used. `why` follows "which".
-    pub fn fixed_address(ip: IpAddr, why: &str, step: Step) -> Self {
+    pub(super) fn fixed_address(ip: IpAddr, why: &str, step: Step) -> Self {
         let reason = format!("the pod requests address {ip}, which {why}");
         Self::refusal("fixed-address", reason, vec![step])
     }
 
     /// Returns the cause for a pod whose fixed address is still allocated to its own last sandbox.
     /// That allocation counts as in use for as long as the pod exists.
-    pub fn own_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Self {
+    pub(super) fn own_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Self {
         let node = facts.cache.node_text(pod.node);
         let mut first = "a controller or you will create the pod again".to_owned();
         if pod.is_first_start() && pod.failure().is_none() {
@@ -214,7 +214,7 @@ impl Cause {
 
     /// Returns the cause for a pod whose sandbox fails again and again. `refusal` is what the next
     /// attempt would meet.
-    pub fn failing_sandbox(pod: &Pod<'_>, attempts: usize, refusal: Option<String>) -> Self {
+    pub(super) fn failing_sandbox(pod: &Pod<'_>, attempts: usize, refusal: Option<String>) -> Self {
         let mut reason = format!(
             "its sandbox fails repeatedly, and {attempts} attempts still hold their addresses"
         );
@@ -238,7 +238,7 @@ impl Cause {
 
     /// Returns the cause for a pod that has got its addresses in the trial. That does not clear
     /// IPAM unless the events of the pod agree.
-    pub fn despite_room(facts: &Facts<'_>, pod: &Pod<'_>, has_events: bool) -> Self {
+    pub(super) fn despite_room(facts: &Facts<'_>, pod: &Pod<'_>, has_events: bool) -> Self {
         Self {
             has_room: pod.failure().is_none(),
             ..Self::of_node_or_events(facts, pod, has_events)

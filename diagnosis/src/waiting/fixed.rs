@@ -28,7 +28,7 @@ pub(super) struct FixedAddresses<'a> {
 }
 
 impl<'a> FixedAddresses<'a> {
-    pub fn new(
+    pub(super) fn new(
         facts: &'a Facts<'a>,
         forecast: &'a Forecast<'a>,
         requests: Requests<'a>,
@@ -44,7 +44,7 @@ impl<'a> FixedAddresses<'a> {
     }
 
     /// Returns whether an address is allocated to a pod, and is no leak of an earlier pod of its name.
-    pub fn is_held(&self, pod: &Pod<'_>, ip: IpAddr) -> bool {
+    pub(super) fn is_held(&self, pod: &Pod<'_>, ip: IpAddr) -> bool {
         let mut allocations = self.facts.cache.allocations_at(ip);
         allocations.any(|(at, _, slot)| {
             slot.class() == OwnerClass::Pod(pod.id) && self.forecast.leak(at).is_none()
@@ -52,7 +52,7 @@ impl<'a> FixedAddresses<'a> {
     }
 
     /// Assigns the address that a pod requests. Returns why that fails.
-    pub fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
+    pub(super) fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
         let dump = self.requests.dump;
         let ipam = self
             .ipam

@@ -32,7 +32,7 @@ pub(super) struct Pod<'a> {
 }
 
 impl Pod<'_> {
-    pub fn is_selected(
+    pub(super) fn is_selected(
         &self,
         cache: &Inventory,
         select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
@@ -41,24 +41,24 @@ impl Pod<'_> {
         select(cache.pod_text(self.id), cache.node_text(self.node), request)
     }
 
-    pub fn is_stuck(&self) -> bool {
+    pub(super) fn is_stuck(&self) -> bool {
         !self.is_young || self.event.is_some()
     }
 
     /// Returns whether none of its containers has ever run.
-    pub fn is_first_start(&self) -> bool {
+    pub(super) fn is_first_start(&self) -> bool {
         self.facts.sandbox.as_ref().is_some_and(|s| s.starting)
     }
 
     /// Returns the error of the plugin in the last failure of its sandbox.
-    pub fn failure(&self) -> Option<&str> {
+    pub(super) fn failure(&self) -> Option<&str> {
         self.event.map(|event| of_plugin(&event.message))
     }
 
     /// Returns whether its sandbox fails, and nothing shows that the next attempt will succeed. A
     /// trial shows that only for an error of IPAM, and only until the pod has had time to retry.
     /// A missing calico-node is expected while the pod or its node is new.
-    pub fn is_failing(&self) -> bool {
+    pub(super) fn is_failing(&self) -> bool {
         match self.failure() {
             None => false,
             Some(error) if lacks_calico_node(error) => !self.is_young && !self.is_node_joining,
@@ -68,7 +68,7 @@ impl Pod<'_> {
     }
 
     /// Returns the allocation of an address to this pod.
-    pub fn allocation<'c>(&self, cache: &'c Inventory, ip: IpAddr) -> Option<&'c Slot> {
+    pub(super) fn allocation<'c>(&self, cache: &'c Inventory, ip: IpAddr) -> Option<&'c Slot> {
         let mut slots = cache.allocations_at(ip).map(|(_, _, slot)| slot);
         slots.find(|slot| slot.class() == OwnerClass::Pod(self.id))
     }
@@ -81,7 +81,7 @@ impl Pod<'_> {
     }
 
     /// Returns whether its sandbox has failed, and no later attempt has got an address.
-    pub fn has_failed_since_allocation(&self, cache: &Inventory) -> bool {
+    pub(super) fn has_failed_since_allocation(&self, cache: &Inventory) -> bool {
         let allocated = self.last_allocated(cache);
         self.event.is_some_and(|event| !precedes(event, allocated))
     }

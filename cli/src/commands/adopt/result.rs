@@ -20,7 +20,7 @@ use crate::steps::steps_text;
 /// What happened to an address or block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum AdoptionStatus {
+pub(crate) enum AdoptionStatus {
     /// The address is allocated to its user now, or the block exists again with its affinity.
     Adopted,
     /// A dry run would adopt it.
@@ -39,7 +39,7 @@ pub enum AdoptionStatus {
 
 impl AdoptionStatus {
     /// Returns the status as in all outputs.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Adopted => "adopted",
             Self::WouldAdopt => "would-adopt",
@@ -55,7 +55,7 @@ impl AdoptionStatus {
 /// Result for an address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct AdoptionResult {
+pub(crate) struct AdoptionResult {
     /// The address.
     pub address: IpAddr,
     /// What happened.
@@ -137,7 +137,7 @@ impl AdoptionResult {
 
 /// Result for a lost block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct RestoredBlock {
+pub(crate) struct RestoredBlock {
     /// CIDR of the block.
     pub cidr: String,
     /// What happened.
@@ -166,7 +166,7 @@ impl RestoredBlock {
 
 /// What to do about addresses that were refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct RestartStep {
+pub(crate) struct RestartStep {
     /// What to do.
     pub description: String,
     /// A command for a POSIX shell that does it.
@@ -177,7 +177,7 @@ pub struct RestartStep {
 /// What `adopt` says beside the addresses.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct AdoptionSummary {
+pub(crate) struct AdoptionSummary {
     /// The lost blocks that are restored.
     pub blocks: Vec<RestoredBlock>,
     /// What ends the refused addresses, once the others are adopted.
@@ -200,13 +200,13 @@ pub(super) struct Results {
 
 impl Results {
     /// Returns the lost blocks that are restored, or would be.
-    pub fn restored_blocks(&self) -> impl Iterator<Item = ipam::IpNet> {
+    pub(super) fn restored_blocks(&self) -> impl Iterator<Item = ipam::IpNet> {
         let blocks = self.blocks.iter();
         blocks.filter_map(|block| block.cidr.parse().ok())
     }
 
     /// Returns what an adoption would do. Adoptable addresses get `status`.
-    pub fn of_plan(
+    pub(super) fn of_plan(
         calico: CalicoNodes<'_>,
         plan: &Survey,
         is_selected: impl Fn(&Case) -> bool,
@@ -231,7 +231,7 @@ impl Results {
         }
     }
 
-    pub fn of_report(calico: CalicoNodes<'_>, report: Report) -> Self {
+    pub(super) fn of_report(calico: CalicoNodes<'_>, report: Report) -> Self {
         let mut blocks = Vec::new();
         for block in report.blocks {
             blocks.push(RestoredBlock {
@@ -254,16 +254,16 @@ impl Results {
         }
     }
 
-    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+    pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.rows.iter().map(|row| row.address)
     }
 
-    pub fn count(&self, status: AdoptionStatus) -> usize {
+    pub(super) fn count(&self, status: AdoptionStatus) -> usize {
         self.rows.iter().filter(|row| row.result == status).count()
     }
 
     /// Returns whether a plan has anything to write.
-    pub fn has_writes(&self) -> bool {
+    pub(super) fn has_writes(&self) -> bool {
         !self.blocks.is_empty() || self.count(AdoptionStatus::Refused) < self.rows.len()
     }
 
@@ -272,7 +272,7 @@ impl Results {
     }
 
     /// Formats the addresses and the blocks.
-    pub fn list(&self, screen: &Screen) -> String {
+    pub(super) fn list(&self, screen: &Screen) -> String {
         let mut table = TextTable::new([
             column("ADDRESS", 0),
             column("RESULT", 0),
@@ -339,7 +339,11 @@ impl Results {
         format!("\n{}{steps}", screen.fold(heading, 0))
     }
 
-    pub fn render(&self, args: &AdoptArgs, not_judged: NotJudged) -> Result<CommandResult, Error> {
+    pub(super) fn render(
+        &self,
+        args: &AdoptArgs,
+        not_judged: NotJudged,
+    ) -> Result<CommandResult, Error> {
         let target = args.assigner.pass_on(args.source.target());
         let step = |step: &Step| RestartStep {
             description: step.instruction(),

@@ -50,7 +50,7 @@ pub(super) struct Adviser<'a> {
 impl Adviser<'_> {
     /// Fills in the advice of the problems, which are addresses. Returns each remedy once, the most
     /// frequent first.
-    pub fn advise_addresses(&self, problems: &mut [CheckItem]) -> Vec<AddressRemedy> {
+    pub(super) fn advise_addresses(&self, problems: &mut [CheckItem]) -> Vec<AddressRemedy> {
         if !problems
             .iter()
             .flat_map(|p| &p.allocation)
@@ -145,7 +145,7 @@ impl Adviser<'_> {
     }
 
     /// Appends a problem for each finding. Returns each remedy once, the most urgent first.
-    pub fn advise_findings(
+    pub(super) fn advise_findings(
         &self,
         findings: &[AnyFinding],
         problems: &mut Vec<CheckItem>,

@@ -40,7 +40,7 @@ pub(super) struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     /// A terminal gets a short result, and a pipe one that is complete line by line.
-    pub fn new(screen: &'a Screen, target: &'a Target, limit: Option<usize>) -> Self {
+    pub(super) fn new(screen: &'a Screen, target: &'a Target, limit: Option<usize>) -> Self {
         let rows = match limit {
             None if screen.width.is_some() => ROWS_ON_A_TERMINAL,
             None | Some(0) => usize::MAX,
@@ -59,7 +59,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Formats the verdict, the totals, the findings and the addresses, each with its remedy.
-    pub fn text(&self, checked: &Checked) -> String {
+    pub(super) fn text(&self, checked: &Checked) -> String {
         let problems = &checked.problems;
         let allocations = Vec::from_iter(problems.iter().filter_map(|p| p.allocation.as_ref()));
         let mut parts = Vec::new();

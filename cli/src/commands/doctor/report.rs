@@ -9,7 +9,7 @@ use crate::steps::DiagnosedStep;
 
 /// The diagnosis of a cluster or dump.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct DiagnosedCluster {
+pub(crate) struct DiagnosedCluster {
     /// Context of the kubeconfig. Missing for files, and in a pod.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub context: String,
@@ -26,7 +26,7 @@ pub struct DiagnosedCluster {
 
 /// The state of a part of IPAM.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct DiagnosedArea {
+pub(crate) struct DiagnosedArea {
     /// `pools`, `pods`, `conflicts`, `leaks`, `nodes`, `lock` or `operator`.
     pub area: &'static str,
     /// `ok`; `attention` if its problems need nobody; `problem`; or `not-checked`.
@@ -38,7 +38,7 @@ pub struct DiagnosedArea {
 /// One cause, with all of its symptoms.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct DiagnosedProblem {
+pub(crate) struct DiagnosedProblem {
     /// Kind of the cause, such as `pool-full`.
     pub kind: String,
     /// The part of IPAM in which the cause lies.

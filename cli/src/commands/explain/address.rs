@@ -13,7 +13,7 @@ use crate::output::{Item, Screen, as_optional_text, as_text, is_zero};
 
 /// Another address that is released only together with the explained one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct RelatedAddress {
+pub(crate) struct RelatedAddress {
     /// The address.
     pub ip: IpAddr,
     /// Verdict on the address.
@@ -27,7 +27,7 @@ pub struct RelatedAddress {
 /// State of an address, with the evidence for it.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct ExplainedAddress {
+pub(crate) struct ExplainedAddress {
     /// The address.
     pub ip: IpAddr,
     /// `in-use`, `leaked`, `unknown`, `cooling` or `not-allocated`.

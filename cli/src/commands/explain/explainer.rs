@@ -64,7 +64,7 @@ fn related(list: &[(IpAddr, Verdict)]) -> Vec<RelatedAddress> {
 
 impl Explainer<'_> {
     /// Explains these addresses, in their order.
-    pub fn all(&self, ips: &BTreeSet<IpAddr>) -> Vec<ExplainedAddress> {
+    pub(super) fn all(&self, ips: &BTreeSet<IpAddr>) -> Vec<ExplainedAddress> {
         let cache = &self.loaded.cache;
         let mut shared = Shared::default();
         let mut sizes = ByUnit::default();

@@ -25,7 +25,7 @@ pub(super) struct Prospect {
 }
 
 impl<'a> Outlook<'a> {
-    pub fn new(
+    pub(super) fn new(
         loaded: &Loaded,
         operator: &'a OperatorPresence,
         given: GracePeriods,
@@ -40,7 +40,7 @@ impl<'a> Outlook<'a> {
     }
 
     /// Returns the future of the leak at `at`, which has to wait for `wait`.
-    pub fn of(&self, at: AllocRef, wait: Wait) -> Option<Prospect> {
+    pub(super) fn of(&self, at: AllocRef, wait: Wait) -> Option<Prospect> {
         let leak = self.forecast.leak(at)?;
         if leak.fate != Fate::NodeNotReady
             && !leak.is_released_despite_hold

@@ -68,7 +68,7 @@ impl<'a> PodLogs<'a> {
     ///
     /// # Errors
     /// There are such pods in several namespaces.
-    pub fn read(
+    pub(super) fn read(
         cluster: &'a ClusterClient,
         args: &HistoryArgs,
         reader: &mut LogReader,
@@ -108,7 +108,7 @@ impl<'a> PodLogs<'a> {
 
     /// Reads new lines until `is_enough` says so, or the next marker is overdue. `end` is the time
     /// up to which the logs are complete.
-    pub fn follow(
+    pub(super) fn follow(
         &self,
         end: Time,
         reader: &mut LogReader,

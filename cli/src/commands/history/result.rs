@@ -21,7 +21,7 @@ pub(super) enum Period {
 
 impl Period {
     /// Returns whether a tenancy may have existed in the period.
-    pub fn has(self, span: &Span) -> bool {
+    pub(super) fn has(self, span: &Span) -> bool {
         match self {
             Self::At(time) => span.may_hold(time),
             Self::Since(time) => time.is_none_or(|time| !span.is_before(time)),
@@ -29,7 +29,7 @@ impl Period {
     }
 
     /// Returns whether a gap may hide a tenancy of the period.
-    pub fn is_affected_by(self, gap: &Gap) -> bool {
+    pub(super) fn is_affected_by(self, gap: &Gap) -> bool {
         let start = match self {
             Self::At(time) => Some(time),
             Self::Since(time) => time,
@@ -45,7 +45,7 @@ fn shown(time: Time) -> String {
 /// An allocation of an address to one owner, on one node and under one handle.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct TenancyRow {
+pub(crate) struct TenancyRow {
     /// The address.
     pub ip: IpAddr,
     /// Pool of the address; empty if there is none.
@@ -100,7 +100,7 @@ pub(super) fn rows(history: &History, period: Period) -> Vec<TenancyRow> {
 
 /// A period in which tenancies may have ended without a line in the logs.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct HistoryGap {
+pub(crate) struct HistoryGap {
     /// Its start; missing if the logs cover nothing earlier.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
@@ -131,7 +131,7 @@ impl HistoryGap {
 /// The answer, and what the logs do not cover.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct HistorySummary {
+pub(crate) struct HistorySummary {
     /// Time of `--at`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,

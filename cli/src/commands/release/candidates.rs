@@ -100,7 +100,7 @@ pub(super) struct Expected {
 
 impl Expected {
     /// Accepts any allocation of an address.
-    pub fn any(ip: IpAddr) -> Self {
+    pub(super) fn any(ip: IpAddr) -> Self {
         Self {
             ip,
             allocations: None,
@@ -175,13 +175,13 @@ pub(super) struct Candidate {
 
 impl Candidate {
     /// Returns the release of exactly this allocation.
-    pub fn release(&self) -> Release {
+    pub(super) fn release(&self) -> Release {
         Release::exact(self.ip, self.handle.as_deref(), self.seq, Some(self.block))
             .judged(self.entry)
     }
 
     /// Returns the condition that the allocation is still this one.
-    pub fn expected(&self) -> Expected {
+    pub(super) fn expected(&self) -> Expected {
         Expected {
             ip: self.ip,
             allocations: Some(vec![Identity {

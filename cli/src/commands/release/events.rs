@@ -35,7 +35,7 @@ pub(super) struct Events {
 impl Events {
     /// Sends an event for each node of which something was released, and one for all the rest. After
     /// a failure, it prints a note and sends no more.
-    pub fn record(&mut self, cluster: &ClusterClient, results: &[ReleaseResult]) {
+    pub(super) fn record(&mut self, cluster: &ClusterClient, results: &[ReleaseResult]) {
         for (node, released) in self.by_node(results) {
             if self.has_failed {
                 return;

@@ -25,7 +25,7 @@ pub(super) struct Circumstances {
 }
 
 impl Circumstances {
-    pub fn read(args: &ReleaseArgs, loaded: &Loaded) -> Result<Self, Error> {
+    pub(super) fn read(args: &ReleaseArgs, loaded: &Loaded) -> Result<Self, Error> {
         let mut circumstances = Self::default();
         if args.unowned
             && let Some(cluster) = &loaded.cluster

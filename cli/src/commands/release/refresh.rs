@@ -95,7 +95,7 @@ pub(super) struct Refresher<'a> {
 }
 
 impl<'a> Refresher<'a> {
-    pub fn new(args: &'a ReleaseArgs) -> Self {
+    pub(super) fn new(args: &'a ReleaseArgs) -> Self {
         Self {
             args,
             following: None,
@@ -104,7 +104,7 @@ impl<'a> Refresher<'a> {
 
     /// Updates the cache and the opt-outs of annotations, but maybe not the stored rows.
     /// `is_last` tells that no further batch follows.
-    pub fn refresh(&mut self, loaded: Loaded, is_last: bool) -> Result<Loaded, Error> {
+    pub(super) fn refresh(&mut self, loaded: Loaded, is_last: bool) -> Result<Loaded, Error> {
         let cluster = cluster_of(&loaded)?;
         if let Some(following) = &mut self.following {
             match following.changes(cluster) {
@@ -124,7 +124,7 @@ impl<'a> Refresher<'a> {
     }
 
     /// Reads all objects again.
-    pub fn read(&mut self, loaded: Loaded) -> Result<Loaded, Error> {
+    pub(super) fn read(&mut self, loaded: Loaded) -> Result<Loaded, Error> {
         self.following = None;
         read_again(loaded, !self.args.from_report.is_empty())
     }

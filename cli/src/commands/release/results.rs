@@ -11,7 +11,7 @@ use crate::output::{Item, Screen, TextTable, folded, text as column};
 /// What happened to an address, handle or block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum ReleaseStatus {
+pub(crate) enum ReleaseStatus {
     /// The object was released.
     Released,
     /// A dry run would release the object.
@@ -28,7 +28,7 @@ pub enum ReleaseStatus {
 
 impl ReleaseStatus {
     /// Returns the status as in all outputs.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Released => "released",
             Self::WouldRelease => "would-release",
@@ -42,7 +42,7 @@ impl ReleaseStatus {
 
 /// Result for an address, handle or block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct ReleaseResult {
+pub(crate) struct ReleaseResult {
     /// The address, handle or block, such as `ip/10.0.0.1`, `ipamhandle/ID` or
     /// `ipamblock/10-0-0-0-26`.
     pub object: String,

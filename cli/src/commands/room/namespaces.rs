@@ -11,7 +11,7 @@ use crate::snapshot::Loaded;
 /// The addresses of one family that the pods of a namespace would get from the pools that it names.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct RoomOfNamespace {
+pub(crate) struct RoomOfNamespace {
     /// Name of the namespace.
     pub namespace: String,
     /// `IPv4` or `IPv6`.

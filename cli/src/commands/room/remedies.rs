@@ -31,7 +31,7 @@ pub(super) struct Remedy {
 
 impl Remedy {
     /// Returns whether a step releases leaks.
-    pub fn releases(&self) -> bool {
+    pub(super) fn releases(&self) -> bool {
         let release = Some(Forecast::release_all());
         self.steps.iter().any(|step| step.command == release)
     }

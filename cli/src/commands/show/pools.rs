@@ -131,7 +131,7 @@ pub(super) fn pool_name(name: &str) -> String {
 pub const ORPHANS: &str = "orphaned allocation blocks";
 
 /// Returns the number of leaked addresses in a block.
-pub fn leaked_in(cache: &Inventory, block: &CachedBlock) -> u128 {
+pub(super) fn leaked_in(cache: &Inventory, block: &CachedBlock) -> u128 {
     let slots = block.slots.iter();
     let leaked = slots.filter(|slot| {
         judge(&cache.allocation(block, slot), cache)
@@ -225,7 +225,7 @@ fn block_row(
 }
 
 /// Formats a number with its percentage of the total, rounded half to even.
-pub fn share(n: u128, total: u128) -> String {
+pub(super) fn share(n: u128, total: u128) -> String {
     let percent = if total == 0 {
         0.0
     } else {
@@ -235,7 +235,7 @@ pub fn share(n: u128, total: u128) -> String {
 }
 
 /// Formats the time since `then` in its largest unit, as kubectl does.
-pub fn age(then: Option<Time>, now: Time) -> String {
+pub(super) fn age(then: Option<Time>, now: Time) -> String {
     let Some(then) = then else {
         return String::new();
     };

@@ -24,7 +24,7 @@ use crate::output::{CommandResult, Item, Screen, TextTable, number, text as colu
 /// What a planned cluster looks like with one block size.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct BlockSizePlan {
+pub(crate) struct BlockSizePlan {
     /// Number of addresses in a block.
     pub addresses_per_block: u32,
     /// How many such nodes fit without borrowing.

@@ -120,7 +120,11 @@ struct Reassignment {
 
 impl Changed {
     /// Applies the changes of pools, reservations and settings.
-    pub fn new(args: &SimulateArgs, loaded: &Loaded, before: &Capacity) -> Result<Self, Error> {
+    pub(super) fn new(
+        args: &SimulateArgs,
+        loaded: &Loaded,
+        before: &Capacity,
+    ) -> Result<Self, Error> {
         let mut changed = Self {
             capacity: before.clone().with_config(args.config(loaded.config())?),
             tunnels: tunnel_pools(before.pool_rows()).unwrap_or_default(),
@@ -166,7 +170,7 @@ impl Changed {
     }
 
     /// Returns the new pools, with all changes.
-    pub fn added_pools(&self) -> Vec<Row<PoolKind>> {
+    pub(super) fn added_pools(&self) -> Vec<Row<PoolKind>> {
         let rows = self.capacity.pool_rows().iter();
         rows.filter(|row| self.is_added(row)).cloned().collect()
     }
@@ -275,7 +279,7 @@ impl Changed {
     }
 
     /// Frees the addresses that are reclaimed or move.
-    pub fn free(&mut self, args: &SimulateArgs, loaded: &Loaded, now: Time) -> Allocations {
+    pub(super) fn free(&mut self, args: &SimulateArgs, loaded: &Loaded, now: Time) -> Allocations {
         let cache = &loaded.cache;
         let mut units = UnitStates::default();
         let mut allocations = Allocations::default();
@@ -367,7 +371,7 @@ impl Allocations {
     }
 
     /// Assigns the addresses that have to move.
-    pub fn place(&self, loaded: &Loaded, placement: &mut Placement) {
+    pub(super) fn place(&self, loaded: &Loaded, placement: &mut Placement) {
         let cache = &loaded.cache;
         for (request, count) in &self.to_reassign {
             let Reassignment {

@@ -36,7 +36,7 @@ use crate::steps::DiagnosedStep;
 
 /// A pool before and after the changes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-pub struct SimulatedPool {
+pub(crate) struct SimulatedPool {
     /// Name of the pool.
     pub name: String,
     /// CIDR of the pool.
@@ -59,7 +59,7 @@ impl Item for SimulatedPool {
 /// The state of a cluster.
 #[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct ClusterFigures {
+pub(crate) struct ClusterFigures {
     /// Nodes that get their addresses from Calico's IPAM.
     pub nodes: usize,
     /// Nodes on which one more pod would get no address.
@@ -77,7 +77,7 @@ pub struct ClusterFigures {
 /// A cluster before and after the changes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct SimulationSummary {
+pub(crate) struct SimulationSummary {
     /// The cluster as it is.
     pub before: ClusterFigures,
     /// The cluster after the changes.

@@ -20,7 +20,7 @@ pub(super) struct Creation {
 
 impl Creation {
     /// Tries the new objects on the cluster as it is, because the user may make no other change.
-    pub fn of(
+    pub(super) fn of(
         loaded: &Loaded,
         mut facts: Facts<'_>,
         pools: &[Row<PoolKind>],
@@ -46,7 +46,7 @@ impl Creation {
         }
     }
 
-    pub fn text(&self, target: &Target, screen: &Screen) -> String {
+    pub(super) fn text(&self, target: &Target, screen: &Screen) -> String {
         match &self.refusal {
             Some(refusal) => format!("\n{}", screen.fold(&sentence(refusal, '.'), 0)),
             None if self.steps.is_empty() => String::new(),

@@ -13,7 +13,7 @@ use serde::Serialize;
 /// The state of a pool.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct PoolFigures {
+pub(crate) struct PoolFigures {
     /// `enabled`, `disabled`, `deleting`, or `masked` if an overlapping pool takes precedence.
     pub state: &'static str,
     /// Prefix length of the blocks.

@@ -32,7 +32,7 @@ pub(super) struct Plan {
 /// The pool that a planned cluster needs with blocks of one size.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct PoolSizePlan {
+pub(crate) struct PoolSizePlan {
     /// Number of addresses in a block.
     pub addresses_per_block: u32,
     /// Number of blocks of the fullest node.
@@ -54,7 +54,7 @@ pub struct PoolSizePlan {
 /// The size of a pool and of its blocks.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct PoolSize {
+pub(crate) struct PoolSize {
     /// Prefix length of the pool.
     pub prefix_length: u8,
     /// Prefix length of the blocks.
@@ -107,7 +107,7 @@ pub(super) fn remark(addresses_per_block: u32, is_recommended: bool) -> String {
 }
 
 impl Plan {
-    pub fn from_args(args: &SimulateArgs) -> Result<Self, Error> {
+    pub(super) fn from_args(args: &SimulateArgs) -> Result<Self, Error> {
         let Some(nodes) = args.new_nodes() else {
             return refused("a plan needs the number of nodes: add an option such as --nodes 100");
         };
@@ -140,14 +140,14 @@ impl Plan {
 
     /// Returns the host bits of the largest blocks that are compared by default: those of 256
     /// addresses, or of as many as one node needs.
-    pub fn most_bits(&self) -> u8 {
+    pub(super) fn most_bits(&self) -> u8 {
         let node_bits = self.per_node().next_power_of_two().ilog2() as u8;
         node_bits.clamp(8, 12)
     }
 
     /// Returns the pool for each block size of the options, or else for blocks of 8 addresses and
     /// more. The largest blocks come first.
-    pub fn pool_sizes(&self, block_sizes: &[(Option<String>, u8)]) -> Vec<PoolSizePlan> {
+    pub(super) fn pool_sizes(&self, block_sizes: &[(Option<String>, u8)]) -> Vec<PoolSizePlan> {
         let given = block_sizes.iter().map(|(_, n)| family_of(*n).bits() - n);
         let mut host_bits: BTreeSet<u8> = given.collect();
         if host_bits.is_empty() {
@@ -163,12 +163,12 @@ impl Plan {
     }
 
     /// Returns the pool with the recommended block size; `None` if none of the sizes serves.
-    pub fn recommended(&self, block_sizes: &[(Option<String>, u8)]) -> Option<PoolSizePlan> {
+    pub(super) fn recommended(&self, block_sizes: &[(Option<String>, u8)]) -> Option<PoolSizePlan> {
         let mut rows = self.pool_sizes(block_sizes).into_iter();
         rows.find(|row| row.recommended)
     }
 
-    pub fn block_limit(&self) -> usize {
+    pub(super) fn block_limit(&self) -> usize {
         match self.config.max_blocks_per_host {
             0 => DEFAULT_MAX_BLOCKS as usize,
             limit => limit as usize,
@@ -197,7 +197,7 @@ impl Plan {
     }
 
     /// Returns the nodes and what runs on each, in words.
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let pods = match (self.pods / self.nodes, self.pods % self.nodes) {
             (pods, 0) => quantity(pods, "pod", "pods"),
             (pods, _) => format!("{pods} or {} pods", pods + 1),

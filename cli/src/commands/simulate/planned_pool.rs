@@ -44,7 +44,7 @@ fn pool_figures(capacity: &Capacity) -> PoolFigures {
 
 impl PlannedPool<'_> {
     /// Counts the blocks and addresses that the nodes get, one after the other.
-    pub fn count(&self) -> BlockSizePlan {
+    pub(super) fn count(&self) -> BlockSizePlan {
         let empty = pool_figures(&self.capacity);
         let family = Family::of(self.cidr);
         let addresses_per_block: u32 = 1 << (family.bits() - empty.block_size);

@@ -11,7 +11,7 @@ use crate::observe::status::PassSummary;
 use crate::state::policy::Mode;
 
 /// Renders how to read the page.
-pub fn notes(report: &PassSummary) -> Markup {
+pub(super) fn notes(report: &PassSummary) -> Markup {
     html! {
         @if let Some(note) = &report.note { p.banner { "Note: " (note) "." } }
         @if report.simulated { p.banner {
@@ -27,7 +27,7 @@ pub fn notes(report: &PassSummary) -> Markup {
 }
 
 /// Renders what is not normal about the operator. `state` is `None` if the main loop was not asked.
-pub fn alerts(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
+pub(super) fn alerts(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
     html! {
         @if let Some(why) = &report.unready { div.alert role="alert" {
             "Not ready, nothing is released: " (why) } }

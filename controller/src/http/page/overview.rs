@@ -19,7 +19,7 @@ const FEW: usize = 5;
 const FEW_SQUARES: usize = 200;
 
 /// Renders the overview.
-pub fn overview(
+pub(super) fn overview(
     state: &StateSnapshot<'_>,
     query: &PageQuery,
     report: &PassSummary,

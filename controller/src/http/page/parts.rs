@@ -18,7 +18,7 @@ use crate::observe::status::{PassSummary, seconds};
 use crate::state::policy::Mode;
 
 /// Frame around the content of a page.
-pub struct Frame<'a> {
+pub(super) struct Frame<'a> {
     /// Path of the page.
     pub path: &'a str,
     /// Title of the page.
@@ -32,7 +32,7 @@ pub struct Frame<'a> {
 }
 
 /// Renders a complete page. `state` is `None` if the main loop was not asked.
-pub fn frame(
+pub(super) fn frame(
     page: &Frame<'_>,
     state: Option<&StateSnapshot<'_>>,
     report: &PassSummary,
@@ -119,7 +119,7 @@ struct Segment {
 }
 
 /// Renders the usage of a pool or block as a bar. `counts.in_use` does not include the leaks.
-pub fn bar(counts: &Counts, leaks: u128) -> Markup {
+pub(super) fn bar(counts: &Counts, leaks: u128) -> Markup {
     let whole = (counts.capacity as f64).max(1.0);
     let unreserved = counts.in_use + leaks + counts.cooling + counts.available;
     let segment = |class, name, addresses| Segment {
@@ -158,11 +158,11 @@ pub fn bar(counts: &Counts, leaks: u128) -> Markup {
 }
 
 /// Legend of the squares of blocks.
-pub const SQUARES_KEY: &str =
+pub(super) const SQUARES_KEY: &str =
     "darker squares have more addresses in use, framed squares have leaks";
 
 /// Renders the legend of the colours.
-pub fn legend() -> Markup {
+pub(super) fn legend() -> Markup {
     html! {
         div.key { @for (class, name) in [("in-use", "in use"), ("leaked", "leaked"),
             ("cooling", "cooling"), ("reserved", "reserved"), ("available", "available")] {
@@ -177,7 +177,7 @@ fn percent(share: f64) -> String {
 }
 
 /// Formats a number; large ones, such as the capacity of an IPv6 pool, in scientific notation.
-pub fn number(n: u128) -> String {
+pub(super) fn number(n: u128) -> String {
     if n < 10_000_000 {
         n.to_string()
     } else {
@@ -186,7 +186,7 @@ pub fn number(n: u128) -> String {
 }
 
 /// Renders a table of pools with usage bars.
-pub fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
+pub(super) fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Markup {
     let mut columns = vec![
         Column::text("pool", "Pool", pool_name_cell, |a, b| a.name.cmp(&b.name)),
         Column::text("fill", "Fill", fill_cell, |a, b| {
@@ -291,7 +291,7 @@ fn pool_block_columns() -> [Column<PoolView>; 3] {
 }
 
 /// Renders a table of blocks.
-pub fn blocks(rows: Vec<BlockView>, query: &PageQuery) -> Markup {
+pub(super) fn blocks(rows: Vec<BlockView>, query: &PageQuery) -> Markup {
     let columns: [Column<BlockView>; 7] = [
         Column::text(
             "block",
@@ -343,7 +343,7 @@ pub fn blocks(rows: Vec<BlockView>, query: &PageQuery) -> Markup {
 }
 
 /// Renders a grid with one square per block.
-pub fn grid(rows: &[BlockView]) -> Markup {
+pub(super) fn grid(rows: &[BlockView]) -> Markup {
     html! {
         div.grid { @for block in rows { (square(block)) } }
     }
@@ -380,7 +380,7 @@ struct AddressRow {
 }
 
 /// Renders a table of addresses, with timers relative to the current time.
-pub fn addresses(
+pub(super) fn addresses(
     rows: Vec<AddressView>,
     state: &StateSnapshot<'_>,
     query: &PageQuery,
@@ -463,7 +463,7 @@ fn verdict_cell(row: &AddressRow) -> Markup {
 }
 
 /// Formats a time, also relative to the time of the page.
-pub fn time(state: &StateSnapshot<'_>, at: Time) -> String {
+pub(super) fn time(state: &StateSnapshot<'_>, at: Time) -> String {
     let ago = state.now.wall - at;
     let relative = if ago < TimeDelta::zero() {
         format!("in {}", span(-ago))

@@ -358,7 +358,7 @@ impl StateSnapshot<'_> {
 }
 
 /// Returns the prefix that a search text names: a CIDR, or the first octets of an IPv4 address.
-pub fn prefix(q: &str) -> Option<IpNet> {
+pub(super) fn prefix(q: &str) -> Option<IpNet> {
     let first_octets = q.strip_prefix("::ffff:").unwrap_or(q);
     let octets: Vec<&str> = first_octets.trim_end_matches('.').split('.').collect();
     if q.contains('.') && octets.len() < 4 && !q.contains('/') {
@@ -371,7 +371,7 @@ pub fn prefix(q: &str) -> Option<IpNet> {
 }
 
 /// A planned action in words.
-pub struct ActionDescription {
+pub(super) struct ActionDescription {
     /// What is done.
     pub what: &'static str,
     /// The addresses, block or node concerned.
@@ -381,7 +381,7 @@ pub struct ActionDescription {
 }
 
 /// Describes an action.
-pub fn describe(action: &Action) -> ActionDescription {
+pub(super) fn describe(action: &Action) -> ActionDescription {
     match action {
         Action::Release(members) => {
             let ips: Vec<String> = members.iter().map(|m| m.ip.to_string()).collect();
@@ -410,7 +410,7 @@ pub fn describe(action: &Action) -> ActionDescription {
 }
 
 /// Formats a duration for display, in its two largest units.
-pub fn span(span: TimeDelta) -> String {
+pub(super) fn span(span: TimeDelta) -> String {
     let s = span.num_seconds();
     match (s / 86_400, s / 3600 % 24, s / 60 % 60, s % 60) {
         (0, 0, 0, s) => format!("{s} s"),

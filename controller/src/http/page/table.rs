@@ -58,7 +58,7 @@ pub fn explain(ip: impl ToString) -> String {
 }
 
 /// Returns the URL of a page with one query parameter.
-pub fn link(path: &str, name: &str, value: &str) -> String {
+pub(super) fn link(path: &str, name: &str, value: &str) -> String {
     format!(
         "{path}?{}",
         form_urlencoded::Serializer::new(String::new())
@@ -68,7 +68,7 @@ pub fn link(path: &str, name: &str, value: &str) -> String {
 }
 
 /// A table column for rows of type `R`.
-pub struct Column<R> {
+pub(super) struct Column<R> {
     /// Name of the column in URLs.
     key: &'static str,
     /// Heading of the column.
@@ -81,7 +81,7 @@ pub struct Column<R> {
 
 impl<R> Column<R> {
     /// Creates a text column.
-    pub fn text(
+    pub(super) fn text(
         key: &'static str,
         title: &'static str,
         cell: fn(&R) -> Markup,
@@ -97,7 +97,7 @@ impl<R> Column<R> {
     }
 
     /// Creates a numeric column.
-    pub fn number(
+    pub(super) fn number(
         key: &'static str,
         title: &'static str,
         cell: fn(&R) -> Markup,
@@ -114,10 +114,15 @@ impl<R> Column<R> {
 }
 
 /// Maximum number of rows in one part of a table.
-pub const ROWS: usize = 200;
+pub(super) const ROWS: usize = 200;
 
 /// Returns the requested part of a list, with links to the other parts.
-pub fn part<'r, R>(rows: &'r [R], size: usize, query: &PageQuery, path: &str) -> (&'r [R], Markup) {
+pub(super) fn part<'r, R>(
+    rows: &'r [R],
+    size: usize,
+    query: &PageQuery,
+    path: &str,
+) -> (&'r [R], Markup) {
     let parts = rows.len().div_ceil(size).max(1);
     let this = query.part.unwrap_or(1).clamp(1, parts);
     let shown = &rows[(this - 1) * size..(this * size).min(rows.len())];
@@ -141,7 +146,12 @@ pub fn part<'r, R>(rows: &'r [R], size: usize, query: &PageQuery, path: &str) ->
 }
 
 /// Renders a table, sorted and split into parts as requested.
-pub fn table<R>(columns: &[Column<R>], mut rows: Vec<R>, query: &PageQuery, path: &str) -> Markup {
+pub(super) fn table<R>(
+    columns: &[Column<R>],
+    mut rows: Vec<R>,
+    query: &PageQuery,
+    path: &str,
+) -> Markup {
     let sort = query.sort.as_deref().unwrap_or("");
     let descending = sort.starts_with('-');
     let key = sort.strip_prefix('-').unwrap_or(sort);

@@ -13,7 +13,7 @@ const PROBLEMS: usize = 6;
 const NAMES: usize = 5;
 
 /// Renders a diagnosis, or why there is none.
-pub fn verdict(
+pub(super) fn verdict(
     diagnosis: &Result<Diagnosis, NotReady>,
     state: &StateSnapshot<'_>,
     target: &Target,
@@ -113,7 +113,7 @@ fn sentence(clause: &str) -> Markup {
 }
 
 /// Renders a text, with the parts between backticks as code.
-pub fn with_code(text: &str) -> Markup {
+pub(super) fn with_code(text: &str) -> Markup {
     html! {
         @for (at, part) in text.split('`').enumerate() {
             @if at % 2 == 0 { (part) } @else { code { (part) } }

@@ -75,7 +75,11 @@ struct Search<'a> {
 }
 
 impl<'a> Residents<'a> {
-    pub fn find(input: &'a DrainInput<'a>, pool: &'a Drained, forecast: &'a Forecast<'a>) -> Self {
+    pub(crate) fn find(
+        input: &'a DrainInput<'a>,
+        pool: &'a Drained,
+        forecast: &'a Forecast<'a>,
+    ) -> Self {
         let mut groups = input.dump.requests.groups();
         let mut search = Search {
             has_controllers: input.is_live || groups.any(|(g, _)| g.workload.is_some()),

@@ -34,7 +34,7 @@ enum Preparation {
 
 impl Plan<'_> {
     /// Returns the steps for a pool that can be deleted.
-    pub fn deletion(&self) -> Vec<Stage> {
+    pub(crate) fn deletion(&self) -> Vec<Stage> {
         if self.pool.state == PoolState::Deleting {
             return Vec::new();
         }

@@ -51,21 +51,21 @@ pub(super) struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    pub fn frees_blocks(&self) -> bool {
+    pub(super) fn frees_blocks(&self) -> bool {
         matches!(self.measure, Measure::FreeBlocks(_))
     }
 
-    pub fn recreates_pool(&self) -> bool {
+    pub(super) fn recreates_pool(&self) -> bool {
         matches!(&self.measure, Measure::AddPool(pool) if pool.is_deleted_one())
     }
 
     /// Returns the steps that a release needs first, followed by the release.
-    pub fn ending_with(&self, release: Step) -> Vec<Step> {
+    pub(super) fn ending_with(&self, release: Step) -> Vec<Step> {
         [self.steps.clone(), vec![release]].concat()
     }
 
     /// Returns its steps. `achieves` is a clause that follows "which".
-    pub fn steps(&self, achieves: &str) -> Vec<Step> {
+    pub(super) fn steps(&self, achieves: &str) -> Vec<Step> {
         if let Measure::FreeBlocks(blocks) = &self.measure {
             let blocks = quantity(blocks.len(), "empty block", "empty blocks");
             let text = format!("release the {blocks} of deleted nodes, which {achieves}");
@@ -82,7 +82,7 @@ impl Stage<'_> {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(trial: Trial<'a>) -> Self {
+    pub(super) fn new(trial: Trial<'a>) -> Self {
         Self {
             trial,
             has_released: false,
@@ -92,7 +92,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the cluster after a change for which no step is given.
-    pub fn after(&self, change: Change) -> Self {
+    pub(super) fn after(&self, change: Change) -> Self {
         Self {
             trial: self.trial.after(change),
             ..self.clone()
@@ -100,7 +100,12 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns what the pods of a side get of one family, or of all that they need.
-    pub fn outcome(&self, facts: &Facts<'_>, side: Side<'_>, family: Option<Family>) -> Outcome {
+    pub(super) fn outcome(
+        &self,
+        facts: &Facts<'_>,
+        side: Side<'_>,
+        family: Option<Family>,
+    ) -> Outcome {
         let queue = side.shortage.queue(family, &self.also_named);
         if facts.can_simulate() {
             Outcome::simulated(facts, &self.trial, &queue)
@@ -110,7 +115,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Takes measures for a side, one after the other.
-    pub fn attempt(
+    pub(super) fn attempt(
         &self,
         facts: &Facts<'_>,
         side: Side<'_>,
@@ -155,7 +160,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the changes of pools and settings that may help a side, the least intrusive first.
-    pub fn candidates(&self, facts: &Facts<'_>, side: Side<'_>) -> Vec<Vec<Measure>> {
+    pub(super) fn candidates(&self, facts: &Facts<'_>, side: Side<'_>) -> Vec<Vec<Measure>> {
         let new_pool = self.new_pool(side);
         let raise = Measure::Configure(Setting::BlockLimit(higher_limit(side, &new_pool)));
         let add = Measure::AddPool(new_pool);
@@ -179,7 +184,7 @@ impl<'a> Draft<'a> {
 
     /// Returns a pool with room for the waiting pods, a block for each node, and a quarter more
     /// addresses if the present ones are nearly used up.
-    pub fn new_pool(&self, Side { key, shortage }: Side<'_>) -> NewPool {
+    pub(super) fn new_pool(&self, Side { key, shortage }: Side<'_>) -> NewPool {
         let mut by_node = BTreeMap::<_, usize>::new();
         for (pods, count) in &shortage.needs {
             *by_node.entry(pods.node).or_default() += count;

@@ -27,7 +27,7 @@ struct DesertedBlock {
 pub(in crate::room) struct DesertedBlocks(BTreeMap<String, Vec<DesertedBlock>>);
 
 impl DesertedBlocks {
-    pub fn of(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Self {
+    pub(crate) fn of(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Self {
         let cache = facts.cache;
         let mut found = Self::default();
         let mut add = |cidr: IpNet, node: &str, has_leaks: bool| {
@@ -82,7 +82,7 @@ pub(super) struct Unused<'a> {
 }
 
 impl<'a> Unused<'a> {
-    pub fn in_pools(
+    pub(super) fn in_pools(
         facts: &Facts<'_>,
         forecast: &'a Forecast<'_>,
         deserted: &'a DesertedBlocks,
@@ -96,7 +96,7 @@ impl<'a> Unused<'a> {
     }
 
     /// Returns the ways to release it, the shortest first.
-    pub fn candidates(&self) -> Vec<Vec<Measure>> {
+    pub(super) fn candidates(&self) -> Vec<Vec<Measure>> {
         let release = || Measure::Release(self.leaks.iter().map(|leak| leak.ip).collect());
         let all = Vec::from_iter(self.blocks.iter().map(|block| block.cidr));
         let empty = self.blocks.iter().filter(|block| !block.has_leaks);
@@ -115,7 +115,7 @@ impl<'a> Unused<'a> {
     }
 
     /// Names what the steps release, and the leaks also if no step does.
-    pub fn evidence(&self, releases: bool, frees_blocks: bool) -> Vec<String> {
+    pub(super) fn evidence(&self, releases: bool, frees_blocks: bool) -> Vec<String> {
         let mut evidence = Vec::new();
         if frees_blocks {
             let freed = self

@@ -153,7 +153,7 @@ fn no_command_is_a_library_for_another_or_for_a_shared_module() {
     let list = std::fs::read_to_string(root.join("commands.rs")).expect("found");
     let commands = list
         .lines()
-        .filter_map(|line| line.strip_prefix("pub mod "));
+        .filter_map(|line| Some(line.split_once(" mod ")?.1));
     let commands = Vec::from_iter(commands.map(|name| name.replace(';', "")));
     for import in [
         "use crate::commands::lock::information;",

@@ -26,7 +26,7 @@ pub(super) struct RandomCluster {
 }
 
 impl RandomCluster {
-    pub fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         let mut cluster = Self {
             has_invalid_config: false,
             rng: Rng::with_seed(seed),
@@ -47,18 +47,18 @@ impl RandomCluster {
     }
 
     /// Adds blocks without allocations to both pools.
-    pub fn with_empty_blocks(mut self) -> Self {
+    pub(super) fn with_empty_blocks(mut self) -> Self {
         for cidr in ["10.0.0.32/29", "10.0.1.32/29", "10.0.1.64/29"] {
             self.add_block(cidr, 0);
         }
         self
     }
 
-    pub fn dump(&self) -> String {
+    pub(super) fn dump(&self) -> String {
         json!({"apiVersion": "v1", "kind": "List", "items": self.objects}).to_string()
     }
 
-    pub fn config(&self) -> String {
+    pub(super) fn config(&self) -> String {
         let config = json!({"apiVersion": "ipam-operator/v1", "kind": "OperatorConfig",
             "optOut": self.opt_outs});
         config.to_string()
