@@ -1,17 +1,26 @@
-//! The Rust programs of all releases. `tests/compat/record` adds a line for each release.
+//! The Rust programs of all releases. `tests/compat/record` adds each release.
+
+#![allow(
+    warnings,
+    clippy::all,
+    clippy::unwrap_used,
+    reason = "the files are frozen or generated"
+)]
+
+// The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
+// compiled, with those earlier checks that it lacks.
+#[rustfmt::skip]
+#[path = "releases/8cd50bc/api.rs"]
+mod api;
+#[rustfmt::skip]
+mod earlier_api;
 
 macro_rules! release {
-    ($name:ident, $items:ident, $folder:literal) => {
+    ($name:ident, $($items:ident,)? $folder:literal) => {
         #[path = $folder]
-        #[allow(
-            warnings,
-            clippy::all,
-            clippy::unwrap_used,
-            reason = "the files are frozen"
-        )]
         pub mod $name {
             pub mod program;
-            mod $items;
+            $(mod $items;)?
 
             #[test]
             fn program_runs() {
@@ -23,5 +32,5 @@ macro_rules! release {
 
 release!(release_251a9ad, paths, "releases/251a9ad");
 release!(release_0d8f45f, paths, "releases/0d8f45f");
-release!(release_6dc34e5, api, "releases/6dc34e5");
-release!(release_8cd50bc, api, "releases/8cd50bc");
+release!(release_6dc34e5, "releases/6dc34e5");
+release!(release_8cd50bc, "releases/8cd50bc");

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use ipam_tests::golden::golden;
 use serde::Deserialize;
 
 use self::facts::Facts;
@@ -205,6 +206,39 @@ fn every_exception_is_used_and_on_the_upgrade_page() {
             "the Rust program of {release} and tests/compat/exceptions.yaml must agree"
         );
     }
+}
+
+/// Generates `earlier_api.rs`: the compiled `api.rs`, with the checks that it lacks in place of its own.
+#[test]
+fn every_recorded_check_of_the_rust_interface_is_compiled_once() {
+    let modules = read(repo("tests/compat/rust.rs"));
+    let mut texts = modules.split('"');
+    let newest = texts
+        .find(|text| text.ends_with("/api.rs"))
+        .expect("a path");
+    let newest = read(repo("tests/compat").join(newest));
+    let is_comment = |line: &str| line.trim_start().starts_with("//");
+    let is_check = |line: &str| line.starts_with("    /* ");
+
+    let files = releases()
+        .into_iter()
+        .map(|release| folder(&release).join("api.rs"));
+    let all: String = files.filter(|file| file.exists()).map(read).collect();
+    let mut lacking = BTreeSet::from_iter(all.lines().filter(|line| !is_comment(line)));
+    let mut lines =
+        vec!["//! Checks that only earlier releases have. A test writes this with BLESS=1."];
+    for line in newest.lines() {
+        lacking.remove(line);
+        if !is_comment(line) && !is_check(line) {
+            lines.push(line);
+        }
+    }
+    let end = lines
+        .iter()
+        .position(|line| *line == "}}")
+        .expect("a macro");
+    lines.splice(end..end, lacking);
+    golden([("tests/compat/earlier_api.rs", lines.join("\n") + "\n")]);
 }
 
 #[test]
