@@ -62,7 +62,7 @@ const fn target(name: &'static str, check: fn(&Input<'_>), share: u64) -> Target
     Target { name, check, share }
 }
 
-/// All targets but that for reports, which the program `fuzz` adds.
+/// All targets but that for reports, which is in `tests/tests/common`.
 pub const TARGETS: [Target; 9] = [
     target("object", objects::check, 4000),
     target("cluster", cluster::check, 100),

@@ -6,9 +6,11 @@ use ipam::MonotonicClock;
 use ipam_tests::fuzz::{Input, TARGETS, corpus, objects};
 use serde_json::{Value, json};
 
+use crate::report_target::REPORT;
+
 #[test]
 fn random_changes_of_valid_inputs_violate_no_condition() {
-    for target in &TARGETS {
+    for target in TARGETS.iter().chain([&REPORT]) {
         let violations = target.run(0..target.share);
         assert_eq!(violations, 0, "{}", target.name);
     }
@@ -16,7 +18,7 @@ fn random_changes_of_valid_inputs_violate_no_condition() {
 
 #[test]
 fn valid_inputs_violate_no_condition() {
-    for target in &TARGETS {
+    for target in TARGETS.iter().chain([&REPORT]) {
         target.check_corpus();
     }
 }

@@ -12,6 +12,8 @@ mod datastore {
 #[path = "../common/findings.rs"]
 mod findings;
 mod fuzz;
+#[path = "../common/report_target.rs"]
+mod report_target;
 
 /// The operator on a simulated cluster or a dump.
 mod simulation {

@@ -26,14 +26,3 @@ fn check(input: &Input<'_>) {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn valid_reports_and_their_random_changes_violate_no_condition() {
-        REPORT.check_corpus();
-        assert_eq!(REPORT.run(0..REPORT.share), 0);
-    }
-}

@@ -1,6 +1,7 @@
 //! Runs the fuzz targets for as long as wanted, and prints the input of each violation.
 
-mod report;
+#[path = "../../../tests/common/report_target.rs"]
+mod report_target;
 
 use std::process::ExitCode;
 use std::thread::{Builder, available_parallelism, scope};
@@ -26,7 +27,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let wanted = |target: &&Target| arguments.target.as_ref().is_none_or(|t| t == target.name);
-    let all = TARGETS.iter().chain([&report::REPORT]);
+    let all = TARGETS.iter().chain([&report_target::REPORT]);
     let targets: Vec<&Target> = all.filter(wanted).collect();
     let shares: u64 = targets.iter().map(|target| target.share).sum();
     let mut violations = 0;
