@@ -241,9 +241,9 @@ serviceMonitor:
   # -- Create a ServiceMonitor for the Prometheus operator. Cannot be combined with
   # `podMonitor.enabled`.
   enabled: false
-  # -- What to do if the cluster does not serve the kind ServiceMonitor: `skipIfMissing` omits the
-  # ServiceMonitor, `failIfMissing` fails the installation, `alwaysRender` creates the
-  # ServiceMonitor regardless (for tools that render charts without access to the cluster).
+  # -- What to do if the cluster does not serve the kind ServiceMonitor: `skipIfMissing` omits it,
+  # `failIfMissing` fails, and `alwaysRender` creates it. Where the kinds of the cluster are unknown,
+  # as in a plain `helm template`, `skipIfMissing` creates it too.
   renderMode: skipIfMissing
   # -- Namespace of the ServiceMonitor. Empty: the namespace of the operator.
   namespace: ""
@@ -260,7 +260,7 @@ serviceMonitor:
   podTargetLabels: []
   # -- Interval between two scrapes.
   interval: 30s
-  # -- Timeout of a scrape.
+  # -- Timeout of a scrape. A shorter interval takes its place.
   scrapeTimeout: 25s
   # -- Keep the labels of the operator's metrics if they conflict with target labels. If false,
   # Prometheus renames the label `node` to `exported_node`, which the dashboards do not use.
@@ -283,9 +283,9 @@ podMonitor:
   # -- Create a PodMonitor for the Prometheus operator. Cannot be combined with
   # `serviceMonitor.enabled`.
   enabled: false
-  # -- What to do if the cluster does not serve the kind PodMonitor: `skipIfMissing` omits the
-  # PodMonitor, `failIfMissing` fails the installation, `alwaysRender` creates the PodMonitor
-  # regardless (for tools that render charts without access to the cluster).
+  # -- What to do if the cluster does not serve the kind PodMonitor: `skipIfMissing` omits it,
+  # `failIfMissing` fails, and `alwaysRender` creates it. Where the kinds of the cluster are unknown,
+  # as in a plain `helm template`, `skipIfMissing` creates it too.
   renderMode: skipIfMissing
   # -- Namespace of the PodMonitor. Empty: the namespace of the operator.
   namespace: ""
@@ -300,7 +300,7 @@ podMonitor:
   podTargetLabels: []
   # -- Interval between two scrapes.
   interval: 30s
-  # -- Timeout of a scrape.
+  # -- Timeout of a scrape. A shorter interval takes its place.
   scrapeTimeout: 25s
   # -- Keep the labels of the operator's metrics if they conflict with target labels. If false,
   # Prometheus renames the label `node` to `exported_node`, which the dashboards do not use.
@@ -323,9 +323,9 @@ prometheusRule:
   # -- Create a PrometheusRule with the alerts that [docs/runbooks.md](../../docs/runbooks.md)
   # describes.
   enabled: false
-  # -- What to do if the cluster does not serve the kind PrometheusRule: `skipIfMissing` omits the
-  # PrometheusRule, `failIfMissing` fails the installation, `alwaysRender` creates the
-  # PrometheusRule regardless (for tools that render charts without access to the cluster).
+  # -- What to do if the cluster does not serve the kind PrometheusRule: `skipIfMissing` omits it,
+  # `failIfMissing` fails, and `alwaysRender` creates it. Where the kinds of the cluster are unknown,
+  # as in a plain `helm template`, `skipIfMissing` creates it too.
   renderMode: skipIfMissing
   # -- Namespace of the PrometheusRule. Empty: the namespace of the operator.
   namespace: ""

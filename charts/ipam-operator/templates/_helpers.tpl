@@ -22,13 +22,19 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
 {{- define "ipam-operator.labels" -}}
-{{ include "ipam-operator.selectorLabels" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
+{{- include "ipam-operator.labelsWith" (list .) }}
 {{- end }}
+
+{{/* The labels of all objects, with further ones. The last value wins. Arguments: (list root map...). */}}
+{{- define "ipam-operator.labelsWith" -}}
+{{- $root := first . -}}
+{{- $labels := include "ipam-operator.selectorLabels" $root | fromYaml -}}
+{{- $chart := printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" -}}
+{{- $own := dict "app.kubernetes.io/version" $root.Chart.AppVersion "app.kubernetes.io/managed-by" $root.Release.Service "helm.sh/chart" $chart -}}
+{{- range concat (list $own $root.Values.commonLabels) (rest .) -}}
+{{- range $key, $value := . }}{{ $_ := set $labels $key $value }}{{ end -}}
+{{- end -}}
+{{- toYaml $labels }}
 {{- end }}
 
 {{- define "ipam-operator.serviceAccount" -}}
@@ -195,7 +201,9 @@ requests to the cluster.
 {{- if and (eq $of.renderMode "failIfMissing") (not $served) -}}
 {{- fail (printf "the cluster does not serve monitoring.coreos.com/v1 %s: install the Prometheus operator, or set renderMode to skipIfMissing" (index . 2)) -}}
 {{- end -}}
-{{- if or $served (eq $of.renderMode "alwaysRender") -}}yes{{- end -}}
+{{- /* Without a cluster, as in a plain `helm template`, Helm knows no kind at all. */ -}}
+{{- $knowsKinds := $root.Capabilities.APIVersions.Has "apps/v1/Deployment" -}}
+{{- if or $served (not $knowsKinds) (eq $of.renderMode "alwaysRender") -}}yes{{- end -}}
 {{- end -}}
 {{- end }}
 
@@ -280,10 +288,7 @@ metadata:
   name: {{ include "ipam-operator.fullname" $root }}
   namespace: {{ default (include "ipam-operator.namespace" $root) $of.namespace }}
   labels:
-    {{- include "ipam-operator.labels" $root | nindent 4 }}
-    {{- with $of.additionalLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "ipam-operator.labelsWith" (list $root $of.additionalLabels) | nindent 4 }}
   {{- with $of.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -303,6 +308,14 @@ spec:
     matchLabels:
       {{- include "ipam-operator.selectorLabels" $root | nindent 6 }}
   {{ index . 3 }}:
-    - {{- mergeOverwrite (include "ipam-operator.endpoint" (list $root $of) | fromYaml) (default dict $of.endpoint) | toYaml | nindent 6 }}
+    {{- $endpoint := mergeOverwrite (include "ipam-operator.endpoint" (list $root $of) | fromYaml) (default dict $of.endpoint) }}
+    {{- /* The Prometheus operator drops a monitor whose timeout exceeds its interval. */}}
+    {{- $rules := $root.Files.Get "files/config.json" | fromJson }}
+    {{- $interval := include "ipam-operator.seconds" (list $rules (toString $endpoint.interval)) | float64 }}
+    {{- $timeout := include "ipam-operator.seconds" (list $rules (toString $endpoint.scrapeTimeout)) | float64 }}
+    {{- if and $interval (gt $timeout $interval) }}
+    {{- $_ := set $endpoint "scrapeTimeout" $endpoint.interval }}
+    {{- end }}
+    - {{- toYaml $endpoint | nindent 6 }}
 {{- end -}}
 {{- end }}

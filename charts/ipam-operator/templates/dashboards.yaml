@@ -7,11 +7,8 @@ metadata:
   name: {{ include "ipam-operator.fullname" $ | trunc 40 | trimSuffix "-" }}-dashboard-{{ base $path | trimSuffix ".json" | trimPrefix "ipam-" }}
   namespace: {{ default (include "ipam-operator.namespace" $) $.Values.grafanaDashboard.namespace }}
   labels:
-    {{- include "ipam-operator.labels" $ | nindent 4 }}
-    {{ $.Values.grafanaDashboard.sidecarLabel }}: {{ $.Values.grafanaDashboard.sidecarLabelValue | quote }}
-    {{- with $.Values.grafanaDashboard.extraLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- $of := $.Values.grafanaDashboard }}
+    {{- include "ipam-operator.labelsWith" (list $ (dict $of.sidecarLabel (toString $of.sidecarLabelValue)) $of.extraLabels) | nindent 4 }}
   {{- with $.Values.grafanaDashboard.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}

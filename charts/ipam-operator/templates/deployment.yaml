@@ -9,10 +9,7 @@ metadata:
   name: {{ include "ipam-operator.fullname" . }}
   namespace: {{ include "ipam-operator.namespace" . }}
   labels:
-    {{- include "ipam-operator.labels" . | nindent 4 }}
-    {{- with .Values.deploymentLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "ipam-operator.labelsWith" (list . .Values.deploymentLabels) | nindent 4 }}
   {{- with merge (ternary (dict "ipam-operator/stopped" "true") dict (eq $stopped "yes")) (default dict .Values.deploymentAnnotations) }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -36,10 +33,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "ipam-operator.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "ipam-operator.labelsWith" (list . .Values.podLabels) | nindent 8 }}
       annotations:
         checksum/config: {{ include "ipam-operator.restartConfig" . | sha256sum }}
         {{- with .Values.podAnnotations }}

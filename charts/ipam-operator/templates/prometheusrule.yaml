@@ -9,10 +9,7 @@ metadata:
   name: {{ include "ipam-operator.fullname" . }}
   namespace: {{ default (include "ipam-operator.namespace" .) $of.namespace }}
   labels:
-    {{- include "ipam-operator.labels" . | nindent 4 }}
-    {{- with $of.additionalLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "ipam-operator.labelsWith" (list . $of.additionalLabels) | nindent 4 }}
 spec:
   groups:
     {{- range $group := $rules.groups }}

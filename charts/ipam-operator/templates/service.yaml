@@ -5,10 +5,7 @@ metadata:
   name: {{ include "ipam-operator.fullname" . }}
   namespace: {{ include "ipam-operator.namespace" . }}
   labels:
-    {{- include "ipam-operator.labels" . | nindent 4 }}
-    {{- with .Values.metrics.service.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "ipam-operator.labelsWith" (list . .Values.metrics.service.labels) | nindent 4 }}
   {{- with .Values.metrics.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}

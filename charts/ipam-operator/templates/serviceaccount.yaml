@@ -5,10 +5,7 @@ metadata:
   name: {{ include "ipam-operator.serviceAccount" . }}
   namespace: {{ include "ipam-operator.namespace" . }}
   labels:
-    {{- include "ipam-operator.labels" . | nindent 4 }}
-    {{- with .Values.serviceAccount.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "ipam-operator.labelsWith" (list . .Values.serviceAccount.labels) | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}

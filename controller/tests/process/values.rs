@@ -18,6 +18,7 @@ use super::objects::{Objects, changes, collection, objects};
 use super::repo;
 
 mod derived;
+mod monitors;
 mod spellings;
 mod table;
 
@@ -79,11 +80,11 @@ fn defaults() -> Value {
 /// Returns the objects rendered with the example of a row, and without it.
 fn rendered([name, set, example]: &[String; 3]) -> (Result<Objects, String>, Objects) {
     let set = required_values(set);
-    let without = if set.is_empty() {
-        Vec::new()
-    } else {
-        vec!["--set", set.as_str()]
-    };
+    // Like a cluster without the Prometheus operator.
+    let mut without = vec!["--api-versions", "apps/v1/Deployment"];
+    if !set.is_empty() {
+        without.extend(["--set", set.as_str()]);
+    }
     let value = format!("{name}={example}");
     let with = [&without[..], &["--set-json", &value]].concat();
     let after = render(&with).unwrap_or_else(|e| panic!("{with:?}: {e}"));
