@@ -2,9 +2,10 @@
 
 use super::promtool::Variant;
 use super::rules::Alert;
+use super::{aggregated, bridge_gaps};
 
 /// Parts of queries and their replacements.
-const EXCHANGED: [(&str, &str); 21] = [
+const EXCHANGED: [(&str, &str); 22] = [
     (" > ", " >= "),
     (" > ", " < "),
     (" < ", " <= "),
@@ -19,6 +20,7 @@ const EXCHANGED: [(&str, &str); 21] = [
     ("sum without", "min without"),
     ("max by", "min by"),
     ("on (cluster, ippool)", "on (cluster)"),
+    ("on (cluster, namespace)", "on (namespace)"),
     ("on (cluster)", "on ()"),
     ("abs(", "("),
     ("absent(", "("),
@@ -30,7 +32,9 @@ const EXCHANGED: [(&str, &str); 21] = [
 
 /// Returns every variant of an alert that has one change in its query or duration.
 pub fn variants(alert: &Alert) -> Vec<Variant> {
-    let Variant { query, lasts, .. } = Variant::unchanged(alert);
+    // A bridged gauge stands twice in its query, and a change must reach both.
+    let query = aggregated(alert.query);
+    let lasts = alert.lasts.to_owned();
     let queries = queries(&query)
         .into_iter()
         .map(|other| (other, lasts.clone()));
@@ -43,7 +47,7 @@ pub fn variants(alert: &Alert) -> Vec<Variant> {
         .map(|(number, (query, lasts))| Variant {
             // No name is the beginning of another.
             name: format!("{}{number:03}", alert.name),
-            query,
+            query: bridge_gaps(&query),
             lasts,
         })
         .collect()

@@ -6,10 +6,7 @@ use ipam_metrics::ALL;
 use ipam_metrics::further::FURTHER;
 use serde_json::{Value, json};
 
-use super::{expand, series};
-
-/// Selector of the operator's series in dashboards.
-const SELECTOR: &str = "job=~\"$job\", cluster=~\"$cluster\"";
+use super::{PANEL_SELECTOR, panel_query, series};
 
 /// Visualisation of a panel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +90,7 @@ impl Panel {
         let names: BTreeSet<String> = self
             .queries
             .iter()
-            .flat_map(|(_, query)| series(&expand(query, SELECTOR)))
+            .flat_map(|(_, query)| series(&panel_query(query)))
             .collect();
         let texts = names
             .iter()
@@ -124,7 +121,7 @@ impl Panel {
                 "time_series"
             };
             json!({
-                "refId": ref_id, "expr": expand(query, SELECTOR), "legendFormat": legend,
+                "refId": ref_id, "expr": panel_query(query), "legendFormat": legend,
                     "instant": now, "range": !now, "format": format,
                 "datasource": source(),
             })
@@ -372,18 +369,18 @@ impl Dashboard {
             query(
                 "cluster",
                 "label_values(ipam_operator_build_info, cluster)".into(),
-                Some(".*"),
+                None,
             ),
             query(
                 "job",
-                "label_values(ipam_operator_build_info, job)".into(),
+                "label_values(ipam_operator_build_info{cluster=\"$cluster\"}, job)".into(),
                 None,
             ),
         ];
         if let Some((name, series)) = self.variable {
             all.push(query(
                 name,
-                format!("label_values({series}{{{SELECTOR}}}, {name})"),
+                format!("label_values({series}{{{PANEL_SELECTOR}}}, {name})"),
                 Some(".+"),
             ));
         }
@@ -392,6 +389,6 @@ impl Dashboard {
 }
 
 fn marked(name: &str, query: &str, color: &str) -> Value {
-    json!({ "name": name, "datasource": source(), "enable": true, "expr": expand(query, SELECTOR),
+    json!({ "name": name, "datasource": source(), "enable": true, "expr": panel_query(query),
         "iconColor": color, "titleFormat": name, "step": "60s" })
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::cases::{Case, cases};
 use super::rules::{Alert, groups};
-use super::{SELECTOR, expand};
+use super::{SELECTOR, rule_query};
 
 /// An alert as it is, or with a change.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Variant {
     pub fn unchanged(alert: &Alert) -> Self {
         Self {
             name: alert.name.to_owned(),
-            query: expand(alert.query, SELECTOR),
+            query: rule_query(alert.query),
             lasts: alert.lasts.to_owned(),
         }
     }
@@ -52,15 +52,28 @@ fn names_replica(labels: &str) -> bool {
     labels.contains(",pod=") || labels.starts_with("pod=")
 }
 
+/// Returns a series with the target labels of the chart's ServiceMonitor, and with two that users
+/// add: `node` differs between replicas, and `team` does not. The labels of the series win.
 fn replica_series(name: &str, labels: &str, replica: &str, values: &str) -> Value {
-    let pod = if names_replica(labels) {
-        String::new()
-    } else {
-        format!(",pod=\"{replica}\"")
-    };
-    let comma = if labels.is_empty() { "" } else { "," };
-    json!({ "series": format!("{name}{{{SELECTOR},instance=\"x\"{pod}{comma}{labels}}}"),
-        "values": values })
+    let own = format!(",{labels}");
+    let value_of = |key: &str| own.split_once(&format!(",{key}=\""))?.1.split('"').next();
+    let pod = value_of("pod").unwrap_or(replica);
+    let mut all = format!("{SELECTOR}{}", own.trim_end_matches(','));
+    for (key, value) in [
+        ("namespace", "ops"),
+        ("service", "ipam-operator"),
+        ("endpoint", "metrics"),
+        ("container", "ipam-operator"),
+        ("pod", pod),
+        ("instance", &format!("{pod}:9094")),
+        ("node", &format!("node-of-{pod}")),
+        ("team", "network"),
+    ] {
+        if value_of(key).is_none() {
+            all += &format!(",{key}=\"{value}\"");
+        }
+    }
+    json!({ "series": format!("{name}{{{all}}}"), "values": values })
 }
 
 /// Returns the same series for a second replica `b`, which must not affect the result: 1 if the
@@ -73,9 +86,57 @@ fn second_replica_series(query: &str, series: &str) -> Option<Value> {
     (!names_replica(labels)).then(|| replica_series(name, labels, "b", &format!("{value}x2000")))
 }
 
+/// Returns the ways in which the series of a case can arrive, none of which may change its result.
+fn scrapes(case: &Case, query: &str) -> Vec<(&'static str, Vec<Value>)> {
+    let leader = Vec::from_iter(case.series.iter().map(|series| scraped(series)));
+    let standby = case
+        .series
+        .iter()
+        .filter_map(|series| second_replica_series(query, series));
+    let pair = Vec::from_iter(leader.into_iter().chain(standby));
+    let mut all = vec![("from two replicas", pair.clone())];
+    if !case.fires
+        || case
+            .series
+            .iter()
+            .any(|series| names_replica(parts(series).1))
+    {
+        return all;
+    }
+    let elsewhere = |series: &Value| {
+        let name = series["series"].as_str().unwrap_or_default();
+        json!({ "series": name.replace("\"ops\"", "\"other\""), "values": series["values"] })
+    };
+    let both = pair.iter().cloned().chain(pair.iter().map(elsewhere));
+    all.push(("from two installations", both.collect()));
+    let failover: Option<Vec<_>> = case
+        .series
+        .iter()
+        .map(|series| handed_over(series))
+        .collect();
+    if let Some(series) = failover
+        && query.to_lowercase().contains("m(ipam_")
+    {
+        all.push(("through a failover", series.concat()));
+    }
+    all
+}
+
+/// Returns a constant series as two leaders export it, of which neither is scraped at minute 1.
+fn handed_over(series: &str) -> Option<[Value; 2]> {
+    let (name, labels, values) = parts(series);
+    let (value, _) = values.split_once('x')?;
+    (!values.contains([' ', '+', '-'])).then(|| {
+        [
+            replica_series(name, labels, "a", &format!("{value} stale")),
+            replica_series(name, labels, "b", &format!("_ _ {values}")),
+        ]
+    })
+}
+
 /// Returns the promtool test of a case: each variant of its alert fires for the first time at the
 /// given minute, or has not fired by then.
-fn test(case: &Case, query: &str, variants: &[Variant]) -> Value {
+fn test(case: &Case, how: &str, series: &[Value], variants: &[Variant]) -> Value {
     let expected = |variant: &Variant| {
         let firing = format!(
             "(count(ALERTS{{alertname=\"{}\", alertstate=\"firing\"}}) or vector(0)) > bool 0",
@@ -87,13 +148,10 @@ fn test(case: &Case, query: &str, variants: &[Variant]) -> Value {
             "exp_samples": [{ "labels": "{}", "value": u8::from(case.fires) }],
         })
     };
-    let series = case.series.iter().flat_map(|series| {
-        std::iter::once(scraped(series)).chain(second_replica_series(query, series))
-    });
     json!({
-        "name": format!("{}: {}", case.alert, case.what),
+        "name": format!("{}: {}, {how}", case.alert, case.what),
         "interval": "1m",
-        "input_series": series.collect::<Vec<_>>(),
+        "input_series": series,
         "promql_expr_test": variants.iter().map(expected).collect::<Vec<_>>(),
     })
 }
@@ -122,11 +180,12 @@ fn rules(alert: &Alert, variants: &[Variant]) -> Value {
 /// # Panics
 /// A file cannot be written, or the program does not run.
 pub fn run_cases(promtool: &Path, alert: &Alert, variants: &[Variant]) -> Result<String, String> {
-    let tests: Vec<Value> = cases()
-        .iter()
-        .filter(|case| case.alert == alert.name)
-        .map(|case| test(case, alert.query, variants))
-        .collect();
+    let mut tests = Vec::new();
+    for case in cases().iter().filter(|case| case.alert == alert.name) {
+        for (how, series) in scrapes(case, alert.query) {
+            tests.push(test(case, how, &series, variants));
+        }
+    }
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), rules(alert, variants).to_string()).expect("written");
     run(promtool, file.path(), &tests)

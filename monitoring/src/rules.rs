@@ -6,7 +6,7 @@
 use ipam_metrics::RUNBOOKS;
 use serde_json::{Value, json};
 
-use super::{SELECTOR, expand};
+use super::rule_query;
 
 /// Severity of an alert. Critical only if pods fail or traffic breaks now: a stopped operator
 /// causes no harm within an hour.
@@ -73,8 +73,9 @@ macro_rules! alerts {
 alerts! {
     IPAMNoAddressesLeft Critical "5m"
         "sum without (ippool) (M(ipam_ippool_available) * on (cluster, ippool) group_left \
-         (ip_version) M(ipam_ippool_info{assignment_mode=\"Automatic\", \
-         allowed_uses=~\"(.*,)?Workload(,.*)?\"}) and on (cluster, ippool) \
+         (ip_version) group by (cluster, ippool, ip_version) \
+         (M(ipam_ippool_info{assignment_mode=\"Automatic\", \
+         allowed_uses=~\"(.*,)?Workload(,.*)?\"})) and on (cluster, ippool) \
          M(ipam_ippool_allocatable) == 1) == 0"
         "No IPv{{ $labels.ip_version }} addresses are left for pods"
         "Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run \
@@ -112,8 +113,8 @@ alerts! {
          that use pool {{ $labels.ippool }} get no address. Run `ipamctl top namespaces` to find \
          the workload that creates the pods, or add a pool.";
     IPAMCoolingFillsPool Warning "15m"
-        "M(ipam_allocations_cooling) / on (cluster, ippool) group_left () ippool:ipam_usable:max \
-         > 0.2 and on (cluster, ippool) ippool:ipam_fill:ratio > 0.9"
+        "M(ipam_allocations_cooling) / on (cluster, ippool) group_left () max by (cluster, ippool) \
+         (ippool:ipam_usable:max) > 0.2 and on (cluster, ippool) ippool:ipam_fill:ratio > 0.9"
         "Addresses in cooldown fill IP pool {{ $labels.ippool }}"
         "{{ $value | humanizePercentage }} of the addresses of pool {{ $labels.ippool }} are \
          released, but cannot be assigned before their cooldown ends. Run `ipamctl show \
@@ -165,7 +166,7 @@ alerts! {
          Run `ipamctl doctor` to see the nodes. Repair them or, if the machines are off, taint \
          them as out of service or delete their Nodes.";
     IPAMReleasesBraked Warning "5m"
-        "M(ipam_operator_condition{condition=\"BrakeEngaged\"}) == 1 and on (cluster) \
+        "M(ipam_operator_condition{condition=\"BrakeEngaged\"}) == 1 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
         "The circuit breaker stops the release of leaked addresses"
         "More addresses of pods and virtual machines are due for release, or were released \
@@ -189,7 +190,8 @@ alerts! {
         "IPAM objects contradict each other, or the addresses that pods and nodes report. Running \
          pods are usually not affected. Run `ipamctl doctor` to see the causes and remedies.";
     IPAMOperatorAbsent Warning "15m"
-        "absent(up{$sel} == 1)"
+        "(group by (cluster) (last_over_time(up{$sel, cluster!=\"\"}[24h])) unless on (cluster) \
+         up{$sel} == 1) or on () absent(up{$sel} == 1)"
         "ipam-operator is down or cannot be scraped"
         "Prometheus cannot scrape any replica. Running pods are not affected, but leaked \
          addresses are not released while the operator is down. Run `kubectl get pods -A -l \
@@ -201,13 +203,15 @@ alerts! {
          leader fails. Run `kubectl describe pods -A -l app.kubernetes.io/name=ipam-operator` to \
          find the cause.";
     IPAMOperatorLeaderless Warning "5m"
-        "sum without ($replica) (ipam_operator_leader{$sel}) == 0"
+        "group without ($replica) (ipam_operator_leader{$sel}) unless on (cluster, namespace) \
+         ipam_operator_leader{$sel} == 1"
         "No replica of ipam-operator is the leader"
         "Leaked addresses are not released. Run `kubectl -n ipam-operator logs -l \
          app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'leader election'` to see the \
          reason.";
     IPAMOperatorTwoLeaders Warning "5m"
-        "sum without ($replica) (ipam_operator_leader{$sel}) > 1"
+        "group without (namespace, $replica) (ipam_operator_leader{$sel}) * on (cluster) \
+         group_left () sum by (cluster) (ipam_operator_leader{$sel}) > 1"
         "{{ $value }} replicas of ipam-operator are active at the same time"
         "No address is released wrongly, but metrics and events are duplicated. Run `ipamctl \
          status` to see whether ipam-operator is installed in several namespaces.";
@@ -218,8 +222,8 @@ alerts! {
          cluster has no IP pool. Leaked addresses are not released. Run `ipamctl status` to see \
          the reason.";
     IPAMOperatorStale Warning "10m"
-        "time() - M(ipam_operator_last_successful_pass_timestamp_seconds) > 1800 and on (cluster) \
-         m(ipam_operator_condition{condition=\"Synced\"}) == 1 and on (cluster) \
+        "time() - M(ipam_operator_last_successful_pass_timestamp_seconds) > 1800 and on (cluster, namespace) \
+         m(ipam_operator_condition{condition=\"Synced\"}) == 1 and on (cluster, namespace) \
          m(ipam_operator_condition{condition=\"DatastoreReady\"}) == 1"
         "ipam-operator has not completed a pass without failures for half an hour"
         "At least one action has failed in every pass for {{ $value | humanizeDuration }}, so \
@@ -264,7 +268,7 @@ alerts! {
          not be released. Run `kubectl get --raw '/readyz?verbose'` to check the API server, then \
          check the network of the replica.";
     IPAMOperatorWritesForbidden Warning "15m"
-        "m(ipam_operator_condition{condition=\"WritesPermitted\"}) == 0 and on (cluster) \
+        "m(ipam_operator_condition{condition=\"WritesPermitted\"}) == 0 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
         "ipam-operator lacks a permission to write"
         "The API server rejects writes with status 403, so leaked addresses may not be released. \
@@ -327,7 +331,7 @@ alerts! {
          see the leaked addresses. Set `gc.leakGracePeriod` in the configuration of ipam-operator \
          to `15m` to release them, or to `0s` to keep them.";
     IPAMOtherCollectorActive Info "1h"
-        "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster) \
+        "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
         "Calico's kube-controllers also releases leaked addresses"
         "kube-controllers ignores the audit mode, pause, circuit breaker and opt-outs of \
@@ -347,12 +351,12 @@ fn severity_label(severity: AlertSeverity) -> &'static str {
 pub fn groups() -> Value {
     let recorded: Vec<Value> = RECORDED
         .iter()
-        .map(|(name, query)| json!({ "record": name, "expr": expand(query, SELECTOR) }))
+        .map(|(name, query)| json!({ "record": name, "expr": rule_query(query) }))
         .collect();
     let alert = |a: &Alert| {
         json!({
             "alert": a.name,
-            "expr": expand(a.query, SELECTOR),
+            "expr": rule_query(a.query),
             "for": a.lasts,
             "labels": { "severity": severity_label(a.severity) },
             "annotations": {

@@ -100,7 +100,7 @@ fn alerts_fire_only_when_expected() {
                 .query
                 .split(" on (")
                 .skip(1)
-                .all(|labels| labels.starts_with("cluster")),
+                .all(|labels| labels.starts_with("cluster") || labels.starts_with(") absent(")),
             "{}: the metrics of several clusters would be combined",
             alert.name
         );
@@ -130,7 +130,7 @@ fn alert_annotations_are_expanded() {
         "alert_rule_test": [{ "eval_time": "20m", "alertname": "IPAMPoolNearlyFull",
             "exp_alerts": [{
             "exp_labels": { "severity": "warning", "job": "ipam-operator", "cluster": "c",
-                "ippool": "p" },
+                "namespace": "ops", "team": "network", "ippool": "p" },
             "exp_annotations": {
                 "summary": "IP pool p is 95% full in cluster c",
                 "description": "When pool p is full, new pods that use it get no address. Add a \
@@ -145,7 +145,7 @@ fn alert_annotations_are_expanded() {
 fn without_variables(query: &str) -> String {
     query
         .replace("$job", "ipam-operator")
-        .replace("$cluster", ".*")
+        .replace("$cluster", "")
         .replace("$ippool", ".+")
         .replace("$node", ".+")
 }
