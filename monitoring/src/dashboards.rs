@@ -14,8 +14,8 @@ pub fn all() -> [Dashboard; 4] {
 /// Returns the sums over all pools by labels, which may include `ip_version`.
 fn sum_by(labels: &str, query: &str) -> String {
     format!(
-        "sum by ({labels}) (({query}) * on (cluster, ippool) group_left (ip_version) \
-         M(ipam_ippool_info))"
+        "sum by ({labels}) (({query}) * on (ippool) group_left (ip_version) \
+         group by (ippool, ip_version) (M(ipam_ippool_info)))"
     )
 }
 
@@ -25,7 +25,7 @@ fn by_family(label: &str, query: &str) -> String {
     let in_pools = sum_by(&format!("{label}, ip_version"), query);
     format!(
         "label_replace({in_pools}, \"ip_version\", \"IPv$1\", \"ip_version\", \"(.+)\") or \
-         sum by ({label}) (({query}) unless on (cluster, ippool) M(ipam_ippool_info))"
+         sum by ({label}) (({query}) unless on (ippool) M(ipam_ippool_info))"
     )
 }
 
@@ -33,56 +33,85 @@ fn by_family(label: &str, query: &str) -> String {
 const FULL: &str = "Share of the usable addresses that is allocated or in cooldown. At 100 %, new pods \
                     get no address.";
 
-fn overview() -> Dashboard {
-    let count = |title: &'static str, query: &str| {
-        let query = sum_by("ip_version", query);
-        Panel::new(title, Stat, "locale", 3, &[("IPv{{ip_version}}", &query)])
-    };
-    let now = vec![
-        count(
-            "Usable addresses",
-            "M(ipam_ippool_size) - M(ipam_ippool_reserved)",
-        )
-        .about("Number of addresses in all pools, without reserved ones."),
-        count(
-            "Allocated addresses",
-            "sum without (node) (M(ipam_allocations_in_use))",
-        )
-        .about("Number of allocated addresses in all pools, including leaked ones."),
-        count("Addresses in cooldown", "M(ipam_allocations_cooling)")
-            .about("Number of released addresses in all pools that cannot be assigned yet."),
-        count("Available addresses", "M(ipam_ippool_available)")
-            .about("Number of addresses in all pools that can be assigned."),
+/// The conditions without which the leader releases nothing.
+const PRECONDITIONS: &str =
+    "Synced|APIGroupStable|DatastoreReady|ClusterMatches|SelfCheck|IPAMConfigValid|WritesPermitted";
+
+/// Returns the tiles that say whether pods get addresses, and whether the operator acts.
+fn current_state() -> Vec<Panel> {
+    let tile = |title, query: &str| Panel::new(title, Stat, "locale", 3, &[("", query)]);
+    let assignable = "sum by (ip_version) (M(ipam_ippool_available) * M(ipam_ippool_allocatable) \
+        * on (ippool) group_left (ip_version) group by (ippool, ip_version) \
+        (M(ipam_ippool_info{assignment_mode=\"Automatic\", allowed_uses=~\"(.*,)?Workload(,.*)?\"})))";
+    let fullest = format!("topk(1, {FILL} and M(ipam_ippool_allocatable) == 1)");
+    let of_leader = "and ignoring (mode, condition) ipam_operator_leader{$sel} == 1";
+    let mode = format!(
+        "3 * group(ipam_operator_condition{{$sel, condition=~\"{PRECONDITIONS}\"}} == 0 {of_leader}) \
+         or max(ipam_operator_mode{{$sel, mode=\"enforce\"}} * ignoring (mode, condition) \
+         (2 - ipam_operator_condition{{$sel, condition=\"Paused\"}}) {of_leader})"
+    );
+    let breaker = "max(2 * M(ipam_operator_condition{condition=\"BrakeEngaged\"}) \
+        or M(ipam_operator_condition{condition=\"BrakeAllowed\"}))";
+    vec![
         Panel::new(
-            "Fullest pool",
+            "Addresses for pods",
+            Stat,
+            "locale",
+            6,
+            &[("IPv{{ip_version}}", assignable)],
+        )
+        .red_at_zero()
+        .about(
+            "Number of available addresses in the enabled pools that pods use by default. \
+             Selectors and limits can keep them from some nodes: see the next tile.",
+        ),
+        tile(
+            "Nodes without room",
+            "max(M(ipam_ippool_nodes_without_room))",
+        )
+        .thresholds(1.0, 1.0)
+        .about("Number of nodes whose next pod gets no address, in the pool with most of them."),
+        Panel::new(
+            "Fullest enabled pool",
             Stat,
             "percentunit",
             3,
-            &[("{{ippool}}", &format!("topk(1, {FILL})"))],
+            &[("{{ippool}}", &fullest)],
         )
         .thresholds(0.8, 0.9)
         .about(FULL),
-        count("Leaked addresses", "sum without (state) (M(ipam_gc_leaks))").about(
-            "Number of addresses in all pools that are allocated but not used. \
-                 `ipamctl top namespaces` shows them by namespace.",
+        tile("Leaked addresses", "sum(M(ipam_gc_leaks))").about(
+            "Number of addresses that are allocated but not used. \
+             `ipamctl top namespaces` shows them by namespace.",
         ),
-        Panel::new(
-            "Share being released",
-            Stat,
-            "percentunit",
-            3,
-            &[("", "max(M(ipam_operator_brake_share))")],
+        tile("Mode", &mode)
+            .states(&[
+                ("audit", "blue"),
+                ("paused", "yellow"),
+                ("enforce", "green"),
+                ("blocked", "red"),
+            ])
+            .about(
+                "The leader releases addresses only in enforce mode. If it is blocked, \
+                 `ipamctl status` says why.",
+            ),
+        tile("Circuit breaker", breaker)
+            .states(&[
+                ("clear", "green"),
+                ("permitted", "yellow"),
+                ("engaged", "red"),
+            ])
+            .about("While it is engaged, the leaks of existing nodes are not released."),
+        tile(
+            "Leader",
+            "clamp_max(sum(ipam_operator_leader{$sel}), 2) or vector(0)",
         )
-        .thresholds(0.25, 0.5),
-        Panel::new(
-            "Audit findings",
-            Stat,
-            "locale",
-            3,
-            &[("", "sum(M(ipam_findings{severity=~\"warning|error\"}))")],
-        )
-        .thresholds(1.0, 10.0),
-    ];
+        .states(&[("none", "red"), ("one", "green"), ("several", "yellow")])
+        .about("Only a leader releases addresses, and exports the figures of this dashboard."),
+    ]
+}
+
+fn overview() -> Dashboard {
     let pools = vec![
         Panel::new(
             "Pools",
@@ -90,6 +119,7 @@ fn overview() -> Dashboard {
             "locale",
             24,
             &[
+                ("Enabled", "M(ipam_ippool_allocatable)"),
                 ("Size", "M(ipam_ippool_size)"),
                 (
                     "Allocated",
@@ -199,7 +229,7 @@ fn overview() -> Dashboard {
             Table,
             "locale",
             12,
-            &[("Count", "M(ipam_findings)")],
+            &[("Count", "M(ipam_findings) > 0")],
         ),
         Panel::new(
             "Handles with leaked addresses that are kept, by reason",
@@ -217,7 +247,7 @@ fn overview() -> Dashboard {
         ),
     ];
     let rows = vec![
-        ("Current state", now),
+        ("Current state", current_state()),
         ("Pools", pools),
         ("Room", room()),
         ("Leaks", leaks),
@@ -476,29 +506,6 @@ fn node() -> Dashboard {
                 &top("ipam_allocations_gc_candidates"),
             )],
         ),
-        Panel::new(
-            "Leaked addresses released per hour (top 20)",
-            Lines,
-            "locale",
-            24,
-            &[(
-                "{{node}} {{ippool}}",
-                "topk(20, 3600 * C(ipam_allocations_gc_reclamations{node=~\"$node\"}))",
-            )],
-        ),
-        Panel::new(
-            "Summary by pool (top 20)",
-            Table,
-            "locale",
-            24,
-            &[
-                ("Allocated", &top("ipam_allocations_in_use")),
-                ("Borrowed", &top("ipam_allocations_borrowed")),
-                ("Blocks", &top("ipam_blocks")),
-                ("Leaked", &top("ipam_allocations_gc_candidates")),
-            ],
-        )
-        .leads("ippool", "ipam-pool"),
     ];
     Dashboard {
         uid: "ipam-node",

@@ -31,8 +31,10 @@ pub struct Panel {
     width: u32,
     /// Legend or column title, and query in short form.
     queries: Vec<(&'static str, String)>,
-    /// Values from which the panel is yellow and red.
-    thresholds: Option<(f64, f64)>,
+    /// Colours, each with the value from which it applies.
+    colors: Vec<(&'static str, f64)>,
+    /// Words for the values 0, 1 and so on.
+    words: Vec<&'static str>,
     link: Option<(&'static str, &'static str)>,
     /// Description; empty for the help texts of the metrics.
     about: &'static str,
@@ -57,7 +59,8 @@ impl Panel {
             unit,
             width,
             queries,
-            thresholds: None,
+            colors: Vec::new(),
+            words: Vec::new(),
             link: None,
             about: "",
         }
@@ -66,7 +69,24 @@ impl Panel {
     /// Sets the values from which the panel is yellow and red.
     #[must_use]
     pub fn thresholds(mut self, yellow: f64, red: f64) -> Self {
-        self.thresholds = Some((yellow, red));
+        self.colors = vec![("green", 0.0), ("yellow", yellow), ("red", red)];
+        self
+    }
+
+    /// Makes the panel red if nothing is left.
+    #[must_use]
+    pub fn red_at_zero(mut self) -> Self {
+        self.colors = vec![("red", 0.0), ("green", 1.0)];
+        self
+    }
+
+    /// Sets a word and a colour for each of the values 0, 1 and so on.
+    #[must_use]
+    pub fn states(mut self, states: &[(&'static str, &'static str)]) -> Self {
+        for (value, (word, color)) in (0..).zip(states) {
+            self.words.push(word);
+            self.colors.push((color, f64::from(value)));
+        }
         self
     }
 
@@ -139,6 +159,10 @@ impl Panel {
         panel
     }
 
+    fn has_colors(&self) -> bool {
+        !self.colors.is_empty()
+    }
+
     fn height(&self) -> u32 {
         match self.look {
             Look::Stat => 4,
@@ -149,13 +173,11 @@ impl Panel {
     }
 
     fn defaults(&self) -> Value {
-        let steps = match self.thresholds {
-            None => json!([{ "color": "green", "value": null }]),
-            Some((yellow, red)) => {
-                json!([{ "color": "green", "value": null }, { "color": "yellow", "value": yellow },
-                    { "color": "red", "value": red }])
-            }
-        };
+        // "No data" gets the first colour, and must not look fine.
+        let mut steps = vec![json!({ "color": "text", "value": null })];
+        for (color, from) in &self.colors {
+            steps.push(json!({ "color": color, "value": from }));
+        }
         let stacking = if self.look == Look::Stacked {
             "normal"
         } else {
@@ -165,7 +187,12 @@ impl Panel {
             Look::States => json!([{ "type": "value", "options": {
                 "0": { "text": "no", "color": "#6b7280", "index": 0 }, "1": { "text": "yes",
                     "color": "#2f6fb2", "index": 1 } } }]),
-            _ => json!([]),
+            _ if self.words.is_empty() => json!([]),
+            _ => {
+                let word = |(value, word): (usize, _)| (value.to_string(), json!({ "text": word }));
+                let words = Value::from_iter(self.words.iter().enumerate().map(word));
+                json!([{ "type": "value", "options": words }])
+            }
         };
         let custom = match self.look {
             Look::Lines | Look::Stacked => json!({
@@ -173,13 +200,13 @@ impl Panel {
                     "fillOpacity": if self.look == Look::Stacked { 40 } else { 8 },
                     "showPoints": "never",
                 "stacking": { "mode": stacking, "group": "A" }, "thresholdsStyle": {
-                    "mode": if self.thresholds.is_some() { "dashed" } else { "off" } },
+                    "mode": if self.has_colors() { "dashed" } else { "off" } },
             }),
             Look::States => json!({ "fillOpacity": 70, "lineWidth": 0 }),
             Look::Table => json!({ "align": "auto" }),
             Look::Stat => json!({}),
         };
-        let color = if self.look == Look::Stat || self.thresholds.is_some() {
+        let color = if self.look == Look::Stat || self.has_colors() {
             "thresholds"
         } else {
             "palette-classic"
@@ -231,7 +258,7 @@ impl Panel {
         match self.look {
             Look::Stat => {
                 json!({ "reduceOptions": { "calcs": ["lastNotNull"] },
-                    "colorMode": if self.thresholds.is_some() { "value" } else { "none" },
+                    "colorMode": if self.has_colors() { "value" } else { "none" },
                     "textMode": "auto" })
             }
             Look::Lines | Look::Stacked => {
@@ -266,7 +293,7 @@ impl Panel {
                 )
             })
             .collect();
-        let mut hidden = json!({ "Time": true, "job": true, "namespace": true });
+        let mut hidden = json!({ "Time": true });
         if names.is_empty() {
             hidden["Value"] = true.into();
         }
@@ -339,7 +366,8 @@ impl Dashboard {
             "templating": { "list": self.variables() },
             "annotations": { "list": [
                 marked("Leader",
-                    "changes((sum without ($replica) (ipam_operator_leader{$sel}))[5m:1m]) > 0",
+                    "ipam_operator_leader{$sel} - \
+                     (ipam_operator_leader{$sel} offset 2m or 0 * ipam_operator_leader{$sel}) > 0",
                     "blue"),
                 marked("Mode", "changes((M(ipam_operator_mode{mode=\"enforce\"}))[5m:1m]) > 0",
                     "orange"),

@@ -227,7 +227,18 @@ fn queries_use_all_metrics_and_only_existing_ones() {
         }
     }
     let unused: Vec<_> = known.difference(&used).collect();
-    assert!(unused.is_empty(), "metrics without a query: {unused:?}");
+    let without_a_panel = [
+        // A series first appears with its value, so a rate misses the first releases of each node.
+        "ipam_allocations_gc_reclamations",
+        // The condition ConfigAccepted says the same.
+        "ipam_operator_config_last_reload_success_timestamp_seconds",
+        "ipam_operator_config_last_reload_successful",
+        // These are for reports of bugs.
+        "ipam_operator_queue_capacity",
+        "ipam_operator_queue_depth",
+        "ipam_operator_tasks",
+    ];
+    assert_eq!(unused, without_a_panel, "metrics without a query");
 }
 
 /// With `compatibility: 251a9ad`, the values of these labels have underscores instead of hyphens.

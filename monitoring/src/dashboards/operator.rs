@@ -37,7 +37,10 @@ pub fn dashboard() -> Dashboard {
             12,
             &[(
                 "{{condition}}",
-                "M(ipam_operator_condition{condition=~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|OtherCollectorActive|EmptyKind|ReclaimingDisabled|ConfigNeedsRestart\"})",
+                // In audit mode, Calico's controller is expected.
+                "M(ipam_operator_condition{condition=~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|EmptyKind|ReclaimingDisabled|ConfigNeedsRestart\"}) \
+                 or (M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) \
+                 and on () M(ipam_operator_mode{mode=\"enforce\"}) == 1)",
             )],
         ),
     ];
@@ -116,6 +119,13 @@ pub fn dashboard() -> Dashboard {
             12,
             &[("{{action}}", "M(ipam_operator_actions_waiting)")],
         ),
+        Panel::new(
+            "Share of addresses that the circuit breaker counts",
+            Lines,
+            "percentunit",
+            24,
+            &[("due or recently released", "M(ipam_operator_brake_share)")],
+        ),
     ];
     let watches = vec![
         Panel::new(
@@ -139,7 +149,7 @@ pub fn dashboard() -> Dashboard {
             "Relists per hour",
             Lines,
             "locale",
-            8,
+            12,
             &[(
                 "{{kind}} {{reason}}",
                 "3600 * C(ipam_operator_watch_relists_total)",
@@ -149,21 +159,10 @@ pub fn dashboard() -> Dashboard {
             "Objects that cannot be decoded",
             Lines,
             "locale",
-            8,
+            12,
             &[("{{kind}}", "M(ipam_operator_bad_objects)")],
         )
         .thresholds(1.0, 1.0),
-        Panel::new(
-            "Used capacity of the watch event queue",
-            Lines,
-            "percentunit",
-            8,
-            &[(
-                "queue",
-                "M(ipam_operator_queue_depth) / M(ipam_operator_queue_capacity)",
-            )],
-        )
-        .thresholds(0.5, 0.9),
     ];
     let api = vec![
         Panel::new(
@@ -266,13 +265,6 @@ pub fn dashboard() -> Dashboard {
         )
         .about("CPU cores that each replica uses."),
         Panel::new(
-            "Tasks",
-            Lines,
-            "locale",
-            6,
-            &[("{{pod}}", "ipam_operator_tasks{$sel}")],
-        ),
-        Panel::new(
             "Restarts within an hour",
             Lines,
             "locale",
@@ -285,28 +277,8 @@ pub fn dashboard() -> Dashboard {
             "Clock of the API server minus local clock",
             Lines,
             "s",
-            8,
+            6,
             &[("{{pod}}", "ipam_operator_clock_skew_seconds{$sel}")],
-        ),
-        Panel::new(
-            "Configuration file accepted",
-            States,
-            "locale",
-            8,
-            &[(
-                "{{pod}}",
-                "ipam_operator_config_last_reload_successful{$sel}",
-            )],
-        ),
-        Panel::new(
-            "Time since the last successful configuration reload",
-            Lines,
-            "s",
-            8,
-            &[(
-                "{{pod}}",
-                "time() - ipam_operator_config_last_reload_success_timestamp_seconds{$sel}",
-            )],
         ),
     ];
     let rows = vec![
