@@ -1,6 +1,7 @@
 //! What holds for all commands, or needs several of them.
 
 mod assigner;
+mod block_limit;
 mod calico_versions;
 mod compat;
 mod conventions;

@@ -1,20 +1,19 @@
 //! Computes the detailed gauges of the cluster from the current state, at every publication.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use ipam::model::{Config, Pool};
 use ipam::pools::{Family, enabled};
 use ipam::store::Row;
-use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, NO_POOL, Slot};
 use ipam_accounting::schedule::{HeldBy, LeakState, Member, NodeState, departed};
 use ipam_accounting::tracker::{Counts, PoolId};
-use ipam_accounting::{Evidence as _, Verdict, VerdictKind, judge};
+use ipam_accounting::{Evidence as _, Time, Verdict, VerdictKind, judge};
+use ipam_inspect::block_limit::nodes_at_limit;
 use ipam_inspect::release_rules::AnyLeakState;
-use ipam_metrics::Samples;
-use ipam_metrics::further as series;
+use ipam_metrics::{Samples, further as series};
 use ipnet::IpNet;
 
 use crate::clocks::Now;
@@ -26,9 +25,6 @@ use crate::state::ledger::{LeakEntry, Ledger};
 use crate::state::opt_outs::{ActiveOptOuts, OptOutKind};
 use crate::state::policy::{Mode, Policy};
 use crate::state::view::View;
-
-/// Default limit of Calico for the number of blocks per node.
-const BLOCK_LIMIT: u64 = 20;
 
 /// Address families, with their label values in metrics.
 pub const FAMILIES: [(Family, &str); 2] = [(Family::V4, "4"), (Family::V6, "6")];
@@ -244,34 +240,8 @@ impl<'a> Gauges<'a> {
     /// each with its number of blocks.
     pub fn at_limit(&self, config: &Config, family: Family) -> Vec<(NodeId, u64)> {
         let rows: Vec<Row<ipam::model::PoolKind>> = self.view.pools().cloned().collect();
-        let serves_workloads = |e: &ipam::pools::Enabled| {
-            !e.pool.manual && e.pool.allowed_uses.iter().any(|u| u == "Workload")
-        };
-        let open: BTreeSet<String> = enabled(&rows, family)
-            .into_iter()
-            .filter(serves_workloads)
-            .map(|e| e.name)
-            .collect();
-        let usable = |block: IpNet| {
-            Family::of(block) == family && open.contains(self.view.cache.pool_text(block))
-        };
-        let limit = if config.max_blocks_per_host > 0 {
-            config.max_blocks_per_host.into()
-        } else {
-            BLOCK_LIMIT
-        };
-        let cache = &self.view.cache;
-        let held = |n: &NodeId| {
-            cache
-                .owned_blocks(*n)
-                .filter(|(cidr, _)| usable(*cidr))
-                .count() as u64
-        };
-        cache
-            .live_nodes()
-            .map(|n| (n, held(&n)))
-            .filter(|(_, held)| *held >= limit)
-            .collect()
+        let namespaces = &self.view.named_pools.namespace_labels;
+        nodes_at_limit(&self.view.cache, &rows, namespaces, config, family)
     }
 
     fn add_leaks(&self, census: &Census, out: &mut Samples) {

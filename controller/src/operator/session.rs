@@ -68,6 +68,7 @@ impl Session {
         )?;
         view.cache.set_services(dump.services.clone());
         view.named_pools = NamedPools::of(&dump.requests);
+        view.named_pools.namespace_labels = dump.namespaces.values().cloned().collect();
         let calico_config = networks_in_files(&dump.requests).calico_config(view.capabilities());
         calico_config.inform(&mut view.hints);
         view.group = dump.group;

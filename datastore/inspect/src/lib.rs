@@ -30,6 +30,7 @@
 pub mod adoption;
 mod assigner;
 mod audit;
+pub mod block_limit;
 pub mod brake;
 pub mod by_unit;
 pub mod collect;

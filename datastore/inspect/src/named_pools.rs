@@ -8,6 +8,7 @@ use ipam::audit::{AnyFinding, AnyFindingKind, IpamScope, ObjectName};
 use ipam::capacity::{Demand, NodeRoom, Survey, pod_request};
 use ipam::model::PoolKind;
 use ipam::pools::Family;
+use ipam::selector::Labels;
 use ipam::{IpNet, Row, StoreError};
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, OwnerClass};
@@ -25,7 +26,11 @@ use ipam_objects::update::ResourceKind;
 
 /// The namespaces whose annotations name pools.
 #[derive(Clone, Debug, Default)]
-pub struct NamedPools(Vec<Naming>);
+pub struct NamedPools {
+    namings: Vec<Naming>,
+    /// The labels of all namespaces, by which pools select them. [`Self::of`] leaves them out.
+    pub namespace_labels: Vec<Labels>,
+}
 
 /// The pools of one family that a namespace names.
 #[derive(Clone, Debug)]
@@ -123,7 +128,10 @@ impl NamedPools {
                 }
             }
         }
-        Self(all)
+        Self {
+            namings: all,
+            namespace_labels: Vec::new(),
+        }
     }
 
     /// Lists the namespaces of a cluster.
@@ -132,13 +140,16 @@ impl NamedPools {
     /// They cannot be listed.
     pub async fn read(store: &KubeStore, calico: &Capabilities) -> Result<Self, StoreError> {
         let mut requests = PodRequests::default();
-        read_namespaces(store, calico, &mut requests).await?;
-        Ok(Self::of(&requests))
+        let namespace_labels = read_namespaces(store, calico, &mut requests).await?;
+        Ok(Self {
+            namespace_labels,
+            ..Self::of(&requests)
+        })
     }
 
     /// Returns whether no namespace names a pool.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.namings.is_empty()
     }
 
     /// Counts the room of each namespace. One without pods is left out if its request is refused:
@@ -171,7 +182,7 @@ impl NamedPools {
         };
         let no_nodes = BTreeSet::new();
         let mut rooms = Vec::new();
-        for naming in &self.0 {
+        for naming in &self.namings {
             let is_usual = demand.families().contains(&naming.family);
             if naming.is_wanted.unwrap_or(is_usual) {
                 let homes = homes.get(naming.namespace.as_str()).unwrap_or(&no_nodes);
@@ -254,6 +265,7 @@ impl<'a> PoolUsers<'a> {
 }
 
 /// Adds the annotations of the namespaces of a cluster to `requests`.
+/// Returns the labels of each namespace.
 ///
 /// # Errors
 /// The namespaces cannot be listed.
@@ -261,20 +273,22 @@ pub async fn read_namespaces(
     store: &KubeStore,
     calico: &Capabilities,
     requests: &mut PodRequests,
-) -> Result<(), StoreError> {
+) -> Result<Vec<Labels>, StoreError> {
+    let mut labels = Vec::new();
     let mut take = |item: Item| {
         if let Ok(object) = item.into_object(Shape::Core)
             && let Content::Core(core) = &object.content
         {
             let (_, name) = &object.name;
             add_requester(requests, "", name, Requester::of_namespace(core));
+            labels.push(core.node_labels());
         }
     };
     let (kind, path) = place(ResourceKind::Namespace, store.group());
     let reader = ObjectReader::new(store);
     reader.each_item(kind, &path, &mut take).await?;
     restrict_requests(requests, calico);
-    Ok(())
+    Ok(labels)
 }
 
 /// Returns the CIDRs of the pools that an annotation gives by name or CIDR.

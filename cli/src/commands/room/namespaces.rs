@@ -49,7 +49,7 @@ pub(super) fn read(loaded: &mut Loaded) -> Result<bool, Error> {
     };
     let requests = &mut loaded.dump.requests;
     match cluster.wait(read_namespaces(&cluster.store, &calico, requests)) {
-        Ok(()) => Ok(true),
+        Ok(_) => Ok(true),
         Err(StoreError::Forbidden(_)) => Ok(false),
         Err(e) => Err(e.into()),
     }

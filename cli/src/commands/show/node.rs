@@ -1,10 +1,11 @@
 //! Blocks of a node.
 
-use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::capacity::{Room, pod_request};
+use ipam::pools::enabled;
 use ipam::{Family, Owner};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
+use ipam_inspect::block_limit::{block_limit, distinct_namespaces};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -71,13 +72,10 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBl
         .node_id(name)
         .and_then(|id| loaded.cache.node_facts(id));
     let is_windows = facts.is_some_and(|facts| facts.host.windows);
-    let configured_limit = loaded.config().max_blocks_per_host;
     let limit = if is_windows && v4.blocks.max(v6.blocks) <= 1 {
         1
-    } else if configured_limit == 0 {
-        DEFAULT_MAX_BLOCKS
     } else {
-        configured_limit
+        block_limit(&loaded.config())
     };
     let usual = loaded.dump.requests.default_families();
     let [needs_v4, needs_v6] = usual.unwrap_or([true, false]);
@@ -107,22 +105,35 @@ struct Rooms {
 }
 
 /// Returns the room of a node for IPv4 and for IPv6; none if Calico's IPAM does not serve the node.
+/// If pools select namespaces, it is that of the namespace with most room.
 fn rooms(loaded: &Loaded, name: &str, now: Time) -> Result<Rooms, Error> {
     let node = loaded.cache.node_id(name);
     let node = node.filter(|node| loaded.scope().of_node(*node).is_none());
     let Some(facts) = node.and_then(|node| loaded.cache.node_facts(node)) else {
         return Ok(Rooms::default());
     };
-    let mut capacity = loaded.capacity()?.for_any_namespace();
-    let request = pod_request(name, facts.host.windows);
+    let namespaces = &loaded.dump.namespaces;
+    let mut capacity = loaded.capacity()?;
+    if namespaces.is_empty() {
+        // Any of the unknown namespaces may be selected.
+        capacity = capacity.for_any_namespace();
+    }
+    let pools = loaded.dump.store.rows();
     let mut room = |family| {
-        capacity.room(
-            &request,
-            family,
-            facts.host.labels(),
-            MAX_COUNTED_BLOCKS,
-            now,
-        )
+        let distinct = distinct_namespaces(&enabled(&pools, family), namespaces.values());
+        let rooms = distinct.into_iter().map(|namespace| {
+            let request = pod_request(name, facts.host.windows).namespace(namespace);
+            capacity.room(
+                &request,
+                family,
+                facts.host.labels(),
+                MAX_COUNTED_BLOCKS,
+                now,
+            )
+        });
+        let best =
+            rooms.max_by_key(|room| (room.shortage.is_none(), room.claimable.len(), room.blocks));
+        best.unwrap_or_default()
     };
     Ok(Rooms {
         v4: room(Family::V4),

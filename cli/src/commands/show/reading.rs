@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipam::model::PoolKind;
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::{Verdict, judge};
 use ipam_inspect::Kinds;
@@ -90,6 +91,14 @@ fn for_node(loaded: &Loaded, name: &str) -> Need {
     let node = cache.node_id(name);
     // The note that says why such a node can claim nothing needs all pods.
     if node.is_some_and(|node| loaded.scope().of_node(node).is_some()) {
+        return Need::Everything;
+    }
+    // A narrow read lacks the labels of namespaces.
+    let pools = loaded.dump.store.rows::<PoolKind>();
+    if pools
+        .iter()
+        .any(|pool| !pool.value.namespace_selector.is_empty())
+    {
         return Need::Everything;
     }
     let owned = node.into_iter().flat_map(|node| cache.owned_blocks(node));
