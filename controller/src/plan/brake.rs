@@ -3,7 +3,8 @@
 //!
 //! It counts all leaks that are due, not only those that this pass would release, so that leaks
 //! that become due one after the other cannot evade the limit. Releases under an allowance count
-//! as well, until no leak is due any more: a person has judged them.
+//! as well, until no leak is due any more: a person has judged them. If the allowance also covers
+//! the leaks that still wait, the matter is over, and the whole window is emptied.
 
 use ipam_accounting::Time;
 use ipam_accounting::inventory::{CachedBlock, Slot};
@@ -13,7 +14,7 @@ use super::{Action, Leaked, Planner};
 use crate::state::brake::{
     Allowance, AllowanceUse, Brake, BrakeState, Counted, ENGAGED_RECHECK, Limit,
 };
-use crate::state::ledger::{Ledger, Target};
+use crate::state::ledger::{LeakEntry, Ledger, Target};
 use crate::state::tally::Count;
 use crate::state::view::View;
 
@@ -51,7 +52,7 @@ impl Planner<'_> {
             && self.ledger.brake.has_permitted()
             && !self.may_have_backlog()
         {
-            self.ledger.brake.forget_permitted();
+            self.end_permitted_backlog();
         }
         let mut counted = Counted {
             due: count.due,
@@ -79,20 +80,34 @@ impl Planner<'_> {
         self.drop_actions(&held_back, self.now + ENGAGED_RECHECK);
     }
 
+    /// Forgets the permitted releases, and all others unless a further wave of leaks is coming.
+    fn end_permitted_backlog(&mut self) {
+        let waiting = self.counted_leaks().count() as u64;
+        let brake = &mut self.ledger.brake;
+        let left = brake.allowance_left(self.policy.allow, self.wall);
+        if waiting <= left && brake.is_first_backlog_of_allowance() {
+            brake.released.clear();
+        } else {
+            brake.forget_permitted();
+        }
+    }
+
+    /// Returns the leaks that count once their wait is over, each with the end of that wait.
+    fn counted_leaks(&self) -> impl Iterator<Item = (&LeakEntry, Time)> {
+        self.ledger.leaks().filter_map(|(cidr, ordinal, entry)| {
+            let wait_ends = self.policy.limits.due(entry.wait, entry.since)?;
+            let slot = self.view.cache.block_of(cidr)?.1.slot(ordinal)?;
+            let counts = entry.held.is_none() && is_counted_by_brake(self.view, &self.ledger, slot);
+            counts.then_some((entry, wait_ends))
+        })
+    }
+
     /// Returns whether a leak may belong to the backlog of an allowance although it is not counted
     /// as due: its block was just written, or its wait began again with this leader.
     fn may_have_backlog(&self) -> bool {
         let inherited_at = self.ledger.brake.inherited_at;
-        self.ledger.leaks().any(|(cidr, ordinal, entry)| {
-            let Some(wait_ends) = self.policy.limits.due(entry.wait, entry.since) else {
-                return false;
-            };
-            let is_inherited = inherited_at.is_some_and(|at| entry.since <= at);
-            let block = self.view.cache.block_of(cidr);
-            let slot = block.and_then(|(_, block)| block.slot(ordinal));
-            (wait_ends <= self.now || is_inherited)
-                && entry.held.is_none()
-                && slot.is_some_and(|slot| is_counted_by_brake(self.view, &self.ledger, slot))
+        self.counted_leaks().any(|(entry, wait_ends)| {
+            wait_ends <= self.now || inherited_at.is_some_and(|at| entry.since <= at)
         })
     }
 
@@ -185,6 +200,18 @@ impl Brake {
 
     fn has_permitted(&self) -> bool {
         self.released.iter().any(|releases| releases.permitted > 0)
+    }
+
+    /// Returns whether the last allowance was used, and all its releases are still in the window.
+    /// They leave it when a backlog ends, so this holds only once, also for later leaders.
+    fn is_first_backlog_of_allowance(&self) -> bool {
+        let in_window: u64 = self
+            .released
+            .iter()
+            .map(|releases| releases.permitted)
+            .sum();
+        self.allowance_use
+            .is_some_and(|used| (1..=in_window).contains(&used.released))
     }
 
     /// Removes the releases under an allowance from the window.
