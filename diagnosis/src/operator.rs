@@ -129,7 +129,9 @@ impl OperatorPresence {
                     steps: vec![restart(state)],
                     ..problem("operator-needs-restart", cause)
                 });
-            } else if !SHOWN_ELSEWHERE.contains(&name.as_str()) {
+            } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
+                && !Condition::is_expected(name, !state.enforces)
+            {
                 let cause = format!("the operator's condition {name} is {is_true}: {message}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),

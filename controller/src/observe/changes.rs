@@ -13,6 +13,7 @@ use crate::observe::conditions::ConditionType;
 use crate::observe::events::{EventReason, Regarding};
 use crate::observe::snapshot::StateSnapshot;
 use crate::state::brake::BrakeState;
+use crate::state::policy::Mode;
 use crate::state::view::{Gate, NotReady};
 
 /// Time for which a gate must be closed before an event is sent.
@@ -180,11 +181,18 @@ impl Observer {
     fn report_other_collector(&mut self, state: &StateSnapshot<'_>, became_active: bool) {
         let settings = state.view.settings();
         let is_collecting = settings.is_some_and(|s| s.other_collector);
+        let enforces = state.policy.mode == Mode::Enforce;
+        let message = if enforces {
+            "Calico's kube-controllers is configured to release leaked addresses as well, \
+             with less strict rules; to switch this off, see docs/migration.md"
+        } else {
+            "Calico's kube-controllers is configured to release leaked addresses, as it should be \
+             while the operator is in audit mode"
+        };
         let has_changed = self.conditions.set(
             ConditionType::OtherCollectorActive,
             is_collecting,
-            "Calico's kube-controllers is configured to release leaked addresses as well, \
-             with less strict rules; to switch this off, see docs/migration.md",
+            message,
             state.now.wall,
         );
         if settings.is_some_and(|s| s.has_no_grace()) {
@@ -195,9 +203,8 @@ impl Observer {
             self.events.say(
                 Regarding::Controllers,
                 EventReason::OtherCollectorActive,
-                true,
-                "Calico's kube-controllers is configured to release leaked addresses as well; \
-                 to switch this off, see docs/migration.md",
+                enforces,
+                message,
             );
         }
     }

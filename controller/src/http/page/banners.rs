@@ -1,5 +1,6 @@
 //! Banners above the content of a page: how to read the page, and what needs attention.
 
+use ipam_diagnosis::Condition;
 use ipam_inspect::brake::allowance_command;
 use ipam_metrics::RUNBOOKS;
 use ipam_objects::text::quoted;
@@ -28,10 +29,13 @@ pub(super) fn notes(report: &PassSummary) -> Markup {
 
 /// Renders what is not normal about the operator. `state` is `None` if the main loop was not asked.
 pub(super) fn alerts(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
+    let is_audit_mode = report.mode == Some(Mode::Audit);
+    let bad = report.conditions.bad();
+    let bad = bad.filter(|(kind, _)| !Condition::is_expected(kind.as_str(), is_audit_mode));
     html! {
         @if let Some(why) = &report.unready { div.alert role="alert" {
             "Not ready, nothing is released: " (why) } }
-        @for (kind, condition) in report.conditions.bad() { div.alert role="status" {
+        @for (kind, condition) in bad { div.alert role="status" {
             strong { (kind.as_str()) } " " (condition.message)
             @if kind == ConditionType::BrakeEngaged { (brake(state, report)) }
         } }

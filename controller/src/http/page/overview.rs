@@ -65,7 +65,8 @@ fn show_all(path: &str, all: usize, shown: usize) -> Markup {
     html! { @if all > shown { p.note { a href=(path) { "Show all " (all) } } } }
 }
 
-/// Renders the number of leaks that nothing keeps but their wait, the mode or a pause.
+/// Renders the number of leaks that nothing keeps but their wait, the mode or a pause, and of
+/// those that also need a permit.
 fn releases_tile(state: &StateSnapshot<'_>, outlook: Outlook) -> Markup {
     let when = if state.policy.mode == Mode::Audit {
         " in enforce mode"
@@ -74,7 +75,12 @@ fn releases_tile(state: &StateSnapshot<'_>, outlook: Outlook) -> Markup {
     } else {
         ""
     };
-    html! { div { b { (outlook.released) } span { "to be released" (when) } } }
+    html! {
+        div { b { (outlook.released) } span { "to be released" (when) } }
+        @if outlook.braked > 0 {
+            div { b.leak { (outlook.braked) } span { "held back by the circuit breaker" (when) } }
+        }
+    }
 }
 
 /// Renders the number of errors if there are any, and otherwise that of all findings.
@@ -121,9 +127,6 @@ fn released(state: &StateSnapshot<'_>) -> Markup {
 
 /// Renders the actions planned for the next pass.
 fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary, outlook: Outlook) -> Markup {
-    let Some((at, plan)) = state.next_plan() else {
-        return html! { p.note { "No action is due." } };
-    };
     let idle = if report.paused {
         "paused"
     } else if !report.active {
@@ -131,14 +134,22 @@ fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary, outlook: Outlook) 
     } else {
         state.policy.mode.as_str()
     };
+    let why_idle = html! {
+        "No changes are made (" (idle) "). "
+        @if outlook.braked > 0 {
+            "Otherwise, the circuit breaker would hold back "
+            (quantity(outlook.braked, "release", "releases"))
+            " until you permit them, because so large a share of the addresses is leaked. "
+        }
+    };
+    let Some((at, plan)) = state.next_plan() else {
+        let are_leaks_kept = !state.policy.writes() && outlook.released + outlook.braked > 0;
+        return html! { p.note { @if are_leaks_kept { (why_idle) } @else { "No action is due." } } };
+    };
     html! {
         p.note {
             "The next pass is due in " (span((at - state.now.steady).max(TimeDelta::zero()))) ". "
-            @if !state.policy.writes() { "No changes are made (" (idle) "). " }
-            @if !state.policy.writes() && outlook.braked > 0 {
-                "Otherwise, the circuit breaker would hold back "
-                (quantity(outlook.braked, "release", "releases")) ". "
-            }
+            @if !state.policy.writes() { (why_idle) }
             @if plan.actions.is_empty() { "No actions are planned." }
         }
         @if !plan.actions.is_empty() {

@@ -1,6 +1,9 @@
 //! Tests the verdict at the top of the overview, and the same diagnosis at `/status`.
 
+use ipam::Time;
+use ipam_operator::observe::conditions::ConditionType;
 use ipam_operator::observe::status::PassSummary;
+use ipam_operator::state::policy::Mode;
 use serde_json::Value;
 
 use super::{overview_after, start_on_example};
@@ -108,6 +111,30 @@ fn the_number_of_releases_counts_in_the_mode_and_the_circuit_breaker() {
             "the circuit breaker would hold back 2 releases",
         ],
     );
+}
+
+#[test]
+fn leaks_that_are_long_due_in_audit_mode_are_explained() {
+    let script = "mode audit\nbrake 0.5 2 1h\nnode a\npool p 10.0.0.0/24\n\
+                  block 10.0.0.0/29 a .0=g:ns/x@a .1=h:ns/y@a\nstep\nwait 20m";
+    let page = overview_after(script, &PassSummary::default());
+    let tile = "2</b><span>held back by the circuit breaker in enforce mode";
+    assert_has(&page, &[tile, "would hold back 2 releases"]);
+    assert!(!page.contains("No action is due"), "{page}");
+}
+
+#[test]
+fn calicos_controller_is_expected_only_in_audit_mode() {
+    for (mode, is_shown) in [(Mode::Audit, false), (Mode::Enforce, true)] {
+        let mut report = PassSummary {
+            mode: Some(mode),
+            ..PassSummary::default()
+        };
+        let kind = ConditionType::OtherCollectorActive;
+        report.conditions.set(kind, true, "", Time::UNIX_EPOCH);
+        let page = overview_after(&format!("mode {}\n{HEALTHY}audit", mode.as_str()), &report);
+        assert_eq!(page.contains(kind.as_str()), is_shown, "{page}");
+    }
 }
 
 #[test]

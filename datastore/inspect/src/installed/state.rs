@@ -127,3 +127,14 @@ pub struct Condition {
     /// Its message.
     pub message: String,
 }
+
+impl Condition {
+    /// The type that says whether Calico's own controller releases leaks.
+    pub const OTHER_COLLECTOR: &str = "OtherCollectorActive";
+
+    /// Returns whether a type of condition may deviate in a correct installation. In audit mode,
+    /// only Calico's controller releases leaks.
+    pub fn is_expected(name: &str, is_audit_mode: bool) -> bool {
+        is_audit_mode && name == Self::OTHER_COLLECTOR
+    }
+}
