@@ -4,7 +4,9 @@
 //! conditions, and many users may not forward that port.
 
 mod releases;
+mod reported;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,7 +14,6 @@ use ipam::{Clock as _, StoreError, Time};
 use ipam_client::admin::{OperatorPod, read_admin_port};
 use ipam_diagnosis::{Condition, Health, OperatorPresence, OperatorState};
 use ipam_dump::config_file;
-use ipam_inspect::brake::Counted;
 use ipam_inspect::installed::{ConfiguredValues, Installation, InstalledOperators, InstalledPod};
 use ipam_inspect::remembered::Lease;
 use ipam_objects::update::ControllerSettings;
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 
 use self::releases::idle_leader;
 pub(crate) use self::releases::with_overdue;
+pub(crate) use self::reported::Reported;
 use crate::opt_outs::find_operators;
 use crate::snapshot::{ClusterClient, Loaded};
 
@@ -84,11 +86,18 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     async fn operator(&self, found: &InstalledOperators) -> OperatorPresence {
-        let mut operators = Vec::new();
+        let mut by_namespace = BTreeMap::new();
         for installation in &found.installations {
-            operators.push(self.installed(installation).await);
+            let operator = self.installed(installation).await;
+            let known = by_namespace.get(&installation.namespace);
+            if known.is_none_or(|known| influence(known) <= influence(&operator)) {
+                by_namespace.insert(installation.namespace.clone(), operator);
+            }
         }
-        if let Some(operator) = operators.into_iter().max_by_key(influence) {
+        if by_namespace.len() > 1 {
+            return OperatorPresence::Several(by_namespace);
+        }
+        if let Some((_, operator)) = by_namespace.pop_first() {
             return operator;
         }
         if let Some(operator) = self.outside().await {
@@ -161,10 +170,11 @@ impl Reader<'_> {
         namespace: &str,
         leader: Option<&InstalledPod>,
         port: u16,
-    ) -> Result<Value, String> {
+    ) -> Result<Reported, String> {
         let leader = leader.ok_or("the pod of its leader is not known")?;
         let status = ask(self.cluster, namespace, &leader.name, port, "/status").await?;
-        if status["leader"] == true {
+        let status = Reported::decode(&status)?;
+        if status.leader {
             Ok(status)
         } else {
             Err("its leader has just changed".into())
@@ -222,7 +232,7 @@ async fn promptly<T>(read: impl Future<Output = Result<T, StoreError>>) -> Resul
     ended.unwrap_or_else(|_| Err(StoreError::Unavailable(silence(READ_LIMIT))))
 }
 
-/// Ranks several operators of one cluster: that which may release addresses counts.
+/// Ranks several operators of one namespace: that which may release addresses counts.
 fn influence(operator: &OperatorPresence) -> u8 {
     match operator.state() {
         Some(state) if state.writes() => 3,
@@ -333,31 +343,19 @@ fn add_history(state: &mut OperatorState, lease: &Lease, now: Time) {
 
 /// Adds what the leader reports at `/status`, in any version. A change of the configuration takes
 /// minutes to reach it.
-fn add_status(state: &mut OperatorState, status: &Value) {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    // Before its first pass, the leader has no mode.
-    if let Some(mode) = status["mode"].as_str().filter(|mode| !mode.is_empty()) {
-        state.enforces = mode == "enforce";
-        state.paused = status["paused"] == true;
+fn add_status(state: &mut OperatorState, status: &Reported) {
+    if !status.mode.is_empty() {
+        state.enforces = status.mode == "enforce";
+        state.paused = status.paused;
     }
-    let conditions = status["conditions"].as_array().into_iter().flatten();
-    let abnormal = conditions.filter(|condition| condition["reason"] != "AsExpected");
-    state.conditions = Vec::from_iter(abnormal.map(|condition| Condition {
-        name: text(&condition["type"]),
-        is_true: condition["status"] == "True",
-        message: text(&condition["message"]),
+    state.conditions = Vec::from_iter(status.bad_conditions().map(|condition| Condition {
+        name: condition.name.clone(),
+        is_true: condition.status == "True",
+        message: condition.message.clone(),
     }));
-    state.health = Health::of_leader(status["unready"].as_str(), &state.conditions);
-    let brake = &status["brake"];
-    let number = |name: &str| brake[name].as_u64().unwrap_or_default();
-    if brake["state"] == "Engaged" {
-        state.breaker.engaged = Some(Counted {
-            due: number("due"),
-            total: number("total"),
-            released: number("window"),
-        });
-    }
-    state.breaker.released = state.breaker.released.max(number("window"));
+    state.health = Health::of_leader(status.unready.as_deref(), &state.conditions);
+    state.breaker.engaged = status.engaged();
+    state.breaker.released = state.breaker.released.max(status.released());
 }
 
 #[cfg(test)]

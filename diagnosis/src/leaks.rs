@@ -25,7 +25,7 @@ use ipam_objects::update::ControllerSettings;
 use self::calico::CalicoController;
 pub use self::fate::Fate;
 use self::young::Young;
-use crate::{Command, Health, OperatorPresence, OperatorState, Step, Target};
+use crate::{Breaker, Command, Health, OperatorPresence, OperatorState, Step, Target};
 
 /// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
 pub const LACKS_OWNER: [Unknown; 4] = [
@@ -241,7 +241,7 @@ impl<'a> Forecast<'a> {
                 "their pods are really gone, and not just missing after a restore: {}",
                 why_breaker_holds(counted, self.operator)
             ));
-        } else if self.operator.state().is_some_and(|state| state.paused) {
+        } else if self.operator.states().iter().any(|state| state.paused) {
             first.push("the reason for the operator's pause is over".into());
         }
         let step = Step::run(text, release);
@@ -286,7 +286,7 @@ impl<'a> Forecast<'a> {
                 .after_checking("the machines are gone, and not only their Node objects"),
             ],
             Fate::Breaker => {
-                release(", or permit the operator to with the Helm command that `status` prints")
+                release(", or permit the operator to with the values that `status` prints")
             }
             Fate::UnknownOperatorBreaker => {
                 release(", or permit the operator to with `brake.allow`")
@@ -342,8 +342,12 @@ impl Found {
                 return Fate::NodeNotReady;
             }
             _ if self.obstacle.is_some() => return Fate::Kept,
-            OperatorPresence::Unknown(_) if is_held => return Fate::UnknownOperatorBreaker,
-            OperatorPresence::Unknown(_) => return Fate::UnknownOperator,
+            OperatorPresence::Unknown(_) | OperatorPresence::Several(_) if is_held => {
+                return Fate::UnknownOperatorBreaker;
+            }
+            OperatorPresence::Unknown(_) | OperatorPresence::Several(_) => {
+                return Fate::UnknownOperator;
+            }
             OperatorPresence::Absent => return Fate::NoOperator,
             OperatorPresence::Present(state) => state,
         };
@@ -435,14 +439,19 @@ fn breaker_hold(
     operator: &OperatorPresence,
     now: Time,
 ) -> Option<Counted> {
-    let breaker = operator.state().map(|state| state.breaker);
-    let breaker = breaker.unwrap_or_default();
-    let counted = Counted {
-        released: breaker.released,
-        ..Counted::forecast(cache, leaks)
-    };
-    let is_engaged = breaker.engaged.is_some() && counted.due > 0;
-    (is_engaged || counted.holds(&breaker.limit, breaker.allow, now)).then_some(counted)
+    let mut breakers = Vec::from_iter(operator.states().iter().map(|state| state.breaker));
+    if breakers.is_empty() {
+        breakers.push(Breaker::default());
+    }
+    let forecast = Counted::forecast(cache, leaks);
+    breakers.into_iter().find_map(|breaker| {
+        let counted = Counted {
+            released: breaker.released,
+            ..forecast
+        };
+        let is_engaged = breaker.engaged.is_some() && counted.due > 0;
+        (is_engaged || counted.holds(&breaker.limit, breaker.allow, now)).then_some(counted)
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! What is known of the operator.
 
+use std::collections::BTreeMap;
+
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
 use crate::figures::Figure;
@@ -24,6 +26,9 @@ pub enum OperatorPresence {
     Absent,
     /// One is installed.
     Present(OperatorState),
+    /// Several namespaces have one. Anybody's pod can look like the operator, so each is reported on
+    /// its own, and none is relied on to release leaks.
+    Several(BTreeMap<String, OperatorPresence>),
 }
 
 impl OperatorPresence {
@@ -31,7 +36,15 @@ impl OperatorPresence {
     pub fn state(&self) -> Option<&OperatorState> {
         match self {
             Self::Present(state) => Some(state),
-            Self::Unknown(_) | Self::Absent => None,
+            Self::Unknown(_) | Self::Absent | Self::Several(_) => None,
+        }
+    }
+
+    /// Returns the states of all installed operators. What holds one of them back concerns a person.
+    pub(crate) fn states(&self) -> Vec<&OperatorState> {
+        match self {
+            Self::Several(all) => all.values().filter_map(Self::state).collect(),
+            _ => self.state().into_iter().collect(),
         }
     }
 
@@ -41,6 +54,15 @@ impl OperatorPresence {
             Self::Unknown(why) => return Figure::fine(why),
             Self::Absent => return Figure::fine("none is installed"),
             Self::Present(state) => state,
+            Self::Several(all) => {
+                let each = all
+                    .iter()
+                    .map(|(namespace, one)| format!("in {namespace}: {}", one.summary().text));
+                return Figure {
+                    text: Vec::from_iter(each).join("; "),
+                    is_fine: false,
+                };
+            }
         };
         let mode = if state.enforces { "enforce" } else { "audit" };
         let mut parts = Vec::new();
@@ -74,6 +96,7 @@ impl OperatorPresence {
             Self::Unknown(_) => false,
             Self::Absent => true,
             Self::Present(state) => state.is_read(),
+            Self::Several(all) => all.values().all(|one| one.gap().is_none()),
         };
         (!is_checked).then(|| Gap {
             is_harmless: true,
@@ -88,6 +111,9 @@ impl OperatorPresence {
             Self::Unknown(_) => true,
             Self::Absent => false,
             Self::Present(state) => matches!(state.health, Health::Unverified(_)),
+            Self::Several(all) => all
+                .values()
+                .any(|one| one.gap_in_cluster(forecast).is_some()),
         };
         let mut leaks = forecast.leaks().iter();
         let is_awaited = leaks.any(|leak| leak.fate == Fate::UnreadOperator);
@@ -96,6 +122,12 @@ impl OperatorPresence {
 
     /// Returns what is wrong with it, apart from the leaks that it keeps.
     pub(crate) fn problems(&self) -> Vec<Problem> {
+        if let Self::Several(all) = self {
+            let each = all
+                .iter()
+                .flat_map(|(namespace, one)| one.problems_in(namespace));
+            return each.collect();
+        }
         let Some(state) = self.state() else {
             return Vec::new();
         };
@@ -138,6 +170,27 @@ impl OperatorPresence {
                     ..problem("operator-condition", cause)
                 });
             }
+        }
+        problems
+    }
+
+    /// Returns the problems of one of several operators.
+    fn problems_in(&self, namespace: &str) -> Vec<Problem> {
+        let mut problems = self.problems();
+        // The leaks do not show this, because their forecast follows none of the operators.
+        if self
+            .state()
+            .is_some_and(|state| state.breaker.engaged.is_some())
+        {
+            let status = Command::ipamctl("status");
+            let cause = Fate::Breaker.reason();
+            problems.push(Problem {
+                steps: vec![Step::run("see its state", status)],
+                ..Problem::new("operator-condition", Area::Operator, Severity::Risk, cause)
+            });
+        }
+        for problem in &mut problems {
+            problem.cause = format!("in namespace {namespace}, {}", problem.cause);
         }
         problems
     }

@@ -89,7 +89,7 @@ pub struct Target {
     pub assigned_by: Option<Assigner>,
 }
 
-/// A command of `ipamctl` or `kubectl`. It never has `--yes` or `--force`.
+/// A command of `ipamctl`, `kubectl` or `helm`. It never has `--yes` or `--force`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// The program and its arguments, without quotes, and without the options of a [`Target`].
@@ -127,6 +127,11 @@ impl Command {
     /// Returns a command of `kubectl` with fixed words between spaces.
     pub fn kubectl(words: &'static str) -> Self {
         Self::of("kubectl").words(words)
+    }
+
+    /// Returns a command of `helm` with fixed words between spaces.
+    pub fn helm(words: &'static str) -> Self {
+        Self::of("helm").words(words)
     }
 
     fn of(program: &str) -> Self {
@@ -201,7 +206,11 @@ impl Command {
             options.extend(value.iter().map(|value| format!("{option}={value}")));
         };
         add("--kubeconfig", &target.kubeconfig);
-        add("--context", &target.context);
+        if self.argv.first().is_some_and(|name| name == "helm") {
+            add("--kube-context", &target.context);
+        } else {
+            add("--context", &target.context);
+        }
         if self.is_ipamctl() {
             add("--api-group", &target.api_group);
             let name = self.argv.get(1).map_or("", String::as_str);

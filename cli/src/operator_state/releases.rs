@@ -7,11 +7,11 @@ use std::net::IpAddr;
 
 use chrono::{DateTime, TimeDelta};
 use futures::future::try_join_all;
-use ipam::Time;
+use ipam::{Clock as _, Time};
 use ipam_diagnosis::{Fate, Forecast, Health, IdleLeader, OperatorPresence, Overdue};
 use serde_json::Value;
 
-use super::ask;
+use super::{Reported, ask};
 use crate::snapshot::Loaded;
 
 /// Maximum number of leaks about which the leader is asked. Each takes a port-forward.
@@ -21,15 +21,16 @@ const OVERDUE_AFTER: TimeDelta = TimeDelta::minutes(10);
 /// A leader whose rate limit delays releases has its next pass within this time.
 const BUSY_WITHIN: TimeDelta = TimeDelta::seconds(5);
 
-fn time(value: &Value) -> Option<Time> {
-    Some(DateTime::parse_from_rfc3339(value.as_str()?).ok()?.to_utc())
+fn time(text: Option<&str>) -> Option<Time> {
+    Some(DateTime::parse_from_rfc3339(text?).ok()?.to_utc())
 }
 
 /// Returns the leader with this status, unless releases may be waiting for their turn. Those are
 /// long due as well if the mode has just become `enforce`.
-pub(super) fn idle_leader(pod: &str, port: u16, status: &Value) -> Option<IdleLeader> {
-    let last_pass = time(&status["lastPass"])?;
-    let is_idle = time(&status["nextDue"]).is_none_or(|next| next - last_pass > BUSY_WITHIN);
+pub(super) fn idle_leader(pod: &str, port: u16, status: &Reported) -> Option<IdleLeader> {
+    let last_pass = time(status.last_pass.as_deref())?;
+    let is_idle =
+        time(status.next_due.as_deref()).is_none_or(|next| next - last_pass > BUSY_WITHIN);
     is_idle.then(|| IdleLeader {
         pod: pod.into(),
         port,
@@ -44,6 +45,15 @@ pub(crate) fn with_overdue(
     operator: &OperatorPresence,
     forecast: &Forecast<'_>,
 ) -> OperatorPresence {
+    if let OperatorPresence::Several(all) = operator {
+        let now = loaded.clock().now();
+        let mut all = all.clone();
+        for one in all.values_mut() {
+            let own = Forecast::new(&loaded.cache, loaded.release_rules(), one, now);
+            *one = with_overdue(loaded, one, &own);
+        }
+        return OperatorPresence::Several(all);
+    }
     let (Some(cluster), Some(state)) = (&loaded.cluster, operator.state()) else {
         return operator.clone();
     };
@@ -78,7 +88,7 @@ fn sample(forecast: &Forecast<'_>) -> Vec<IpAddr> {
 /// Judges what the leader says about a leak at `/explain`.
 fn overdue(ip: IpAddr, answer: &Value, last_pass: Time) -> Option<Overdue> {
     let is_due = answer["state"] == "due" && answer["notDeciding"].is_null();
-    let delay = last_pass - time(&answer["due"])?;
+    let delay = last_pass - time(answer["due"].as_str())?;
     (is_due && delay >= OVERDUE_AFTER).then_some(Overdue {
         ip,
         minutes: delay.num_minutes(),
@@ -101,14 +111,19 @@ mod tests {
             (json!("2026-01-01T12:00:05Z"), false),
         ] {
             let status = json!({"lastPass": LAST_PASS, "nextDue": next_due});
-            assert_eq!(idle_leader("p", 1, &status).is_some(), is_idle, "{status}");
+            let status = Reported::decode(&status).expect("a status");
+            assert_eq!(
+                idle_leader("p", 1, &status).is_some(),
+                is_idle,
+                "{status:?}"
+            );
         }
-        assert_eq!(idle_leader("p", 1, &json!({"lastPass": null})), None);
+        assert_eq!(idle_leader("p", 1, &Reported::default()), None);
     }
 
     #[test]
     fn only_a_leak_that_nothing_has_held_back_for_ten_minutes_is_overdue() {
-        let last_pass = time(&json!(LAST_PASS)).expect("a time");
+        let last_pass = time(Some(LAST_PASS)).expect("a time");
         let early = "2026-01-01T11:50:00Z";
         for (answer, want) in [
             (json!({"state": "due", "due": early}), Some(10)),

@@ -126,7 +126,7 @@ fn the_leader_knows_better_than_the_configuration() {
     let status = json!({"mode": "enforce", "paused": true, "unready": null,
         "conditions": [condition("Synced", "AsExpected"), condition("BrakeEngaged", "NotGood")],
         "brake": {"state": "Engaged", "due": 155, "total": 160, "window": 2}});
-    add_status(&mut state, &status);
+    add_status(&mut state, &Reported::decode(&status).expect("a status"));
     assert!(state.enforces && state.paused);
     assert_eq!(state.health, Health::Working);
     let names = Vec::from_iter(state.conditions.iter().map(|c| c.name.as_str()));
@@ -138,7 +138,8 @@ fn the_leader_knows_better_than_the_configuration() {
     );
 
     let forbidden = [condition("WritesPermitted", "NotGood")];
-    add_status(&mut state, &json!({"mode": "", "conditions": forbidden}));
+    let status = json!({"mode": "", "conditions": forbidden});
+    add_status(&mut state, &Reported::decode(&status).expect("a status"));
     assert!(state.enforces, "the leader has not made a pass");
     assert!(matches!(state.health, Health::Stopped(_)), "{state:?}");
 }
@@ -155,4 +156,13 @@ fn a_dump_shows_no_operator_unless_its_configuration_is_given() {
     assert!(!state.enforces && matches!(state.health, Health::Unverified(_)));
     let why = r#"its configuration is invalid: mode is "dry""#;
     assert_eq!(given("mode: dry"), OperatorPresence::Unknown(why.into()));
+}
+
+#[test]
+fn a_status_is_limited_and_must_have_its_form() {
+    let answer = json!({"note": "ü".repeat(9000), "conditions": vec![json!({}); 900]});
+    let status = Reported::decode(&answer).expect("a status");
+    assert_eq!(status.bad_conditions().count(), 40);
+    assert_eq!(status.note, Some("ü".repeat(2000) + "…"));
+    assert!(Reported::decode(&json!({"leader": "yes"})).is_err());
 }

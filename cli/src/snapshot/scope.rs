@@ -82,7 +82,10 @@ impl Loaded {
         let installed = self.installed.clone();
         let installed = installed.unwrap_or_else(|| cluster.wait(find_operators(cluster)));
         let mut operators = installed.installations.iter();
-        operators.find_map(|operator| operator.values.assigned_by())
+        let stated = operators.next()?.values.assigned_by()?;
+        // No installation speaks for another.
+        let agree = operators.all(|other| other.values.assigned_by() == Some(stated));
+        agree.then_some(stated)
     }
 
     /// Returns what else shows who assigns the addresses. The first call reads it, unless the

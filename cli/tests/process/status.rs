@@ -1,5 +1,7 @@
 //! Tests the verdict of `status`, with the admin port of a real operator on a cluster in memory.
 
+mod installations;
+
 use std::collections::VecDeque;
 
 use ipam_operator::clocks::{Now, RealClocks};
@@ -65,9 +67,10 @@ async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone
     ] {
         let (text, code) = status_after(&script).await;
         assert!(text.starts_with("IPAM is not healthy"), "{text}");
-        for part in [pod, remedy, "ipamctl doctor"] {
+        for part in [pod, "ipamctl doctor"] {
             assert!(text.contains(part), "no {part}: {text}");
         }
+        assert!(!text.contains(remedy), "no step comes from a port: {text}");
         assert!(!text.contains("All conditions are normal"), "{text}");
         assert_eq!(code, Some(0), "it is about the operator");
     }

@@ -22,6 +22,8 @@ use crate::store::KubeStore;
 
 /// Time after which an admin port counts as not responding.
 const LIMIT: Duration = Duration::from_secs(10);
+/// Size of the largest response that is read. Anybody's pod can have the labels of the operator.
+const MAX_BYTES: u64 = 16 << 20;
 
 /// Why an admin port cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +38,8 @@ enum AdminError {
     Io(#[from] std::io::Error),
     #[error("no response within {} s", LIMIT.as_secs())]
     Timeout,
+    #[error("the response is larger than {} MiB", MAX_BYTES >> 20)]
+    TooLarge,
     #[error("the response is not HTTP")]
     NotHttp,
     #[error("HTTP status {0}")]
@@ -152,7 +156,13 @@ async fn get(
     let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
-    stream.read_to_end(&mut response).await?;
+    stream
+        .take(MAX_BYTES + 1)
+        .read_to_end(&mut response)
+        .await?;
+    if response.len() as u64 > MAX_BYTES {
+        return Err(AdminError::TooLarge);
+    }
     let text = String::from_utf8_lossy(&response);
     let (head, body) = text.split_once("\r\n\r\n").ok_or(AdminError::NotHttp)?;
     let status = head.split_whitespace().nth(1).unwrap_or_default();
@@ -210,6 +220,13 @@ mod tests {
         assert_eq!(read, Err("the API server refused: no".into()));
         let path = "GET /api/v1/namespaces/ipam/pods/operator-0/portforward?";
         assert!(requests[0].0.starts_with(path), "{requests:?}");
+    }
+
+    #[tokio::test]
+    async fn an_endless_response_is_refused() {
+        let endless = tokio::io::join(tokio::io::repeat(b' '), tokio::io::sink());
+        let error = get(endless, "/status").await.expect_err("refused");
+        assert_eq!(error.to_string(), "the response is larger than 16 MiB");
     }
 
     #[tokio::test]

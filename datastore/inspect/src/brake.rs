@@ -7,7 +7,7 @@ use chrono::{DateTime, SubsecRound as _, TimeDelta, Utc};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, Slot};
 use ipam_accounting::{Evidence as _, Inventory, Time};
-use ipam_objects::text::{quoted, to_rfc3339};
+use ipam_objects::text::to_rfc3339;
 
 /// Threshold of the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -116,18 +116,18 @@ pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
     format!("brake: {{allow: {{upTo: {addresses}, until: \"{until}\"}}}}")
 }
 
-/// Returns the Helm command that makes this setting. A person must replace `CHART`; an empty
-/// `namespace` stands for that of the manual.
-pub fn allowance_command(addresses: u64, namespace: &str, now: DateTime<Utc>) -> String {
+/// The largest `brake.allow.upTo`.
+const MAX_ALLOWANCE: u64 = 1_000_000;
+
+/// How to read [`proposed_values`], as the end of a sentence that asks for a permit.
+pub const PROPOSAL: &str = "for an hour with these chart values, which have a margin of 5 %, at least 5, for further leaks";
+
+/// Returns the chart values that permit the `due` releases, as an argument of Helm's `--set`.
+pub fn proposed_values(due: u64, now: DateTime<Utc>) -> String {
+    let margin = due.div_ceil(20).max(5);
+    let up_to = due.saturating_add(margin).min(MAX_ALLOWANCE);
     let until = end_of_allowance(now);
-    let namespace = match namespace {
-        "" => "ipam-operator".into(),
-        name => quoted(name),
-    };
-    format!(
-        "helm upgrade ipam-operator CHART -n {namespace} --reuse-values --set \
-         config.brake.allow.upTo={addresses},config.brake.allow.until={until}"
-    )
+    format!("config.brake.allow.upTo={up_to},config.brake.allow.until={until}")
 }
 
 fn end_of_allowance(now: DateTime<Utc>) -> String {
@@ -171,6 +171,14 @@ mod tests {
                 released: 100,
             };
             assert_eq!(counted.trips(&Limit::default()), trips, "{due}");
+        }
+    }
+
+    #[test]
+    fn a_proposed_permit_has_a_margin_and_is_valid() {
+        for (due, up_to) in [(1, 6), (100, 105), (234, 246), (u64::MAX, 1_000_000)] {
+            let values = proposed_values(due, Time::UNIX_EPOCH);
+            assert!(values.contains(&format!("upTo={up_to},")), "{values}");
         }
     }
 

@@ -1,5 +1,6 @@
 //! Finds the installed operators, and reads their configuration files.
 
+mod helm;
 mod installation;
 mod state;
 mod values;
@@ -16,6 +17,7 @@ use ipam_client::store::KubeStore;
 use ipam_dump::config_file;
 use serde_json::Value;
 
+pub use self::helm::helm_release;
 use self::installation::Workload;
 pub use self::installation::{Installation, InstalledPod};
 pub use self::state::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
@@ -47,7 +49,7 @@ pub struct InstalledOperators {
     pub configs: InstalledConfigs,
     /// The Leases that they use if they elect a leader.
     pub leases: BTreeSet<LeaseName>,
-    /// The operators, sorted by their Leases.
+    /// The operators, sorted by their namespaces and Leases.
     pub installations: Vec<Installation>,
     /// Why a list of Deployments or pods has failed, so that an operator may be missing.
     pub failed_search: Option<String>,

@@ -13,6 +13,8 @@ pub(super) struct Outlook<'a> {
     forecast: Forecast<'a>,
     /// The grace periods of the operator, or else those of the options.
     limits: GracePeriods,
+    /// If several namespaces have an operator, the future under each of them.
+    by_namespace: Vec<(&'a str, Self)>,
 }
 
 /// The future of one leak.
@@ -31,7 +33,14 @@ impl<'a> Outlook<'a> {
         given: GracePeriods,
         now: Time,
     ) -> Self {
+        let mut by_namespace = Vec::new();
+        if let OperatorPresence::Several(all) = operator {
+            for (namespace, one) in all {
+                by_namespace.push((namespace.as_str(), Self::new(loaded, one, given, now)));
+            }
+        }
         Self {
+            by_namespace,
             forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
                 .with_calico(&loaded.cache, loaded.dump.settings, now)
                 .with_invalid_config(loaded.has_invalid_config()),
@@ -52,7 +61,7 @@ impl<'a> Outlook<'a> {
                 steps: Vec::new(),
             });
         }
-        let release = match (leak.fate, self.time_of_release(wait)) {
+        let mut release = match (leak.fate, self.time_of_release(wait)) {
             (fate, _) if leak.is_released_despite_hold => {
                 format!("by Calico's own controller, although {}", fate.reason())
             }
@@ -69,6 +78,12 @@ impl<'a> Outlook<'a> {
             }
             (fate, _) => format!("not automatically: {}", fate.reason()),
         };
+        for (namespace, outlook) in &self.by_namespace {
+            release += &format!(
+                "; according to namespace {namespace}, {}",
+                outlook.of(at, wait)?.release
+            );
+        }
         Some(Prospect {
             release,
             fate: leak.fate,

@@ -1,7 +1,7 @@
 //! Banners above the content of a page: how to read the page, and what needs attention.
 
 use ipam_diagnosis::Condition;
-use ipam_inspect::brake::allowance_command;
+use ipam_inspect::brake::{PROPOSAL, proposed_values};
 use ipam_metrics::RUNBOOKS;
 use ipam_objects::text::quoted;
 use maud::{Markup, html};
@@ -58,8 +58,8 @@ fn brake(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
         @if let Some(state) = state { ul { @for ((pool, reason), n) in state.braked() { li {
             (n) " in pool " (pool) ": " (reason) } } } }
         "Examine some of the " a href="/leaks" { "leaks" } ". If their release is correct, permit "
-        "it for an hour, with the installed version of the chart as CHART (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
-        @if let Some((due, now)) = due.zip(now) { pre { (allowance_command(due, &report.namespace, now)) } }
+        "it " (PROPOSAL) " (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
+        @if let Some((due, now)) = due.zip(now) { pre { (proposed_values(due, now)) } }
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
             "Note: this is a Canal cluster.",
             "port-forward pod/ipam-0 8080",
             "#ipamreleasesbraked",
-            "--set config.brake.allow.upTo=7,config.brake.allow.until=1970-01-01T01:00:00Z",
+            "<pre>config.brake.allow.upTo=12,config.brake.allow.until=1970-01-01T01:00:00Z",
         ] {
             assert!(html.contains(part), "{part}: {html}");
         }

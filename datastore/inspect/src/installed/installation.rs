@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::{ConfiguredValues, InstalledConfigs, Instance, items, text};
 use crate::remembered::LeaseName;
 
-/// The Deployment and the pods that use one Lease.
+/// The Deployment and the pods of one namespace that use one Lease.
 #[derive(Clone, Debug)]
 pub struct Installation {
     /// Namespace of its pods.
@@ -77,15 +77,17 @@ impl Workload {
 }
 
 impl Installation {
-    /// Groups containers by their Lease. The first of each group gives the configuration.
+    /// Groups containers by their namespace and Lease. The first of each group gives the
+    /// configuration, and a pod of any namespace can name any Lease.
     pub(super) fn all(instances: Vec<Instance>, configs: &InstalledConfigs) -> Vec<Self> {
-        let mut by_lease = BTreeMap::new();
+        let mut groups = BTreeMap::new();
         for instance in instances {
             let file = file_of(&instance, configs);
             let unread_file = file.as_ref().err().cloned();
             let values = ConfiguredValues::new(instance.container, file.unwrap_or_default());
             let lease = values.lease(&instance.namespace);
-            let installation = by_lease.entry(lease.clone()).or_insert(Self {
+            let key = (instance.namespace.clone(), lease.clone());
+            let installation = groups.entry(key).or_insert(Self {
                 namespace: instance.namespace,
                 lease,
                 values,
@@ -96,7 +98,7 @@ impl Installation {
             });
             installation.add(instance.workload);
         }
-        by_lease.into_values().collect()
+        groups.into_values().collect()
     }
 
     fn add(&mut self, workload: Workload) {

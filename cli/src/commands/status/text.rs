@@ -1,0 +1,211 @@
+//! The state of the replicas as text. Every command in it is built here, and none comes from a port.
+
+use ipam::{Clock as _, SystemClock};
+use ipam_accounting::plural::quantity;
+use ipam_diagnosis::{Area, ClusterVerdict, Command, Step, Target};
+use ipam_inspect::brake::{Counted, PROPOSAL, proposed_values};
+
+use super::Replica;
+use crate::operator_state::Reported;
+use crate::output::{Screen, TextTable, text as column};
+use crate::steps::{problem_text, steps_text};
+
+const NO_POD_RUNS: &str = "No pod of the operator runs, so it releases no address.";
+
+/// Text if all replicas are standbys.
+const NO_LEADER: &str = "No replica is the leader, so no address is released.";
+
+const SEVERAL: &str = "Several namespaces have pods with the labels of the operator, which anybody \
+                       can give to a pod. Each part below is what those pods say themselves.";
+
+/// Formats the replicas of each namespace on their own, so that none can speak for another.
+pub(super) fn all(namespaces: &[&[Replica]], target: &Target, screen: &Screen) -> String {
+    let part = |replicas: &[Replica]| {
+        let verdict = verdict(replicas, target, screen);
+        format!("{verdict}\n{}", states(replicas, target, screen))
+    };
+    if let [only] = namespaces {
+        return part(only);
+    }
+    let mut text = screen.fold(SEVERAL, 0);
+    for replicas in namespaces {
+        let namespace = replicas[0].namespace().unwrap_or_default();
+        text += "\n";
+        text += &screen.fold(&format!("Namespace {namespace}:"), 0);
+        text += &part(replicas);
+    }
+    text
+}
+
+/// Formats the verdict of the leader on the cluster, with the worst problem.
+fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
+    let doctor = Command::ipamctl("doctor").line(target);
+    if let Some(first) = replicas.first()
+        && let Some((namespace, name)) = first.replica.split_once('/')
+        && replicas.iter().all(Replica::is_not_running)
+    {
+        let describe = Command::kubectl("describe pod -n").value(namespace);
+        let steps = [
+            Step::run(
+                "see whether its pods wait for an address",
+                Command::ipamctl("doctor"),
+            ),
+            Step::run(
+                "for any other cause, read the events of a pod",
+                describe.value(name),
+            ),
+        ];
+        return screen.fold(NO_POD_RUNS, 0) + &steps_text(&steps, target, 0, screen);
+    }
+    let mut leaders = replicas.iter().filter(|replica| replica.is_leader());
+    let Some(diagnosis) = leaders.find_map(|leader| leader.reported.as_ref()?.diagnosis.as_ref())
+    else {
+        return format!("For a verdict on pools and pods, run `{doctor}`.\n");
+    };
+    let mut text = screen.fold(&diagnosis.headline(), 0);
+    // The problems of the operator follow below the table.
+    let mut problems = diagnosis.problems.iter();
+    if let Some(worst) = problems.find(|p| p.needs_person && p.area != Area::Operator) {
+        text += &problem_text("", worst, target, screen);
+    }
+    if diagnosis.verdict != ClusterVerdict::Healthy {
+        text += &format!("To check everything now and see what to do, run `{doctor}`.\n");
+    }
+    text
+}
+
+/// Formats the table of the replicas, and what there is to say about each.
+fn states(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
+    let mut table = TextTable::new([
+        column("REPLICA", 0),
+        column("ROLE", 0),
+        column("MODE", 1),
+        column("PHASE", 3),
+    ]);
+    let mut below = String::new();
+    for replica in replicas {
+        let name = &replica.replica;
+        let mut row =
+            |role: &str, mode| table.row([name.clone(), role.into(), mode, replica.phase.clone()]);
+        let Some(status) = &replica.reported else {
+            if replica.is_finished() {
+                row("finished", String::new());
+            } else {
+                row("unknown", String::new());
+                let error = replica.error.as_deref().unwrap_or_default();
+                below += &screen.fold(&format!("{name}: {error}"), 0);
+            }
+            continue;
+        };
+        let role = if status.leader { "leader" } else { "standby" };
+        let pause = if status.paused { " (paused)" } else { "" };
+        row(role, format!("{}{pause}", status.mode));
+        below.extend(
+            details(name, status)
+                .iter()
+                .map(|line| screen.fold(line, 0)),
+        );
+        if let Some(counted) = status.engaged() {
+            below += &permit(counted, replica, target, screen);
+        }
+    }
+    let mut unfinished = replicas.iter().filter(|replica| !replica.is_finished());
+    if unfinished.all(|replica| replica.error.is_none() && !replica.is_leader()) {
+        below += &screen.fold(NO_LEADER, 0);
+    }
+    format!("{}\n{below}", table.render(screen))
+}
+
+/// Describes the passes of the leader, and everything that is not normal.
+fn details(name: &str, status: &Reported) -> Vec<String> {
+    let mut lines = Vec::new();
+    if status.leader {
+        lines.push(passes(status));
+        if status.bad_conditions().next().is_none() {
+            lines.push(match status.diagnosis.as_ref().map(|found| found.verdict) {
+                Some(ClusterVerdict::Unhealthy) => "The operator itself has no problem.".into(),
+                _ => "All conditions are normal.".into(),
+            });
+        }
+        lines.extend(status.note.iter().map(|note| format!("Note: {note}.")));
+    }
+    lines.extend(
+        status
+            .unready
+            .iter()
+            .map(|why| format!("{name}: not ready: {why}")),
+    );
+    for bad in status.bad_conditions() {
+        lines.push(format!(
+            "{name}: {} is {} since {}: {}",
+            bad.name, bad.status, bad.since, bad.message
+        ));
+    }
+    if status.leader
+        && let Some(caveat) = status.caveat()
+    {
+        lines.push(format!("{name}: note: {caveat}"));
+    }
+    lines
+}
+
+/// Describes the last pass of the leader, and when it is going to act.
+fn passes(status: &Reported) -> String {
+    let last = match &status.last_pass {
+        None => "The leader has not finished a pass yet.".into(),
+        Some(last) => format!("The leader finished its last pass at {last}."),
+    };
+    let next = match &status.next_due {
+        _ if status.is_audit_mode() => "In audit mode, it releases nothing.".into(),
+        None => "No action is due.".into(),
+        Some(next) => format!("The next action is due at {next}."),
+    };
+    format!("{last} {next}")
+}
+
+/// Describes the engaged circuit breaker, and how to permit the releases.
+fn permit(counted: Counted, replica: &Replica, target: &Target, screen: &Screen) -> String {
+    let due = counted.due;
+    let total = quantity(counted.total, "address", "addresses");
+    let earlier = match counted.released {
+        0 => String::new(),
+        released => format!(", after {released} within its window"),
+    };
+    let question = format!(
+        "The circuit breaker holds back the release of {due} of {total}{earlier}. If the releases \
+         are correct, permit them {PROPOSAL}:"
+    );
+    let values = proposed_values(due, SystemClock.now());
+    let mut text = format!("{}  {values}\n", screen.fold(&question, 0));
+    if let (Some(release), Some(namespace)) = (&replica.helm_release, replica.namespace()) {
+        let upgrade = Command::helm("upgrade")
+            .value(release)
+            .words("CHART -n")
+            .value(namespace)
+            .words("--reuse-values --set")
+            .value(values);
+        let how = "If this Helm release is yours, run this with its version of the chart as CHART:";
+        text += &format!("{}  {}\n", screen.fold(how, 0), upgrade.line(target));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_missing_leader_is_reported_only_if_all_replicas_are_known() {
+        let standby = || Replica::new("a".into(), String::new(), Ok(json!({"leader": false})));
+        let unknown = || Replica::new("b".into(), String::new(), Err("refused".into()));
+        let shown = |replicas: &[Replica]| states(replicas, &Target::default(), &Screen::default());
+        assert!(shown(&[standby(), standby()]).contains(NO_LEADER));
+        let text = shown(&[standby(), unknown()]);
+        assert!(
+            !text.contains(NO_LEADER) && text.contains("b: refused"),
+            "{text}"
+        );
+    }
+}
