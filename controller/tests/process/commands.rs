@@ -7,6 +7,7 @@
 //! starts the operator on the forwarded port, `kubectl exec` runs the command here, and
 //! `kubectl logs` only looks up the Deployment.
 
+mod emergencies;
 mod incidents;
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -138,6 +139,8 @@ impl Shell {
              if [[ $1 == run && \" $* \" != *' --fast-forward '* && ${!#} != --fast-forward ]]; then exec timeout -s INT --preserve-status 5 $program \"$@\" --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0; fi\n\
              exec $program \"$@\"",
         );
+        let values = "image: {registry: images.invalid, tag: any}";
+        std::fs::write(shell.folder.path().join("values.yaml"), values).expect("written");
         // `tests/run` cannot run inside itself; `readme.rs` tests how it is called.
         std::fs::create_dir(shell.folder.path().join("tests")).expect("made");
         shell.script("../tests/run", "");
@@ -204,6 +207,15 @@ impl Shell {
             .expect("bash runs")
     }
 
+    /// Runs an operator until it has created its Lease.
+    fn leave_a_lease(&self, namespace: &str) {
+        let script = format!(
+            "ipam-operator run --mode audit --lease-namespace {namespace} --listen 127.0.0.1:0 --admin-listen '' &
+            kubectl -n {namespace} wait --for=create lease/ipam-operator --timeout=100s"
+        );
+        self.run_ok(Path::new("Lease"), &script);
+    }
+
     fn run_ok(&self, page: &Path, script: &str) {
         let done = self.run(script);
         let output = String::from_utf8_lossy(&done.stdout).into_owned()
@@ -259,6 +271,8 @@ async fn documented_commands_succeed() {
     let shell = Shell::new(&plane);
     let count = tokio::task::spawn_blocking(move || {
         let mut count = (0, 0);
+        shell.run_ok(&repo("README.md"), INSTALL);
+        shell.leave_a_lease("ipam-operator");
         for page in pages() {
             let blocks = blocks(&std::fs::read_to_string(&page).expect("found"));
             let any = |text: &str| blocks.iter().any(|block| block.contains(text));
@@ -272,12 +286,12 @@ async fn documented_commands_succeed() {
                 shell.run_ok(&page, block);
                 count.0 += 1;
             }
+            if any("| kubectl apply ") {
+                // Helm would conflict with kubectl over the fields.
+                shell.run_ok(&page, UNINSTALL);
+            }
         }
         shell.run_ok(&repo("README.md"), INSTALL);
-        // The command leaves its Lease behind.
-        let lease = "timeout -s INT --preserve-status 5 ipam-operator run --mode audit \
-                     --lease-namespace ipam-operator --listen 127.0.0.1:0 --admin-listen ''";
-        shell.run_ok(&repo("README.md"), lease);
         // The inline commands of these pages lock and split; the tests of `ipamctl` parse them.
         let is_parsed = |page: &Path| page.ends_with("ipamctl.md") || page.ends_with("commands.md");
         for page in pages().into_iter().filter(|page| !is_parsed(page)) {

@@ -10,7 +10,7 @@ use ipam_objects::ApiGroup;
 
 use super::{SET_VALUE, Shell, blocks, repo, start_cluster};
 
-const OPERATIONS: &str = "docs/operations.md";
+pub(super) const OPERATIONS: &str = "docs/operations.md";
 const RUNBOOKS: &str = "docs/runbooks.md";
 
 /// An address of the example whose pod does not exist.
@@ -19,7 +19,7 @@ const LEAKED: &str = "10.48.7.10";
 const IN_USE: &str = "10.48.46.128";
 
 /// Returns the shell code blocks below a heading of the second level.
-fn blocks_below(page: &str, heading: &str) -> Vec<String> {
+pub(super) fn blocks_below(page: &str, heading: &str) -> Vec<String> {
     let text = std::fs::read_to_string(repo(page)).expect("found");
     let mut sections = text.split("\n## ");
     let section = sections.find(|section| section.lines().next() == Some(heading));
@@ -33,7 +33,7 @@ pub(super) fn set_value_script() -> String {
 }
 
 /// Runs a script that must succeed, and returns its standard output.
-fn output(shell: &Shell, script: &str) -> String {
+pub(super) fn output(shell: &Shell, script: &str) -> String {
     let done = shell.run(script);
     let errors = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{script}\n{errors}");

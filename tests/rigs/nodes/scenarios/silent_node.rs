@@ -132,7 +132,9 @@ pub async fn leader_stops(cluster: &Cluster) {
     cluster.expect(leader.is_empty(), "the stopped operator has the Lease");
 
     cluster.nodes[1].start_kubelet();
-    let start = block("docs/operations.md", &format!("{OPERATOR} --replicas=2"));
+    let start = ["set_chart_value()", "--replicas=2"]
+        .map(|text| block("docs/operations.md", text))
+        .join("\n");
     cluster.terminal.run(&start).await;
     cluster.until_released(&second).await;
     cluster.until_no_leak_is_left(&web).await;
