@@ -203,7 +203,7 @@ impl Panel {
                     "mode": if self.has_colors() { "dashed" } else { "off" } },
             }),
             Look::States => json!({ "fillOpacity": 70, "lineWidth": 0 }),
-            Look::Table => json!({ "align": "auto" }),
+            Look::Table => json!({ "align": "auto", "inspect": false }),
             Look::Stat => json!({}),
         };
         let color = if self.look == Look::Stat || self.has_colors() {
@@ -259,18 +259,22 @@ impl Panel {
             Look::Stat => {
                 json!({ "reduceOptions": { "calcs": ["lastNotNull"] },
                     "colorMode": if self.has_colors() { "value" } else { "none" },
-                    "textMode": "auto" })
+                    "textMode": "auto", "graphMode": "none", "justifyMode": "auto",
+                    "orientation": "auto", "wideLayout": true,
+                    "showPercentChange": false, "percentChangeColorMode": "standard" })
             }
             Look::Lines | Look::Stacked => {
-                json!({ "legend": { "displayMode": "table", "placement": "bottom",
+                json!({ "legend": { "showLegend": true, "displayMode": "table", "placement": "bottom",
                     "calcs": ["lastNotNull", "max"] }, "tooltip": { "mode": "multi",
                     "sort": "desc" } })
             }
             Look::States => {
-                json!({ "mergeValues": true, "showValue": "never",
-                    "legend": { "displayMode": "list", "placement": "bottom" } })
+                json!({ "mergeValues": true, "showValue": "never", "rowHeight": 0.9,
+                    "tooltip": { "mode": "single", "sort": "none" },
+                    "legend": { "showLegend": true, "displayMode": "list", "placement": "bottom",
+                        "calcs": [] } })
             }
-            Look::Table => json!({ "cellHeight": "sm", "showHeader": true }),
+            Look::Table => json!({ "cellHeight": "sm", "showHeader": true, "frameIndex": 0 }),
         }
     }
 
@@ -373,6 +377,7 @@ impl Dashboard {
                     "orange"),
             ] },
             "links": [{ "type": "dashboards", "title": "IPAM", "tags": ["ipam"],
+                "icon": "external link", "tooltip": "",
                 "asDropdown": false, "includeVars": true, "keepTime": true, "targetBlank": false }],
             "panels": panels,
         })

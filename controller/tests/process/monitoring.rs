@@ -1,6 +1,9 @@
 //! Tests the alerts and dashboards of the chart: they are generated from `monitoring/src`,
 //! and checked and run by promtool.
 
+mod incident;
+mod prometheus;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
