@@ -171,6 +171,16 @@ fn an_adoption_keeps_the_invariants() {
     );
 }
 
+/// Returns the seed in which the operations compete for the last address. Triples take minutes, so
+/// only `tests/long/explorer` adds the further seeds.
+fn seeds_of_triples(further: &[Seed]) -> Vec<Seed> {
+    let mut seeds = vec![Seed::Last];
+    if std::env::var_os("EXPLORER_ALL_SEEDS").is_some() {
+        seeds.extend(further);
+    }
+    seeds
+}
+
 /// Explores three concurrent operations without faults. All of them write the same block.
 #[test]
 fn every_triple_keeps_the_invariants() {
@@ -183,7 +193,7 @@ fn every_triple_keeps_the_invariants() {
     report(
         "triples",
         &triples,
-        &[Seed::Used, Seed::Last, Seed::Orphan],
+        &seeds_of_triples(&[Seed::Used, Seed::Orphan]),
         FaultLimit::None,
     );
     report(
@@ -215,7 +225,7 @@ fn two_concurrent_operators_keep_the_invariants() {
     report(
         "pairs of operators with a third",
         &groups,
-        &[Seed::Used, Seed::Last],
+        &seeds_of_triples(&[Seed::Used]),
         FaultLimit::None,
     );
 }
