@@ -10,7 +10,7 @@
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
 // compiled, with those earlier checks that it lacks.
 #[rustfmt::skip]
-#[path = "releases/8cd50bc/api.rs"]
+#[path = "releases/7c01091/api.rs"]
 mod api;
 #[rustfmt::skip]
 mod earlier_api;
@@ -34,3 +34,4 @@ release!(release_251a9ad, paths, "releases/251a9ad");
 release!(release_0d8f45f, paths, "releases/0d8f45f");
 release!(release_6dc34e5, "releases/6dc34e5");
 release!(release_8cd50bc, "releases/8cd50bc");
+release!(release_7c01091, "releases/7c01091");
