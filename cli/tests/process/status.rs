@@ -61,13 +61,13 @@ async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone
 
     let hanging = format!("{FULL}pod ns/late on a created 5m");
     let conflict = format!("{roomy}pod ns/twin on a ips 10.0.0.0");
-    for (script, pod, remedy) in [
+    for (script, affected, remedy) in [
         (hanging, "ns/late", "ipamctl simulate --add-pool"),
-        (conflict, "ns/twin", "kubectl delete pod"),
+        (conflict, "10.0.0.0", "kubectl delete pod"),
     ] {
         let (text, code) = status_after(&script).await;
         assert!(text.starts_with("IPAM is not healthy"), "{text}");
-        for part in [pod, "ipamctl doctor"] {
+        for part in [affected, "ipamctl doctor"] {
             assert!(text.contains(part), "no {part}: {text}");
         }
         assert!(!text.contains(remedy), "no step comes from a port: {text}");

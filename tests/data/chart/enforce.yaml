@@ -6,10 +6,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
@@ -21,10 +21,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
@@ -45,10 +45,10 @@ kind: ClusterRole
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
@@ -90,10 +90,10 @@ kind: ClusterRoleBinding
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -112,10 +112,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -134,10 +134,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -156,10 +156,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
@@ -181,10 +181,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 1
@@ -198,10 +198,10 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: ipam-operator
+        app.kubernetes.io/version: 0.1.3
         helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 8ab62b01ccc3f04a9a83a1a14e513eec65029dc956f7622fcd254c653c3c7c77

@@ -6,10 +6,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   maxUnavailable: 1
@@ -27,10 +27,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
@@ -42,10 +42,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
@@ -66,10 +66,10 @@ kind: ClusterRole
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
@@ -111,10 +111,10 @@ kind: ClusterRoleBinding
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -133,10 +133,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -155,10 +155,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -177,10 +177,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
@@ -202,10 +202,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 2
@@ -222,10 +222,10 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: ipam-operator
+        app.kubernetes.io/version: 0.1.3
         helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 08eec5883e4103c8d39ecaa420592c3f654c7c6d1d1d5012a6dee283073c1a6a

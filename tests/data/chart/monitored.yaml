@@ -6,10 +6,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   podSelector:
@@ -38,10 +38,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   maxUnavailable: 1
@@ -59,10 +59,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
@@ -74,10 +74,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
@@ -100,10 +100,10 @@ kind: ClusterRole
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
@@ -145,10 +145,10 @@ kind: ClusterRoleBinding
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -167,10 +167,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -189,10 +189,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -211,10 +211,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
@@ -239,10 +239,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 2
@@ -259,10 +259,10 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: ipam-operator
+        app.kubernetes.io/version: 0.1.3
         helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 71371f9bf8cbcc522bc49b4db33c310d3aa03d19299da0844dfdbdfdf5ae4afa
@@ -399,10 +399,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   namespaceSelector:

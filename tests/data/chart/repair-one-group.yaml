@@ -6,10 +6,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   maxUnavailable: 1
@@ -27,10 +27,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 automountServiceAccountToken: true
 
@@ -42,10 +42,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 data:
   config.yaml: |
@@ -69,10 +69,10 @@ kind: ClusterRole
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [""]
@@ -114,10 +114,10 @@ kind: ClusterRoleBinding
 metadata:
   name: ipam-operator
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -136,10 +136,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -158,10 +158,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -180,10 +180,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
@@ -205,10 +205,10 @@ metadata:
   name: ipam-operator
   namespace: ops
   labels:
-    app.kubernetes.io/name: ipam-operator
     app.kubernetes.io/instance: ipam-operator
-    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: ipam-operator
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: ipam-operator-0.1.3
 spec:
   replicas: 2
@@ -225,10 +225,10 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: ipam-operator
         app.kubernetes.io/instance: ipam-operator
-        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: ipam-operator
+        app.kubernetes.io/version: 0.1.3
         helm.sh/chart: ipam-operator-0.1.3
       annotations:
         checksum/config: 74d46337e14c8a74df2df4e8c36da6ee92473d4f5db647b4422a3258606cf230

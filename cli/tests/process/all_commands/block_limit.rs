@@ -30,7 +30,8 @@ fn two_pools(red: Value, blue: Value) -> Cluster {
 /// Returns how many nodes the operator sees at the limit.
 fn at_limit(cluster: &Cluster) -> usize {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": cluster.0});
-    let session = load(&[&list.to_string()]).expect("loads");
+    let mut session = load(&[&list.to_string()]).expect("loads");
+    session.fast_forward(ipam_tests::lab::start());
     let view = &session.operator.view;
     let store = &session.dump.store;
     let config = store.rows::<ConfigKind>().remove(0).value;
