@@ -8,6 +8,9 @@ use serde_json::{Map, Value, json};
 use super::{FieldError, Fields, V3_METADATA, Wire, WireObject};
 use crate::group::ApiGroup;
 
+/// The uses of a pool that names none.
+const DEFAULT_USES: [&str; 2] = ["Workload", "Tunnel"];
+
 /// Returns the strings of a list and leaves the list in the object.
 fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, FieldError> {
     let Some(value) = fields.peek(name) else {
@@ -57,7 +60,7 @@ impl Wire for PoolKind {
             .map_err(|_| spec.error("blockSize", format!("{size} is out of range")))?;
         let mut allowed_uses = texts(&spec, "allowedUses")?;
         if allowed_uses.is_empty() {
-            allowed_uses = vec!["Workload".into(), "Tunnel".into()];
+            allowed_uses = DEFAULT_USES.map(String::from).into();
         }
         let pool = Pool {
             cidr,
@@ -88,6 +91,22 @@ impl Wire for PoolKind {
         spec.insert("cidr".into(), cidr.into());
         spec.insert("blockSize".into(), pool.block_size.into());
         spec.insert("disabled".into(), pool.disabled.into());
+        let mode = if pool.manual { "Manual" } else { "Automatic" };
+        for (field, value, default) in [
+            ("nodeSelector", json!(pool.node_selector), json!("all()")),
+            (
+                "namespaceSelector",
+                json!(pool.namespace_selector),
+                json!(""),
+            ),
+            ("allowedUses", json!(pool.allowed_uses), json!(DEFAULT_USES)),
+            ("assignmentMode", json!(mode), json!("Automatic")),
+        ] {
+            // Older schemas lack some of these fields, and their servers refuse even the default.
+            if value != default || spec.contains_key(field) {
+                spec.insert(field.into(), value);
+            }
+        }
     }
 
     fn object_name(key: &String) -> String {
