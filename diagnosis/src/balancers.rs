@@ -12,7 +12,7 @@ use ipam_inspect::named_pools::cidrs_of_pools;
 
 use crate::placement::FAMILIES;
 use crate::room::{Key, Lack};
-use crate::trial::{Change, NewPool, Trial, allows};
+use crate::trial::{Change, NewPool, Trial};
 use crate::{Affected, Area, Facts, Gap, Problem, Severity, Step};
 
 const KIND: &str = "load-balancer-pool-full";
@@ -40,7 +40,7 @@ impl<'a> Balancers<'a> {
         };
         for family in FAMILIES {
             let mut pools = enabled(facts.pools, family);
-            pools.retain(|pool| allows(&pool.pool, Use::LoadBalancer));
+            pools.retain(|pool| pool.pool.allows(Use::LoadBalancer));
             let automatic = Vec::from_iter(pools.iter().filter(|pool| !pool.pool.manual));
             balancers.shortage_in(family, &automatic);
             for (name, service) in facts.cache.services().iter() {

@@ -109,8 +109,7 @@ pub(crate) fn first_unusable(
         match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
             None => return Some(Unusable::new(entry, "is not the CIDR of any pool")),
             Some((row, PoolState::Enabled)) => {
-                let uses = &row.value.allowed_uses;
-                serves_pods |= uses.iter().any(|name| name == Use::Workload.as_str());
+                serves_pods |= row.value.allows(Use::Workload);
             }
             Some((_, state)) => {
                 return Some(Unusable::new(entry, format!("is {}", state.as_str())));

@@ -45,7 +45,7 @@ pub(crate) use self::check::{Harm, Loser};
 pub(crate) use self::new_pool::NewPool;
 pub use self::new_pool::{default_pool, model_of};
 pub(crate) use self::steps::{
-    POOL_LIST, allows, check_reservation, edit_installation, edit_pool, serves_only_by_name,
+    POOL_LIST, check_reservation, edit_installation, edit_pool, serves_only_by_name,
 };
 use self::users::{Protection, Subject, User};
 use crate::{Command, Facts, Step};

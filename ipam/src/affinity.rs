@@ -49,6 +49,7 @@ pub enum AffinityRelease {
 
 /// Result of releasing the blocks of a host.
 #[derive(Clone, Debug, Default)]
+#[must_use = "each block has its own result: ask `complete` whether all were released"]
 pub struct HostRelease {
     /// Result for each block.
     pub blocks: Vec<(BlockCidr, Result<AffinityRelease, Error>)>,
@@ -253,6 +254,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Releases all blocks of a host that no longer exists, whether they are empty or not.
     ///
+    /// The host is a node. For the blocks of a virtual owner, such as that of load balancers, use
+    /// [`Self::release_block_affinity`].
+    ///
     /// # Errors
     /// See [`release_host`](Self::release_host).
     pub async fn remove_host(&self, host: &str) -> Result<HostRelease, Error> {
@@ -262,6 +266,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Releases every block and affinity of a host: those that its affinities name, in any state
     /// and with or without index labels, and those that name the host themselves. Continues after a
     /// failure and retries lost races.
+    ///
+    /// The host is a node. For the blocks of a virtual owner, such as that of load balancers, use
+    /// [`Self::release_block_affinity`].
     ///
     /// # Errors
     /// Returns an error if the host name is invalid, or if the configuration, affinities or blocks

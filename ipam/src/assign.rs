@@ -3,6 +3,8 @@
 //! # Special cases
 //!
 //! * A pool with an invalid CIDR is skipped, and the reason is reported.
+//! * A host fills its blocks in the order of their addresses. Calico goes by their names.
+//! * Without any pool of a family, the error says that none has large enough blocks.
 //! * A block that reservations cover completely is not claimed.
 //! * If a pool no longer selects a node, an assignment gives up at most two of the node's blocks in
 //!   that pool, unless it has to list all blocks anyway. Each remaining block is released with its
@@ -14,8 +16,9 @@
 //! assignment creates no block that overlaps a block that it has listed, and lists the blocks again
 //! after every 32 new ones. Another client can still create an overlapping block in between.
 //!
-//! An assignment from an existing block does not search for overlapping blocks of other clients,
-//! because that needs a list of all blocks. Audits report them as `blocks-overlap`.
+//! Nothing is borrowed from a block that overlaps another. An assignment from one of the host's own
+//! blocks does not search for overlapping ones, because that needs a list of all blocks. Audits
+//! report them as `blocks-overlap`.
 
 mod family;
 mod ip;

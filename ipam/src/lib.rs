@@ -43,6 +43,12 @@
 //! * **Unknown outcomes.** After an error of the class [`ErrorClass::UnknownOutcome`], the write
 //!   may or may not have taken effect, and is neither retried nor undone. Read the state again, and
 //!   treat the address as allocated until then.
+//! * **`Ok` is not always success.** [`Ipam::release_ips`], [`Ipam::release_host`] and
+//!   [`Ipam::remove_host`] have a result for each address or block, and all of them may have failed.
+//! * **Messages.** An error displays only its outermost part; [`error::chain`] adds the causes.
+//!   Queries that only the store can fail return [`StoreError`], which `?` converts to [`Error`].
+//! * **The lock.** No call looks at `datastoreReady`. Like Calico's, a CNI plugin must read
+//!   [`model::ClusterInfo`] first, and refuse while the datastore is locked.
 //! * **Conflicts.** If another client changed the object first, the library reads it again and
 //!   retries at once, up to 100 times.
 //! * **No deadlines.** Cancel a call by dropping its future, which is as safe as a crash.

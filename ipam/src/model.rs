@@ -95,6 +95,15 @@ pub struct Pool {
     pub allocatable: Allocatable,
 }
 
+impl Pool {
+    /// Returns whether the pool has addresses for a [`Use`](crate::Use), or for a use of this name.
+    pub fn allows(&self, intended_use: impl AsRef<str>) -> bool {
+        self.allowed_uses
+            .iter()
+            .any(|name| name == intended_use.as_ref())
+    }
+}
+
 /// The part of a node that the library reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Node {
@@ -148,6 +157,14 @@ impl Config {
     /// Returns the cooldown of released addresses.
     pub fn cooldown(&self) -> TimeDelta {
         TimeDelta::seconds(self.cooldown_seconds.into())
+    }
+
+    /// Returns the number of blocks from which a node claims no further one.
+    pub fn block_limit(&self) -> u32 {
+        match self.max_blocks_per_host {
+            0 => crate::assign::DEFAULT_MAX_BLOCKS,
+            limit => limit,
+        }
     }
 
     /// Checks the value ranges and the combinations of fields.

@@ -205,6 +205,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Returns the handle whose count stays too high and the reason, if there is one. Index repair
     /// corrects the count later.
     ///
+    /// `max_per_handle` limits the addresses of the new handle; `None` and 0 set no limit.
+    ///
     /// # Errors
     /// See [`Error`].
     pub async fn move_ip_to_handle(
@@ -236,6 +238,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             None => None,
         };
         let mut counted = Counted::default();
+        let max_per_handle = max_per_handle.filter(|max| *max > 0);
         self.increment_handle(handle, cidr, 1, max_per_handle, &mut counted)
             .await
             .map_err(|e| Error::from_count_error(handle, e))?;

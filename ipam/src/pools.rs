@@ -320,10 +320,6 @@ fn selects(
     }
 }
 
-fn allows(pool: &Enabled, intended_use: &str) -> bool {
-    pool.pool.allowed_uses.iter().any(|u| u == intended_use)
-}
-
 /// Returns why a request that names no pools passes over a pool; `None` if it selects the pool.
 fn why_passed_over(
     pool: &Enabled,
@@ -346,7 +342,7 @@ fn why_passed_over(
 pub(crate) fn is_only_unselected(pool: &Enabled, wanted: &PoolRequest<'_>) -> bool {
     let longest = longest_prefix(wanted.family, wanted.reserve);
     longest.is_ok_and(|longest| pool.pool.block_size <= longest)
-        && allows(pool, wanted.intended_use)
+        && pool.pool.allows(wanted.intended_use)
         && matches!(
             why_passed_over(pool, wanted),
             Ok(Some(NODE_NOT_SELECTED | NAMESPACE_NOT_SELECTED))
@@ -404,13 +400,16 @@ fn choose<'a>(
     if selected.is_empty() {
         return Err(PoolError::NoneForNode(wanted.host.into()));
     }
-    for pool in selected.iter().filter(|pool| !allows(pool, intended_use)) {
+    for pool in selected
+        .iter()
+        .filter(|pool| !pool.pool.allows(intended_use))
+    {
         reject(
             &pool.name,
             "its allowedUses do not include the intended use",
         );
     }
-    if !selected.iter().any(|pool| allows(pool, intended_use)) {
+    if !selected.iter().any(|pool| pool.pool.allows(intended_use)) {
         return Err(PoolError::NoQualifiedPool(format!(
             "no pools match the required use {intended_use}"
         )));
@@ -449,7 +448,9 @@ pub(crate) fn qualify_among(
     reject: &mut impl FnMut(&str, &'static str),
 ) -> Result<QualifiedPools, PoolError> {
     let selected = choose(enabled, wanted, reject)?;
-    let usable = selected.iter().filter(|p| allows(p, wanted.intended_use));
+    let usable = selected
+        .iter()
+        .filter(|p| p.pool.allows(wanted.intended_use));
     Ok(QualifiedPools {
         pools: usable.copied().cloned().collect(),
         selected: selected.into_iter().cloned().collect(),
@@ -474,7 +475,7 @@ pub fn qualify_borrowed<'a>(
 ) -> Result<Vec<&'a Enabled>, PoolError> {
     unreadable(all).for_each(|(name, why)| reject(&name, why));
     let mut pools = choose(enabled, wanted, &mut reject)?;
-    pools.retain(|pool| allows(pool, wanted.intended_use));
+    pools.retain(|pool| pool.pool.allows(wanted.intended_use));
     Ok(pools)
 }
 
@@ -492,7 +493,7 @@ pub fn pool_for_assign(
     let enabled = enabled(all, Family::of_ip(ip));
     let pool = pool_for(ip, &enabled).ok_or(PoolError::NotInPool(ip))?;
     if let Some(wanted) = intended_use
-        && !pool.pool.allowed_uses.iter().any(|u| u == wanted)
+        && !pool.pool.allows(wanted)
     {
         let allowed = pool.pool.allowed_uses.join(", ");
         return Err(PoolError::UseNotAllowed {

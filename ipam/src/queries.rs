@@ -49,7 +49,7 @@ pub struct PoolUtilization {
     pub name: Option<String>,
     /// CIDR of the pool; `None` if there is no pool, or if the pool or its CIDR cannot be decoded.
     pub cidr: Option<IpNet>,
-    /// Address counts of the pool.
+    /// Address counts of the pool. Without a pool, those of the blocks, with none available.
     pub counts: Counts,
     /// Blocks of the pool with their address counts.
     pub blocks: Vec<(BlockCidr, Counts)>,
@@ -200,11 +200,19 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             })
             .collect();
         if wanted.is_empty() {
+            let blocks = blocks_of(None);
+            let mut counts = Counts::default();
+            for (_, block) in &blocks {
+                counts.capacity += block.capacity;
+                counts.in_use += block.in_use;
+                counts.cooling += block.cooling;
+                counts.reserved += block.reserved;
+            }
             out.push(PoolUtilization {
                 name: None,
                 cidr: None,
-                counts: Counts::default(),
-                blocks: blocks_of(None),
+                counts,
+                blocks,
                 undecodable: undecodable_of(None),
                 unplaced,
             });

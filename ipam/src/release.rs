@@ -44,7 +44,7 @@ use crate::modify::{Change, ModifyError, RETRIES, modify_from};
 use crate::pools::expected_block;
 use crate::store::Datastore;
 use crate::store::{Freshness, Row, StoreError, Table, Uid};
-use crate::{Error, Ipam};
+use crate::{Error, Ipam, Time, TimeDelta};
 
 /// Result of a release for one address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +63,7 @@ pub enum Outcome {
 
 /// Result of a release of several addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use = "each address has its own outcome, and all of them may have failed"]
 pub struct ReleaseReport {
     /// Result for each address.
     pub outcomes: BTreeMap<IpAddr, Outcome>,
@@ -292,6 +293,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         block_result(cidr, &options, Err(ModifyError::TooManyRetries), rows)
     }
 
+    /// Frees the addresses whose cooldown is over, so that they precede those of a release in the
+    /// queue. Returns the time and the cooldown for that release. The time is rounded up, and so
+    /// must end no cooldown.
+    fn prepare_release(&self, block: &mut Block, config: &Config) -> (Time, Option<TimeDelta>) {
+        let now = self.clock.now();
+        let cooldown = self.frees_after(config);
+        block.collect(now, cooldown);
+        (round_up(now), cooldown.filter(TimeDelta::is_zero))
+    }
+
     /// Releases addresses in a copy of a block, and decides whether and how the copy is stored.
     fn decide_release(
         &self,
@@ -304,8 +315,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             return Ok(Change::Keep(Attempt::NoBlock));
         };
         let mut block = row.value.clone();
-        let now = self.clock.now();
-        let out = block.release(options, round_up(now), self.frees_after(config))?;
+        let (since, cooldown) = self.prepare_release(&mut block, config);
+        let out = block.release(options, since, cooldown)?;
         if out
             .results
             .iter()

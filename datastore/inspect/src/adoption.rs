@@ -42,7 +42,7 @@ pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
 pub use self::review::{FindingReview, Reviewed, review};
 pub use self::second_read::{confirm, plan};
 pub use self::survey::{
-    Survey, case_in_any_pool, case_of, case_of_finding, needs_rows, survey, survey_of,
+    Survey, case_in_any_pool, case_of, case_of_finding, needs_rows, pool_of, survey, survey_of,
 };
 pub use self::users::{Found, Users, Wanted};
 

@@ -3,21 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::model::{Config, PoolKind};
 use ipam::pools::{Enabled, Family, PoolRequest, QualifiedPools, deselects, enabled, qualify};
 use ipam::selector::Labels;
 use ipam::{BlockCidr, Row, Use};
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::NodeId;
-
-/// Returns the number of blocks from which a request claims no further one.
-pub fn block_limit(config: &Config) -> u32 {
-    match config.max_blocks_per_host {
-        0 => DEFAULT_MAX_BLOCKS,
-        limit => limit,
-    }
-}
 
 /// Returns the labels of one namespace for each set of pools that select some. If no namespace is
 /// known, one without labels stands in.
@@ -48,7 +39,7 @@ pub fn nodes_at_limit(
     config: &Config,
     family: Family,
 ) -> Vec<(NodeId, u64)> {
-    let limit = block_limit(config) as usize;
+    let limit = config.block_limit() as usize;
     let has_enough = |node: &NodeId| cache.owned_blocks(*node).count() >= limit;
     let candidates = Vec::from_iter(cache.live_nodes().filter(has_enough));
     if candidates.is_empty() {

@@ -17,7 +17,6 @@ use serde_json::Value;
 use crate::drain::DrainInput;
 use crate::placement::{FAMILIES, UnfitPool, find_pool};
 use crate::trial::Change;
-use crate::trial::allows;
 
 /// New values of annotations; `None` removes one.
 pub(super) type Edits = Vec<(&'static str, Option<String>)>;
@@ -80,7 +79,7 @@ impl Drained {
     }
 
     pub(super) fn allows(&self, purpose: Use) -> bool {
-        allows(&self.row.value, purpose)
+        self.row.value.allows(purpose)
     }
 
     /// Returns whether an entry of a list of pools is the name or the CIDR of this pool.

@@ -16,7 +16,7 @@ use super::residents::Moves;
 use crate::drain::DrainInput;
 use crate::need::{Need, PodNeeds, index_of};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
-use crate::trial::{Harm, Refusal, Trial, allows};
+use crate::trial::{Harm, Refusal, Trial};
 
 /// Whether the other pools have room, if every pod stays on its node.
 #[derive(Clone, Debug, Default)]
@@ -97,8 +97,8 @@ fn successors(
     let takes_over = |other: &Enabled| {
         let is_target = pool.target.as_ref().is_some_and(|to| to.name == other.name);
         let takes_pods = room.pods.is_empty() || room.pods.contains_key(&other.name);
-        let takes_tunnels = for_tunnels.contains(&other.cidr) && allows(&other.pool, Use::Tunnel);
-        let takes_balancers = moves.load_balancers > 0 && allows(&other.pool, Use::LoadBalancer);
+        let takes_tunnels = for_tunnels.contains(&other.cidr) && other.pool.allows(Use::Tunnel);
+        let takes_balancers = moves.load_balancers > 0 && other.pool.allows(Use::LoadBalancer);
         is_target || takes_pods || takes_tunnels || takes_balancers
     };
     let mut successors = enabled(after.pool_rows(), pool.family());

@@ -194,12 +194,7 @@ impl<'a> Remedies<'a> {
             (None, None) => Trial::ask_doctor(),
             (None, Some(advice)) => {
                 let mut pools = enabled(self.facts.pools, family);
-                pools.retain(|p| {
-                    p.pool
-                        .allowed_uses
-                        .iter()
-                        .any(|u| u == Use::Tunnel.as_str())
-                });
+                pools.retain(|p| p.pool.allows(Use::Tunnel));
                 let like = Vec::from_iter(pools.into_iter().map(|pool| pool.name));
                 advice.add_pool(family, &like, findings.len(), "has room for the tunnels")
             }

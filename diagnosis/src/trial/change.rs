@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use futures::executor::block_on;
 use ipam::Time;
 use ipam::adopt::Adopt;
-use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::capacity::Capacity;
 use ipam::model::{Allocatable, Config, Pool};
 use ipam_accounting::set::Ranges;
@@ -74,13 +73,9 @@ impl Setting {
 
     /// Returns whether it forbids an assignment that `config` permits.
     pub(crate) fn restricts(self, config: &Config) -> bool {
-        let limit = match config.max_blocks_per_host {
-            0 => DEFAULT_MAX_BLOCKS,
-            limit => limit,
-        };
         match self {
             Self::StrictAffinity(is_strict) => is_strict && !config.strict_affinity,
-            Self::BlockLimit(new) => !config.strict_affinity || new < limit,
+            Self::BlockLimit(new) => !config.strict_affinity || new < config.block_limit(),
             Self::PermitNewBlocks => false,
         }
     }

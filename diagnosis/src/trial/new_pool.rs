@@ -9,7 +9,7 @@ use ipam_accounting::facts::TUNNEL_TYPES;
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
-use super::{Trial, allows};
+use super::Trial;
 use crate::{Command, Facts, Step};
 
 /// Prefix length of the largest pool that is advised.
@@ -189,7 +189,7 @@ impl NewPool {
 
     /// Returns where its range must lie.
     fn place(&self) -> &'static str {
-        if allows(&self.pool, Use::LoadBalancer) && !allows(&self.pool, Use::Workload) {
+        if self.pool.allows(Use::LoadBalancer) && !self.pool.allows(Use::Workload) {
             ROUTED
         } else {
             CLUSTER_CIDR
@@ -308,7 +308,7 @@ impl NewPool {
     /// Returns the encapsulation and the NAT of an enabled pool for pods, or else a guess.
     fn usual_settings(&self, facts: &Facts<'_>) -> Map<String, Value> {
         let mut pools = enabled(facts.pools, self.family()).into_iter();
-        let sibling = pools.find(|other| allows(&other.pool, Use::Workload));
+        let sibling = pools.find(|other| other.pool.allows(Use::Workload));
         let row = sibling.and_then(|pool| facts.pools.iter().find(|row| row.key == pool.name));
         let Some(mut spec) = row.and_then(stored_spec) else {
             return self.guessed_settings(facts);

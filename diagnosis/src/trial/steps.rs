@@ -26,12 +26,6 @@ pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
     pool.manual || pool.node_selector.trim() == NO_NODE
 }
 
-/// Returns whether a pool has addresses for a purpose.
-pub(crate) fn allows(pool: &Pool, purpose: Use) -> bool {
-    let uses = &pool.allowed_uses;
-    uses.iter().any(|allowed| allowed == purpose.as_str())
-}
-
 /// Returns the command that edits the settings of the Tigera operator.
 pub(crate) fn edit_installation() -> Command {
     Command::kubectl("edit installation.operator.tigera.io/default")

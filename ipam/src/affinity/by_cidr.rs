@@ -83,6 +83,8 @@ fn check_none_undecodable(
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Claims every block of a CIDR for a host, regardless of the block limit.
     ///
+    /// The host is a node. A virtual owner claims blocks only by assigning addresses.
+    ///
     /// # Errors
     /// See [`Error`]. Nothing is claimed if more than 1 024 blocks would have to be created, or if
     /// a block of another size or an undecodable block is in the way.

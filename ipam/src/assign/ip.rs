@@ -300,7 +300,7 @@ fn check_limits(
     }
     let mut usable = enabled(pools, Family::of_ip(args.ip));
     if let Some(intended_use) = &args.intended_use {
-        usable.retain(|p| p.pool.allowed_uses.contains(intended_use));
+        usable.retain(|p| p.pool.allows(intended_use));
     }
     let in_usable_pool = |block: BlockCidr| {
         let base = block.net().network();

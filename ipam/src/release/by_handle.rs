@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use futures::try_join;
 use ipam_accounting::facts::sanitise;
 
-use crate::clock::{Clock, round_up};
+use crate::clock::Clock;
 use crate::cold::write_or_delete;
 use crate::handles::HandleRelease;
 use crate::ids::{BlockCidr, HandleId, Owner};
@@ -24,7 +24,8 @@ struct ReleasedInBlock {
 }
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
-    /// Releases all addresses of a handle.
+    /// Releases all addresses of a handle. [`HandleId::new`] makes the argument from the text that
+    /// the other methods take. Unlike for [`Self::ips_by_handle`], a missing handle is an error.
     ///
     /// The handle is deleted with its last address, or if none of its blocks exists any more. Other
     /// entries of the handle that refer to missing blocks are left to index repair.
@@ -101,8 +102,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 return Ok(Change::Keep(None));
             };
             let mut block = row.value.clone();
-            let now = round_up(self.clock.now());
-            let ips = block.release_by_handle(handle, None, now, self.frees_after(config));
+            let (since, cooldown) = self.prepare_release(&mut block, config);
+            let ips = block.release_by_handle(handle, None, since, cooldown);
             if ips.is_empty() {
                 return Ok(Change::Keep(Some(ReleasedInBlock::default())));
             }

@@ -13,6 +13,7 @@ use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_client::times::{ObjectTimes, object_times};
 use ipam_diagnosis::{Step, Target};
+use ipam_inspect::adoption::pool_of;
 use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::to_rfc3339;
@@ -92,7 +93,7 @@ impl Explainer<'_> {
         let mut out = ExplainedAddress {
             block: e.block.map(|block| block.to_string()),
             block_owner: e.block_owner,
-            pool: e.pool.or_else(|| pool_of(self.loaded, ip)),
+            pool: e.pool.or_else(|| pool_of(&self.loaded.cache, ip)),
             evidence: reported.collect(),
             ..ExplainedAddress::new(ip, verdict, why.into_owned())
         };
@@ -187,13 +188,6 @@ fn add_cooldown(out: &mut ExplainedAddress, released: Time, cooldown: TimeDelta,
     } else {
         "the cooldown has ended; the next write to the block makes the address available".into()
     });
-}
-
-/// Returns the pool that contains an address outside of all blocks.
-fn pool_of(loaded: &Loaded, ip: IpAddr) -> Option<String> {
-    let mut pools = loaded.cache.tracker.pools();
-    let found = pools.find(|(_, _, cidr)| cidr.is_some_and(|cidr| cidr.contains(&ip)));
-    found.map(|(name, _, _)| name.into())
 }
 
 /// Returns when a cooling address was released.

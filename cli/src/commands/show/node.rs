@@ -5,7 +5,7 @@ use ipam::pools::enabled;
 use ipam::{Family, Owner};
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
-use ipam_inspect::block_limit::{block_limit, distinct_namespaces};
+use ipam_inspect::block_limit::distinct_namespaces;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -75,7 +75,7 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBl
     let limit = if is_windows && v4.blocks.max(v6.blocks) <= 1 {
         1
     } else {
-        block_limit(&loaded.config())
+        loaded.config().block_limit()
     };
     let usual = loaded.dump.requests.default_families();
     let [needs_v4, needs_v6] = usual.unwrap_or([true, false]);

@@ -240,8 +240,7 @@ impl Changed {
         if pools.iter().any(|pool| self.added.contains(&pool.cidr)) {
             pools.retain(|pool| self.added.contains(&pool.cidr));
         }
-        let is_for_pods = |purpose: &String| purpose == Use::Workload.as_str();
-        pools.retain(|enabled| enabled.pool.allowed_uses.iter().any(is_for_pods));
+        pools.retain(|enabled| enabled.pool.allows(Use::Workload));
         let names: Vec<String> = pools.into_iter().map(|pool| pool.name).collect();
         match &names[..] {
             [only] => Ok(only.clone()),

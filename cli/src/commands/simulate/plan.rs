@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use ipam::assign::DEFAULT_MAX_BLOCKS;
 use ipam::model::Config;
 use ipam::pools::Family;
 use ipam_accounting::plural::quantity;
@@ -169,10 +168,7 @@ impl Plan {
     }
 
     pub(super) fn block_limit(&self) -> usize {
-        match self.config.max_blocks_per_host {
-            0 => DEFAULT_MAX_BLOCKS as usize,
-            limit => limit as usize,
-        }
+        self.config.block_limit() as usize
     }
 
     fn pool_size(&self, block_bits: u8) -> PoolSizePlan {

@@ -275,7 +275,7 @@ fn holder(cache: &Inventory, slot: &Slot) -> Holder {
 }
 
 /// Returns the name of the smallest pool that contains an address.
-fn pool_of(cache: &Inventory, ip: IpAddr) -> Option<String> {
+pub fn pool_of(cache: &Inventory, ip: IpAddr) -> Option<String> {
     let pools = cache.tracker.pools();
     let pools = pools.filter_map(|(name, _, cidr)| Some((name, cidr?)));
     let containing = pools.filter(|(_, cidr)| cidr.contains(&ip));

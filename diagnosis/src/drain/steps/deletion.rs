@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 use super::unready::REPAIR;
 use super::{Plan, Stage, step};
-use crate::trial::{Change, POOL_LIST, allows, edit_installation};
+use crate::trial::{Change, POOL_LIST, edit_installation};
 
 /// What has to wait while pods hang.
 const KEEP_THE_POOL: &str = "Do not delete the pool until these pods run, are gone, or are known to \
@@ -130,8 +130,7 @@ impl Plan<'_> {
         };
         let cache = self.input.facts.cache;
         let mut nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
-        allows(&other.pool, Use::Workload)
-            && nodes.any(|node| selector.matches(&node.host.labels()))
+        other.pool.allows(Use::Workload) && nodes.any(|node| selector.matches(&node.host.labels()))
     }
 
     /// Returns a step if the pool is the last of its family. A disabled pool counts, too.

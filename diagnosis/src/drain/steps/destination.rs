@@ -8,7 +8,7 @@ use ipam_accounting::plural::quantity;
 
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
-use crate::trial::{Change, NewPool, allows, serves_only_by_name};
+use crate::trial::{Change, NewPool, serves_only_by_name};
 use crate::{Affected, Command, Remedies};
 
 impl Plan<'_> {
@@ -91,7 +91,7 @@ impl Plan<'_> {
         let name = purpose.as_str();
         let mut pools = enabled(self.input.facts.pools, family).into_iter();
         let model =
-            pools.find(|other| allows(&other.pool, purpose) && !serves_only_by_name(&other.pool));
+            pools.find(|other| other.pool.allows(purpose) && !serves_only_by_name(&other.pool));
         let Some(model) = model else {
             let description = format!(
                 "Make room first: no pool assigns addresses for the use {name}, not even the \

@@ -395,7 +395,7 @@ fn count_free(
     for row in own_blocks.iter().filter_map(|cidr| index.get(*cidr)) {
         let free = free_addresses(assignment, row, now);
         own += free;
-        if supplies.iter().any(|supply| supply.lends(row.key)) {
+        if supplies.iter().any(|supply| supply.lends(index, row.key)) {
             others -= free;
         }
     }

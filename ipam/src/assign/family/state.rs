@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use super::lists::AssignmentLists;
 use super::prefetched::Prefetched;
 use crate::assign::reads::AssignmentSnapshot;
-use crate::assign::request::{AutoAssign, DEFAULT_MAX_BLOCKS, FamilyAssignment, block_limit};
+use crate::assign::request::{AutoAssign, FamilyAssignment, block_limit};
 use crate::assign::turns::ReadPeriod;
 use crate::block::{Availability, Block};
 use crate::block_index::BlockIndex;
@@ -94,7 +94,8 @@ impl<'a> Assignment<'a> {
         if self.has_single_block() {
             return 1;
         }
-        block_limit(&self.snapshot.config, self.args.max_blocks).unwrap_or(DEFAULT_MAX_BLOCKS)
+        let config = &self.snapshot.config;
+        block_limit(config, self.args.max_blocks).unwrap_or(config.block_limit())
     }
 
     /// Returns the text that determines the order of blocks: the host name, so that all processes
@@ -152,6 +153,7 @@ impl<'a> Assignment<'a> {
     }
 
     /// Returns the blocks of a pool that have an address to assign, in an order of this pool.
+    /// Those that overlap another block are left out, because that may have allocated the address.
     pub(super) fn blocks_with_room(
         &self,
         order: &BlockOrder,
@@ -163,6 +165,7 @@ impl<'a> Assignment<'a> {
             .arrange(blocks, |block| block.row.key)
             .map(move |block| (&*block.row, block.prospect.at(now, cooldown)))
             .filter(|(_, availability)| availability.has_room)
+            .filter(|(block, _)| self.index().is_separate(block.key))
     }
 
     /// Records the current state of a block.

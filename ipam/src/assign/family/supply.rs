@@ -12,6 +12,7 @@ use ipnet::IpNet;
 use super::claim::{free_when_new, may_take_over};
 use super::state::Assignment;
 use super::take::with_cooled_freed;
+use crate::block_index::BlockIndex;
 use crate::clock::Time;
 use crate::ids::BlockCidr;
 use crate::model::BlockKind;
@@ -249,7 +250,7 @@ impl Supply {
                     let each = free_when_new(assignment, row.key);
                     stock.push(Run { first, end, each });
                 }
-                None if supply.lends(row.key) => {
+                None if supply.lends(index, row.key) => {
                     supply.lendable += free_addresses(assignment, row, now)
                 }
                 None => {}
@@ -259,10 +260,11 @@ impl Supply {
     }
 
     /// Returns whether the free addresses of a block are part of [`Self::lendable`].
-    pub(super) fn lends(&self, cidr: BlockCidr) -> bool {
+    pub(super) fn lends(&self, index: &BlockIndex, cidr: BlockCidr) -> bool {
         let stocks = || self.empty.iter();
         stocks().any(|stock| stock.pool.cidr.contains(&cidr.net()))
             && stocks().all(|stock| stock.find(cidr).is_none())
+            && index.is_separate(cidr)
     }
 
     /// Returns the number of all addresses that some host can get.
