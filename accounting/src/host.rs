@@ -33,6 +33,7 @@ pub struct HostFacts {
     pub max_pods: Option<u32>,
     /// Keys and values, each followed by [`END`]. A map would take three times the memory.
     labels: Box<str>,
+    networks: Box<[IpNet]>,
 }
 
 /// A character that no valid label contains.
@@ -49,6 +50,18 @@ impl HostFacts {
     pub fn labels(&self) -> BTreeMap<String, String> {
         let mut parts = self.labels.split_terminator(END).map(str::to_owned);
         std::iter::from_fn(|| parts.next().zip(parts.next())).collect()
+    }
+
+    /// Returns the networks in which calico-node has found the node's own addresses.
+    // Public only for the other crates of this repository, like the setter.
+    #[doc(hidden)]
+    pub fn networks(&self) -> &[IpNet] {
+        &self.networks
+    }
+
+    #[doc(hidden)]
+    pub fn set_networks(&mut self, networks: impl Iterator<Item = IpNet>) {
+        self.networks = networks.map(|network| network.trunc()).collect();
     }
 
     /// Replaces the labels.

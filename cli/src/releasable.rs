@@ -78,6 +78,6 @@ impl Loaded {
     pub(crate) fn has_invalid_config(&self) -> bool {
         let mut bad = self.dump.bad.iter();
         bad.any(|object| object.kind.starts_with(ConfigKind::NAME))
-            || self.config().validate().is_err()
+            || self.config().validate_stored().is_err()
     }
 }

@@ -66,7 +66,9 @@ impl<'a> Facts<'a> {
         let cooldown = self.config.map(Config::cooldown).unwrap_or_default();
         let rules = ReleaseRules::new(self.cache, self.opt_outs, cooldown);
         let mut bad = self.requests.iter().flat_map(|requests| &requests.dump.bad);
-        let is_invalid = self.config.is_some_and(|config| config.validate().is_err())
+        let is_invalid = self
+            .config
+            .is_some_and(|config| config.validate_stored().is_err())
             || bad.any(|object| object.kind.starts_with(ConfigKind::NAME));
         Forecast::new(self.cache, rules, self.operator, self.now)
             .with_calico(self.cache, self.calico_controller, self.now)

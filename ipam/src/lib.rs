@@ -160,7 +160,7 @@ pub struct Ipam<S, C> {
     pub(crate) in_flight: usize,
     pub(crate) collects: bool,
     pub(crate) gives_up_blocks: bool,
-    pub(crate) takes_over: bool,
+    pub(crate) takes_over: bool, pub(crate) accepts_any_limit: bool,
 }
 
 /// Default for the number of blocks or handles that are written concurrently.
@@ -176,7 +176,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight: IN_FLIGHT,
             collects: true,
             gives_up_blocks: true,
-            takes_over: true,
+            takes_over: true, accepts_any_limit: false,
         }
     }
 
@@ -186,6 +186,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         self.in_flight = n.max(1);
         self
     }
+
+    /// Lets all calls work, as Calico's do, under a stored configuration that has a limit of blocks
+    /// without strict affinity. [`Self::set_config`] still refuses to write that.
+    #[must_use]
+    pub fn accepting_limit_without_strict_affinity(mut self) -> Self { self.accepts_any_limit = true; self }
 
     /// Returns the same client with the freeing of addresses after their cooldown enabled (`true`,
     /// the default of a new client) or disabled (`false`).
@@ -229,7 +234,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight: *in_flight,
             collects: *collects,
             gives_up_blocks: *gives_up_blocks,
-            takes_over: *takes_over,
+            takes_over: *takes_over, accepts_any_limit: self.accepts_any_limit,
         }
     }
 
@@ -252,7 +257,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     pub async fn get_config(&self) -> Result<Config, Error> {
         let row = Table::<model::ConfigKind>::get(&self.store, &()).await?;
         let config = row.map_or_else(Config::default, |r| r.value);
-        config.validate().map_err(Error::InvalidConfig)?;
+        config.require_valid(self.accepts_any_limit)?;
         Ok(config)
     }
 }

@@ -193,6 +193,21 @@ impl Config {
         }
         Ok(())
     }
+
+    /// Does the same as [`Self::validate`], but accepts a limit of blocks without strict affinity.
+    /// Calico's client refuses to store that, but assigns under it once it is stored.
+    ///
+    /// # Errors
+    /// A message that names the invalid fields.
+    pub fn validate_stored(&self) -> Result<(), String> {
+        let without_limit = Self { max_blocks_per_host: 0, ..*self };
+        without_limit.validate()
+    }
+
+    pub(crate) fn require_valid(&self, accepts_any_limit: bool) -> Result<(), crate::Error> {
+        let checked = if accepts_any_limit { self.validate_stored() } else { self.validate() };
+        checked.map_err(crate::Error::InvalidConfig)
+    }
 }
 
 /// The part of the cluster information that the library reads.

@@ -20,7 +20,7 @@ use ipam::model::{ClusterInfo, ClusterKind};
 use ipam::{Clock, Ipam, MemStore};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::Completeness;
-pub use ipam_lab::start;
+use ipam_inspect::client::like_calico;
 use ipam_objects::Update;
 use ipam_objects::text::go_duration;
 use ipam_operator::clocks::{Now, SimClock};
@@ -38,6 +38,8 @@ use self::live::Live;
 use self::restart::synced_view;
 use crate::faulty::Faulty;
 use crate::{files, repo};
+
+pub use ipam_lab::start;
 
 /// The wall clock of a script.
 struct Wall(Arc<SimClock>, TimeDelta);
@@ -290,7 +292,7 @@ impl World {
 
     /// Runs an audit, and makes the repairs that are due.
     fn audit(&mut self) {
-        let ipam = Ipam::new(self.faulty.clone(), self.wall());
+        let ipam = like_calico(self.faulty.clone(), self.wall());
         let now = self.both();
         let Self {
             operator,
@@ -314,7 +316,7 @@ impl World {
 
     /// Runs passes without moving the clock until one does nothing.
     pub fn step(&mut self) {
-        let ipam = Ipam::new(self.faulty.clone(), self.wall());
+        let ipam = like_calico(self.faulty.clone(), self.wall());
         let now = self.both();
         for _ in 0..100 {
             let Self {

@@ -25,6 +25,10 @@ rules:
     resources: [configmaps]
     resourceNames: [calico-config]
     verbs: [get] # which IPAM the CNI configuration names
+  - apiGroups: [operator.tigera.io]
+    resources: [installations]
+    resourceNames: [default]
+    verbs: [get] # the same under the Tigera operator
   - apiGroups: {{ toJson $groups }}
     resources: [ipamblocks, blockaffinities]
     verbs: [list, watch, get{{ if $enforce }}, update, delete{{ end }}] # get: an audit reads suspect objects again

@@ -13,11 +13,11 @@ use ipam::pools::{enabled, pool_for};
 use ipam::{Family, Ipam};
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::CalicoNodes;
-use ipam_inspect::Kinds;
-use ipam_inspect::adoption::{self, Case, Outcome, SETTLED, Survey};
+use ipam_inspect::adoption::{Case, Outcome, SETTLED, Survey};
+use ipam_inspect::client::like_calico;
+use ipam_inspect::{Kinds, adoption};
 
 use self::result::Results;
-pub(crate) use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
 use crate::Error;
 use crate::args::{InputArgs, WriteArgs};
 use crate::assigner::AssignerArgs;
@@ -26,6 +26,8 @@ use crate::output::{CommandResult, OutputArgs, Screen, note, note_lines};
 use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 use crate::user::confirmed;
 use crate::watch::pause;
+
+pub(crate) use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
 
 /// Arguments of `adopt`.
 #[derive(Debug, Args)]
@@ -167,7 +169,7 @@ fn on_cluster(
     } else {
         shown.clone()
     };
-    let ipam = Ipam::new(store.clone(), loaded.clock());
+    let ipam = like_calico(store.clone(), loaded.clock());
     let is_wanted = |case: &Case| wanted.contains(&case.ip);
     let mut report = cluster.wait(adoption::adopt(&ipam, store, survey, &is_wanted))?;
     for text in &report.notes {

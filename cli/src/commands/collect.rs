@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::Error;
 use crate::args::ClusterArgs;
-use crate::output::CommandResult;
+use crate::output::{CommandResult, note};
 use crate::progress::Progress;
 use crate::snapshot::{ClusterClient, note_changed};
 
@@ -83,6 +83,9 @@ fn write(
     drop(progress);
     let effect = "; the dump lacks the allocations and pods concerned, even if they are in use";
     note_changed(read.changed(), effect);
+    if let Some(caveat) = read.caveat() {
+        note(format_args!("note: {caveat}"));
+    }
     let mut out = BufWriter::new(out);
     let mut done = Ok(());
     let mut written = 0;

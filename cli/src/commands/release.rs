@@ -38,6 +38,7 @@ use clap::{ArgGroup, Args};
 use ipam::error::chain;
 use ipam::{Ipam, KnownHandles, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::client::like_calico;
 use ipam_inspect::recheck::LiveEvidence;
 use ipam_objects::text::duration;
 
@@ -45,7 +46,6 @@ use self::candidates::{Candidate, Decision, Expected, decide};
 use self::events::Events;
 use self::evidence::Circumstances;
 use self::refresh::{Refresher, read};
-pub(crate) use self::results::{ReleaseResult, ReleaseStatus};
 use self::results::{table, text};
 use crate::Error;
 use crate::args::{ClusterArgs, WriteArgs, addresses_of};
@@ -55,6 +55,8 @@ use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, note, note_lines};
 use crate::snapshot::{ClusterClient, Loaded, NotJudged};
 use crate::user::confirmed;
+
+pub(crate) use self::results::{ReleaseResult, ReleaseStatus};
 
 /// Arguments of `release`.
 #[derive(Debug, Args)]
@@ -372,7 +374,7 @@ fn release_batch(
     let (candidates, mut results) =
         partition_decisions(decide(loaded, &fresh, &wanted, circumstances));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
-    let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
+    let ipam = like_calico(cluster.store.clone(), loaded.clock());
     let ipam = ipam.without_cleanup();
     let report = cluster.wait(ipam.release_ips_with_handles(&exact, known))?;
     for (handle, error) in &report.handles_behind {

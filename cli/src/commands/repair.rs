@@ -10,6 +10,7 @@ use ipam::error::chain;
 use ipam::repair::Repaired;
 use ipam::{Clock as _, Ipam, MonotonicClock};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::client::like_calico;
 use ipam_objects::text::duration;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -303,7 +304,7 @@ fn repair_all(
             continue;
         }
         let cluster = cluster_of(&loaded)?;
-        let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
+        let ipam = like_calico(cluster.store.clone(), loaded.clock());
         results.push(match cluster.wait(ipam.repair(finding)) {
             Ok(Repaired::Done) => result(finding, RepairStatus::Repaired, &finding.message),
             Ok(Repaired::Stale | Repaired::NoRule) => changed(why_stale),

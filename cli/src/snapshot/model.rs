@@ -12,6 +12,7 @@ use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
+use ipam_client::lookup::PodAccess;
 use ipam_diagnosis::Unlock;
 use ipam_dump::{Dump, DumpRows};
 use ipam_inspect::adoption::Reviewed;
@@ -67,6 +68,8 @@ pub struct Loaded {
     pub(crate) reviewed: OnceLock<Reviewed>,
     pub(crate) may_unlock: OnceLock<Unlock>,
     pub(crate) by_name: ByName,
+    /// Whether the pods that the list lacks are known to be gone.
+    pub(crate) pod_access: PodAccess,
 }
 
 impl Loaded {
@@ -88,6 +91,7 @@ impl Loaded {
             reviewed: OnceLock::new(),
             may_unlock: OnceLock::new(),
             by_name: ByName::default(),
+            pod_access: PodAccess::default(),
         }
     }
 

@@ -23,11 +23,14 @@ use std::path::PathBuf;
 use ipam::RowEvent;
 use ipam::audit::IpamScope;
 use ipam_accounting::Inventory;
+use ipam_client::lookup::PodAccess;
 use ipam_diagnosis::Lock;
 use ipam_dump::{CompleteKind, Dump, load_facts};
+use ipam_inspect::hidden_pods::mark_hidden_pods;
 use ipam_inspect::opt_outs::{OptOutAnnotations, OptOutReview};
-use ipam_inspect::{ClusterRead, Kinds};
+use ipam_inspect::{ClusterRead, Kinds, hidden_pods};
 use ipam_objects::Update;
+use ipam_objects::networks::{PODS_BY_NAME, networks_in_files};
 use ipam_objects::wire::ClusterDetails;
 
 use super::{ClusterClient, Loaded, Question, not_judged, scope};
@@ -212,7 +215,12 @@ pub(crate) fn list_objects(cluster: &ClusterClient, lists: ClusterRead) -> Resul
     let dump = cluster.wait(lists.run(&cluster.store, &mut sink));
     drop(progress);
     let dump = dump.map_err(|e| scope::unserved(cluster, e))?;
-    Ok(builder.finish(dump, |text| cluster.note_once(text)))
+    let connection = cluster.store.connection();
+    let access = cluster.wait(mark_hidden_pods(connection, &mut builder.cache));
+    builder.notes.extend(hidden_pods::caveat(&access));
+    let mut loaded = builder.finish(dump, |text| cluster.note_once(text));
+    loaded.pod_access = access;
+    Ok(loaded)
 }
 
 /// Reads files. Blocks and handles stay in them: [`Loaded::rows`] reads those.
@@ -238,7 +246,17 @@ fn read_files(
         }
         return Err(Error::NoIpam);
     }
-    Ok(builder.finish(dump, print_note))
+    let is_unconfirmed = networks_in_files(&dump.requests)
+        .unread
+        .contains(PODS_BY_NAME);
+    let access = PodAccess {
+        is_unconfirmed,
+        ..PodAccess::default()
+    };
+    builder.notes.extend(hidden_pods::caveat(&access));
+    let mut loaded = builder.finish(dump, print_note);
+    loaded.pod_access = access;
+    Ok(loaded)
 }
 
 /// Returns whether a dump has IPAM objects, or shows that its cluster has or needs none.
@@ -300,7 +318,7 @@ pub(super) fn why_nothing_is_released(update: &Update) -> Option<String> {
     match update {
         Update::Cluster(Err(e)) => Some(format!("ClusterInformation cannot be decoded: {e}")),
         Update::Config(Err(e)) => Some(format!("the IPAM configuration cannot be decoded: {e}")),
-        Update::Config(Ok(RowEvent::Put(row))) => row.value.validate().err().map(|e| {
+        Update::Config(Ok(RowEvent::Put(row))) => row.value.validate_stored().err().map(|e| {
             format!(
                 "the IPAM configuration is invalid, so the operator releases nothing: {e}; \
                  to correct it, see `ipamctl configure --help`"

@@ -45,7 +45,13 @@ impl Loaded {
 
     fn scope_with(&self, hints: &AssignerHints) -> IpamScope {
         let calico = self.dump.capabilities();
-        scope_of(&self.cache, self.dump.missing, &calico, hints)
+        scope_of(
+            &self.cache,
+            self.dump.missing,
+            &calico,
+            hints,
+            &self.pools(),
+        )
     }
 
     /// Takes the user's word for who assigns the addresses, if there is one. The first counts.
@@ -64,9 +70,14 @@ impl Loaded {
         if scope.assigner().is_some() {
             return Ok(());
         }
+        if scope.may_use_etcd() {
+            return Err(Error::Refused(
+                scope.describe(&self.cache).unwrap_or_default(),
+            ));
+        }
         let doubt = scope.describe(&self.cache).unwrap_or_default();
         let otherwise = if scope.is_statement_contradicted() {
-            "restart these pods"
+            "see docs/runbooks.md#pods-of-another-plugin"
         } else {
             "--assigned-by other"
         };
@@ -98,11 +109,13 @@ impl Loaded {
             }
             let calico = self.dump.capabilities();
             let networks = match &self.cluster {
-                Some(cluster) => cluster.wait(default_network(&cluster.store)).ok(),
+                Some(cluster) => cluster.wait(default_network(&cluster.store, &calico)).ok(),
                 None => Some(networks_in_files(&self.dump.requests).clone()),
             };
-            let config = networks.as_ref().map(|found| found.calico_config(&calico));
-            config.unwrap_or(CalicoConfig::Unread).inform(&mut hints);
+            match networks {
+                Some(found) => found.inform(&calico, &mut hints),
+                None => hints.is_config_unread = true,
+            }
             hints.stated = self.stated_by_operator();
             if hints.stated.is_none() && self.scope_with(&hints).of_cluster().is_some() {
                 // Handles only ever speak for Calico, so nothing is written for lack of them.
@@ -170,6 +183,7 @@ impl Loaded {
         };
         let takes_over = self.capabilities().has(Feature::EmptyBlockTakeOver);
         Ok(capacity
+            .accepting_limit_without_strict_affinity()
             .with_config(self.config())
             .with_take_over(takes_over))
     }

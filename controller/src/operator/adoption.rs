@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use chrono::TimeDelta;
 use ipam::{Datastore, ErrorClass, Ipam, StoreError, SystemClock};
 use ipam_accounting::Time;
-use ipam_inspect::adoption::{self, Case, Report, Survey, Users};
+use ipam_inspect::adoption;
+use ipam_inspect::adoption::{Case, Report, Survey, Users};
+use ipam_inspect::client::like_calico;
 
 use crate::execute::cancellation::Cancellation;
 use crate::observe::Observer;
@@ -14,7 +16,8 @@ use crate::operator::Operator;
 use crate::operator::context::RunContext;
 use crate::state::sources::UpdateSource;
 use crate::state::view::Gate;
-use crate::threads::{self, OwnThread, ThreadError};
+use crate::threads;
+use crate::threads::{OwnThread, ThreadError};
 
 /// Shortest time between two reviews of the suspects.
 const REVIEW_INTERVAL: TimeDelta = TimeDelta::seconds(4);
@@ -210,7 +213,7 @@ impl Operator {
         users: impl Users + Send + 'static,
         context: &mut RunContext,
     ) {
-        let ipam = Ipam::new(store, SystemClock).with_in_flight(self.config.max_in_flight);
+        let ipam = like_calico(store, SystemClock).with_in_flight(self.config.max_in_flight);
         // The main loop may be busy when leadership ends, so the thread checks that itself.
         let leadership = context.observer.status.clone();
         let adopt = async move {

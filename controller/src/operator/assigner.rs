@@ -32,8 +32,8 @@ impl Operator {
             && AssignerHints::are_needed(&self.view.cache);
         async move {
             let mut hints = AssignerHints::default();
-            let networks = default_network(&cluster).await?;
-            networks.calico_config(&calico).inform(&mut hints);
+            let networks = default_network(&cluster, &calico).await?;
+            networks.inform(&calico, &mut hints);
             if needs_handles {
                 match hints.read_handles(&cluster).await {
                     // Without audits, the operator need not have that permission.

@@ -113,8 +113,8 @@ impl Operator {
             }
             Ok(AuditStep::ReadLive(snapshot, named_pools, networks, cluster)) => {
                 self.view.named_pools = named_pools;
-                let calico_config = networks.calico_config(self.view.capabilities());
-                calico_config.inform(&mut self.view.hints);
+                let calico = self.view.capabilities().clone();
+                networks.inform(&calico, &mut self.view.hints);
                 self.learn_handles(&snapshot);
                 // Each watch lags by another time, so the cache shows no single moment either.
                 let found = self.view.findings(&snapshot, now.wall);
@@ -232,7 +232,7 @@ impl Operator {
                     let calico = self.view.capabilities().clone();
                     async move {
                         let named_pools = NamedPools::read(&cluster, &calico).await?;
-                        let networks = default_network(&cluster).await?;
+                        let networks = default_network(&cluster, &calico).await?;
                         let snapshot = AuditSnapshot::read_once(&store, bad, missing).await?;
                         Ok(AuditStep::ReadLive(
                             snapshot.into(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ipam::{Ipam, SystemClock};
 use ipam_client::discovery::initial_group;
 use ipam_client::{ClusterWatcher, ConnectError, Connection, KubeStore};
+use ipam_inspect::client::like_calico;
 use ipam_objects::ApiGroup;
 use tokio::sync::oneshot;
 
@@ -83,7 +84,7 @@ impl Cluster {
                         ClusterWatcher::new(&store, discovery, context.config.kubevirt);
                     let heartbeat = heartbeat_of_this_thread(context.observer.status.clone());
                     let own = self.connection.clone().with_heartbeat(heartbeat);
-                    let ipam = Ipam::new(KubeStore::new(own.clone(), group), SystemClock)
+                    let ipam = like_calico(KubeStore::new(own.clone(), group), SystemClock)
                         .with_in_flight(context.config.max_in_flight);
                     let mut operator = Operator::new(View::live(), &context.config);
                     operator.await_hints();

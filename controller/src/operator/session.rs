@@ -8,10 +8,10 @@ use chrono::TimeDelta;
 use futures::executor::block_on;
 use ipam::audit::{AnyFinding, AuditSnapshot};
 use ipam::{Clock, Ipam};
-use ipam_accounting::Time;
-use ipam_accounting::{VerdictKind, judge};
+use ipam_accounting::{Time, VerdictKind, judge};
 use ipam_diagnosis::Target;
 use ipam_dump::{CompleteKind, Dump, DumpError, load};
+use ipam_inspect::client::like_calico;
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::networks::networks_in_files;
 use ipam_objects::text::to_rfc3339;
@@ -69,8 +69,8 @@ impl Session {
         view.cache.set_services(dump.services.clone());
         view.named_pools = NamedPools::of(&dump.requests);
         view.named_pools.namespace_labels = dump.namespaces.values().cloned().collect();
-        let calico_config = networks_in_files(&dump.requests).calico_config(view.capabilities());
-        calico_config.inform(&mut view.hints);
+        let calico = view.capabilities().clone();
+        networks_in_files(&dump.requests).inform(&calico, &mut view.hints);
         view.group = dump.group;
         view.missing = dump.missing;
         let feed = MemFeed::of(&dump);
@@ -134,7 +134,7 @@ impl Session {
     /// Runs a simulation whose clock jumps to each next due action, until nothing is due.
     pub fn fast_forward(&mut self, start: Time) -> Document {
         let clock = Arc::new(SimClock::new(start));
-        let ipam = Ipam::new(self.dump.store.clone(), clock.clone());
+        let ipam = like_calico(self.dump.store.clone(), clock.clone());
         let mut events = Vec::<ActionEvent>::new();
         let mut summary = Summary {
             simulated: true,
@@ -222,7 +222,7 @@ impl Session {
 
     /// Runs in real time until a stop is requested.
     pub async fn real_time(&mut self, context: &mut RunContext) {
-        let ipam = Ipam::new(self.dump.store.clone(), context.clocks);
+        let ipam = like_calico(self.dump.store.clone(), context.clocks);
         let Self { operator, feed, .. } = self;
         operator.passes(&ipam, &NoRecheck, feed, context).await;
     }

@@ -364,7 +364,14 @@ impl View {
 
     /// Returns which pods get their addresses from Calico's IPAM.
     pub(crate) fn scope(&self) -> IpamScope {
-        scope_of(&self.cache, self.missing, &self.capabilities, &self.hints)
+        let pools = Vec::from_iter(self.pools().cloned());
+        scope_of(
+            &self.cache,
+            self.missing,
+            &self.capabilities,
+            &self.hints,
+            &pools,
+        )
     }
 
     /// Returns the findings of an audit.
@@ -470,7 +477,7 @@ impl View {
             Some(Ok(config)) => config.clone(),
             Some(Err(e)) => return Err(NotReady::ConfigInvalid(e.clone())),
         };
-        config.validate().map_err(NotReady::ConfigInvalid)?;
+        config.validate_stored().map_err(NotReady::ConfigInvalid)?;
         Ok(config)
     }
 

@@ -1,5 +1,6 @@
 //! Reads of single objects, such as the recheck before a release.
 
+mod access;
 mod many;
 
 use ipam::StoreError;
@@ -10,6 +11,7 @@ use ipam_objects::resources::place;
 use ipam_objects::update::{ControllerSettings, ResourceKind};
 use serde_json::{Value, json};
 
+pub use self::access::{PodAccess, PodSample};
 pub use self::many::{NamedObjects, Take};
 use crate::connection::Connection;
 use crate::direct_reads;

@@ -2,7 +2,11 @@
 
 use ipam::StoreError;
 use ipam::store::Freshness;
-use ipam_objects::networks::{ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONFIG_MAP, Networks};
+use ipam_objects::capabilities::Capabilities;
+use ipam_objects::networks::{
+    ATTACHMENT, ATTACHMENT_VERSION, CALICO_CONFIG, CONFIG_MAP, INSTALLATION, INSTALLATION_VERSION,
+    Networks,
+};
 use serde_json::{Map, Value};
 
 use crate::reader::ObjectReader;
@@ -37,11 +41,18 @@ pub async fn readable_networks(store: &KubeStore) -> (Networks, Vec<StoreError>)
     (all, errors)
 }
 
-/// Reads only the ConfigMap of Calico's manifests. Without the permission, it counts as unread.
+/// Reads only what configures the default network: the Installation of the Tigera operator, or the
+/// ConfigMap of Calico's manifests. Without the permission, the latter counts as unread.
 ///
 /// # Errors
 /// It exists, and cannot be read for another reason than a missing permission.
-pub async fn default_network(store: &KubeStore) -> Result<Networks, StoreError> {
+pub async fn default_network(
+    store: &KubeStore,
+    calico: &Capabilities,
+) -> Result<Networks, StoreError> {
+    if calico.is_operator_managed() {
+        return tigera_installation(store).await;
+    }
     let mut none = Networks::default();
     match calico_config(store).await {
         Err(StoreError::Absent | StoreError::NotServed(_)) => Ok(none),
@@ -53,10 +64,32 @@ pub async fn default_network(store: &KubeStore) -> Result<Networks, StoreError> 
     }
 }
 
+/// Reads the Installation of the Tigera operator. Without the permission, it says nothing.
+///
+/// # Errors
+/// It exists, and cannot be read for another reason than a missing permission.
+pub async fn tigera_installation(store: &KubeStore) -> Result<Networks, StoreError> {
+    let path = format!("/apis/{INSTALLATION_VERSION}/installations/default");
+    match read_one(store, INSTALLATION, &path).await {
+        Err(StoreError::Absent | StoreError::NotServed(_) | StoreError::Forbidden(_)) => {
+            Ok(Networks::default())
+        }
+        read => read,
+    }
+}
+
 async fn calico_config(store: &KubeStore) -> Result<Networks, StoreError> {
     let path = format!("/api/v1/namespaces/kube-system/configmaps/{CALICO_CONFIG}");
-    let body = ObjectReader::new(store).get(CONFIG_MAP, &path).await?;
-    let object = serde_json::from_slice(&body).map_err(|e| unreadable(CONFIG_MAP, &e))?;
+    read_one(store, CONFIG_MAP, &path).await
+}
+
+async fn read_one(
+    store: &KubeStore,
+    kind: &'static str,
+    path: &str,
+) -> Result<Networks, StoreError> {
+    let body = ObjectReader::new(store).get(kind, path).await?;
+    let object = serde_json::from_slice(&body).map_err(|e| unreadable(kind, &e))?;
     Ok(Networks::from_object(&object).unwrap_or_default())
 }
 
@@ -97,7 +130,8 @@ mod tests {
         ] {
             let mut server = Server::new();
             let store = server.store();
-            let read = server.during(default_network(&store), |_| answer.clone());
+            let calico = Capabilities::default();
+            let read = server.during(default_network(&store, &calico), |_| answer.clone());
             let found = read.await.ok();
             let numbers = found.map(|found| (found.configs.len(), found.unread.len()));
             assert_eq!(numbers, want, "{answer:?}");

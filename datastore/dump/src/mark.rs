@@ -45,6 +45,11 @@ impl Mark {
         self.0.extend(tracked(kind).map(|k| (k, Some(objects))));
     }
 
+    /// Records that pods are known to be missing.
+    pub fn set_lacks_pods(&mut self) {
+        self.0.insert("Pod", None);
+    }
+
     /// Returns whether pods are known to be missing.
     pub fn lacks_pods(&self) -> bool {
         self.0.get("Pod") == Some(&None)

@@ -1,8 +1,9 @@
 //! Who assigns the addresses of a cluster's pods: the input of the decision that both programs
 //! leave to [`IpamScope`].
 
-use ipam::Inventory;
 use ipam::audit::{AssignerHints, Installation, IpamScope, MissingKinds};
+use ipam::model::PoolKind;
+use ipam::{Inventory, Row};
 use ipam_objects::capabilities::{Capabilities, is_type_unknown, uses_bgp};
 
 /// Returns which pods get their addresses from Calico's IPAM. `missing` are the kinds that the cache
@@ -12,8 +13,10 @@ pub fn scope_of(
     missing: MissingKinds,
     calico: &Capabilities,
     hints: &AssignerHints,
+    pools: &[Row<PoolKind>],
 ) -> IpamScope {
     IpamScope::of_installation(cache, missing, &installation(calico, hints))
+        .with_pools(cache, pools)
 }
 
 /// Returns the part of an installation that shows who assigns the addresses.

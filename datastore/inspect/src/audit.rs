@@ -43,9 +43,11 @@ pub fn all_findings(
     if !named.is_empty()
         && let Some(capacity) = snapshot.capacity()
     {
-        let scope = IpamScope::of_installation(cache, snapshot.missing, &installation);
+        let scope = IpamScope::of_installation(cache, snapshot.missing, &installation)
+            .with_pools(cache, &snapshot.pools);
         let mut survey = capacity
             .with_config(installation.config.unwrap_or_default())
+            .accepting_limit_without_strict_affinity()
             .with_take_over(installation.takes_over)
             .survey(now);
         let rooms = named.rooms(&mut survey, cache, &scope, &snapshot.pools);

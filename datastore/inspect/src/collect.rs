@@ -3,8 +3,10 @@
 mod settle;
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::io;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 
 use flate2::Compression;
@@ -12,7 +14,8 @@ use flate2::bufread::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use ipam::{Clock as _, StoreError, SystemClock};
 use ipam_accounting::{Inventory, Time};
-use ipam_client::networks::networks;
+use ipam_client::lookup::PodAccess;
+use ipam_client::networks::{networks, tigera_installation};
 use ipam_client::object::fields;
 use ipam_client::response::unreadable;
 use ipam_client::store::KubeStore;
@@ -20,7 +23,7 @@ use ipam_client::templates::{collect_templates, is_drained};
 use ipam_dump::Mark;
 use ipam_objects::facts::pruned;
 use ipam_objects::group::ApiGroup;
-use ipam_objects::networks::Networks;
+use ipam_objects::networks::{Networks, PODS_BY_NAME};
 use ipam_objects::pseudonyms::Pseudonyms;
 use ipam_objects::services;
 use ipam_objects::update::Update;
@@ -29,6 +32,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use self::settle::Settling;
+use crate::hidden_pods::{caveat, mark_hidden_pods};
 use crate::selection::{EVERY_SERVICE, Kinds};
 use crate::snapshot::{ClusterRead, KindList, lists};
 
@@ -76,6 +80,7 @@ pub struct CollectedCluster {
     /// The templates of workloads, if a pool is being drained and the user may list them.
     templates: Option<Vec<Value>>,
     networks: Networks,
+    access: PodAccess,
 }
 
 impl CollectedCluster {
@@ -117,6 +122,8 @@ impl CollectedCluster {
             kinds.extend(dump.is_complete(list.kind).then_some((list, texts)));
         }
         let has_services = dump.is_complete(services::KIND);
+        let access = mark_hidden_pods(store.connection(), &mut cache).await;
+        let calico = dump.capabilities();
         let objects = Settling {
             dump,
             cache,
@@ -130,6 +137,12 @@ impl CollectedCluster {
             None
         };
         let mut networks = networks(store).await?;
+        if calico.is_operator_managed() {
+            networks.merge(tigera_installation(store).await?);
+        }
+        if access.is_unconfirmed {
+            networks.unread.insert(PODS_BY_NAME.into());
+        }
         if !has_services {
             networks.unread.insert(services::KIND.into());
         }
@@ -139,7 +152,13 @@ impl CollectedCluster {
             edits,
             templates,
             networks,
+            access,
         })
+    }
+
+    /// Says if the list of pods may have hidden some.
+    pub fn caveat(&self) -> Option<String> {
+        caveat(&self.access)
     }
 
     /// Returns the number of leaks and findings that the second read did not confirm.
@@ -183,6 +202,9 @@ impl CollectedCluster {
         }
         for object in self.networks.to_objects() {
             each(core(pseudonyms, object));
+        }
+        if !self.access.hidden.is_empty() {
+            mark.set_lacks_pods();
         }
         Ok(mark.metadata())
     }

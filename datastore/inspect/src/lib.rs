@@ -33,6 +33,7 @@ mod audit;
 pub mod block_limit;
 pub mod brake;
 pub mod by_unit;
+pub mod client;
 pub mod collect;
 pub mod confirm;
 pub mod departures;
@@ -40,6 +41,7 @@ pub mod empty_blocks;
 mod explained;
 #[cfg(test)]
 mod fixture;
+pub mod hidden_pods;
 pub mod installed;
 pub mod named_pools;
 pub mod narrow;

@@ -25,6 +25,18 @@ const CONFIG_KEY: &str = "cni_network_config";
 pub const ASSIGN: [&str; 2] = ["assign_ipv4", "assign_ipv6"];
 /// Name of the ConfigMap by which a dump says which kinds `collect` was not allowed to read.
 const UNREAD: &str = "ipamctl-unread";
+/// The entry of [`Networks::unread`] for pods that the list lacks, and that could not be read by name.
+pub const PODS_BY_NAME: &str = "Pod";
+
+/// Kind of the object with the settings of the Tigera operator.
+pub const INSTALLATION: &str = "Installation";
+
+/// `apiVersion` of an [`INSTALLATION`].
+pub const INSTALLATION_VERSION: &str = "operator.tigera.io/v1";
+
+/// The types of IPAM other than Calico's that an [`INSTALLATION`] can state.
+const OTHER_INSTALLED_TYPES: [&str; 3] = ["HostLocal", "AmazonVPC", "AzureVNET"];
+
 /// The types of IPAM that Calico's manifests configure.
 const IPAM_TYPES: [(&str, Assigner); 2] = [
     ("calico-ipam", Assigner::Calico),
@@ -57,6 +69,8 @@ pub struct Networks {
     pub configs: BTreeSet<NetworkConfig>,
     /// Kinds that may name a pool, and that the reader was not allowed to read.
     pub unread: BTreeSet<String>,
+    /// The one of [`OTHER_INSTALLED_TYPES`] that the Installation states.
+    installed_ipam: Option<&'static str>,
 }
 
 /// What is known of the ConfigMap [`CALICO_CONFIG`].
@@ -70,17 +84,6 @@ pub enum CalicoConfig<'a> {
     InUse(&'a NetworkConfig),
 }
 
-impl CalicoConfig<'_> {
-    /// Replaces what hints say about the ConfigMap.
-    pub fn inform(self, hints: &mut AssignerHints) {
-        hints.is_config_unread = self == Self::Unread;
-        hints.configured = match self {
-            Self::InUse(config) => config.assigner(),
-            Self::Unused | Self::Unread => None,
-        };
-    }
-}
-
 /// Returns the CNI configurations that the files of a dump contain.
 pub fn networks_in_files(requests: &PodRequests) -> &Networks {
     &requests.networks
@@ -88,7 +91,8 @@ pub fn networks_in_files(requests: &PodRequests) -> &Networks {
 
 /// Returns whether [`Networks::from_object`] may have a use for an object.
 pub fn may_configure(kind: &str, name: &str) -> bool {
-    kind == ATTACHMENT || kind == CONFIG_MAP && [CALICO_CONFIG, UNREAD].contains(&name)
+    [ATTACHMENT, INSTALLATION].contains(&kind)
+        || kind == CONFIG_MAP && [CALICO_CONFIG, UNREAD].contains(&name)
 }
 
 /// Returns the pools that a configuration names, or `None` if a list cannot be decoded. The text is
@@ -194,6 +198,17 @@ impl Networks {
                 return Some(found);
             }
             ("v1", CONFIG_MAP) if name == CALICO_CONFIG => (CONFIG_MAP, &field("data")[CONFIG_KEY]),
+            (INSTALLATION_VERSION, INSTALLATION) if name == "default" => {
+                // The status has the defaults and the overlay that the operator has applied.
+                let settings = [&field("status")["computed"], field("spec")];
+                let stated = settings
+                    .iter()
+                    .find_map(|all| all["cni"]["ipam"]["type"].as_str());
+                found.installed_ipam = OTHER_INSTALLED_TYPES
+                    .into_iter()
+                    .find(|name| Some(*name) == stated);
+                return Some(found);
+            }
             (ATTACHMENT_VERSION, ATTACHMENT) => (ATTACHMENT, &field("spec")["config"]),
             _ => return None,
         };
@@ -226,15 +241,35 @@ impl Networks {
         }
     }
 
+    /// Replaces what hints say about the configured IPAM.
+    pub fn inform(&self, calico: &Capabilities, hints: &mut AssignerHints) {
+        let config = self.calico_config(calico);
+        hints.is_config_unread = config == CalicoConfig::Unread;
+        hints.configured = match config {
+            CalicoConfig::InUse(config) => config.assigner(),
+            CalicoConfig::Unused | CalicoConfig::Unread => None,
+        };
+        hints.set_other_ipam_installed(
+            calico.is_operator_managed() && self.installed_ipam.is_some(),
+        );
+    }
+
     /// Adds what further objects say.
     pub fn merge(&mut self, more: Self) {
         self.configs.extend(more.configs);
         self.unread.extend(more.unread);
+        self.installed_ipam = self.installed_ipam.or(more.installed_ipam);
     }
 
     /// Returns the objects for a dump.
     pub fn to_objects(&self) -> Vec<Value> {
         let mut objects = Vec::from_iter(self.configs.iter().map(NetworkConfig::to_object));
+        if let Some(ipam) = self.installed_ipam {
+            objects.push(
+                json!({"apiVersion": INSTALLATION_VERSION, "kind": INSTALLATION,
+                "metadata": {"name": "default"}, "spec": {"cni": {"ipam": {"type": ipam}}}}),
+            );
+        }
         if !self.unread.is_empty() {
             let kinds = Vec::from_iter(self.unread.iter().map(String::as_str)).join(",");
             objects.push(json!({"apiVersion": "v1", "kind": CONFIG_MAP,
@@ -331,7 +366,7 @@ mod tests {
         assert_eq!(whole.configs.len(), 3);
         let mut hints = AssignerHints::default();
         let calico = Capabilities::default();
-        whole.calico_config(&calico).inform(&mut hints);
+        whole.inform(&calico, &mut hints);
         assert_eq!(hints.configured, Some(Assigner::Other));
         assert_eq!(read(&objects), whole);
     }

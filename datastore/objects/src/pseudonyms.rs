@@ -15,7 +15,7 @@ use crate::facts::{
     NETWORK_STATUS, NETWORKS, NETWORKS_STATUS, NODE_LABELS, asks_for_networks, without_names,
 };
 use crate::group::ApiGroup;
-use crate::networks::{ATTACHMENT, CONFIG_MAP, only_addresses};
+use crate::networks::{ATTACHMENT, CONFIG_MAP, INSTALLATION, only_addresses};
 use crate::opt_out::{DO_NOT_RELEASE, OptOut, StrayKey, stray_keys_of_pool};
 use crate::requests::KEYS as REQUESTS;
 use crate::wire::{MANAGED_BY, V3_METADATA, Wire, decode, encode, is_of_tigera_operator};
@@ -64,8 +64,8 @@ impl Pseudonyms {
             Some("Service") => "service",
             Some(POD_TEMPLATE) => "template",
             Some(ATTACHMENT) => "network",
-            // A dump has only ConfigMaps whose names are the same in every cluster.
-            Some(CONFIG_MAP) => return object,
+            // A dump has only such objects whose names are the same in every cluster.
+            Some(CONFIG_MAP | INSTALLATION) => return object,
             _ => "vm",
         };
         let old = object["metadata"]["name"]

@@ -5,7 +5,7 @@ use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_objects::networks::Networks;
+use ipam_objects::networks::{Networks, PODS_BY_NAME};
 
 use super::pool::Drained;
 use crate::drain::DrainInput;
@@ -51,6 +51,7 @@ pub(super) fn unseen_requests(
 ) -> Vec<String> {
     let mut doubts = Vec::new();
     let mut unread = Vec::from_iter(networks.unread.iter().map(String::as_str));
+    unread.retain(|kind| *kind != PODS_BY_NAME);
     if input.is_live && !input.dump.is_complete("Service") {
         unread.push("Service");
     }

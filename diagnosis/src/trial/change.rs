@@ -260,7 +260,10 @@ impl Trial<'_> {
             && let Ok(after) = block_on(Capacity::read(ipam.store(), Vec::new()))
         {
             let takes_over = facts.calico.has(Feature::EmptyBlockTakeOver);
-            return after.with_config(self.config()).with_take_over(takes_over);
+            return after
+                .with_config(self.config())
+                .accepting_limit_without_strict_affinity()
+                .with_take_over(takes_over);
         }
         // For a count of the room, it is enough that the addresses are not free.
         capacity.reserve(&adopted);

@@ -13,9 +13,9 @@ use crate::pools::Family;
 pub enum AnyFindingKind {
     /// A kind that a [`Finding`] can have, too.
     Basic(FindingKind),
-    /// A pod or a tunnel uses the cluster IP of a Service.
+    /// A pod or a tunnel uses the cluster IP or the load-balancer address of a Service.
     ServiceAddressUsed,
-    /// An enabled pool contains cluster IPs of Services that are not reserved.
+    /// An enabled pool contains cluster IPs or load-balancer addresses of Services that are not reserved.
     PoolContainsServices,
     /// Pods use an IP family that has no pool at all.
     NoPool,

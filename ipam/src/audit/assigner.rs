@@ -10,9 +10,9 @@
 //!    `upgrade-ipam` has copied from host-local do not contradict it.
 //! 4. A pod has an allocation, or most addresses point to no other source: Calico.
 //! 5. No lost block can have held the addresses: the other source, unless `calico-config` names
-//!    Calico's IPAM.
+//!    Calico's IPAM, or Calico seems to keep its data in etcd.
 //! 6. `calico-config` names Calico's IPAM, or a tunnel has lost its block in a pod CIDR: Calico.
-//! 7. Canal: the other source.
+//! 7. Canal, or an Installation of the Tigera operator that names another IPAM: the other source.
 //!
 //! Otherwise, it is uncertain. So is Calico where an unread `calico-config` could have decided by
 //! rule 3. No answer changes which addresses are leaked.
@@ -73,10 +73,14 @@ pub struct AssignerHints {
     /// Whether the installation may use that ConfigMap, and it has not been read.
     pub is_config_unread: bool,
     /// Blocks to which handles refer. Only those that do not exist matter.
-    pub blocks_of_handles: BTreeSet<BlockCidr>,
+    pub blocks_of_handles: BTreeSet<BlockCidr>, is_other_ipam_installed: bool,
 }
 
 impl AssignerHints {
+/// Sets whether the Installation of the Tigera operator names another IPAM than Calico's.
+pub fn set_other_ipam_installed(&mut self, is_installed: bool) { self.is_other_ipam_installed = is_installed; }
+
+
     /// Returns whether hints are worth reading: pods run, and none has an allocation, or one
     /// without has an address of its pod CIDR.
     pub fn are_needed(cluster: &Inventory) -> bool {
@@ -146,7 +150,8 @@ pub(super) enum Doubt {
     UnreadConfig,
     /// The user has stated another IPAM, but Calico's has served a running pod.
     Contradicted,
-}
+/// calico-node runs, and has written nothing to Kubernetes.
+OtherDatastore, }
 
 impl Doubt {
     /// Returns the reason as a clause.
@@ -155,7 +160,11 @@ impl Doubt {
             Self::LostBlocks => "it looks the same if Calico's IPAM has lost its blocks",
             Self::Configured => "the ConfigMap calico-config names Calico's IPAM",
             Self::UnreadConfig => "the ConfigMap calico-config could not be read",
-            Self::Contradicted => "running pods have allocations of Calico's IPAM",
+            Self::OtherDatastore => {
+                "calico-node runs, and Kubernetes has none of its objects, so Calico probably keeps \
+                 its data in etcd, which only calicoctl can read"
+            }
+Self::Contradicted => "running pods have allocations of Calico's IPAM",
         }
     }
 }
@@ -245,19 +254,28 @@ impl Inquiry<'_> {
         if !self.may_blocks_be_lost() {
             if is_configured {
                 Decision::Uncertain(other, Doubt::Configured)
-            } else {
+            } else if self.is_calico_without_objects() { Decision::Uncertain(other, Doubt::OtherDatastore) } else {
                 Decision::Other(other)
             }
         } else if is_configured || self.has_tunnel_lost_its_block() {
             Decision::Calico
-        } else if self.installation.is_canal {
+        } else if self.installation.is_canal || self.installation.hints.is_other_ipam_installed {
             Decision::Other(other)
         } else {
             Decision::Uncertain(other, Doubt::LostBlocks)
         }
     }
 
-    /// Returns the running pods that need an allocation if Calico's IPAM serves the cluster.
+    fn is_calico_without_objects(&self) -> bool {
+let cluster = self.cluster;
+let is_calico_node = |(pod, facts): (PodId, &PodFacts)| {
+let (_, name) = cluster.pod_name(pod);
+facts.host_network && name.starts_with("calico-node-")
+};
+self.installation.is_type_unknown && cluster.tracker.pools().next().is_none() && cluster.live_pods().any(is_calico_node)
+}
+
+/// Returns the running pods that need an allocation if Calico's IPAM serves the cluster.
     fn pods(&self) -> impl Iterator<Item = (PodId, &PodFacts, IpAddr)> {
         running(self.cluster).filter(|(_, facts, _)| !self.scope.is_exempt(facts))
     }

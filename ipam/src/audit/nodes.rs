@@ -171,7 +171,7 @@ pub(super) fn node_findings(
         installation,
         capacity: capacity
             .with_config(installation.config.clone().unwrap_or_default())
-            .with_take_over(installation.takes_over),
+            .accepting_limit_without_strict_affinity().with_take_over(installation.takes_over),
         pools: PerFamily {
             v4: enabled(&snapshot.pools, Family::V4),
             v6: enabled(&snapshot.pools, Family::V6),
@@ -182,7 +182,7 @@ pub(super) fn node_findings(
         findings: Vec::new(),
     };
     let families = usual_families(cluster, &check.pools);
-    for id in cluster.live_nodes().filter(|id| !scope.is_virtual(*id)) {
+    for id in cluster.live_nodes().filter(|id| !scope.is_left_out(*id)) {
         let Some(facts) = cluster.node_facts(id) else {
             continue;
         };

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeFacts, OwnerClass};
 use ipam_accounting::set::overlap;
+use ipnet::IpNet;
 
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{FindingKind, ObjectName};
@@ -15,7 +16,7 @@ use super::scope::IpamScope;
 use crate::capacity::{Capacity, families_in_use};
 use crate::model::{Pool, PoolKind};
 use crate::order::BlockOrder;
-use crate::pools::{Enabled, Family, deselects, enabled};
+use crate::pools::{Enabled, Family, Use, block_for, deselects, enabled};
 use crate::selector::Selector;
 use crate::store::{Kind as _, Row};
 
@@ -58,6 +59,16 @@ pub(super) fn pool_findings(
         exposed.extend(others.exposed_services(pool));
         if !exposed.is_empty() && others.is_used(pool) {
             findings.extend(exposed);
+        }
+    }
+    // A block keeps its route when its pool is closed.
+    for row in rows
+        .iter()
+        .filter(|row| row.value.disabled || row.value.deleting)
+    {
+        let is_open = |cidr: &IpNet| pools.iter().flatten().any(|pool| overlap(pool.cidr, *cidr));
+        if !row.value.cidr.as_ref().is_ok_and(is_open) {
+            findings.extend(others.block_over_node(&row.key, &row.value));
         }
     }
     findings
@@ -162,7 +173,7 @@ impl OtherAddresses<'_> {
             })
             .collect();
         let what = match exposed.len() {
-            0 => return None,
+            0 => return self.block_over_node(&pool.name, &pool.pool),
             1 => "the address of node",
             _ => "the addresses of the nodes",
         };
@@ -171,15 +182,46 @@ impl OtherAddresses<'_> {
         Some(pool_finding(kind, &pool.name, message))
     }
 
+    /// Reports a block with the address of a node that exists or can be claimed. Its owner routes
+    /// the whole block, and so no longer reaches that node.
+    fn block_over_node(&self, name: &str, pool: &Pool) -> Option<AnyFinding> {
+        let cidr = pool.cidr.as_ref().ok().filter(|_| serves_nodes(pool))?;
+        let describe = |node: &str, ip: IpAddr| {
+            if let Some((_, block)) = self.cluster.blocks_with(ip).next() {
+                return Some(format!(
+                    "has block {}, with the address of node {node}",
+                    block.cidr
+                ));
+            }
+            let block = block_for(ip, pool).filter(|_| !pool.disabled && !pool.deleting)?;
+            let is_claimable = !self.capacity.reserved().covers(block.net());
+            is_claimable
+                .then(|| format!("can give out block {block}, with the address of node {node}"))
+        };
+        let message = self.nodes.iter().find_map(|(node, facts)| {
+            let ips = facts.host.addresses.iter();
+            let mut inside = ips.filter(|ip| cidr.contains(*ip) && !self.stays_allocated(**ip));
+            inside.find_map(|ip| describe(node, *ip))
+        })?;
+        let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
+        Some(pool_finding(kind, name, message))
+    }
+
     fn exposed_services(&self, pool: &Enabled) -> Option<AnyFinding> {
-        let services = self.cluster.services().iter();
-        let exposed: Vec<String> = services
-            .filter_map(|(name, facts)| self.describe_if_assignable(pool, name, &facts.cluster_ips))
-            .collect();
-        let what = match exposed.len() {
-            0 => return None,
-            1 => "the cluster IP of Service",
-            _ => "the cluster IPs of the Services",
+        let mut of_cluster_ips = Vec::new();
+        let mut of_balancers = Vec::new();
+        for (name, facts) in self.cluster.services().iter() {
+            of_cluster_ips.extend(self.describe_if_assignable(pool, name, &facts.cluster_ips));
+            if serves_nodes(&pool.pool) {
+                of_balancers.extend(self.describe_if_assignable(pool, name, &facts.ingress));
+            }
+        }
+        let (what, exposed) = match (of_cluster_ips.len(), of_balancers.len()) {
+            (0, 0) => return None,
+            (0, 1) => ("the address of the load balancer", of_balancers),
+            (0, _) => ("the addresses of the load balancers", of_balancers),
+            (1, _) => ("the cluster IP of Service", of_cluster_ips),
+            _ => ("the cluster IPs of the Services", of_cluster_ips),
         };
         let kind = AnyFindingKind::PoolContainsServices;
         let message = format!("can assign {what} {}", join_first_names(&exposed));
@@ -194,6 +236,11 @@ impl OtherAddresses<'_> {
         (!pool.pool.manual && self.nodes.iter().any(selects))
             || blocks.any(|block| pool.cidr.contains(&block.cidr.net()))
     }
+}
+
+/// Returns whether nodes claim blocks of a pool.
+fn serves_nodes(pool: &Pool) -> bool {
+    pool.allows(Use::Workload) || pool.allows(Use::Tunnel)
 }
 
 /// Returns why a pool cannot assign addresses.

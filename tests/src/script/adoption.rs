@@ -3,7 +3,9 @@
 use futures::executor::block_on;
 use ipam::Ipam;
 use ipam_accounting::facts::{Lookup, NodeFacts, PodFacts};
-use ipam_inspect::adoption::{self, Case};
+use ipam_inspect::adoption;
+use ipam_inspect::adoption::Case;
+use ipam_inspect::client::like_calico;
 use ipam_objects::facts::{CoreObject, TUNNELS};
 use serde_json::{Value, json};
 
@@ -16,7 +18,7 @@ impl World {
         if let Some(suspects) = self.operator.due_suspects(self.now()) {
             let read: Vec<_> = suspects.cases.iter().map(|case| case.ip).collect();
             let users = self.pods_and_nodes();
-            let ipam = Ipam::new(self.faulty.clone(), self.wall());
+            let ipam = like_calico(self.faulty.clone(), self.wall());
             let confirmed = block_on(adoption::confirm(&self.faulty, &users, suspects));
             let confirmed = confirmed.map_err(|e| e.to_string())?;
             let observer = &mut self.observed.context.observer;

@@ -27,6 +27,7 @@ use ipam::{Block, Clock as _, Ipam};
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Finished, Lookup, NodeFacts, PodFacts, TunnelAddr, VmiFacts};
 use ipam_client::{ClusterWatcher, KubeStore};
+use ipam_inspect::client::like_calico;
 use ipam_objects::facts::TUNNELS;
 use ipam_objects::opt_out::DO_NOT_RELEASE;
 use ipam_objects::update::ResourceKind;
@@ -319,7 +320,7 @@ impl OnServer {
     /// Runs passes without moving the clock until one does nothing.
     async fn step(&mut self) {
         self.settle().await;
-        let ipam = Ipam::new(self.store.clone(), self.world.wall());
+        let ipam = like_calico(self.store.clone(), self.world.wall());
         let recheck = Meanwhile {
             live: ClusterRecheck {
                 connection: self.store.connection().clone(),
@@ -383,7 +384,7 @@ impl OnServer {
 
     async fn audit(&mut self) {
         self.settle().await;
-        let ipam = Ipam::new(self.store.clone(), self.world.wall());
+        let ipam = like_calico(self.store.clone(), self.world.wall());
         let mut snapshot = AuditSnapshot::read(&self.store, Vec::new(), MissingKinds::default())
             .await
             .expect("read");

@@ -12,6 +12,7 @@ use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::error::chain;
 use ipam::{BlockCidr, Ipam, MonotonicClock, Owner};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::client::like_calico;
 use ipam_inspect::empty_blocks::{EmptyBlock, Kept, of_deleted_nodes};
 use ipam_inspect::recheck::{ClusterRecheck, node_is_absent};
 use ipam_objects::names::cidr_name;
@@ -185,7 +186,7 @@ fn release(loaded: &Loaded, cluster: &ClusterClient, block: &EmptyBlock) -> Rele
         seq: Some(block.seq),
         row: None,
     };
-    let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
+    let ipam = like_calico(cluster.store.clone(), loaded.clock());
     let owner = Owner::Host(block.node.clone());
     match cluster.wait(ipam.release_block_affinity(&owner, cidr, conditions)) {
         Ok(AffinityRelease::Block | AffinityRelease::Ownership | AffinityRelease::Row) => {

@@ -10,6 +10,7 @@ use ipam::model::{ClusterKind, HandleKind};
 use ipam::repair::Repaired;
 use ipam::{Clock as _, HandleId, Ipam, Row};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::client::like_calico;
 use ipam_objects::names::calico_uid;
 use ipam_objects::text::ip;
 use ipam_objects::wire::ClusterDetails;
@@ -240,7 +241,7 @@ pub(super) fn release_handles(
         return Ok(Vec::new());
     };
     let findings = loaded.findings(loaded.clock().now())?;
-    let ipam = Ipam::new(cluster.store.clone(), loaded.clock());
+    let ipam = like_calico(cluster.store.clone(), loaded.clock());
     let results = handles.iter().map(|handle| {
         if is_opted_out(loaded, handle) {
             return handle.result(ReleaseStatus::Refused, OPTED_OUT);

@@ -37,7 +37,9 @@ impl Basis {
         let lock = (value.ready == Some(false)).then_some(revision);
         if lock.is_none() && !args.force {
             let config = loaded.config();
-            config.validate().map_err(ipam::Error::InvalidConfig)?;
+            config
+                .validate_stored()
+                .map_err(ipam::Error::InvalidConfig)?;
         }
         let guid = value.guid;
         Ok(Self { guid, lock })

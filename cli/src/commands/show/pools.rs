@@ -37,6 +37,8 @@ pub struct BlockRow {
     pub counts: AddressCounts,
     #[serde(skip)]
     claimed: Option<Time>,
+    #[serde(skip)]
+    net: IpNet,
 }
 
 /// Number of addresses in each state.
@@ -175,7 +177,17 @@ pub fn utilization(loaded: &Loaded) -> Vec<PoolRow> {
             blocks: (!blocks.is_empty()).then_some(blocks),
         });
     }
-    let orphans = rows_in(None);
+    let mut orphans = rows_in(None);
+    // The cache leaves these pools out, as Calico's metrics do.
+    for pool in pools.iter().filter(|pool| pool.value.deleting) {
+        if let Ok(cidr) = pool.value.cidr {
+            let blocks = orphans
+                .extract_if(.., |block| cidr.contains(&block.net))
+                .collect();
+            rows.push(deleting_pool(&pool.key, cidr, blocks));
+        }
+    }
+    rows.sort_by(|a, b| a.name.cmp(&b.name));
     if !orphans.is_empty() {
         rows.push(PoolRow {
             name: ORPHANS.into(),
@@ -187,6 +199,28 @@ pub fn utilization(loaded: &Loaded) -> Vec<PoolRow> {
         });
     }
     rows
+}
+
+/// Returns the row of a pool that is being deleted, and so has no address available.
+fn deleting_pool(name: &str, cidr: IpNet, blocks: Vec<BlockRow>) -> PoolRow {
+    let sum =
+        |count: fn(&AddressCounts) -> u128| blocks.iter().map(|block| count(&block.counts)).sum();
+    PoolRow {
+        name: name.into(),
+        cidr: cidr.to_string(),
+        state: PoolState::Deleting.as_str(),
+        counts: AddressCounts {
+            capacity: ipam_accounting::set::size(cidr),
+            in_use: sum(|counts| counts.in_use),
+            leaked: sum(|counts| counts.leaked),
+            cooling: sum(|counts| counts.cooling),
+            reserved: sum(|counts| counts.reserved),
+            available: 0,
+            fill: None,
+        },
+        used_unallocated: 0,
+        blocks: (!blocks.is_empty()).then_some(blocks),
+    }
 }
 
 fn block_row(
@@ -221,6 +255,7 @@ fn block_row(
             block.map_or(0, |block| leaked_in(cache, block)),
         ),
         claimed,
+        net: cidr,
     }
 }
 
@@ -288,7 +323,7 @@ pub(super) fn text(rows: &[PoolRow], with_blocks: bool, now: Time, screen: &Scre
         column("CIDR", 0),
         number("IPS TOTAL", 3),
         number("IPS IN USE", 0),
-        number("IPS LEAKED", 1),
+        number("IPS LEAKED", 0),
         number("IPS COOLING", 6),
         number("IPS RESERVED", 5),
         number("IPS FREE", 0),
@@ -311,7 +346,9 @@ pub(super) fn text(rows: &[PoolRow], with_blocks: bool, now: Time, screen: &Scre
         if !with_blocks {
             continue;
         }
-        for block in pool.blocks.iter().flatten() {
+        let mut blocks = Vec::from_iter(pool.blocks.iter().flatten());
+        blocks.sort_by_key(|block| block.net);
+        for block in blocks {
             let owner = block.owner.as_deref().unwrap_or_default();
             let line = Line {
                 grouping: "Block",

@@ -276,7 +276,13 @@ impl SimulateArgs {
         config.strict_affinity = self.strict_affinity.unwrap_or(config.strict_affinity);
         config.max_blocks_per_host =
             (self.max_blocks_per_host).unwrap_or(config.max_blocks_per_host);
-        let Err(why) = config.validate() else {
+        let is_stored = self.strict_affinity.is_none() && self.max_blocks_per_host.is_none();
+        let checked = if is_stored {
+            config.validate_stored()
+        } else {
+            config.validate()
+        };
+        let Err(why) = checked else {
             return Ok(config);
         };
         let is_limit = config.max_blocks_per_host > 0 && !config.strict_affinity;

@@ -9,7 +9,7 @@ use ipam_objects::facts::CoreObject;
 use ipam_objects::resources::place;
 use ipam_objects::update::ResourceKind;
 
-use super::lookup;
+use super::{PodAccess, PodSample, lookup};
 use crate::direct_reads::{self, Found};
 use crate::item::Item;
 use crate::object::{Content, Name, Shape};
@@ -17,9 +17,9 @@ use crate::reader::ObjectReader;
 use crate::store::KubeStore;
 
 /// Maximum number of concurrent requests.
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 
-/// Takes the name of an object that exists, and its content if that can be decoded.
+/// Takes the name of an object that may exist, and its content if that can be read and decoded.
 pub type Take<'a> = dyn FnMut(&Name, Option<&CoreObject>) + Send + 'a;
 
 /// Objects of one kind whose current state is wanted. The watch of the kind learns that state, too.
@@ -55,12 +55,14 @@ impl NamedObjects<'_> {
         self.list(store, take).await
     }
 
-    /// Passes all objects of the kind to `take`, also those of other names.
+    /// Passes all objects of the kind to `take`, also those of other names. A wanted pod that the
+    /// list may have [hidden](PodAccess) is passed without its content.
     ///
     /// # Errors
     /// The kind cannot be listed.
     pub async fn list(self, store: &KubeStore, take: &mut Take<'_>) -> Result<(), StoreError> {
         let mut revisions = BTreeMap::new();
+        let mut listed = PodSample::default();
         let mut each = |item: Item| {
             let Ok(object) = item.into_object(Shape::Core) else {
                 return;
@@ -69,6 +71,7 @@ impl NamedObjects<'_> {
                 Content::Core(core) => take(&object.name, Some(core)),
                 _ => take(&object.name, None),
             }
+            listed.add((&object.name.0, &object.name.1));
             if self.names.contains(&object.name) {
                 revisions.insert(object.name, object.revision);
             }
@@ -76,7 +79,22 @@ impl NamedObjects<'_> {
         let (kind, path) = place(self.kind, store.group());
         let reader = ObjectReader::new(store);
         reader.each_item(kind, &path, &mut each).await?;
+        let mut missing = PodSample::default();
+        if self.kind == ResourceKind::Pod {
+            for (namespace, name) in self
+                .names
+                .iter()
+                .filter(|name| !revisions.contains_key(name))
+            {
+                missing.add((namespace, name));
+            }
+        }
+        let access = PodAccess::probe(store.connection(), missing, listed).await;
         for name in self.names {
+            if access.hidden.contains(&name.0) && !revisions.contains_key(name) {
+                take(name, None);
+                continue;
+            }
             let state = revisions
                 .remove(name)
                 .map_or(Found::Absent, Found::Revision);

@@ -24,6 +24,7 @@ use ipam_objects::wire::{Wire, encode};
 use serde_json::{Map, Value};
 
 use crate::audit::audit_cluster;
+use crate::client::like_calico;
 use crate::confirm::{Place, Suspects, remove_allocations, remove_other_leaks};
 
 /// Maximum number of rounds. An edit can make another one necessary: a pod is left out, then its
@@ -212,7 +213,7 @@ impl Settling {
                 self.unpack::<BlockKind>(cidr)
             }
         }
-        let ipam = Ipam::new(self.dump.store.clone(), SimClock::new(self.now));
+        let ipam = like_calico(self.dump.store.clone(), SimClock::new(self.now));
         if !matches!(ipam.repair(finding).await, Ok(Repaired::Done)) {
             return false;
         }

@@ -49,6 +49,7 @@ impl CoreObject {
             .filter_map(|entry| entry.address.as_deref());
         let detected = OWN_ADDRESSES.iter().filter_map(|key| self.annotation(key));
         host.has_calico_node = detected.clone().any(|text| !text.is_empty());
+        host.set_networks(detected.clone().filter_map(|text| text.parse().ok()));
         host.addresses = internal.chain(detected).filter_map(address).collect();
         host.addresses.sort_unstable();
         host.addresses.dedup();

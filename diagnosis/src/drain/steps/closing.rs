@@ -2,7 +2,7 @@
 
 use ipam::pools::{PoolState, Use};
 use ipam_accounting::plural::quantity;
-use ipam_objects::networks::CONFIG_MAP;
+use ipam_objects::networks::{CONFIG_MAP, PODS_BY_NAME};
 use ipam_objects::requests::POOLS;
 
 use super::{Plan, Stage, step};
@@ -41,7 +41,12 @@ impl Plan<'_> {
     /// Returns a warning, unless the CNI configurations that the cluster stores were read.
     pub(super) fn warn_of_unseen_configurations(&self) -> Option<Stage> {
         let configs = &self.input.networks.configs;
-        let are_seen = self.input.networks.unread.is_empty()
+        let are_seen = self
+            .input
+            .networks
+            .unread
+            .iter()
+            .all(|kind| kind == PODS_BY_NAME)
             && configs.iter().any(|config| config.kind == CONFIG_MAP)
             && configs.iter().all(|config| config.pools.is_some());
         let description = "Check that no CNI configuration names the pool in ipv4_pools or \
