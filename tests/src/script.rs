@@ -17,7 +17,7 @@ use chrono::TimeDelta;
 use futures::executor::block_on;
 use ipam::audit::{AnyFinding, AuditSnapshot, MissingKinds};
 use ipam::model::{ClusterInfo, ClusterKind};
-use ipam::{Clock, Ipam, MemStore};
+use ipam::{Clock, MemStore};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::Completeness;
 use ipam_inspect::client::like_calico;

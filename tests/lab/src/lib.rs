@@ -336,7 +336,7 @@ impl Lab {
 
     /// Releases an address, whatever its handle.
     pub fn release(&self, ip: IpAddr) {
-        block_on(self.ipam.release_ips(&[Release::anything(ip)])).expect("released");
+        let _ = block_on(self.ipam.release_ips(&[Release::anything(ip)])).expect("released");
     }
 
     /// Returns the blocks with their owners.

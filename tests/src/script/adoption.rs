@@ -1,7 +1,6 @@
 //! The operator's second read and adoption of addresses that are in use without an allocation.
 
 use futures::executor::block_on;
-use ipam::Ipam;
 use ipam_accounting::facts::{Lookup, NodeFacts, PodFacts};
 use ipam_inspect::adoption;
 use ipam_inspect::adoption::Case;

@@ -23,7 +23,7 @@ use ipam::model::{
     PoolKind, ReservationKind,
 };
 use ipam::store::{Freshness, Kind, Row, Table};
-use ipam::{Block, Clock as _, Ipam};
+use ipam::{Block, Clock as _};
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Finished, Lookup, NodeFacts, PodFacts, TunnelAddr, VmiFacts};
 use ipam_client::{ClusterWatcher, KubeStore};

@@ -4,6 +4,7 @@
 /// The library together with the datastore crate.
 mod datastore {
     mod contract;
+    mod like_calico;
     mod names;
     mod node_selectors;
     mod spawn;
@@ -12,6 +13,8 @@ mod datastore {
 #[path = "../common/findings.rs"]
 mod findings;
 mod fuzz;
+#[path = "../common/recorded/mod.rs"]
+mod recorded;
 #[path = "../common/report_target.rs"]
 mod report_target;
 

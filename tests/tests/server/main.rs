@@ -8,8 +8,11 @@ mod control_planes;
 mod findings;
 mod hammer;
 mod kind_watcher;
+mod like_calico;
 mod live;
 mod mass_release;
 mod network;
+#[path = "../common/recorded/mod.rs"]
+mod recorded;
 mod same_findings;
 mod scenarios;
