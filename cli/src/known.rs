@@ -32,7 +32,7 @@ pub(crate) struct Known<'a> {
 
 impl<'a> Known<'a> {
     /// Collects what is known as of `now`.
-    pub(crate) fn of(loaded: &'a Loaded, now: Time, operator: OperatorPresence) -> Self {
+    pub(crate) fn of(loaded: &'a Loaded, now: Time) -> Self {
         Self {
             loaded,
             now,
@@ -40,7 +40,10 @@ impl<'a> Known<'a> {
             config: loaded.known_config(),
             scope: loaded.scope(),
             lock: lock(loaded),
-            operator,
+            operator: loaded
+                .operator
+                .clone()
+                .unwrap_or_else(|| OperatorPresence::Unknown("it was not looked for".into())),
             capacity: None,
             events: None,
         }
@@ -110,17 +113,24 @@ impl Loaded {
         sandbox_failures_in_files(&self.dump)
     }
 
-    /// Adds the CNI configurations of a cluster, or that they could not be read.
-    pub(crate) fn read_cni_configs(&mut self) {
-        let Some(cluster) = &self.cluster else {
-            return;
-        };
-        let (found, _) = cluster.wait(readable_networks(&cluster.store));
-        add_networks(&mut self.dump.requests, found);
+    /// Reads what advice depends on beside the objects: the configured opt-outs, the state of the
+    /// operator and the CNI configurations. Every command calls this before it advises a release or
+    /// a restart, so that all give the same advice.
+    pub(crate) fn prepare_advice(&mut self) -> Result<(), crate::Error> {
+        if self.opt_out_args.is_none() {
+            // The commands that have `--config` warn of mistakes in opt-outs.
+            drop(OptOutArgs::default().apply(self)?);
+        }
+        if let Some(cluster) = &self.cluster {
+            let (found, _) = cluster.wait(readable_networks(&cluster.store));
+            add_networks(&mut self.dump.requests, found);
+        }
+        self.operator = Some(crate::operator_state::read(self));
+        Ok(())
     }
 }
 
-fn lock(loaded: &Loaded) -> Lock {
+pub(crate) fn lock(loaded: &Loaded) -> Lock {
     match loaded.information() {
         None => Lock::Unknown,
         Some(row) if row.value.ready == Some(false) => Lock::Locked {

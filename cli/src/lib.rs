@@ -28,6 +28,7 @@
 //! | `checked` | allocations with their verdicts, findings, filters for both, and reports |
 //! | `target`, `settings` | the object that a user asks about, and the IPAM configuration as rows |
 //! | `waiting` | the pods that wait for an address |
+//! | `pool_users` | what uses or names a pool |
 //! | `steps` | problems and their steps as text |
 //! | `user` | the name of the user, and confirmations |
 //! | [`output`] | tables, JSON and YAML |
@@ -54,6 +55,7 @@ mod leading;
 mod operator_state;
 mod opt_outs;
 pub mod output;
+mod pool_users;
 mod progress;
 mod releasable;
 pub mod schema;

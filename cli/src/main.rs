@@ -26,6 +26,10 @@ fn parsed() -> Result<Cli, clap::Error> {
 /// Returns what to write instead of the argument that has caused an error.
 fn replacement(e: &clap::Error) -> Option<&'static str> {
     let context = |kind| e.get(kind).map(ToString::to_string);
+    if context(ContextKind::InvalidSubcommand).is_some_and(|word| word == "ipam") {
+        return Some("leave out the word ipam, as in `ipamctl show`");
+    }
+    let has = |wanted: &str| std::env::args_os().any(|word| word == wanted);
     let option = context(ContextKind::InvalidArg)?;
     match (e.kind(), option.split([' ', '=']).next()?) {
         (ErrorKind::UnknownArgument, "--config" | "-c") => Some(
@@ -39,10 +43,18 @@ fn replacement(e: &clap::Error) -> Option<&'static str> {
         {
             Some("-o selects a format; `ipamctl check --report FILE` writes calicoctl's report")
         }
-        (ErrorKind::UnknownArgument, word)
-            if duration(word).is_ok() && std::env::args_os().any(|word| word == "--watch") =>
-        {
+        (ErrorKind::UnknownArgument, word) if duration(word).is_ok() && has("--watch") => {
             Some("an interval needs an equals sign, as in --watch=5s")
+        }
+        (ErrorKind::UnknownArgument, "--as" | "--as-group" | "--as-uid") => {
+            Some("to act as another user, set `as` for the user in a kubeconfig")
+        }
+        (ErrorKind::UnknownArgument, word) if word.starts_with('-') => None,
+        (ErrorKind::UnknownArgument, word) if Path::new(word).exists() => {
+            Some("to read a dump, write --from before its name")
+        }
+        (ErrorKind::UnknownArgument, _) if has("explain") => {
+            Some("join the kind and the name with a slash, as in `ipamctl explain pod/NAME`")
         }
         _ => None,
     }

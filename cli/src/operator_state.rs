@@ -7,7 +7,6 @@ mod releases;
 mod reported;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use ipam::{Clock as _, StoreError, Time};
@@ -31,9 +30,13 @@ const SEARCH_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit for a Lease, and for the admin port: the node of the leader may be unreachable.
 const READ_LIMIT: Duration = Duration::from_secs(3);
 
-/// Returns what is known of the operator. The file `config` stands in for a configuration that
+/// Returns what is known of the operator. The file of `--config` stands in for a configuration that
 /// cannot be read from the cluster. After `OptOutArgs::apply`, its search is not repeated.
-pub(crate) fn read(loaded: &Loaded, config: Option<&Path>) -> OperatorPresence {
+pub(crate) fn read(loaded: &Loaded) -> OperatorPresence {
+    let config = loaded
+        .opt_out_args
+        .as_ref()
+        .and_then(|args| args.config.as_deref());
     // `OptOutArgs::apply` refuses a file that cannot be read.
     let file = config.and_then(|path| config_file::parse(&config_file::read(path).ok()?).ok());
     let given = file.map(ConfiguredValues::of_file);
@@ -138,6 +141,7 @@ impl Reader<'_> {
         let leader = election.leader(&installation.pods);
         state.namespace.clone_from(&installation.namespace);
         state.deployment.clone_from(&installation.deployment);
+        state.is_scaled_down = installation.is_scaled_down;
         state.health = health(installation, &election, self.now);
         let pods = &installation.pods;
         if !pods.iter().any(|pod| pod.is_running) {

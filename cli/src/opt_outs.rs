@@ -70,6 +70,7 @@ impl OptOutArgs {
         let configured = self.read(cluster)?;
         loaded.state_assigner(self.config.as_deref().and_then(stated_in));
         loaded.configured = OptOutSettings::opt_outs(&configured.files);
+        loaded.opt_out_args = Some(self.clone());
         loaded.installed.clone_from(&configured.installed);
         let installed = configured.installed.as_ref();
         let may_be_stopped = installed.is_some_and(|found| found.configs.may_be_stopped);

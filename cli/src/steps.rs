@@ -37,7 +37,11 @@ impl DiagnosedStep {
     pub(crate) fn new(step: &Step, target: &Target) -> Self {
         let command = step.command.as_ref();
         Self {
-            text: step.text.clone(),
+            text: Step {
+                first: None,
+                ..step.clone()
+            }
+            .instruction(),
             make_sure: step.first.clone(),
             command: command.map(|command| command.line(target)),
             placeholders: command.map(|c| c.placeholders.clone()).unwrap_or_default(),
@@ -50,11 +54,17 @@ impl DiagnosedStep {
 #[derive(Default)]
 pub(crate) struct StepPrinter {
     printed: RefCell<Vec<Command>>,
+    remedies: RefCell<Vec<Vec<Step>>>,
 }
 
 impl StepPrinter {
     /// Formats the steps of the next remedy.
     pub(crate) fn text(&self, steps: &[Step], target: &Target, screen: &Screen) -> String {
+        let mut remedies = self.remedies.borrow_mut();
+        if !steps.is_empty() && remedies.iter().any(|earlier| earlier == steps) {
+            return screen.fold("The steps above end this, too.", 3);
+        }
+        remedies.push(steps.to_vec());
         let mut printed = self.printed.borrow_mut();
         let mut steps = steps.to_vec();
         for step in &mut steps {
@@ -131,8 +141,16 @@ pub(crate) fn steps_text(
         .map_or(usize::MAX, |w| w.saturating_sub(COMMANDS_AT));
     let mut out = String::new();
     for step in steps {
-        let end = if step.command.is_some() { ':' } else { '.' };
-        out += &screen.fold(&sentence(&step.instruction(), end), indent);
+        let remarks = step.remarks();
+        let end = if step.command.is_some() && remarks.is_empty() {
+            ':'
+        } else {
+            '.'
+        };
+        out += &screen.fold(&sentence(&step.text, end), indent);
+        for remark in remarks {
+            out += &screen.fold(&sentence(&remark, '.'), indent);
+        }
         for line in step.command.iter().flat_map(|c| c.lines(target, width)) {
             out += &format!("{}{line}\n", " ".repeat(COMMANDS_AT));
         }

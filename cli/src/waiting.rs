@@ -6,18 +6,18 @@ use ipam::model::NodeKind;
 use ipam::pools::{Family, PoolRequest, Use, enabled, qualify_borrowed};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::BlockOwner;
-use ipam_diagnosis::{OperatorPresence, Step, Target, Waiting, WaitingPod};
+use ipam_diagnosis::{Step, Target, Waiting, WaitingPod};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::PodRequest;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::Error;
 use crate::datastore_lock::locked_by;
 use crate::known::Known;
 use crate::output::Item;
 use crate::snapshot::Loaded;
-use crate::{Error, operator_state};
 
 /// Maximum number of pods that are named for an address.
 const MAX_NAMED_PODS: usize = 10;
@@ -80,18 +80,17 @@ impl StuckPod {
     }
 }
 
-/// Tries the waiting pods that `select` accepts. `operator` is called only if there is one.
+/// Tries the waiting pods that `select` accepts.
 pub(crate) fn find(
     loaded: &Loaded,
     now: Time,
     events: Option<Vec<SandboxFailure>>,
-    operator: impl FnOnce() -> OperatorPresence,
     select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
 ) -> Result<Waiting, Error> {
     if !Waiting::has_pods(&loaded.cache, &loaded.dump, &select) {
         return Ok(Waiting::default());
     }
-    let known = Known::of(loaded, now, operator()).with_requests(events)?;
+    let known = Known::of(loaded, now).with_requests(events)?;
     Ok(Waiting::find(&known.facts(), select))
 }
 
@@ -106,11 +105,8 @@ pub(crate) fn waiting(
     target: &Target,
     select: impl Fn(&str, &str) -> bool,
 ) -> Result<Vec<StuckPod>, Error> {
-    let operator = || operator_state::read(loaded, None);
     let events = loaded.sandbox_failures_in_files();
-    let waiting = find(loaded, now, events, operator, |pod, node, _| {
-        select(pod, node)
-    })?;
+    let waiting = find(loaded, now, events, |pod, node, _| select(pod, node))?;
     let pods = waiting.pods.iter();
     Ok(pods
         .map(|pod| StuckPod::new(&waiting, pod, target))
@@ -163,9 +159,7 @@ pub(crate) fn waiting_for(loaded: &Loaded, ip: IpAddr, now: Time) -> Result<Vec<
         let mut blocks = loaded.cache.blocks_with(ip);
         is_in_its_pools && blocks.all(|(_, block)| may_use(block.owner))
     };
-    // No remedy is shown, so the operator plays no part.
-    let operator = || OperatorPresence::Unknown(String::new());
-    let pods = find(loaded, now, None, operator, could_receive)?.pods;
+    let pods = find(loaded, now, None, could_receive)?.pods;
     let pods = pods.iter().filter(|pod| pod.is_shortage);
     let names = pods.map(|pod| format!("{}/{}", pod.namespace, pod.name));
     Ok(names.take(MAX_NAMED_PODS).collect())

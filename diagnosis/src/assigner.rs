@@ -13,7 +13,7 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
     let cause = "it is uncertain who assigns the addresses of pods";
     let danger = "in that case, a new pod may get the address of a running one";
     let mut evidence = Vec::from_iter(facts.scope.describe(facts.cache));
-    evidence.push(danger.into());
+    evidence.extend((!facts.scope.may_use_etcd()).then(|| danger.into()));
     Some(Problem {
         evidence,
         steps: steps(facts),
@@ -25,10 +25,13 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
 
 /// Returns one step for each answer.
 pub(crate) fn steps(facts: &Facts<'_>) -> Vec<Step> {
+    if facts.scope.may_use_etcd() {
+        return vec![Step::say("use `calicoctl ipam check`, which can read etcd")];
+    }
     let (if_calico, if_other) = if facts.scope.is_statement_contradicted() {
         (
             "stop stating `other`, also in `datastore.assignedBy` of an operator, and check again",
-            "restart the pods that still have an allocation, and check again",
+            "check again once the pods that still have an allocation have ended",
         )
     } else {
         (

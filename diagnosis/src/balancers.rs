@@ -125,7 +125,7 @@ impl Shortage<'_> {
             pool.name,
             key.family.number()
         );
-        let mut steps = trial.advise(Change::AddPool(pool), "further load balancers need");
+        let mut steps = trial.advise(Change::AddPool(pool), "gives further load balancers room");
         if self.is_named {
             steps.push(Step::say(naming));
         }

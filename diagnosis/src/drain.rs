@@ -94,6 +94,17 @@ pub struct Drain {
 }
 
 impl Drain {
+    /// Returns the objects that name a pool, and so break if it is replaced by others.
+    ///
+    /// # Errors
+    /// The pool does not exist.
+    pub fn objects_naming(input: &DrainInput<'_>) -> Result<Vec<Resident>, UnfitPool> {
+        let pool = Drained::find(input)?;
+        let mut all = Residents::find(input, &pool, &input.facts.forecast()).all;
+        all.retain(|resident| resident.names_pool);
+        Ok(all)
+    }
+
     /// Plans the drain of a pool.
     ///
     /// # Errors
@@ -134,6 +145,7 @@ impl Drain {
             forecast: &forecast,
             disabling,
             closed,
+            trial: &trial,
             hanging: &hanging::hanging_pods(input, &pool),
         };
         let stages = match verdict {

@@ -20,7 +20,7 @@ use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
 
-use crate::{Area, Forecast, Lock, OperatorPresence};
+use crate::{Area, Forecast, Gap, Lock, OperatorPresence};
 
 /// What is known of a cluster. What depends on a part that is `None` is reported as not checked.
 #[derive(Clone, Copy)]
@@ -73,6 +73,7 @@ impl<'a> Facts<'a> {
         Forecast::new(self.cache, rules, self.operator, self.now)
             .with_calico(self.cache, self.calico_controller, self.now)
             .with_invalid_config(is_invalid)
+            .with_lock(self.lock.clone())
     }
 
     /// Returns whether the pods can be placed in the copy. The operator knows no requests, and its
@@ -168,26 +169,4 @@ pub struct Requests<'a> {
     /// The last failure of each pod's sandbox, sorted by namespace and name; `None` if the Events
     /// were not read.
     pub events: Option<&'a [SandboxFailure]>,
-}
-
-/// Something that could not be checked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gap {
-    /// The area whose result is incomplete.
-    pub area: Area,
-    /// The reason, as a clause such as "the dump may lack pods".
-    pub why: String,
-    /// Whether the cluster can be called healthy all the same.
-    pub(crate) is_harmless: bool,
-}
-
-impl Gap {
-    /// Returns a gap of an area.
-    pub fn new(area: Area, why: impl Into<String>) -> Self {
-        Self {
-            area,
-            why: why.into(),
-            is_harmless: false,
-        }
-    }
 }

@@ -8,6 +8,7 @@ use ipam::pools::{Family, enabled};
 use ipam_accounting::plural::{quantity, readable};
 use ipam_accounting::tracker::Counts;
 
+use crate::problem::Figure;
 use crate::room::{LOW_ON_ROOM, Shortages, Usage};
 use crate::waiting::Waiting;
 use crate::{Area, Facts, Fate, Forecast, Lock, Problem};
@@ -16,36 +17,6 @@ use crate::{Area, Facts, Fate, Forecast, Lock, Problem};
 const NONE: &str = "none";
 /// Number of problems that a line names.
 const FAULTS: usize = 2;
-
-/// The numbers of an area in words, and whether they are as they should be.
-pub(crate) struct Figure {
-    pub text: String,
-    pub is_fine: bool,
-}
-
-impl Figure {
-    pub(crate) fn fine(text: impl Into<String>) -> Self {
-        Self {
-            text: text.into(),
-            is_fine: true,
-        }
-    }
-
-    fn bad(text: impl Into<String>) -> Self {
-        Self {
-            is_fine: false,
-            ..Self::fine(text)
-        }
-    }
-
-    /// Returns this figure, followed by the parts that are wrong.
-    pub(crate) fn with_bad(self, parts: &[String]) -> Self {
-        if parts.is_empty() {
-            return self;
-        }
-        Self::bad(format!("{}, {}", self.text, parts.join(", ")))
-    }
-}
 
 /// What the lines say beside the problems.
 pub(crate) struct Figures<'a> {

@@ -15,9 +15,9 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::pools::Family;
 
 use self::cause::Cause;
-pub(crate) use self::restarts::restart_calico;
 use self::room::RoomRemedies;
-use crate::room::RoomAdvice;
+use crate::restarts::Restarts;
+use crate::room_advice::RoomAdvice;
 use crate::trial::Trial;
 use crate::{Affected, Facts, Problem, Step};
 
@@ -44,16 +44,11 @@ pub struct Remedies<'a> {
     twins: BTreeSet<&'a str>,
     /// Addresses that are in use without an allocation.
     unallocated: BTreeSet<&'a str>,
-    /// Whether some of them can be adopted, which must precede the restart of any pod.
-    must_adopt: bool,
     /// Whether a pod or tunnel uses the address of a node.
     is_node_hit: bool,
     /// Whether a pod or tunnel uses a cluster IP.
     is_service_hit: bool,
-    /// Whether a new pod may get no address.
-    lacks_room: bool,
-    /// The result of [`Trial::least_room`].
-    least_room: OnceCell<u128>,
+    restarts: OnceCell<Option<Restarts<'a>>>,
     /// The cluster as it is; `None` if the facts lack the objects for a trial.
     trial: Option<Trial<'a>>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
@@ -69,11 +64,9 @@ impl<'a> Remedies<'a> {
             families_without_pool: BTreeSet::new(),
             twins: BTreeSet::new(),
             unallocated: BTreeSet::new(),
-            must_adopt: super::unprotected::can_adopt(facts),
             is_node_hit: false,
             is_service_hit: false,
-            lacks_room: false,
-            least_room: OnceCell::new(),
+            restarts: OnceCell::new(),
             trial: Trial::new(facts),
             advice: OnceCell::new(),
             room: OnceCell::new(),
@@ -94,16 +87,8 @@ impl<'a> Remedies<'a> {
                 AnyFindingKind::ServiceAddressUsed => remedies.is_service_hit = true,
                 _ => {}
             }
-            remedies.lacks_room |= cause::is_lack_of_room(finding.kind);
         }
         remedies
-    }
-
-    /// Sets whether addresses must be adopted before a pod is restarted, for a caller whose facts
-    /// have no findings.
-    #[must_use]
-    pub fn with_adoption(self, must_adopt: bool) -> Self {
-        Self { must_adopt, ..self }
     }
 
     /// Groups findings by their cause, the worst first.
@@ -140,9 +125,14 @@ impl<'a> Remedies<'a> {
         // Findings about nodes name the cause, and those about addresses only its symptoms.
         let mut quoted = findings.to_vec();
         quoted.sort_by_key(|finding| (finding.object.kind != "Node", !is_problem(finding)));
+        let mut evidence = Vec::from_iter(quoted.iter().take(QUOTED).map(quote));
+        if matches!(cause, Cause::NodeNetwork { .. } | Cause::NodeBlock) {
+            let nat = "pods get outgoing NAT towards the network of the nodes only if another pool replaces this one";
+            evidence.insert(1, nat.into());
+        }
         Some(Problem {
             affected: Affected::of(&objects),
-            evidence: quoted.iter().take(QUOTED).map(quote).collect(),
+            evidence,
             steps: self.steps(cause, findings),
             ..self.summary(cause, objects.len())?
         })
@@ -179,10 +169,16 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
     // The diagnosis has its own problems for a lack of room.
     remedies.room.get_or_init(RoomRemedies::default);
     let groups = remedies.by_cause(facts.findings.unwrap_or_default());
-    let groups = groups.iter();
-    groups
-        .filter_map(|(cause, findings)| remedies.problem(cause, findings))
-        .collect()
+    let mut problems = Vec::from_iter(crate::unprotected::problems(facts, |cases| {
+        remedies.protect(cases)
+    }));
+    problems.extend(
+        groups
+            .iter()
+            .filter_map(|(cause, findings)| remedies.problem(cause, findings)),
+    );
+    problems.extend(remedies.pools_in_service_cidr());
+    problems
 }
 
 #[cfg(test)]

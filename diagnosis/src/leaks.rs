@@ -15,7 +15,8 @@ use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::schedule::{GracePeriods, Wait};
 use ipam_accounting::{Inventory, Time, Verdict};
-use ipam_inspect::brake::{self, Counted};
+use ipam_inspect::brake;
+use ipam_inspect::brake::Counted;
 use ipam_inspect::by_unit::ByUnit;
 use ipam_inspect::departures::mass_departure;
 use ipam_inspect::recheck::YoungUnits;
@@ -23,9 +24,12 @@ use ipam_inspect::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
 use ipam_objects::update::ControllerSettings;
 
 use self::calico::CalicoController;
-pub use self::fate::Fate;
 use self::young::Young;
-use crate::{Breaker, Command, Health, OperatorPresence, OperatorState, Step, Target};
+use crate::{
+    Breaker, Command, Health, Lock, OperatorPresence, OperatorState, Step, Target, changes,
+};
+
+pub use self::fate::Fate;
 
 /// Reasons for `unknown` that better input would remove. The others lie in the cluster itself.
 pub const LACKS_OWNER: [Unknown; 4] = [
@@ -87,6 +91,7 @@ pub struct Forecast<'a> {
     /// The young ones among the leaks that can be released.
     young: Option<Young>,
     has_invalid_config: bool,
+    lock: Lock,
     breaker: Option<Counted>,
     uncertain: usize,
 }
@@ -138,6 +143,7 @@ impl<'a> Forecast<'a> {
             unready: unready.collect(),
             young: Young::among(leaks.iter().filter(|leak| leak.can_be_released())),
             has_invalid_config: false,
+            lock: Lock::Unknown,
             leaks,
             releasable: OnceLock::new(),
             breaker,
@@ -149,6 +155,13 @@ impl<'a> Forecast<'a> {
     #[must_use]
     pub fn with_invalid_config(mut self, is_invalid: bool) -> Self {
         self.has_invalid_config = is_invalid;
+        self
+    }
+
+    /// Records the state of the datastore lock.
+    #[must_use]
+    pub fn with_lock(mut self, lock: Lock) -> Self {
+        self.lock = lock;
         self
     }
 
@@ -216,7 +229,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns the step that releases all leaks that can be released. `release` is the command for
-    /// that, and `text` says what it achieves.
+    /// that, and `text` describes it.
     pub fn release(&self, text: impl Into<String>, release: Command) -> Step {
         self.release_step(text.into(), self.young, release)
     }
@@ -238,22 +251,22 @@ impl<'a> Forecast<'a> {
         }
         if let Some(counted) = self.breaker {
             first.push(format!(
-                "their pods are really gone, and not just missing after a restore: {}",
+                "the pods are really gone, and not just missing after a restore: {}",
                 why_breaker_holds(counted, self.operator)
             ));
         } else if self.operator.states().iter().any(|state| state.paused) {
             first.push("the reason for the operator's pause is over".into());
         }
-        let step = Step::run(text, release);
-        if first.is_empty() {
-            return step;
-        }
-        step.after_checking(first.join(", and that "))
+        self.lock.permitting(
+            first
+                .into_iter()
+                .fold(Step::run(text, release), Step::after_checking),
+        )
     }
 
     /// Returns the command that releases all leaks, to which filters can be added.
     pub fn release_all() -> Command {
-        Command::ipamctl("release --all-leaked")
+        changes::release().words("--all-leaked")
     }
 
     /// Returns what a user should do about all leaks with this fate.
@@ -286,13 +299,13 @@ impl<'a> Forecast<'a> {
                 .after_checking("the machines are gone, and not only their Node objects"),
             ],
             Fate::Breaker => {
-                release(", or permit the operator to with the values that `status` prints")
+                release(". Or let the operator do it: `ipamctl status` prints a permit")
             }
             Fate::UnknownOperatorBreaker => {
-                release(", or permit the operator to with `brake.allow`")
+                release(". Or let the operator do it, with a permit in `brake.allow`")
             }
             Fate::Audit if self.breaker.is_none() => {
-                release(", or set the operator's `mode` to `enforce`")
+                release(". The operator does that only with `mode: enforce`")
             }
             _ => release(""),
         };
@@ -423,7 +436,7 @@ fn why_breaker_holds(counted: Counted, operator: &OperatorPresence) -> String {
         return "the circuit breaker is still engaged".into();
     }
     if released == 0 {
-        return format!("{due} of {total} addresses is enough for the circuit breaker");
+        return format!("{due} of {total} addresses look leaked, which is unusual");
     }
     let minutes = limit.window.num_minutes().max(1);
     format!(
@@ -468,7 +481,7 @@ mod tests {
             };
             why_breaker_holds(counted, &OperatorPresence::Absent)
         };
-        assert!(why(150, 182, 0).starts_with("150 of 182 addresses is enough"));
+        assert!(why(150, 182, 0).starts_with("150 of 182 addresses look leaked"));
         let after_releases = why(1, 33, 150);
         assert!(after_releases.contains("1 of 33 addresses, and 150 that"));
         assert!(after_releases.ends_with("in the last 60 min"));

@@ -3,40 +3,47 @@
 //! [`diagnose`] does no input or output, so `ipamctl` and the status page give the same advice, for
 //! a cluster and for a dump. This crate has no stable interface.
 //!
+//! The modules, in the order in which they build on each other:
+//!
 //! | module | content |
 //! |---|---|
-//! | `facts`, `operator`, `lock` | the input: [`Facts`], [`OperatorPresence`] and [`Lock`] |
-//! | `problem`, `step`, `figures` | the output: [`Diagnosis`], [`Problem`], [`Step`] and [`Command`] |
-//! | `leaks` | [`Forecast`]: what will happen to the leaks |
-//! | `findings` | [`Remedies`]: the causes of findings, and their steps |
-//! | `assigner` | the problem that it is uncertain who assigns the addresses |
-//! | `unprotected` | addresses that are in use without an allocation |
-//! | `restarts` | the steps that give pods and tunnels new addresses |
-//! | `waiting` | [`Waiting`]: why pods have no address |
-//! | `need`, `naming`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
+//! | `step`, `runbooks`, `problem` | the output: [`Step`], the closed list of [`changes`], [`Problem`] and [`Diagnosis`] |
+//! | `lock`, `operator`, `leaks`, `facts` | the input: [`Facts`], with the [`Forecast`] of the leaks |
+//! | `calico_node`, `rollout`, `machines` | what steps must know of calico-node, workloads and virtual machines |
+//! | `message`, `pending` | the pods without an address, and the errors of their plugins |
+//! | `naming`, `need`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
 //! | `trial` | the check of every step that changes pools, reservations or settings |
-//! | `room` | who lacks room, and which remedy helps |
-//! | `balancers` | Services whose pools are full |
+//! | `room`, `balancers` | who lacks room, and which remedy helps |
+//! | `waiting`, `room_advice` | [`Waiting`]: why pods have no address; [`RoomAdvice`] for other commands |
+//! | `restarts` | the steps that give running pods and tunnels new addresses |
+//! | `assigner`, `unprotected`, `findings` | [`Remedies`]: the causes of findings, and their steps |
+//! | `symptoms`, `figures` | which problems have the same cause, and the lines of a diagnosis |
 //! | [`drain`] | how to move everything out of a pool |
-//! | `symptoms` | which findings and waiting pods have the same cause |
 
 #![warn(unreachable_pub)]
 
 mod assigner;
 mod balancers;
+mod calico_node;
 pub mod drain;
 mod facts;
 mod figures;
 mod findings;
 mod leaks;
 mod lock;
+mod machines;
+mod message;
 mod naming;
 mod need;
 mod operator;
+mod pending;
 pub mod placement;
 mod problem;
 mod restarts;
+mod rollout;
 mod room;
+mod room_advice;
+mod runbooks;
 mod step;
 mod symptoms;
 mod trial;
@@ -49,22 +56,22 @@ use std::collections::BTreeSet;
 pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
 
 use self::balancers::Balancers;
-pub use self::facts::{Facts, Gap, Requests};
+pub use self::facts::{Facts, Requests};
 use self::figures::Figures;
 pub use self::findings::{FindingGroup, Remedies};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
+pub use self::machines::stranded_machines;
 pub use self::need::{Need, PodNeeds};
 pub use self::operator::OperatorPresence;
 pub use self::problem::{
-    Affected, Area, ClusterVerdict, Diagnosis, Line, Problem, Severity, Status, with_short_ids,
+    Affected, Area, ClusterVerdict, Diagnosis, Gap, Line, Problem, Severity, Status, with_short_ids,
 };
-pub use self::restarts::{CalicoNodes, restart_steps};
-pub use self::room::RoomAdvice;
 use self::room::Shortages;
-pub use self::step::{Command, Step, Target};
+pub use self::room_advice::RoomAdvice;
+pub use self::step::{Command, Step, Target, changes};
 pub use self::trial::{Refusal, creation_steps, default_pool, model_of};
-pub use self::unprotected::steps_for as steps_for_unprotected;
+pub use self::unprotected::steps_without_restart;
 pub use self::waiting::{Group, Waiting, WaitingPod};
 
 /// Diagnoses a cluster.
@@ -103,15 +110,32 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     let of_leaks = forecast.problems(&mut problems, is_missed);
     problems.extend(of_leaks);
     problems.extend(assigner::problem(facts));
-    problems.extend(unprotected::problems(facts));
+    problems.extend(unusual_config(facts));
     problems.extend(findings::problems(&Facts {
         findings: Some(&findings),
         ..*facts
     }));
     problems.extend(facts.operator.problems());
-    facts.operator.join_waiting_pods(&waiting, &mut problems);
+    symptoms::join_pods_of_operator(facts.operator, &waiting, &mut problems);
     symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);
     symptoms::join_missing_pools(facts, &mut problems);
     Diagnosis::new(problems, &gaps, |area, all| figures.of(area, all))
+}
+
+/// Returns the note on a configuration that works, although no client would write it.
+fn unusual_config(facts: &Facts<'_>) -> Option<Problem> {
+    let config = facts.config?;
+    let cause = "maxBlocksPerHost is set without strictAffinity";
+    let step = "do nothing: Calico assigns under it, but `ipamctl configure` does not write it";
+    (config.validate().is_err() && config.validate_stored().is_ok()).then(|| Problem {
+        needs_person: false,
+        steps: vec![Step::say(step)],
+        ..Problem::new(
+            "limit-without-strict-affinity",
+            Area::Pools,
+            Severity::Bookkeeping,
+            cause,
+        )
+    })
 }

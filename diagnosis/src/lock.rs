@@ -1,6 +1,6 @@
 //! The datastore lock. Lifting it is a person's decision.
 
-use crate::{Area, Command, Problem, Severity, Step};
+use crate::{Area, Command, Problem, Severity, Step, changes, runbooks};
 
 /// State of the datastore lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,12 +33,14 @@ impl Unlock {
     /// Returns what to do about the lock.
     pub fn step(self) -> Step {
         match self {
-            Self::Safe => Step::run("unlock the datastore", Command::ipamctl("unlock"))
+            Self::Safe => Step::run("unlock the datastore", changes::unlock())
                 .after_checking("whoever has locked it has finished"),
             Self::Unsure => Step::run(
-                "find out who has locked it, and unlock it only if that was not Calico's \
-                 migration to projectcalico.org/v3, which locks both API groups while it runs, \
-                 and crd.projectcalico.org/v1 for good",
+                format!(
+                    "find out who has locked it, and do not lift a lock of Calico's migration to \
+                     projectcalico.org/v3 ({})",
+                    runbooks::MIGRATION
+                ),
                 Command::kubectl("get datastoremigrations"),
             ),
             Self::Never => Step::say(
@@ -57,6 +59,23 @@ impl Lock {
             Some(reason) => format!("by {reason}"),
             None => "by a program that gave no reason".into(),
         }
+    }
+
+    /// Returns whether Calico's migration may hold the lock, so that the objects may be a half-made
+    /// or an abandoned copy.
+    pub(crate) fn may_be_of_migration(&self) -> bool {
+        matches!(self, Self::Locked { unlock, .. } if *unlock != Unlock::Safe)
+    }
+
+    /// Returns a step, or in place of one that would clean up such a copy, why not.
+    pub fn permitting(&self, step: Step) -> Step {
+        if self.may_be_of_migration() && step.command.as_ref().is_some_and(Command::cleans_up) {
+            return Step::see(
+                "change nothing while Calico's migration may hold the lock",
+                runbooks::MIGRATION,
+            );
+        }
+        step
     }
 
     /// Returns the problem of a locked datastore, so far without the pods that wait.

@@ -17,6 +17,9 @@ const BEGINNINGS: [&str; 4] = [
 /// With this, the shim of Multus appends its whole configuration.
 const CONFIGURATION: &str = "': StdinData: ";
 
+/// What Calico's plugin says while the API group that it reads is locked.
+pub(crate) const LOCKED: &str = "Calico is currently not ready to process requests";
+
 /// Parts of the errors with which Calico's plugin reports that its IPAM gave no address.
 const CALICO_IPAM_ERRORS: [&str; 14] = [
     // Calico's libcalico-go/lib/ipam
@@ -34,7 +37,7 @@ const CALICO_IPAM_ERRORS: [&str; 14] = [
     "error parsing pool",
     "isn't a IPv",
     "IPAM plugin did not return any IP addresses",
-    "Calico is currently not ready to process requests",
+    LOCKED,
 ];
 
 /// The same for host-local, which may also serve a second network.
@@ -44,7 +47,7 @@ const HOST_LOCAL_ERRORS: [&str; 2] = [
 ];
 
 /// Returns the error of the plugin without what wraps it, or else the whole message.
-pub(super) fn of_plugin(message: &str) -> &str {
+pub(crate) fn of_plugin(message: &str) -> &str {
     let start = BEGINNINGS.iter().find_map(|text| message.find(text));
     let error = &message[start.unwrap_or_default()..];
     let end = error.find(CONFIGURATION);
@@ -52,17 +55,23 @@ pub(super) fn of_plugin(message: &str) -> &str {
 }
 
 /// Returns whether Calico's plugin misses the file that calico-node writes when it starts.
-pub(super) fn lacks_calico_node(error: &str) -> bool {
+pub(crate) fn lacks_calico_node(error: &str) -> bool {
     error.contains("/var/lib/calico/nodename")
 }
 
 /// Returns whether the error of a plugin is known to be about an address.
-pub(super) fn is_ipam_error(error: &str) -> bool {
+pub(crate) fn is_ipam_error(error: &str) -> bool {
     let mut parts = CALICO_IPAM_ERRORS.iter().chain(&HOST_LOCAL_ERRORS);
     parts.any(|part| error.contains(part))
 }
 
 /// Returns whether an attempt with this error is known to end before Calico's IPAM gives an address.
-pub(super) fn precedes_allocation(error: &str) -> bool {
+pub(crate) fn precedes_allocation(error: &str) -> bool {
     lacks_calico_node(error) || CALICO_IPAM_ERRORS.iter().any(|part| error.contains(part))
+}
+
+/// Returns the network for which Multus reports an error, unless that is Calico's default one.
+pub(crate) fn other_network(error: &str) -> Option<&str> {
+    let (name, _) = error.strip_prefix(BEGINNINGS[0])?.split_once(':')?;
+    Some(name.trim_matches(['"', '\\'])).filter(|name| *name != "k8s-pod-network")
 }

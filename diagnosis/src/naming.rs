@@ -7,18 +7,16 @@ use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolState, Use};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::networks::CALICO_CONFIG;
-use ipam_objects::requests::POOLS;
+use ipam_objects::requests::{POOLS, PodGroup};
 use ipam_objects::workloads::Workload;
 use ipnet::IpNet;
 use serde_json::json;
 
-use crate::restarts::CalicoNodes;
-use crate::{Affected, Command, Facts, Step};
+use crate::calico_node::DaemonSet;
+use crate::{Affected, Facts, Step, changes, runbooks};
 
 /// Maximum number of objects that one command names.
 const PER_COMMAND: usize = 50;
-/// The words of the command that changes the pools of namespaces.
-const ANNOTATE_NAMESPACES: &str = "annotate --overwrite namespace";
 
 /// What names the pools of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +59,31 @@ impl Unusable {
 }
 
 impl Naming {
+    /// Returns where the pools of a pod are named. `entries` are those of its request, and `group`
+    /// is needed if it has annotations of its own.
+    pub(crate) fn of_pod(
+        facts: &Facts<'_>,
+        namespace: &str,
+        group: Option<&PodGroup>,
+        family: Family,
+        entries: &[String],
+    ) -> Option<Self> {
+        if entries.is_empty() {
+            return Self::of_cni_config(facts, family);
+        }
+        let key = POOLS[usize::from(family == Family::V6)];
+        let namespace = namespace.to_owned();
+        let by = match group.filter(|group| !group.annotations.list(key).is_empty()) {
+            Some(group) => NamedBy::Pod {
+                namespace,
+                workload: group.workload.clone(),
+            },
+            None => NamedBy::Namespace(namespace),
+        };
+        let entries = entries.to_vec();
+        Some(Self { by, entries })
+    }
+
     /// Returns the pools of a family that the CNI configuration names, if that is known.
     pub(crate) fn of_cni_config(facts: &Facts<'_>, family: Family) -> Option<Self> {
         let config = facts.cni_config()?;
@@ -180,7 +203,7 @@ impl Namings {
     /// Returns the steps that replace each list by what `new` makes of it.
     pub(crate) fn steps(
         &self,
-        calico: CalicoNodes<'_>,
+        facts: &Facts<'_>,
         family: Family,
         new: impl Fn(&[String]) -> Vec<String>,
     ) -> Vec<Step> {
@@ -191,7 +214,7 @@ impl Namings {
             let list = json!(new(&naming.entries)).to_string();
             match &naming.by {
                 NamedBy::Namespace(name) => namespaces.entry(list).or_default().push(name),
-                NamedBy::CniConfig => steps.extend(in_cni_config(calico, family, &list)),
+                NamedBy::CniConfig => steps.extend(in_cni_config(facts, family, &list)),
                 NamedBy::Pod {
                     namespace,
                     workload,
@@ -200,7 +223,7 @@ impl Namings {
         }
         let of_namespaces = namespaces.iter().flat_map(|(list, names)| {
             names.chunks(PER_COMMAND).map(move |names| {
-                let command = Command::kubectl(ANNOTATE_NAMESPACES).values(names);
+                let command = changes::name_pools().words("namespace").values(names);
                 let command = command.value(format!("{key}={list}"));
                 Step::run("name the pool in the annotation of the namespace", command)
             })
@@ -211,7 +234,7 @@ impl Namings {
 
 /// Returns the namespaces whose pools a step of [`Namings::steps`] changes; none for another step.
 pub(crate) fn namespaces_of(step: &Step) -> &[String] {
-    let start = Command::kubectl(ANNOTATE_NAMESPACES).argv;
+    let start = changes::name_pools().words("namespace").argv;
     let command = step.command.as_ref();
     match command.and_then(|command| command.argv.strip_prefix(&start[..])) {
         Some([names @ .., _annotation]) => names,
@@ -219,17 +242,18 @@ pub(crate) fn namespaces_of(step: &Step) -> &[String] {
     }
 }
 
-fn in_cni_config(calico: CalicoNodes<'_>, family: Family, list: &str) -> [Step; 2] {
+fn in_cni_config(facts: &Facts<'_>, family: Family, list: &str) -> [Step; 2] {
     let version = family.number();
     [
         Step::run(
             format!("set ipv{version}_pools in the CNI configuration to {list}"),
-            Command::kubectl("edit -n kube-system configmap").value(CALICO_CONFIG),
+            changes::edit()
+                .words("-n kube-system configmap")
+                .value(CALICO_CONFIG),
         ),
-        Step::run(
-            "restart calico-node, which installs that configuration on each node",
-            calico.daemon_set("rollout restart"),
-        ),
+        DaemonSet::of(facts)
+            .restart()
+            .with_effect("installs that configuration on each node"),
     ]
 }
 
@@ -240,28 +264,21 @@ fn in_pods(
     key: &str,
     list: &str,
 ) -> Vec<Step> {
-    // These replace pods that have never started. Other controllers wait for them.
-    let replaces = |owner: &&Workload| {
-        !owner.name.is_empty() && (owner.is("apps", "Deployment") || owner.is("apps", "DaemonSet"))
-    };
-    if let Some(owner) = workload.filter(replaces) {
-        let patch = json!({"spec": {"template": {"metadata": {"annotations": {key: list}}}}});
-        let command = Command::kubectl("patch -n")
-            .value(namespace)
-            .value(format!("{}/{}", owner.kind.to_lowercase(), owner.name))
-            .words("--type merge -p")
-            .value(patch);
-        let text = "name the pool in the template, which replaces all of its pods";
-        return vec![Step::run(text, command)];
-    }
+    // A change of the template would also replace running pods, whose successors were not tried.
     let text = match workload {
         Some(Workload { kind, name, .. }) => {
             format!("name the pool in the pods, and later in the template of {kind} {name}")
         }
         None => "name the pool in the annotation of the pod".into(),
     };
+    if pods.is_empty() {
+        return vec![Step::see(
+            "name the pool in the template of the pods",
+            runbooks::RESTART,
+        )];
+    }
     let annotate = |pods: &[String]| {
-        let command = Command::kubectl("annotate --overwrite -n").value(namespace);
+        let command = changes::name_pools().words("-n").value(namespace);
         let command = command.words("pod").values(pods);
         Step::run(&text, command.value(format!("{key}={list}")))
     };

@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
-use crate::figures::Figure;
-use crate::{
-    Affected, Area, Command, Fate, Forecast, Gap, Problem, Severity, Step, Waiting, WaitingPod,
-};
+use crate::problem::Figure;
+use crate::{Affected, Area, Command, Fate, Forecast, Gap, Problem, Severity, Step, changes};
 
 /// Kind of the problem of an operator that releases nothing.
-const STOPPED: &str = "operator-stopped";
+pub(crate) const STOPPED: &str = "operator-stopped";
 /// Conditions for which there is another problem.
 const SHOWN_ELSEWHERE: [&str; 3] = ["BrakeEngaged", "DatastoreReady", "Paused"];
 /// Conditions that end by themselves, or that a person has chosen.
@@ -76,7 +74,7 @@ impl OperatorPresence {
             parts.push("releases fail".into());
         }
         match &state.health {
-            Health::Stopped(_) => parts.push("does not work".into()),
+            Health::Stopped(_) => parts.push(not_running(state).into()),
             Health::Unverified(why) => parts.push(why.clone()),
             Health::Working => {
                 if let Some(why) = &state.conditions_unread {
@@ -136,7 +134,7 @@ impl OperatorPresence {
             ..Problem::new(kind, Area::Operator, Severity::Risk, cause)
         };
         if let Health::Stopped(why) = &state.health {
-            let cause = format!("the operator does not work: {why}");
+            let cause = format!("the operator {}: {why}", not_running(state));
             return vec![problem(STOPPED, cause)];
         }
         if let Health::Adrift { pod, although } = &state.health {
@@ -194,53 +192,32 @@ impl OperatorPresence {
         }
         problems
     }
+}
 
-    /// Makes an operator that does not run a part of the problem for which its pods get no address.
-    pub(crate) fn join_waiting_pods(&self, waiting: &Waiting, problems: &mut Vec<Problem>) {
-        let stopped = problems.iter().position(|problem| problem.kind == STOPPED);
-        let (Some(state), Some(stopped)) = (self.state(), stopped) else {
-            return;
-        };
-        let is_own = |pod: &&WaitingPod| {
-            pod.namespace == state.namespace && state.unstarted_pods.contains(&pod.name)
-        };
-        let mut own = waiting.pods.iter().filter(is_own);
-        let found = own.find_map(|pod| problems.iter().position(|p| denies(p, waiting, pod)));
-        let Some(at) = found else {
-            return;
-        };
-        let problem = &mut problems[at];
-        problem.also.push(Area::Operator);
-        let evidence = "the operator's own pods are among them; \
-                        with the chart value hostNetwork=true, they need no address";
-        // Only two pieces are shown by default, and the first explains the remedy.
-        let second = problem.evidence.len().min(1);
-        problem.evidence.insert(second, evidence.into());
-        problems.remove(stopped);
+fn not_running(state: &OperatorState) -> &'static str {
+    if state.is_scaled_down {
+        "is stopped"
+    } else {
+        "does not work"
     }
 }
 
-/// Returns whether a problem is the reason why IPAM gives a pod no address.
-fn denies(problem: &Problem, waiting: &Waiting, pod: &WaitingPod) -> bool {
-    let summary = &waiting.groups[pod.group].summary;
-    let is_of_pod = problem.concerns(Area::Pods) && problem.cause.ends_with(summary);
-    is_of_pod && (pod.is_shortage || problem.area != Area::Pods)
-}
-
 fn restart(state: &OperatorState) -> Step {
-    let text = "restart the operator, whose grace periods then begin again";
-    let Some(name) = &state.deployment else {
-        return Step::say(text);
+    let command = state
+        .deployment
+        .as_ref()
+        .map(|name| changes::restart_operator(&state.namespace, name));
+    let step = Step {
+        command,
+        ..Step::say("restart the operator")
     };
-    let command = Command::kubectl("rollout restart deployment -n").value(&state.namespace);
-    Step::run(text, command.value(name))
+    step.after_checking("leaks can wait, because their grace periods begin again")
 }
 
 /// Returns the problem of a leader that its kubelet neither stops nor reconfigures.
 fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
     let cause = format!("the operator {pod} still leads, although {although}");
-    let delete = Command::kubectl("delete pod --wait=false --ignore-not-found -n");
-    let delete = delete.value(&state.namespace).value(pod);
+    let delete = changes::stop_operator(&state.namespace, pod);
     let evidence = "it renews its Lease, so it may release addresses; without a kubelet, no new \
                     setting reaches it, not even a pause";
     let withdraw = "if it still leads a minute later, set the chart value config.mode=audit, \
@@ -248,10 +225,7 @@ fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
     Problem {
         evidence: vec![evidence.into()],
         steps: vec![
-            Step::run(
-                "delete its pod, which stops it even without a kubelet",
-                delete,
-            ),
+            Step::run("delete its pod", delete).with_effect("stops it even without a kubelet"),
             Step::say(withdraw),
         ],
         ..Problem::new("operator-adrift", Area::Operator, Severity::Risk, cause)

@@ -10,7 +10,7 @@ use ipam_dump::Dump;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
 
-use super::message::{is_ipam_error, lacks_calico_node, of_plugin, precedes_allocation};
+use crate::message::{is_ipam_error, lacks_calico_node, of_plugin, precedes_allocation};
 use crate::{Facts, Requests};
 
 /// Seconds after which an attempt to set up a sandbox has ended. By default, the kubelet gives up
@@ -18,7 +18,7 @@ use crate::{Facts, Requests};
 const ATTEMPT_SECONDS: u32 = 300;
 
 /// A pod for which the kubelet tries to set up a sandbox.
-pub(super) struct Pod<'a> {
+pub(crate) struct Pod<'a> {
     pub id: PodId,
     pub namespace: &'a str,
     pub name: &'a str,
@@ -32,7 +32,7 @@ pub(super) struct Pod<'a> {
 }
 
 impl Pod<'_> {
-    pub(super) fn is_selected(
+    pub(crate) fn is_selected(
         &self,
         cache: &Inventory,
         select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
@@ -41,24 +41,24 @@ impl Pod<'_> {
         select(cache.pod_text(self.id), cache.node_text(self.node), request)
     }
 
-    pub(super) fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         !self.is_young || self.event.is_some()
     }
 
     /// Returns whether none of its containers has ever run.
-    pub(super) fn is_first_start(&self) -> bool {
+    pub(crate) fn is_first_start(&self) -> bool {
         self.facts.sandbox.as_ref().is_some_and(|s| s.starting)
     }
 
     /// Returns the error of the plugin in the last failure of its sandbox.
-    pub(super) fn failure(&self) -> Option<&str> {
+    pub(crate) fn failure(&self) -> Option<&str> {
         self.event.map(|event| of_plugin(&event.message))
     }
 
     /// Returns whether its sandbox fails, and nothing shows that the next attempt will succeed. A
     /// trial shows that only for an error of IPAM, and only until the pod has had time to retry.
     /// A missing calico-node is expected while the pod or its node is new.
-    pub(super) fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         match self.failure() {
             None => false,
             Some(error) if lacks_calico_node(error) => !self.is_young && !self.is_node_joining,
@@ -68,7 +68,7 @@ impl Pod<'_> {
     }
 
     /// Returns the allocation of an address to this pod.
-    pub(super) fn allocation<'c>(&self, cache: &'c Inventory, ip: IpAddr) -> Option<&'c Slot> {
+    pub(crate) fn allocation<'c>(&self, cache: &'c Inventory, ip: IpAddr) -> Option<&'c Slot> {
         let mut slots = cache.allocations_at(ip).map(|(_, _, slot)| slot);
         slots.find(|slot| slot.class() == OwnerClass::Pod(self.id))
     }
@@ -81,7 +81,7 @@ impl Pod<'_> {
     }
 
     /// Returns whether its sandbox has failed, and no later attempt has got an address.
-    pub(super) fn has_failed_since_allocation(&self, cache: &Inventory) -> bool {
+    pub(crate) fn has_failed_since_allocation(&self, cache: &Inventory) -> bool {
         let allocated = self.last_allocated(cache);
         self.event.is_some_and(|event| !precedes(event, allocated))
     }
@@ -109,7 +109,7 @@ fn precedes(event: &SandboxFailure, time: Option<UnixSeconds>) -> bool {
 }
 
 /// Returns the pods that need a sandbox, so far without their age and their events.
-pub(super) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator<Item = Pod<'a>> {
+pub(crate) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator<Item = Pod<'a>> {
     dump.requests.waiting().filter_map(|(namespace, name)| {
         let id = cache.pod_id(namespace, name)?;
         let Lookup::Seen(facts) = cache.pod(id) else {
@@ -139,7 +139,7 @@ pub(crate) fn nodes_of_waiting_pods(facts: &Facts<'_>) -> Vec<NodeId> {
 }
 
 /// Returns the pods that need a sandbox, sorted by name.
-pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
+pub(crate) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
     let events = requests.events.unwrap_or_default();
     let mut pods = Vec::from_iter(pods_of(facts.cache, requests.dump));
     for pod in &mut pods {
@@ -156,7 +156,7 @@ pub(super) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec
 
 /// Returns the pods that have had no address for longer than a start takes, sorted by name, for a
 /// caller that does not know what pods request.
-pub(super) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
+pub(crate) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
     let cache = facts.cache;
     let stuck = cache.live_pods().filter_map(|(id, pod)| {
         let node = pod.node?;

@@ -5,8 +5,7 @@ use std::cmp::Reverse;
 use ipam_accounting::plural::quantity;
 use serde::{Deserialize, Serialize};
 
-use crate::figures::Figure;
-use crate::{Gap, Step};
+use crate::Step;
 
 /// A part of IPAM that has its own line in a diagnosis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -210,6 +209,28 @@ impl Problem {
     }
 }
 
+/// Something that could not be checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The area whose result is incomplete.
+    pub area: Area,
+    /// The reason, as a clause such as "the dump may lack pods".
+    pub why: String,
+    /// Whether the cluster can be called healthy all the same.
+    pub(crate) is_harmless: bool,
+}
+
+impl Gap {
+    /// Returns a gap of an area.
+    pub fn new(area: Area, why: impl Into<String>) -> Self {
+        Self {
+            area,
+            why: why.into(),
+            is_harmless: false,
+        }
+    }
+}
+
 /// The state of an area.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -243,6 +264,36 @@ impl Status {
             Self::Problem => "PROBLEM",
             Self::NotChecked => "not checked",
         }
+    }
+}
+
+/// The numbers of an area in words, and whether they are as they should be.
+pub(crate) struct Figure {
+    pub text: String,
+    pub is_fine: bool,
+}
+
+impl Figure {
+    pub(crate) fn fine(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            is_fine: true,
+        }
+    }
+
+    pub(crate) fn bad(text: impl Into<String>) -> Self {
+        Self {
+            is_fine: false,
+            ..Self::fine(text)
+        }
+    }
+
+    /// Returns this figure, followed by the parts that are wrong.
+    pub(crate) fn with_bad(self, parts: &[String]) -> Self {
+        if parts.is_empty() {
+            return self;
+        }
+        Self::bad(format!("{}, {}", self.text, parts.join(", ")))
     }
 }
 

@@ -1,218 +1,215 @@
-//! The steps that give pods new sandboxes, and tunnels new addresses.
+//! The one way in which a remedy gives running pods and tunnels other addresses.
+//!
+//! # Guarantees
+//!
+//! * A pod is ended only if the datastore is open, every address in use is protected, and a
+//!   successor on the same node has room. Otherwise, the steps for that come first.
+//! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
+//! * No pod is ended whose address somebody else uses, if that would free the address.
 
-mod cases;
+mod successors;
 
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam_accounting::Inventory;
-use ipam_accounting::facts::{NamespacedName, PodFacts};
-use ipam_accounting::launchers::LAUNCHER;
+use ipam::pools::Family;
+use ipam_accounting::facts::{NodeId, PodId};
 use ipam_accounting::plural::quantity;
-use ipam_objects::capabilities::Capabilities;
-use ipam_objects::workloads::Workload;
 
-pub use self::cases::restart_steps;
-use crate::{Affected, Command, Facts, Step};
+use self::successors::{Obstacle, Successors};
+use crate::room::Key;
+use crate::room_advice::{RoomAdvice, Tight};
+use crate::step::MOST_COMMANDS;
+use crate::trial::Trial;
+use crate::{Affected, Facts, Lock, Step, changes, rollout, runbooks};
 
-/// Maximum number of names in one command or sentence.
-pub(crate) const MOST_NAMES: usize = 10;
+/// Number of pods that a sentence names.
+const NAMED: usize = 3;
 
-/// What decides how a pod gets another address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PodKind<'a> {
-    /// The pod is deleted, and this controller replaces it.
-    OfWorkload(&'a Workload),
-    /// The pod is deleted; its controller is unknown, or it has none.
-    Plain,
-    /// The annotation `ipAddrsNoIpam` fixes the address.
-    Fixed,
-    /// The API server has only a mirror of the pod.
-    Static,
-    /// The pod runs a virtual machine.
-    OfVm,
-}
-
-impl PodKind<'_> {
-    /// Returns the kind of a pod of the cache, which knows no controllers.
-    pub(crate) fn of(name: &str, pod: &PodFacts) -> Self {
-        if pod.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam) {
-            Self::Fixed
-        } else if pod.mirror {
-            Self::Static
-        } else if name.starts_with(LAUNCHER) {
-            Self::OfVm
-        } else {
-            Self::Plain
-        }
-    }
-}
-
-/// Returns the step that ends a pod: its deletion, which `text` describes, if that is the way.
-pub(crate) fn end_pod((namespace, name): NamespacedName<'_>, pod: &PodFacts, text: &str) -> Step {
-    let mut restarts = PodRestarts::default();
-    if let kind @ (PodKind::Static | PodKind::OfVm) = PodKind::of(name, pod) {
-        restarts.add((namespace, name), kind);
-    }
-    let other_way = restarts.without_commands().pop();
-    other_way.unwrap_or_else(|| Step::run(text, deletion(namespace).value(name)))
-}
-
-/// Pods that are restarted in the same way.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Group<'a> {
-    kind: PodKind<'a>,
-    namespace: &'a str,
-}
-
-/// Pods that need another address.
+/// Who needs another address.
 #[derive(Default)]
-pub(crate) struct PodRestarts<'a>(BTreeMap<Group<'a>, BTreeSet<&'a str>>);
+pub(crate) struct Restart<'r> {
+    pub pods: Vec<PodId>,
+    /// What their restart achieves.
+    pub effect: &'r str,
+    /// What a person must make sure of before it.
+    pub condition: Option<&'r str>,
+    pub tunnels: Vec<(NodeId, Family)>,
+    /// The steps for these tunnels.
+    pub tunnel_steps: Vec<Step>,
+}
 
-impl<'a> PodRestarts<'a> {
-    /// Adds a pod.
-    pub(crate) fn add(&mut self, (namespace, name): NamespacedName<'a>, kind: PodKind<'a>) {
-        let group = Group { kind, namespace };
-        self.0.entry(group).or_default().insert(name);
+/// Plans restarts in one cluster.
+pub(crate) struct Restarts<'a> {
+    facts: Facts<'a>,
+    /// The steps after which no successor can get an address that is in use.
+    protection: Vec<Step>,
+    /// The cluster after them; `None` if no steps achieve that.
+    successors: Option<Successors<'a>>,
+    advice: OnceCell<Option<RoomAdvice<'a>>>,
+    /// The steps that make room. Thousands of findings may need the same.
+    room: RefCell<BTreeMap<Key, Vec<Step>>>,
+}
+
+impl<'a> Restarts<'a> {
+    /// Returns `None` if the facts do not show what pods request, and who replaces them.
+    pub(crate) fn new(facts: &Facts<'a>) -> Option<Self> {
+        let requests = facts.requests?;
+        let mut trial = Trial::new(facts)?;
+        let protection = trial.protect_all();
+        Some(Self {
+            facts: *facts,
+            successors: protection
+                .is_some()
+                .then(|| Successors::new(facts, requests, &trial)),
+            protection: protection.unwrap_or_default(),
+            advice: OnceCell::new(),
+            room: RefCell::default(),
+        })
     }
 
-    /// Returns the steps that delete the pods of known workloads.
-    pub(crate) fn of_workloads(&self) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for (&Group { kind, namespace }, names) in &self.0 {
-            let PodKind::OfWorkload(Workload { kind, name, .. }) = kind else {
-                continue;
-            };
-            let count = quantity(names.len(), "pod", "pods");
-            let text = format!("restart {count} of {kind} {namespace}/{name}");
-            let step = Step::run(text, deletion(namespace).values(names));
-            steps.push(if names.len() == 1 {
-                step
+    pub(crate) fn steps(&self, restart: Restart<'_>) -> Vec<Step> {
+        let Some(successors) = &self.successors else {
+            let why = "restart nothing while a pool can assign addresses that are in use";
+            return vec![Step::see(why, runbooks::RESTART)];
+        };
+        let again = || Step::ask_doctor("then get the steps for the restart");
+        let mut steps = self.protection.clone();
+        if let Lock::Locked { unlock, .. } = self.facts.lock {
+            let why = "comes first, because no restarted pod would start under the lock";
+            steps.extend([unlock.step().with_effect(why), again()]);
+            return steps;
+        }
+        let mut pods = restart.pods.clone();
+        pods.sort_by_key(|pod| self.facts.cache.pod_text(*pod));
+        pods.dedup();
+        let mut obstacles = BTreeMap::<Obstacle, Vec<&str>>::new();
+        pods.retain(|pod| match successors.obstacle(*pod) {
+            Some(obstacle) => {
+                obstacles
+                    .entry(obstacle)
+                    .or_default()
+                    .push(self.facts.cache.pod_text(*pod));
+                false
+            }
+            None => true,
+        });
+        let taken = restart.tunnels.len();
+        let mut tight = successors.tunnels_without_room(&restart.tunnels);
+        if tight.is_empty() {
+            let (possible, short): (Vec<_>, Vec<_>) = pods
+                .iter()
+                .partition(|pod| successors.lack(**pod, taken + 1).is_none());
+            if possible.is_empty() && taken == 0 {
+                tight.extend(short.iter().filter_map(|pod| successors.lack(*pod, 1)));
             } else {
-                step.after_checking("the workload can lose these pods at once")
-            });
-        }
-        steps
-    }
-
-    /// Returns the steps that delete the plain pods. In the first one, `purpose` follows the names,
-    /// and `also_check` the precondition.
-    pub(crate) fn of_plain_pods(&self, purpose: &str, also_check: Option<&str>) -> Vec<Step> {
-        let mut precondition = "a controller will replace each pod".to_owned();
-        if let Some(that) = also_check {
-            precondition += &format!(", and that {that}");
-        }
-        let mut steps = Vec::new();
-        for (namespace, names) in self.groups(PodKind::Plain) {
-            for names in Vec::from_iter(names).chunks(MOST_NAMES) {
-                let command = deletion(namespace).values(names);
-                let pods = Affected::of(names.iter().map(|name| format!("{namespace}/{name}")));
-                let pods = pods.phrase(2);
-                steps.push(if steps.is_empty() {
-                    let text = format!("restart {pods}, {purpose}");
-                    Step::run(text, command).after_checking(&precondition)
-                } else {
-                    Step::run(format!("likewise restart {pods}"), command)
-                });
+                steps.extend(restart.tunnel_steps.clone());
+                let (ending, left) = self.end_pods(successors, &restart, possible);
+                steps.extend(ending);
+                if let left @ 1.. = left + short.len() {
+                    let pods = quantity(left, "more pod", "more pods");
+                    steps.push(Step::ask_doctor(format!("once its successor is ready, get the next step: {pods} must follow, one at a time")));
+                }
             }
         }
+        if !tight.is_empty() {
+            // The remedy for a lack of room is tried on the cluster as it is.
+            if steps.is_empty() {
+                steps = self.make_room(tight);
+            }
+            steps.push(
+                again().with_effect("has to wait, because a restart would get no address now"),
+            );
+        }
+        steps.extend(
+            obstacles
+                .into_iter()
+                .map(|(obstacle, pods)| obstacle.step(&Affected::of(pods).phrase(NAMED))),
+        );
         steps
     }
 
-    /// Returns the steps for the pods that must not simply be deleted.
-    pub(crate) fn without_commands(&self) -> Vec<Step> {
-        let fixed = self.names(PodKind::Fixed).map(|pods| {
-            format!(
-                "give {pods} another address in the annotation ipAddrsNoIpam: a restart alone \
-                 changes nothing"
-            )
-        });
-        let mirrors = self.names(PodKind::Static).map(|pods| {
-            format!(
-                "restart the static pod {pods} by moving its manifest away and back: kubectl \
-                 deletes only its mirror"
-            )
-        });
-        let launchers = self.names(PodKind::OfVm);
-        let vms =
-            launchers.map(|pods| format!("restart the virtual machines of these pods: {pods}"));
-        let texts = [fixed, mirrors, vms].into_iter().flatten();
-        texts.map(Step::say).collect()
-    }
-
-    /// Returns the names of the pods of a kind, by namespace.
-    fn groups(&self, kind: PodKind<'a>) -> Vec<(&'a str, &BTreeSet<&'a str>)> {
-        let own = self.0.iter().filter(|(group, _)| group.kind == kind);
-        own.map(|(group, names)| (group.namespace, names)).collect()
-    }
-
-    /// Names the pods of a kind; `None` if there are none.
-    fn names(&self, kind: PodKind<'a>) -> Option<String> {
-        let mut pods = Vec::new();
-        for (namespace, names) in self.groups(kind) {
-            pods.extend(names.iter().map(|name| format!("{namespace}/{name}")));
+    /// Rolls out the workloads that have room for it, and then deletes one pod. Also returns the
+    /// number of the pods that are left.
+    fn end_pods(
+        &self,
+        successors: &Successors<'_>,
+        restart: &Restart<'_>,
+        mut pods: Vec<PodId>,
+    ) -> (Vec<Step>, usize) {
+        let mut steps = Vec::new();
+        let mut taken = restart.tunnels.len();
+        let mut affected = BTreeMap::<_, usize>::new();
+        for workload in pods.iter().filter_map(|pod| successors.workload(*pod)) {
+            *affected.entry(workload).or_default() += 1;
         }
-        (!pods.is_empty()).then(|| Affected::of(pods).phrase(MOST_NAMES))
+        let mut rolled = BTreeSet::new();
+        for ((namespace, workload), count) in affected {
+            let replicas = successors.replicas(namespace, workload);
+            let is_worth_it = count > 1 || replicas.len() == 1;
+            let can_roll = |pod: &PodId| successors.can_roll(*pod, taken + replicas.len());
+            if rollout::rolls(workload)
+                && is_worth_it
+                && rolled.len() < MOST_COMMANDS
+                && replicas.iter().all(can_roll)
+            {
+                steps.extend(rollout::steps(namespace, workload, restart.effect));
+                taken += replicas.len();
+                rolled.insert((namespace, workload));
+            }
+        }
+        pods.retain(|pod| {
+            successors
+                .workload(*pod)
+                .is_none_or(|workload| !rolled.contains(&workload))
+        });
+        let mut left = pods.len();
+        if let Some(&pod) = pods.first()
+            && successors.lack(pod, taken + 1).is_none()
+        {
+            steps.push(self.delete(successors, pod).with_effect(restart.effect));
+            left -= 1;
+        }
+        if let Some(that) = restart.condition
+            && let Some(first) = steps.first_mut()
+        {
+            *first = first.clone().after_checking(that);
+        }
+        (steps, left)
     }
-}
 
-fn deletion(namespace: &str) -> Command {
-    Command::kubectl("delete pod -n").value(namespace)
-}
-
-/// The pods of calico-node, whose names depend on how Calico was installed.
-#[derive(Clone, Copy)]
-pub struct CalicoNodes<'a> {
-    cache: &'a Inventory,
-    namespace: &'static str,
-    name: &'static str,
-}
-
-impl<'a> CalicoNodes<'a> {
-    /// Finds them in a cluster with this Calico.
-    pub fn new(cache: &'a Inventory, calico: &Capabilities) -> Self {
-        let namespace = if calico.is_operator_managed() {
-            "calico-system"
-        } else {
-            "kube-system"
-        };
-        let name = if calico.is_canal() {
-            "canal"
-        } else {
-            "calico-node"
-        };
-        Self {
-            cache,
-            namespace,
-            name,
+    fn delete(&self, successors: &Successors<'_>, pod: PodId) -> Step {
+        let (namespace, name) = self.facts.cache.pod_name(pod);
+        let step = Step::run(
+            format!("restart {namespace}/{name}"),
+            changes::delete_pod(namespace, name),
+        );
+        let step = step.after_checking(match successors.workload(pod) {
+            Some((_, owner)) => format!("{} {} can spare the pod", owner.kind, owner.name),
+            None => "a controller will replace the pod".into(),
+        });
+        match successors.other_ipam(pod) {
+            Some(other) => step.after_checking(format!("{} has a free address", other.name())),
+            None => step,
         }
     }
 
-    pub(crate) fn of(facts: &Facts<'a>) -> Self {
-        Self::new(facts.cache, facts.calico)
-    }
-
-    /// Returns a command for the DaemonSet of the Linux nodes.
-    pub(crate) fn daemon_set(self, verb: &'static str) -> Command {
-        let command = Command::kubectl("-n").value(self.namespace).words(verb);
-        command.value(format!("daemonset/{}", self.name))
-    }
-
-    /// Returns the step that restarts the pod on a node. `purpose` follows the name of the node.
-    pub(crate) fn restart(self, node: &str, purpose: &str) -> Step {
-        let facts = self
-            .cache
-            .node_id(node)
-            .and_then(|id| self.cache.node_facts(id));
-        let is_windows = facts.is_some_and(|facts| facts.host.windows);
-        let name = if is_windows {
-            "calico-node-windows"
-        } else {
-            self.name
+    /// Returns the remedy for the first lack of room.
+    fn make_room(&self, mut tight: Vec<Tight>) -> Vec<Step> {
+        let key_of = |tight: &Tight| Key::of(&self.facts, tight.node, &tight.need, &tight.room);
+        let key = key_of(&tight[0]);
+        tight.retain(|other| key_of(other) == key);
+        let plan = || {
+            let advice = self.advice.get_or_init(|| RoomAdvice::new(&self.facts));
+            advice
+                .iter()
+                .flat_map(|advice| advice.steps(&tight))
+                .collect()
         };
-        let command = Command::kubectl("delete pod -A -l")
-            .value(format!("k8s-app={name}"))
-            .words("--field-selector")
-            .value(format!("spec.nodeName={node}"));
-        Step::run(format!("restart {name} on {node}, {purpose}"), command)
+        self.room
+            .borrow_mut()
+            .entry(key)
+            .or_insert_with(plan)
+            .clone()
     }
 }

@@ -1,7 +1,6 @@
 //! Pods, nodes and namespaces that get no address from their pools, or soon will not. All that lack
 //! room in the same pools for the same reason are one problem.
 
-mod advice;
 mod outcome;
 mod remedy;
 mod shortage;
@@ -18,17 +17,16 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::{NamedPools, PoolUsers, cidrs_of_pools};
 use ipnet::IpNet;
 
-pub use self::advice::RoomAdvice;
-pub(crate) use self::advice::Tight;
-pub(crate) use self::remedy::require_strict_affinity;
-use self::remedy::{DesertedBlocks, Plan, Side};
-pub(crate) use self::shortage::{Key, Lack, NO_POOL, Shortage, Usage};
+use self::remedy::{DesertedBlocks, Plan};
+use crate::calico_node::restart_calico;
 use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::placement::{FAMILIES, Host};
-use crate::symptoms::add_tunnels;
 use crate::trial::Trial;
 use crate::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
+
+pub(crate) use self::remedy::{Growth, Side, require_strict_affinity};
+pub(crate) use self::shortage::{Key, Lack, NO_POOL, Shortage, Usage};
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
@@ -41,7 +39,7 @@ pub(crate) struct Shortages<'a> {
     facts: Facts<'a>,
     survey: Survey,
     /// The cluster as it is, from which each remedy starts.
-    trial: Trial<'a>,
+    pub trial: Trial<'a>,
     deserted: OnceCell<DesertedBlocks>,
     pub all: BTreeMap<Key, Shortage>,
     /// By the names of the pools.
@@ -343,7 +341,7 @@ impl<'a> Shortages<'a> {
             && node().is_some_and(|node| shortage.full_nodes.contains(&node))
     }
 
-    fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {
+    pub(crate) fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {
         let deserted = self
             .deserted
             .get_or_init(|| DesertedBlocks::of(&self.facts, forecast));
@@ -351,7 +349,7 @@ impl<'a> Shortages<'a> {
     }
 
     /// Returns the steps that [`Self::problems`] has for a shortage.
-    fn steps(&self, forecast: &Forecast<'_>, wanted: &Key) -> Vec<Step> {
+    pub(crate) fn steps(&self, forecast: &Forecast<'_>, wanted: &Key) -> Vec<Step> {
         let Some((key, shortage)) = self.all.get_key_value(wanted) else {
             return Vec::new();
         };
@@ -399,7 +397,7 @@ impl<'a> Shortages<'a> {
                 ended.any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
             });
             let nodes = BTreeSet::from_iter(tunnels.map(|finding| finding.object.name.as_str()));
-            add_tunnels(&self.facts, &mut problem, &Vec::from_iter(nodes));
+            add_tunnels(&mut problem, &Vec::from_iter(nodes));
             (key, problem)
         });
         problems.collect()
@@ -483,7 +481,22 @@ fn sample_needs(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<(NodeId, N
 }
 
 /// Returns the name of the pool with a CIDR, or else the CIDR.
-fn pool_name(facts: &Facts<'_>, cidr: IpNet) -> String {
+pub(crate) fn pool_name(facts: &Facts<'_>, cidr: IpNet) -> String {
     let pool = facts.pools.iter().find(|row| row.value.cidr == Ok(cidr));
     pool.map_or_else(|| cidr.to_string(), |row| row.key.clone())
+}
+
+/// Adds to the problem of a shortage that these nodes get no address for a tunnel either.
+fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
+    if nodes.is_empty() {
+        return;
+    }
+    let count = quantity(nodes.len(), "node gets", "nodes get");
+    problem.severity = Severity::Outage;
+    problem.needs_person = true;
+    problem
+        .evidence
+        .insert(0, format!("{count} no address for a tunnel either"));
+    let restarts = restart_calico(nodes.iter().copied(), "gives it its tunnel address");
+    problem.steps.extend(restarts);
 }

@@ -6,10 +6,9 @@ use ipam::pools::Family;
 use ipam::selector::Labels;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 
-use super::remedy::Side;
-use super::{Key, Shortage, Shortages, pool_name};
 use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, index_of};
+use crate::room::{Key, Shortage, Shortages, Side, pool_name};
 use crate::trial::{Change, NewPool};
 use crate::{Facts, Forecast, Step, Waiting};
 

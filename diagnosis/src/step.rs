@@ -1,5 +1,7 @@
 //! What to do about a problem, and the one place that turns a command into a line for a shell.
 
+pub mod changes;
+
 use ipam::audit::Assigner;
 use ipam_objects::text::{one_line, quoted};
 use serde::{Deserialize, Serialize};
@@ -7,11 +9,14 @@ use serde::{Deserialize, Serialize};
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// What to do and what it achieves, as an imperative clause without a full stop.
+    /// What to do, as an imperative clause without a full stop.
     pub text: String,
-    /// What to make sure of first, as a clause that follows "first make sure that".
+    /// What to make sure of first, as a clause that follows "check first that".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first: Option<String>,
+    /// What it achieves, as a clause that follows "this".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effect: Option<String>,
     /// The command that does it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Command>,
@@ -23,6 +28,7 @@ impl Step {
         Self {
             text: text.into(),
             first: None,
+            effect: None,
             command: None,
         }
     }
@@ -35,27 +41,57 @@ impl Step {
         }
     }
 
-    /// Adds what a person must make sure of first.
+    /// Returns the step for a cause whose remedy cannot be tried.
+    pub(crate) fn see(text: impl std::fmt::Display, runbook: &str) -> Self {
+        Self::say(format!("{text}: see {runbook}"))
+    }
+
+    /// Returns the step that leaves the advice to `doctor`, which reads all that a trial needs.
+    pub fn ask_doctor(text: impl Into<String>) -> Self {
+        Self::run(text, Command::ipamctl("doctor"))
+    }
+
+    /// Adds what the step achieves.
     #[must_use]
-    pub fn after_checking(mut self, that: impl Into<String>) -> Self {
-        self.first = Some(that.into());
+    pub fn with_effect(mut self, effect: impl Into<String>) -> Self {
+        self.effect = Some(effect.into());
         self
     }
 
-    /// Adds to the last of some steps what they achieve, as a clause that follows "which".
+    /// Adds what a person must make sure of first.
+    #[must_use]
+    pub fn after_checking(mut self, that: impl Into<String>) -> Self {
+        let that = that.into();
+        self.first = Some(match self.first {
+            Some(first) => format!("{first}, and that {that}"),
+            None => that,
+        });
+        self
+    }
+
+    /// Adds to the last of some steps what they achieve, as a clause that follows "this".
     pub(crate) fn achieving(mut steps: Vec<Self>, achieves: &str) -> Vec<Self> {
         if let Some(last) = steps.last_mut() {
-            last.text += &format!(", which {achieves}");
+            last.effect = Some(achieves.into());
         }
         steps
     }
 
-    /// Returns the text with its precondition, without the command.
+    /// Returns the lines that follow the action: what to check before it, and what it achieves.
+    pub fn remarks(&self) -> Vec<String> {
+        let first = self
+            .first
+            .iter()
+            .map(|that| format!("Check first that {that}"));
+        let effect = self.effect.iter().map(|effect| format!("This {effect}"));
+        first.chain(effect).collect()
+    }
+
+    /// Returns the action and the remarks, for outputs that have one text for a step.
     pub fn instruction(&self) -> String {
-        match &self.first {
-            Some(first) => format!("first make sure that {first}; then {}", self.text),
-            None => self.text.clone(),
-        }
+        [vec![self.text.clone()], self.remarks()]
+            .concat()
+            .join(". ")
     }
 
     /// Returns the whole step as one clause, with the command between backticks.
@@ -70,6 +106,19 @@ impl Step {
     pub fn joined(steps: &[Self], target: &Target) -> String {
         Vec::from_iter(steps.iter().map(|step| step.clause(target))).join("; ")
     }
+}
+
+/// Maximum number of commands of one sort.
+pub(crate) const MOST_COMMANDS: usize = 5;
+
+/// Returns the first steps, and one that stands for the others.
+pub(crate) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
+    let mut steps: Vec<Step> = steps.into_iter().take(MOST_COMMANDS + 1).collect();
+    if steps.len() > MOST_COMMANDS {
+        let again = Command::ipamctl("check --only findings");
+        steps[MOST_COMMANDS] = Step::run("get the commands for the others", again);
+    }
+    steps
 }
 
 /// How the user has named the cluster or dump, so that a pasted command concerns the same one.
@@ -119,19 +168,15 @@ const CONFIGURED: [&str; 7] = [
 const TOLD_THE_ASSIGNER: [&str; 4] = ["adopt", "check", "doctor", "simulate"];
 
 impl Command {
-    /// Returns a command of `ipamctl` with fixed words between spaces: `"check --only leaked"`.
+    /// Returns a command of `ipamctl` that only reads, with fixed words between spaces:
+    /// `"check --only leaked"`. Those that write come from [`changes`], which a test enforces.
     pub fn ipamctl(words: &'static str) -> Self {
         Self::of("ipamctl").words(words)
     }
 
-    /// Returns a command of `kubectl` with fixed words between spaces.
+    /// Does the same for `kubectl`.
     pub fn kubectl(words: &'static str) -> Self {
         Self::of("kubectl").words(words)
-    }
-
-    /// Returns a command of `helm` with fixed words between spaces.
-    pub fn helm(words: &'static str) -> Self {
-        Self::of("helm").words(words)
     }
 
     fn of(program: &str) -> Self {
@@ -166,13 +211,6 @@ impl Command {
         values.into_iter().fold(self, Self::value)
     }
 
-    /// Sets the standard input, a line of JSON.
-    #[must_use]
-    pub fn with_input(mut self, input: String) -> Self {
-        self.input = Some(input);
-        self
-    }
-
     /// Returns the command that tries a new pool, whose range a person must supply.
     pub(crate) fn simulate_pool(name: &str) -> Self {
         Self::ipamctl("simulate --add-pool").with_range(&format!("{name}="))
@@ -193,6 +231,15 @@ impl Command {
     pub fn needs_cluster(&self) -> bool {
         let reads = |name: &String| READERS.contains(&name.as_str());
         !(self.is_ipamctl() && self.argv.get(1).is_some_and(reads))
+    }
+
+    /// Returns whether the command releases or repairs IPAM objects.
+    pub(crate) fn cleans_up(&self) -> bool {
+        self.is_ipamctl()
+            && self
+                .argv
+                .get(1)
+                .is_some_and(|name| name == "release" || name == "repair")
     }
 
     fn is_ipamctl(&self) -> bool {
@@ -341,7 +388,10 @@ mod tests {
     #[test]
     fn an_input_is_folded_between_its_fields_but_not_within_a_string() {
         let input = r#"{"a": {"b": 1}, "c": "zone in {\"x\", \"y\"}", "d": 2}"#;
-        let command = Command::kubectl("create").with_input(input.into());
+        let command = Command {
+            input: Some(input.into()),
+            ..Command::of("kubectl").words("create")
+        };
         let want = [
             r#"echo '{"a": {"b": 1},"#,
             r#"  "c": "zone in {\"x\", \"y\"}","#,

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::audit::{AnyFinding, FindingKind};
 use ipam::pools::Family;
 use ipam_accounting::plural::quantity;
 
-use crate::findings::restart_calico;
+use crate::operator::STOPPED;
 use crate::room::{Lack, NO_POOL, Shortages};
 use crate::waiting::{WAITS_FOR_CALICO_NODE, Waiting};
-use crate::{Area, Facts, Problem, Severity};
+use crate::{Area, Facts, OperatorPresence, Problem, Severity, WaitingPod};
 
 /// Kinds of the problems that keep calico-node from setting up its node.
 const OF_CALICO_NODE: [&str; 3] = [
@@ -49,38 +49,6 @@ pub(crate) fn unexplained<'a>(
         return all.into();
     }
     all.iter().filter(|f| !is_symptom(f)).cloned().collect()
-}
-
-/// Adds to the problem of a shortage that these nodes get no address for a tunnel either.
-pub(crate) fn add_tunnels(facts: &Facts<'_>, problem: &mut Problem, nodes: &[&str]) {
-    if nodes.is_empty() {
-        return;
-    }
-    let count = quantity(nodes.len(), "node gets", "nodes get");
-    problem.severity = Severity::Outage;
-    problem.needs_person = true;
-    problem
-        .evidence
-        .insert(0, format!("{count} no address for a tunnel either"));
-    let restarts = restart_calico(
-        facts,
-        nodes.iter().copied(),
-        "which then takes its tunnel address",
-    );
-    problem.steps.extend(restarts);
-}
-
-/// Returns the nodes on which calico-node has not set up a tunnel.
-pub(crate) fn nodes_without_tunnel<'a>(facts: &Facts<'a>) -> BTreeSet<&'a str> {
-    let kinds = [
-        AnyFindingKind::TunnelMissing,
-        AnyFindingKind::Basic(FindingKind::TunnelWithoutRoom),
-    ];
-    let findings = facts.findings.unwrap_or_default().iter();
-    let findings = findings.filter(|finding| kinds.contains(&finding.kind));
-    findings
-        .map(|finding| finding.object.name.as_str())
-        .collect()
 }
 
 /// Counts the leaks that an engaged circuit breaker holds back on the line of the operator, too.
@@ -131,4 +99,39 @@ pub(crate) fn join_pods_of_broken_nodes(problems: &mut Vec<Problem>) {
     let evidence = format!("{wait} for calico-node: {}", pods.phrase(2));
     problem.evidence.insert(0, evidence);
     problems.remove(of_pods);
+}
+
+/// Makes an operator that does not run a part of the problem for which its pods get no address.
+pub(crate) fn join_pods_of_operator(
+    operator: &OperatorPresence,
+    waiting: &Waiting,
+    problems: &mut Vec<Problem>,
+) {
+    let stopped = problems.iter().position(|problem| problem.kind == STOPPED);
+    let (Some(state), Some(stopped)) = (operator.state(), stopped) else {
+        return;
+    };
+    let is_own = |pod: &&WaitingPod| {
+        pod.namespace == state.namespace && state.unstarted_pods.contains(&pod.name)
+    };
+    let mut own = waiting.pods.iter().filter(is_own);
+    let found = own.find_map(|pod| problems.iter().position(|p| denies(p, waiting, pod)));
+    let Some(at) = found else {
+        return;
+    };
+    let problem = &mut problems[at];
+    problem.also.push(Area::Operator);
+    let evidence = "the operator's own pods are among them; \
+                        with the chart value hostNetwork=true, they need no address";
+    // Only two pieces are shown by default, and the first explains the remedy.
+    let second = problem.evidence.len().min(1);
+    problem.evidence.insert(second, evidence.into());
+    problems.remove(stopped);
+}
+
+/// Returns whether a problem is the reason why IPAM gives a pod no address.
+fn denies(problem: &Problem, waiting: &Waiting, pod: &WaitingPod) -> bool {
+    let summary = &waiting.groups[pod.group].summary;
+    let is_of_pod = problem.concerns(Area::Pods) && problem.cause.ends_with(summary);
+    is_of_pod && (pod.is_shortage || problem.area != Area::Pods)
 }

@@ -36,8 +36,12 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use ipam::Row;
+use ipam::audit::AnyFindingKind;
 use ipam::model::PoolKind;
 use ipnet::IpNet;
+
+use self::users::{Protection, Subject, User};
+use crate::{Facts, Step};
 
 pub(crate) use self::change::{Change, Setting};
 pub use self::check::Refusal;
@@ -47,8 +51,6 @@ pub use self::new_pool::{default_pool, model_of};
 pub(crate) use self::steps::{
     POOL_LIST, check_reservation, edit_installation, edit_pool, serves_only_by_name,
 };
-use self::users::{Protection, Subject, User};
-use crate::{Command, Facts, Step};
 
 /// Maximum number of pools that are added so that another change takes nobody's last room.
 const MOST_POOLS: usize = 4;
@@ -74,8 +76,7 @@ impl<'a> Trial<'a> {
 
     /// Returns the step for a caller that cannot make a trial.
     pub(crate) fn ask_doctor() -> Vec<Step> {
-        let doctor = Command::ipamctl("doctor");
-        vec![Step::run("find out what helps", doctor)]
+        vec![Step::ask_doctor("find out what helps")]
     }
 
     fn facts(&self) -> &Facts<'a> {
@@ -128,7 +129,7 @@ impl<'a> Trial<'a> {
     fn conclude(&mut self, change: Change, harm: Option<Harm>) -> Result<Vec<Step>, Refusal> {
         match harm {
             None => Ok(self.record(change)),
-            Some(Harm::Exposes(users)) if can_protect(&change, &users) => {
+            Some(Harm::Exposes(users)) if can_protect(self.facts(), &change, &users) => {
                 self.protect_and_take(change, &users)
             }
             Some(harm @ Harm::LastRoom(_)) if self.only_protects(&change) => {
@@ -165,20 +166,46 @@ impl<'a> Trial<'a> {
             }
             other => other,
         };
-        let mut unadoptable = users.clone();
-        unadoptable.retain(|_, user| !matches!(user.protection, Protection::Adoption(_)));
-        if unadoptable.len() < users.len() {
-            steps.extend(trial.record(Change::Adopt));
-        }
-        if !unadoptable.is_empty() {
-            steps.extend(trial.take(Change::reserve("in-use", unadoptable.into_keys()))?);
-        }
+        steps.extend(trial.protect(users.clone())?);
         if let Some(harm) = trial.harm_of(&change) {
             return Err(Refusal::new(&change, harm));
         }
         steps.extend(trial.record(change));
         *self = trial;
         Ok(steps)
+    }
+
+    fn protect(&mut self, mut users: BTreeMap<IpAddr, User>) -> Result<Vec<Step>, Refusal> {
+        let all = users.len();
+        users.retain(|_, user| !matches!(user.protection, Protection::Adoption(_)));
+        let mut steps = Vec::new();
+        if users.len() < all {
+            let cost = self.cost_of_adoption();
+            steps = self.record(Change::Adopt);
+            if let Some((step, harm)) = steps.last_mut().zip(cost) {
+                step.text += &format!(", although that {harm}");
+            }
+        }
+        if !users.is_empty() {
+            steps.extend(self.take(Change::reserve("in-use", users.into_keys()))?);
+        }
+        Ok(steps)
+    }
+
+    /// Keeps a new pod from getting any address that is in use; `None` if no steps achieve that.
+    pub(crate) fn protect_all(&mut self) -> Option<Vec<Step>> {
+        let mut findings = self.facts().findings.into_iter().flatten();
+        let users = self.endangered();
+        let to_reserve = users
+            .values()
+            .filter(|user| !matches!(user.protection, Protection::Adoption(_)));
+        if to_reserve.count() > MOST_RESERVED
+            || findings.any(|f| f.kind == AnyFindingKind::BlockSizeMismatch)
+        {
+            return None;
+        }
+        let achieves = "keeps a restarted pod from getting an address that is in use";
+        Some(Step::achieving(self.protect(users).ok()?, achieves))
     }
 
     /// Adds a pool like each one in which pods would lose their last room. Whoever waits for an
@@ -202,19 +229,27 @@ impl<'a> Trial<'a> {
             steps.extend(self.take(Change::AddPool(pool)).ok()?);
         }
         let harm = Harm::LastRoom(losers.to_vec());
-        let purpose = format!("the next step needs: without it, that {harm}");
+        let purpose = format!("prepares the next step, which otherwise {harm}");
         Some(Step::achieving(steps, &purpose))
     }
 }
 
 /// Returns whether steps before a change can protect the addresses that it would make assignable.
-/// Those of nodes and Services are reserved only if their pool is open anyway.
-fn can_protect(change: &Change, users: &BTreeMap<IpAddr, User>) -> bool {
-    let opens_no_pool = matches!(
-        change,
-        Change::Release(_) | Change::FreeBlocks(_) | Change::Configure(_)
-    );
-    users.values().all(User::can_be_protected) || (opens_no_pool && users.len() <= MOST_RESERVED)
+/// Those of nodes and Services are reserved only if their pool is open anyway, or is a deleted one
+/// that pods still use.
+fn can_protect(facts: &Facts<'_>, change: &Change, users: &BTreeMap<IpAddr, User>) -> bool {
+    let is_needed = match change {
+        Change::Release(_) | Change::FreeBlocks(_) | Change::Configure(_) => true,
+        Change::AddPool(pool) => {
+            facts.has_blocks(pool.cidr)
+                || facts
+                    .cache
+                    .reported()
+                    .any(|(ip, _)| pool.cidr.contains(&ip))
+        }
+        _ => false,
+    };
+    users.values().all(User::can_be_protected) || (is_needed && users.len() <= MOST_RESERVED)
 }
 
 /// Returns the steps that create these pools and this reservation, whose ranges a person has chosen.

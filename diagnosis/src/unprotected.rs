@@ -1,25 +1,24 @@
 //! The problem of addresses that are in use although IPAM calls them free.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::{Case, UserKind, case_of_finding};
+use ipam_inspect::adoption::{Case, Unadoptable, case_of_finding};
+use ipnet::IpNet;
 
-use crate::restarts::{CalicoNodes, restart_steps};
-use crate::trial::Trial;
-use crate::{Affected, Area, Command, Facts, Problem, Severity, Step};
+use crate::trial::{Trial, check_reservation};
+use crate::{Affected, Area, Facts, Problem, Severity, Step, changes};
 
 /// Kind of the problem, which comes before all others: every restart that these advise may hand out
 /// one of its addresses.
 pub(crate) const KIND: &str = "used-unallocated";
 
-/// Number of steps for restarts, beyond which the command is named that lists them all.
-const MOST_RESTARTS: usize = 4;
-
-/// Returns the problem, if the findings show it.
-pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
+/// Returns the problem, if the findings show it. `protect` returns the steps for its cases.
+pub(crate) fn problems(
+    facts: &Facts<'_>,
+    protect: impl FnOnce(&[Case]) -> Vec<Step>,
+) -> Option<Problem> {
     let cases = cases(facts, addresses(facts));
     let first = cases.first()?;
     let count = quantity(cases.len(), "address is", "addresses are");
@@ -47,7 +46,7 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
     }));
     users.sort_unstable();
     users.dedup();
-    let mut steps = steps_for(CalicoNodes::of(facts), &cases);
+    let mut steps = protect(&cases);
     // A restored block belongs to one node, so the others can no longer claim its free addresses.
     let restores_block = |case: &Case| case.obstacle.is_none() && is_lost(&case);
     if cases.iter().any(restores_block)
@@ -64,20 +63,14 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Option<Problem> {
     })
 }
 
-/// Returns what to do about findings of such addresses, or of what is left of their lost blocks.
-pub(crate) fn steps(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
+/// Returns the cases behind findings of such addresses, or of what is left of their lost blocks.
+pub(crate) fn cases_of(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Case> {
     let ips = findings.iter().filter_map(|finding| address(finding));
     let mut own = cases(facts, ips);
     if own.is_empty() {
         own = cases(facts, addresses(facts));
     }
-    steps_for(CalicoNodes::of(facts), &own)
-}
-
-/// Returns whether the findings show an address that can be adopted.
-pub(crate) fn can_adopt(facts: &Facts<'_>) -> bool {
-    let mut cases = addresses(facts).filter_map(|ip| facts.case(ip, case_of_finding));
-    cases.any(|case| case.obstacle.is_none())
+    own
 }
 
 /// Returns the addresses that the findings call unallocated.
@@ -92,54 +85,44 @@ fn address(finding: &AnyFinding) -> Option<IpAddr> {
     finding.object.name.parse().ok()
 }
 
-/// Returns the cases of the addresses that the cache still shows, with the workloads if known.
+/// Returns the cases of the addresses that the cache still shows.
 fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
     let mut cases = Vec::from_iter(ips.filter_map(|ip| facts.case(ip, case_of_finding)));
     cases.retain(|case| case.holder.is_none());
     cases.sort_by_key(|case| case.ip);
     cases.dedup_by_key(|case| case.ip);
-    add_workloads(facts, &mut cases);
     cases
 }
 
-/// Adds the workloads of the pods whose addresses cannot be adopted.
-fn add_workloads(facts: &Facts<'_>, cases: &mut [Case]) {
-    let refused = cases.iter_mut().filter(|case| case.obstacle.is_some());
-    let mut pods = BTreeMap::<String, BTreeMap<String, Vec<_>>>::new();
-    for user in refused.flat_map(|case| &mut case.users) {
-        if let UserKind::Pod(pod) = &mut user.kind {
-            let of_namespace = pods.entry(pod.namespace.clone()).or_default();
-            of_namespace.entry(pod.name.clone()).or_default().push(pod);
-        }
-    }
-    if pods.is_empty() {
-        return;
-    }
-    for (group, names) in facts.requests.iter().flat_map(|r| r.dump.requests.groups()) {
-        let Some(of_namespace) = pods.get_mut(&group.namespace) else {
-            continue;
-        };
-        for name in names {
-            for pod in of_namespace.get_mut(name).into_iter().flatten() {
-                pod.workload.clone_from(&group.workload);
-            }
-        }
-    }
+/// Returns the adoption, unless it would refuse all of these addresses.
+pub(crate) fn adoption(cases: &[Case]) -> Option<Step> {
+    let text = "allocate the addresses to their users again, before any pod is restarted";
+    let helps = cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none());
+    helps.then(|| Step::run(text, changes::adopt()))
 }
 
-/// Returns the steps that protect these addresses.
-pub fn steps_for(calico: CalicoNodes<'_>, cases: &[Case]) -> Vec<Step> {
+/// Returns the steps for the cases that neither an adoption nor a restart ends.
+pub fn steps_without_restart(cases: &[Case]) -> Vec<Step> {
+    let with = |is_wanted: fn(Unadoptable) -> bool| {
+        let wanted = cases
+            .iter()
+            .filter(|case| case.obstacle.is_some_and(is_wanted));
+        Vec::from_iter(wanted.map(|case| case.ip))
+    };
     let mut steps = Vec::new();
-    if cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none()) {
-        let text = "allocate the addresses to their users again, before any pod is restarted";
-        steps.push(Step::run(text, Command::ipamctl("adopt")));
+    let foreign = with(|why| why == Unadoptable::NoIpam || why.is_of_other_ipam());
+    if !foreign.is_empty() {
+        let nets = IpNet::aggregate(&foreign.iter().copied().map(IpNet::from).collect());
+        let step = check_reservation(&Affected::of(foreign).phrase(3), &nets);
+        steps.push(step.with_effect("protects pods that bypass IPAM, which a restart does not"));
     }
-    let restarts = restart_steps(calico, cases);
-    if restarts.len() <= MOST_RESTARTS {
-        steps.extend(restarts);
-    } else {
-        let text = "restart the pods whose addresses cannot be adopted, as this list says";
-        steps.push(Step::run(text, Command::ipamctl("adopt --dry-run")));
+    let left = with(|why| why == Unadoptable::StaleStatus);
+    if !left.is_empty() {
+        steps.push(Step::say(format!(
+            "wait: no sandbox uses {} any more, and the kubelet corrects the status of a pod once \
+             it has pulled its images",
+            Affected::of(left).phrase(3)
+        )));
     }
     steps
 }

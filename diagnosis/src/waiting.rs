@@ -3,19 +3,16 @@
 //! The cause is found by assigning an address to each pod in a copy of the IPAM objects, by the same
 //! rules as in a cluster, and by comparing the result with the events of the pod.
 //!
-//! `attempts` makes the assignments, `cause` has the causes other than a lack of room, and
-//! `message` knows the errors of the plugins.
+//! `attempts` makes the assignments, and `cause` has the causes other than a lack of room.
 
 mod attempts;
 mod cause;
 mod fixed;
-mod message;
-mod pods;
 mod reason;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::audit::OtherIpam;
+use ipam::audit::{AnyFindingKind, FindingKind, OtherIpam};
 use ipam_accounting::Inventory;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
@@ -24,14 +21,15 @@ use ipam_objects::requests::PodRequest;
 
 use self::attempts::{Attempts, Tried};
 use self::cause::Cause;
-pub(crate) use self::cause::WAITS_FOR_CALICO_NODE;
-pub(crate) use self::pods::nodes_of_waiting_pods;
-use self::pods::{Pod, pods_of, stuck_by_cache, waiting_pods};
 use crate::need::Need;
+use crate::pending::{Pod, pods_of, stuck_by_cache, waiting_pods};
 use crate::placement::Host;
 use crate::room::{Key, Lack, Shortages};
-use crate::symptoms::nodes_without_tunnel;
-use crate::{Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step};
+use crate::{
+    Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step, message,
+};
+
+pub(crate) use self::cause::WAITS_FOR_CALICO_NODE;
 
 /// A pod that waits for an address.
 #[derive(Clone, Debug)]
@@ -424,4 +422,17 @@ fn despite_room(facts: &Facts<'_>, requests: Requests<'_>, pod: &Pod<'_>) -> Cau
     let reason = "IPAM has free addresses for the pod, unless a label or an annotation of its \
                   namespace, which is unknown, restricts it to other pools";
     Cause::unknown(pod, reason.into())
+}
+
+/// Returns the nodes on which calico-node has not set up a tunnel.
+fn nodes_without_tunnel<'a>(facts: &Facts<'a>) -> BTreeSet<&'a str> {
+    let kinds = [
+        AnyFindingKind::TunnelMissing,
+        AnyFindingKind::Basic(FindingKind::TunnelWithoutRoom),
+    ];
+    let findings = facts.findings.unwrap_or_default().iter();
+    let findings = findings.filter(|finding| kinds.contains(&finding.kind));
+    findings
+        .map(|finding| finding.object.name.as_str())
+        .collect()
 }

@@ -50,7 +50,8 @@ pub fn audit(snapshot: &AuditSnapshot, cluster: Option<&Inventory>, now: Time) -
     let mut findings = row_findings(snapshot, now);
     if let Some(cluster) = cluster {
         let is_canal = false;
-        let scope = IpamScope::of(cluster, snapshot.missing, is_canal).with_pools(cluster, &snapshot.pools);
+        let scope =
+            IpamScope::of(cluster, snapshot.missing, is_canal).with_pools(cluster, &snapshot.pools);
         check_cluster(snapshot, cluster, &scope, &mut findings);
     }
     findings.into_iter().collect()
@@ -77,7 +78,8 @@ pub fn audit_all(
     now: Time,
 ) -> Vec<AnyFinding> {
     let mut basic = row_findings(snapshot, now);
-    let scope = IpamScope::of_installation(cluster, snapshot.missing, installation).with_pools(cluster, &snapshot.pools);
+    let scope = IpamScope::of_installation(cluster, snapshot.missing, installation)
+        .with_pools(cluster, &snapshot.pools);
     check_cluster(snapshot, cluster, &scope, &mut basic);
     let mut all: BTreeSet<AnyFinding> = basic.into_iter().map(AnyFinding::from).collect();
     all.extend(nodes::node_findings(

@@ -147,8 +147,9 @@ pub struct Capacity {
     affinities: BTreeMap<Owner, Vec<Row<AffinityKind>>>,
     reservations: Vec<Row<ReservationKind>>,
     bad: Vec<UndecodableObject>,
-    takes_over: bool, accepts_any_limit: bool,
-/// The results of [`Self::room`] since the last change of the objects, so that the pods of a
+    takes_over: bool,
+    accepts_any_limit: bool,
+    /// The results of [`Self::room`] since the last change of the objects, so that the pods of a
     /// node share them.
     rooms: PerFamily<BTreeMap<RoomCall, Room>>,
 }
@@ -207,7 +208,8 @@ impl Capacity {
             affinities,
             reservations: rows.reservations,
             bad,
-            takes_over: true, accepts_any_limit: false,
+            takes_over: true,
+            accepts_any_limit: false,
             rooms: PerFamily::default(),
         }
     }
@@ -231,7 +233,10 @@ impl Capacity {
     /// Predicts what a client with [`Ipam::accepting_limit_without_strict_affinity`] does, and so
     /// what Calico does.
     #[must_use]
-    pub fn accepting_limit_without_strict_affinity(mut self) -> Self { self.accepts_any_limit = true; self }
+    pub fn accepting_limit_without_strict_affinity(mut self) -> Self {
+        self.accepts_any_limit = true;
+        self
+    }
 
     /// Ignores the namespace selectors of pools, to ask whether a pod of any namespace gets an
     /// address.
@@ -300,9 +305,7 @@ impl Capacity {
     /// # Errors
     /// The error that ends every assignment before it looks at a pool.
     fn select_node(&mut self, request: &AutoAssign, labels: Labels) -> Result<(), Error> {
-        self.snapshot
-            .config
-            .require_valid(self.accepts_any_limit)?;
+        self.snapshot.config.require_valid(self.accepts_any_limit)?;
         if let Some(object) = undecodable_of_kind::<ReservationKind>(&self.bad).next() {
             return Err(StoreError::Undecodable(object.into()).into());
         }
@@ -371,7 +374,8 @@ impl Capacity {
     fn client(&self, store: MemStore, now: Time) -> Ipam<MemStore, TrialClock> {
         Ipam {
             takes_over: self.takes_over,
-            accepts_any_limit: self.accepts_any_limit, ..Ipam::new(store, TrialClock(now))
+            accepts_any_limit: self.accepts_any_limit,
+            ..Ipam::new(store, TrialClock(now))
         }
     }
 }

@@ -160,7 +160,8 @@ pub struct Ipam<S, C> {
     pub(crate) in_flight: usize,
     pub(crate) collects: bool,
     pub(crate) gives_up_blocks: bool,
-    pub(crate) takes_over: bool, pub(crate) accepts_any_limit: bool,
+    pub(crate) takes_over: bool,
+    pub(crate) accepts_any_limit: bool,
 }
 
 /// Default for the number of blocks or handles that are written concurrently.
@@ -176,7 +177,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight: IN_FLIGHT,
             collects: true,
             gives_up_blocks: true,
-            takes_over: true, accepts_any_limit: false,
+            takes_over: true,
+            accepts_any_limit: false,
         }
     }
 
@@ -190,7 +192,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Lets all calls work, as Calico's do, under a stored configuration that has a limit of blocks
     /// without strict affinity. [`Self::set_config`] still refuses to write that.
     #[must_use]
-    pub fn accepting_limit_without_strict_affinity(mut self) -> Self { self.accepts_any_limit = true; self }
+    pub fn accepting_limit_without_strict_affinity(mut self) -> Self {
+        self.accepts_any_limit = true;
+        self
+    }
 
     /// Returns the same client with the freeing of addresses after their cooldown enabled (`true`,
     /// the default of a new client) or disabled (`false`).
@@ -234,7 +239,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             in_flight: *in_flight,
             collects: *collects,
             gives_up_blocks: *gives_up_blocks,
-            takes_over: *takes_over, accepts_any_limit: self.accepts_any_limit,
+            takes_over: *takes_over,
+            accepts_any_limit: self.accepts_any_limit,
         }
     }
 

@@ -200,12 +200,19 @@ impl Config {
     /// # Errors
     /// A message that names the invalid fields.
     pub fn validate_stored(&self) -> Result<(), String> {
-        let without_limit = Self { max_blocks_per_host: 0, ..*self };
+        let without_limit = Self {
+            max_blocks_per_host: 0,
+            ..*self
+        };
         without_limit.validate()
     }
 
     pub(crate) fn require_valid(&self, accepts_any_limit: bool) -> Result<(), crate::Error> {
-        let checked = if accepts_any_limit { self.validate_stored() } else { self.validate() };
+        let checked = if accepts_any_limit {
+            self.validate_stored()
+        } else {
+            self.validate()
+        };
         checked.map_err(crate::Error::InvalidConfig)
     }
 }

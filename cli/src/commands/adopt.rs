@@ -9,10 +9,9 @@ use std::net::IpAddr;
 
 use clap::Args;
 use futures::executor::block_on;
+use ipam::Family;
 use ipam::pools::{enabled, pool_for};
-use ipam::{Family, Ipam};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::CalicoNodes;
 use ipam_inspect::adoption::{Case, Outcome, SETTLED, Survey};
 use ipam_inspect::client::like_calico;
 use ipam_inspect::{Kinds, adoption};
@@ -107,12 +106,7 @@ pub(crate) fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     let results = match &loaded.cluster {
         None => {
             let plan = block_on(adoption::plan(&loaded.rows(), &loaded.dump, survey))?;
-            Results::of_plan(
-                calico_nodes(&loaded),
-                &plan,
-                is_selected,
-                AdoptionStatus::WouldAdopt,
-            )
+            Results::of_plan(&plan, is_selected, AdoptionStatus::WouldAdopt)
         }
         Some(cluster) => match on_cluster(args, &loaded, cluster, survey, is_selected)? {
             Some(results) => results,
@@ -125,10 +119,6 @@ pub(crate) fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     }
     let not_judged = loaded.not_judged(&["Pod", "Node", "IPAMBlock", "IPPool"]);
     results.render(args, not_judged)
-}
-
-fn calico_nodes(loaded: &Loaded) -> CalicoNodes<'_> {
-    CalicoNodes::new(&loaded.cache, &loaded.dump.capabilities())
 }
 
 /// Plans or makes the adoption. Returns `None` if the user does not agree.
@@ -152,7 +142,7 @@ fn on_cluster(
         } else {
             AdoptionStatus::Unallocated
         };
-        let planned = Results::of_plan(calico_nodes(loaded), &plan, &is_selected, status);
+        let planned = Results::of_plan(&plan, &is_selected, status);
         if args.write.dry_run || !planned.has_writes() {
             return Ok(Some(planned));
         }
@@ -179,7 +169,7 @@ fn on_cluster(
     report
         .addresses
         .retain(|row| row.outcome != Outcome::Changed || shown.contains(&row.case.ip));
-    Ok(Some(Results::of_report(calico_nodes(loaded), report)))
+    Ok(Some(Results::of_report(report)))
 }
 
 /// Warns of each restored block that its pool does not recognise, and thus does not protect.

@@ -13,7 +13,7 @@ use ipam::model::BlockKind;
 use ipam::{Clock as _, Row};
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Time, VerdictKind};
-use ipam_diagnosis::{Facts, Lock, OperatorPresence, Target};
+use ipam_diagnosis::{Facts, Lock, Target};
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::integer;
 use serde::Serialize;
@@ -229,7 +229,11 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let not_judged = uncertain.not_judged(&loaded);
     summary.not_judged.clone_from(&not_judged.0);
 
-    let mut known = Known::of(&loaded, now, operator(args, &loaded, &summary, &selected));
+    let has_leaks = summary.verdicts.contains_key(VerdictKind::Leaked.as_str());
+    if (has_leaks || !selected.is_empty()) && args.common.output.output != OutputFormat::Name {
+        loaded.prepare_advice()?;
+    }
+    let mut known = Known::of(&loaded, now);
     if !selected.is_empty() {
         known = known.with_requests(None)?;
     }
@@ -262,19 +266,4 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
         is_locked,
         waiting_pods,
     })
-}
-
-/// Reads the state of the operator, if the advice for the result can depend on it.
-fn operator(
-    args: &CheckArgs,
-    loaded: &Loaded,
-    summary: &CheckSummary,
-    findings: &[AnyFinding],
-) -> OperatorPresence {
-    let has_leaks = summary.verdicts.contains_key(VerdictKind::Leaked.as_str());
-    if (has_leaks || !findings.is_empty()) && args.common.output.output != OutputFormat::Name {
-        crate::operator_state::read(loaded, args.common.opt_outs.config.as_deref())
-    } else {
-        OperatorPresence::Unknown("it was not looked for".into())
-    }
 }

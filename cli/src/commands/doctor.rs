@@ -106,12 +106,11 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     loaded.state_assigner(loaded.stated_by_operator());
     let now = args.now.unwrap_or_else(|| loaded.clock().now());
     let findings = loaded.audit_and_confirm(now, false)?;
-    loaded.read_cni_configs();
+    loaded.prepare_advice()?;
     // Events only explain what is found without them, and many users may not list them.
     let events = loaded.sandbox_failures().unwrap_or_default();
-    let operator = operator_state::read(&loaded, args.opt_outs.config.as_deref());
     let _progress = Progress::new("trying remedies");
-    let known = Known::of(&loaded, now, operator).with_requests(events)?;
+    let known = Known::of(&loaded, now).with_requests(events)?;
     let mut facts = known.facts();
     let mut forecast = facts.forecast();
     let operator = operator_state::with_overdue(&loaded, facts.operator, &forecast);

@@ -13,17 +13,10 @@ use std::time::Duration;
 
 use clap::Args;
 use ipam::Time;
-use ipam::error::chain;
-use ipam_client::networks::networks;
-use ipam_client::templates::templates;
-use ipam_diagnosis::drain::{Drain, DrainInput, Stage, Templates};
-pub(crate) use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
+use ipam_diagnosis::drain::{Drain, DrainInput, Stage};
 use ipam_diagnosis::placement::Shortfall;
-use ipam_diagnosis::{Command, OperatorPresence, Target};
-use ipam_inspect::{EVERY_SERVICE, Kinds};
-use ipam_objects::networks::{Networks, networks_in_files};
+use ipam_diagnosis::{Command, Target};
 use ipam_objects::text::pool_or_cidr;
-use ipam_objects::workloads::POD_TEMPLATE;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -33,15 +26,15 @@ use crate::checked::CheckItem;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Item};
+use crate::pool_users::{KINDS, read_networks, read_templates};
 use crate::progress::Progress;
 use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 use crate::watch::{WatchArgs, pause, watched_until_solved};
 
+pub(crate) use ipam_diagnosis::drain::{DrainVerdict, Remedy, Resident};
+
 /// Time in which a call of the CNI plugin ends, even if it has to retry.
 const ASSIGNMENT: Duration = Duration::from_secs(5);
-
-/// The kinds that are read of a cluster. A Service may use or name a pool without an allocation.
-const KINDS: Kinds = Kinds::VERDICTS.with(EVERY_SERVICE);
 
 /// Arguments of `drain`.
 #[derive(Debug, Args)]
@@ -164,57 +157,13 @@ impl DrainArgs {
     }
 }
 
-/// Returns the templates that request pools or addresses.
-fn read_templates(args: &DrainArgs, loaded: &Loaded) -> Templates {
-    let mut known: Vec<_> = loaded.dump.requests.templates().cloned().collect();
-    let unread = match &loaded.cluster {
-        None if loaded.dump.is_complete(POD_TEMPLATE) => None,
-        None => Some(
-            "the dump may lack templates of workloads that name the pool: `ipamctl collect FILE` \
-             includes them once a pool is disabled"
-                .into(),
-        ),
-        Some(_) if args.skip_templates => Some(String::new()),
-        Some(cluster) => match cluster.wait(templates(&cluster.store)) {
-            Ok(listed) => {
-                known = listed;
-                None
-            }
-            Err(e) => Some(format!(
-                "the templates of workloads cannot be read: {}",
-                chain(&e)
-            )),
-        },
-    };
-    let are_all = unread.is_none();
-    let doubt = match unread {
-        Some(why) if !args.skip_templates => Some(format!(
-            "{why}; --skip-templates states that no template names the pool"
-        )),
-        _ => None,
-    };
-    Templates {
-        known,
-        are_all,
-        doubt,
-    }
-}
-
-fn read_networks(loaded: &Loaded) -> Result<Networks, Error> {
-    Ok(match &loaded.cluster {
-        Some(cluster) => cluster.wait(networks(&cluster.store))?,
-        None => networks_in_files(&loaded.dump.requests).clone(),
-    })
-}
-
 fn assess(
     args: &DrainArgs,
     loaded: &Loaded,
     now: Time,
 ) -> Result<(Vec<Resident>, DrainSummary), Error> {
     let _progress = Progress::new("trying the move");
-    let operator = OperatorPresence::Unknown("it was not looked for".into());
-    let known = Known::of(loaded, now, operator).with_requests(None)?;
+    let known = Known::of(loaded, now).with_requests(None)?;
     let facts = known.facts();
     let drain = Drain::plan(&DrainInput {
         facts,
@@ -222,7 +171,7 @@ fn assess(
         is_live: loaded.cluster.is_some(),
         pool: &args.pool,
         to: args.to.as_deref(),
-        templates: &read_templates(args, loaded),
+        templates: &read_templates(loaded, args.skip_templates),
         skip_templates: args.skip_templates,
         networks: &read_networks(loaded)?,
     })?;
@@ -259,6 +208,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<CommandResult, Error> {
         loaded.cache.set_time(Some(now));
         // `ipamctl release` reports the problems of opt-outs itself.
         drop(args.common.opt_outs.apply(loaded)?);
+        loaded.prepare_advice()?;
         assess(args, loaded, now)
     };
     watched_until_solved(&args.watch, || {

@@ -27,7 +27,7 @@ use crate::snapshot::{About, FullArgs, Leaks, Loaded, Need, Order, Question, Rea
 pub(crate) use crate::target::ExplainTarget;
 use crate::target::TargetName;
 use crate::waiting::{StuckPod, waiting, waiting_for};
-use crate::{as_of, compat, operator_state};
+use crate::{as_of, compat};
 
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
@@ -64,6 +64,10 @@ pub(crate) fn run(args: &ExplainArgs) -> Result<CommandResult, Error> {
     name.reject_malformed_address()?;
     let mut loaded = load(args, &name)?;
     args.common.opt_outs.apply(&mut loaded)?.warn();
+    // A narrow read finds nothing to advise on, unless a pod waits.
+    if !loaded.is_narrow() || loaded.has_waiting_pods() {
+        loaded.prepare_advice()?;
+    }
     let limits = args.common.judging.limits();
     let target = name.find(&loaded)?;
     let subject = subject_of_history(&loaded, &target);
@@ -118,18 +122,15 @@ fn explain_addresses(
     })?;
     let unprotected = unallocated.iter().filter(|case| case.is_unprotected());
     ips.extend(unprotected.map(|case| case.ip));
-    let config = args.common.opt_outs.config.as_deref();
-    let operator = has_leak(loaded, &ips).then(|| operator_state::read(loaded, config));
+    let operator = loaded.operator.as_ref().filter(|_| has_leak(loaded, &ips));
     let limits = args.common.judging.limits();
     let now = args.common.now();
     let explainer = Explainer {
         loaded,
         limits,
         now,
-        outlook: operator
-            .as_ref()
-            .map(|o| Outlook::new(loaded, o, limits, now)),
-        unallocated: &loaded.steps_by_address(&unallocated, now),
+        outlook: operator.map(|o| Outlook::new(loaded, o, limits, now)),
+        unallocated: &loaded.steps_by_address(&unallocated, now)?,
         target: &args.common.opt_outs.target(&args.common.source),
     };
     let mut items = explainer.all(&ips);

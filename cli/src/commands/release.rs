@@ -36,7 +36,7 @@ use std::time::Duration;
 use chrono::TimeDelta;
 use clap::{ArgGroup, Args};
 use ipam::error::chain;
-use ipam::{Ipam, KnownHandles, MonotonicClock, Outcome as Released, Release};
+use ipam::{KnownHandles, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::client::like_calico;
 use ipam_inspect::recheck::LiveEvidence;

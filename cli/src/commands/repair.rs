@@ -8,7 +8,7 @@ use clap::Args;
 use ipam::audit::{Finding, ObjectName};
 use ipam::error::chain;
 use ipam::repair::Repaired;
-use ipam::{Clock as _, Ipam, MonotonicClock};
+use ipam::{Clock as _, MonotonicClock};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::client::like_calico;
 use ipam_objects::text::duration;

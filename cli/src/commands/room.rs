@@ -13,7 +13,7 @@ use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, PoolRoom, Survey, conte
 use ipam::pools::{Family, deselects, enabled};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::Trust;
-use ipam_diagnosis::{Facts, Lock, OperatorPresence};
+use ipam_diagnosis::{Facts, Lock};
 use ipam_inspect::Kinds;
 use ipam_inspect::named_pools::{NamedPools, NamespaceRoom, cidrs_of_pools};
 use ipam_inspect::narrow::Subject;
@@ -293,12 +293,7 @@ struct Rooms {
 /// Counts the room of the selected nodes and of namespaces, and finds the remedies.
 fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms, Error> {
     let now = args.common.now();
-    // Pods that need room now cannot wait for the operator.
-    let known = Known::of(
-        loaded,
-        now,
-        OperatorPresence::Unknown("it was not looked for".into()),
-    );
+    let known = Known::of(loaded, now);
     let has_other_ipam = known.facts().scope.of_cluster().is_some();
     if !has_other_ipam {
         check_input(loaded)?;
@@ -506,9 +501,26 @@ pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         let mut rooms = count(&loaded, args, has_namespaces)?;
         if loaded.is_narrow() && !rooms.remedies.is_empty() {
             note("note: leaks were not looked for; without --node, the remedy counts them in");
-        } else if loaded.cluster.is_some() && rooms.remedies.iter().any(Remedy::releases) {
-            // The address of a pod that has just started may have looked leaked.
-            loaded.confirm_leaks()?;
+        } else if loaded.cluster.is_some() && !rooms.remedies.is_empty() {
+            if rooms.remedies.iter().any(Remedy::releases) {
+                // Namespaces may opt out, and a pod that has just started may have looked leaked.
+                let kinds = if has_namespaces {
+                    kinds.with(Kinds::NAMESPACES)
+                } else {
+                    kinds
+                };
+                drop(loaded);
+                loaded = Loaded::read(
+                    args.common.input(),
+                    Read {
+                        kinds,
+                        leaks: Leaks::Confirmed,
+                        ..read
+                    },
+                )?;
+                loaded.cache.set_time(Some(args.common.now()));
+            }
+            loaded.prepare_advice()?;
             rooms = count(&loaded, args, has_namespaces)?;
         }
         if args.common.output.output == OutputFormat::Name {

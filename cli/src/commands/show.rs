@@ -119,7 +119,7 @@ fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, 
     let mut steps = Vec::new();
     if !found.used_by.is_empty() {
         let cases = loaded.unallocated_among(|case| case.ip == ip)?;
-        let mut by_address = loaded.steps_by_address(&cases, args.common.now());
+        let mut by_address = loaded.steps_by_address(&cases, args.common.now())?;
         steps = by_address.remove(&ip).unwrap_or_default();
     } else if found.state == AssignmentState::InUse
         && let Some(shared) = loaded.used_by_others([ip], args.common.now())?.pop()

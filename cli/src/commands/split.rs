@@ -3,6 +3,8 @@
 //! Blocks and allocations do not change. A split that was interrupted is finished by running the
 //! same command again.
 
+mod warnings;
+
 use std::time::Duration;
 
 use clap::Args;
@@ -36,8 +38,8 @@ pub(crate) const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       
     override_usage = USAGE,
     after_long_help = "\
 The datastore must be locked while a pool is split. Run `ipamctl lock` before, and `ipamctl unlock` \
-     after the split. Pools that the Tigera operator manages are refused: change them in its \
-     Installation."
+     after the split. Pools that the Tigera operator manages are refused: add other pools, and see \
+`ipamctl drain`."
 )]
 pub struct SplitArgs {
     /// Name of the pool, and the number of parts: a power of two.
@@ -243,8 +245,8 @@ fn run_on(
     };
     if PoolControllers::of(&pool).tigera_operator {
         return refused(format!(
-            "the Tigera operator manages pool {}, and would undo the split: change \
-             spec.calicoNetwork.ipPools with `kubectl edit installation default` instead",
+            "the Tigera operator manages pool {0}, and would undo the split. Do not split its entry \
+             in the Installation either: add other pools, and see `ipamctl drain {0}`",
             pool.key
         ));
     }
@@ -253,6 +255,7 @@ fn run_on(
     if args.opt_outs.excludes_pool(cluster, &pool.key)? {
         note(opt_out_warning(&pool.key, &parts));
     }
+    warnings::before_split(cluster, &args.cluster, &pool.key);
     if !args.dry_run {
         // This comes last, so that nobody locks the datastore in vain.
         if information(cluster)?.value.ready != Some(false) {

@@ -9,14 +9,13 @@ use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Target, Waiting, WaitingPod};
 use ipam_inspect::Kinds;
 
+use crate::Error;
 use crate::args::{CommonArgs, NamespaceArgs};
-use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, Screen};
 use crate::snapshot::{About, Leaks, Loaded, NotJudged, OF_ASSIGNMENTS, Order, Read};
 use crate::steps::steps_text;
 pub(crate) use crate::waiting::StuckPod;
 use crate::waiting::find;
-use crate::{Error, operator_state};
 
 /// Maximum number of pods that are named for a cause.
 const MAX_NAMED_PODS: usize = 10;
@@ -142,14 +141,11 @@ pub(crate) fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     loaded.cache.set_time(Some(now));
     let events = loaded.sandbox_failures()?;
     if loaded.has_waiting_pods() {
-        loaded.read_cni_configs();
-        // A release frees no address that is opted out. `check` warns of mistakes in opt-outs.
-        drop(OptOutArgs::default().apply(&mut loaded)?);
+        loaded.prepare_advice()?;
     }
     loaded.note_unknown(&args.scope);
     loaded.note_scope();
-    let operator = || operator_state::read(&loaded, None);
-    let waiting = find(&loaded, now, events, operator, |_, _, _| true)?;
+    let waiting = find(&loaded, now, events, |_, _, _| true)?;
     let selected = waiting.pods.iter();
     let selected = selected.filter(|pod| args.scope.selects(Some(&pod.namespace)));
     let (stuck, young) = selected.partition(|pod| pod.is_stuck);

@@ -13,7 +13,7 @@ use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::discovery::with_served_schemas;
 use ipam_client::lookup::PodAccess;
-use ipam_diagnosis::Unlock;
+use ipam_diagnosis::{OperatorPresence, Unlock};
 use ipam_dump::{Dump, DumpRows};
 use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::installed::InstalledOperators;
@@ -26,6 +26,7 @@ use ipam_objects::capabilities::Capabilities;
 
 use super::ClusterClient;
 use crate::args::NamespaceArgs;
+use crate::opt_outs::OptOutArgs;
 use crate::output::note;
 use crate::releasable::UnitStates;
 
@@ -55,6 +56,10 @@ pub struct Loaded {
     pub(crate) configured_partly: bool,
     /// The operators that `OptOutArgs::apply` has found; `None` if it has not looked for them.
     pub(crate) installed: Option<InstalledOperators>,
+    /// The options with which `OptOutArgs::apply` was called, if it was.
+    pub(crate) opt_out_args: Option<OptOutArgs>,
+    /// What [`Self::prepare_advice`] has found out about the operator.
+    pub(crate) operator: Option<OperatorPresence>,
     /// What is needed to find opt-outs without effect.
     pub review: OptOutReview,
     /// Who assigns the addresses according to an option or a configuration.
@@ -83,6 +88,8 @@ impl Loaded {
             configured: OptOuts::default(),
             configured_partly: false,
             installed: None,
+            opt_out_args: None,
+            operator: None,
             review: OptOutReview::default(),
             stated: None,
             hints: OnceLock::new(),

@@ -15,7 +15,7 @@ use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
 use ipam_inspect::scope_of;
 use ipam_objects::capabilities::Feature;
-use ipam_objects::networks::{CalicoConfig, networks_in_files};
+use ipam_objects::networks::networks_in_files;
 
 use super::{ClusterClient, Loaded};
 use crate::Error;

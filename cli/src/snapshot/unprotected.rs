@@ -9,10 +9,7 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{
-    Affected, CalicoNodes, Command, Facts, OperatorPresence, Remedies, Step, Target,
-    steps_for_unprotected,
-};
+use ipam_diagnosis::{Affected, Command, Remedies, Step, Target, changes};
 use ipam_inspect::adoption::{self, Case, Survey, Unadoptable, User};
 
 use super::Loaded;
@@ -99,33 +96,33 @@ impl Loaded {
         Ok(cases)
     }
 
+    /// Returns the input for remedies. Without all that a trial needs, they leave that to `doctor`.
+    fn for_remedies(&self, now: Time) -> Result<Known<'_>, StoreError> {
+        let known = Known::of(self, now);
+        let is_whole = self.cluster.is_none() || self.operator.is_some() && !self.is_narrow();
+        if is_whole {
+            known.with_requests(None)
+        } else {
+            Ok(known)
+        }
+    }
+
     /// Returns what the diagnosis advises for each of these unallocated addresses.
     pub(crate) fn steps_by_address(
         &self,
         cases: &[Case],
         now: Time,
-    ) -> BTreeMap<IpAddr, Vec<Step>> {
+    ) -> Result<BTreeMap<IpAddr, Vec<Step>>, StoreError> {
         if cases.is_empty() {
-            return BTreeMap::new();
+            return Ok(BTreeMap::new());
         }
-        let known = Known::of(
-            self,
-            now,
-            OperatorPresence::Unknown("it was not looked for".into()),
-        );
-        // Without a copy, the step is to ask `doctor`.
-        let capacity = self.capacity().ok();
-        let facts = Facts {
-            capacity: capacity.as_ref(),
-            ..known.facts()
-        };
-        let remedies = Remedies::new(&facts);
-        let calico = CalicoNodes::new(facts.cache, facts.calico);
+        let known = self.for_remedies(now)?;
+        let remedies = Remedies::new(&known.facts());
         let steps = |case: &Case| match case.finding_kind() {
             FindingKind::UsedUnreserved => remedies.steps_for(&finding_of(case)),
-            _ => steps_for_unprotected(calico, std::slice::from_ref(case)),
+            _ => remedies.protect(std::slice::from_ref(case)),
         };
-        cases.iter().map(|case| (case.ip, steps(case))).collect()
+        Ok(cases.iter().map(|case| (case.ip, steps(case))).collect())
     }
 
     /// Returns those of the free addresses that a dump shows only in the status of pods whose network
@@ -174,15 +171,8 @@ impl Loaded {
         if cases.is_empty() {
             return Ok(Vec::new());
         }
-        let is_adoptable = |case: &Case| case.obstacle.is_none();
-        // A narrow read does not show the other addresses.
-        let must_adopt = self.is_narrow() || self.survey_users().cases.iter().any(is_adoptable);
-        let known = Known::of(
-            self,
-            now,
-            OperatorPresence::Unknown("it was not looked for".into()),
-        );
-        let remedies = Remedies::new(&known.facts()).with_adoption(must_adopt);
+        let known = self.for_remedies(now)?;
+        let remedies = Remedies::new(&known.facts());
         let shared = |case: &Case| SharedAddress {
             ip: case.ip,
             strangers: strangers(case),
@@ -247,7 +237,12 @@ impl Loaded {
         let count = quantity(cases.len(), "address is", "addresses are");
         let named = Affected::of(cases.iter().map(|case| case.ip)).phrase(3);
         let can_adopt = cases.iter().any(|case| case.obstacle.is_none());
-        let remedy = Command::ipamctl(if can_adopt { "adopt" } else { "doctor" }).line(target);
+        let remedy = if can_adopt {
+            changes::adopt()
+        } else {
+            Command::ipamctl("doctor")
+        };
+        let remedy = remedy.line(target);
         Some(format!(
             "Warning: {count} in use without an allocation ({named}). IPAM counts such an address \
              as free, and may give it to another pod: run `{remedy}`."

@@ -9,5 +9,6 @@ mod dumps;
 mod live;
 mod opt_outs;
 mod other_ipam;
+mod recorded_states;
 mod windows;
 mod written_files;

@@ -7,10 +7,13 @@ mod gaps;
 mod leak_advice;
 mod operator_state;
 mod random_clusters;
+mod restarts;
 mod room;
 mod rows;
 mod screen;
+mod setups;
 mod tried_steps;
+mod withdrawn;
 
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::json;

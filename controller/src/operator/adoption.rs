@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
-use ipam::{Datastore, ErrorClass, Ipam, StoreError, SystemClock};
+use ipam::{Datastore, ErrorClass, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_inspect::adoption;
 use ipam_inspect::adoption::{Case, Report, Survey, Users};

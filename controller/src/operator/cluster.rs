@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ipam::{Ipam, SystemClock};
+use ipam::SystemClock;
 use ipam_client::discovery::initial_group;
 use ipam_client::{ClusterWatcher, ConnectError, Connection, KubeStore};
 use ipam_inspect::client::like_calico;

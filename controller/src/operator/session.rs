@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
+use ipam::Clock;
 use ipam::audit::{AnyFinding, AuditSnapshot};
-use ipam::{Clock, Ipam};
 use ipam_accounting::{Time, VerdictKind, judge};
 use ipam_diagnosis::Target;
 use ipam_dump::{CompleteKind, Dump, DumpError, load};

@@ -22,6 +22,7 @@ use crate::trial::Change;
 pub(super) type Edits = Vec<(&'static str, Option<String>)>;
 
 /// The pool that is drained.
+#[derive(Clone)]
 pub(super) struct Drained {
     pub name: String,
     pub cidr: IpNet,
@@ -34,7 +35,7 @@ pub(super) struct Drained {
     /// Name and CIDR of the pool to which the pods are to move.
     pub target: Option<Destination>,
     /// All pools of the cluster, and the CIDRs of the enabled ones.
-    pools: Vec<Row<PoolKind>>,
+    pub pools: Vec<Row<PoolKind>>,
     enabled: Vec<IpNet>,
 }
 
@@ -60,6 +61,15 @@ impl Drained {
             row,
             pools,
         })
+    }
+
+    /// Returns the same pool with another target, among the pools of a trial.
+    pub(super) fn towards(&self, target: Destination, pools: &[Row<PoolKind>]) -> Self {
+        let mut pool = self.clone();
+        pool.pools = pools.to_vec();
+        pool.enabled.push(target.cidr);
+        pool.target = Some(target);
+        pool
     }
 
     pub(super) fn family(&self) -> Family {
@@ -176,6 +186,7 @@ impl Drained {
 }
 
 /// The pool to which the users move.
+#[derive(Clone)]
 pub(super) struct Destination {
     pub name: String,
     pub cidr: IpNet,

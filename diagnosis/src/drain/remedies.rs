@@ -66,9 +66,9 @@ mod requests {
 
     pub(super) const POD_ANNOTATION: RemedyText = RemedyText {
         name: "pod-annotation",
-        instruction: "Replace these pods by ones that do not name the pool. No template that can \
-                      be changed has their annotation: it comes from an earlier revision, a Job, \
-                      a webhook, another controller or the pod's own manifest",
+        instruction: "Replace these pods, one at a time, by ones that do not name the pool. No \
+                      template that can be changed has their annotation: it comes from an earlier \
+                      revision, a Job, a webhook, another controller or the pod's own manifest",
     };
 
     pub(super) const INVALID_ANNOTATION: RemedyText = RemedyText {
@@ -81,7 +81,8 @@ mod requests {
     pub(super) const SECONDARY_NETWORK: RemedyText = RemedyText {
         name: "secondary-network",
         instruction: "Change the NetworkAttachmentDefinitions of these pods so that they do not \
-                      name the pool, and restart the pods once it is disabled",
+                      name the pool, and once it is disabled, replace the pods as \
+                      docs/runbooks.md#restarting-pods describes",
     };
 
     pub(super) const SERVICE_ANNOTATION: RemedyText = RemedyText {
@@ -112,8 +113,7 @@ mod pods {
 
     pub(super) const RESTART: RemedyText = RemedyText {
         name: "restart",
-        instruction: "Restart the workloads, one after the other. With the update strategy \
-                      OnDelete, a partition or a paused rollout, delete the pods instead",
+        instruction: "Restart the workloads, one after the other",
     };
 
     pub(super) const DELETE_PODS: RemedyText = RemedyText {
@@ -134,8 +134,8 @@ mod pods {
 
     pub(super) const NO_CONTROLLER: RemedyText = RemedyText {
         name: "no-controller",
-        instruction: "Save the manifests of these pods, then delete them and create them again: \
-                      nothing else would",
+        instruction: "Save the manifests of these pods, then delete and create them again one at a \
+                      time: nothing else would",
     };
 
     pub(super) const UNKNOWN_CONTROLLER: RemedyText = RemedyText {
@@ -146,7 +146,7 @@ mod pods {
     pub(super) const STATIC_POD: RemedyText = RemedyText {
         name: "static-pod",
         instruction: "On the nodes of these static pods, move each manifest out of the kubelet's \
-                      folder and back",
+                      folder and back, one at a time",
     };
 }
 
@@ -181,9 +181,8 @@ mod addresses {
 
     pub(super) const VIRTUAL_MACHINE: RemedyText = RemedyText {
         name: "virtual-machine",
-        instruction: "Restart these virtual machines, once their annotations name neither the \
-                      pool nor one of its addresses. One that keeps its address across restarts \
-                      must be deleted and created again: preserve its disks",
+        instruction: "Move these virtual machines as docs/runbooks.md#virtual-machines describes. One \
+                      whose address persists stays down if it stops while the pool is disabled",
     };
 
     pub(super) const LOAD_BALANCER: RemedyText = RemedyText {

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::pool::Edits;
+pub(super) use crate::rollout::rolls;
 
 mod search;
 
@@ -111,6 +112,9 @@ pub struct Resident {
     /// The changes that its annotations need.
     #[serde(skip)]
     pub(super) edits: Edits,
+    /// Whether it has the name or the CIDR of the pool in a list.
+    #[serde(skip)]
+    pub(super) names_pool: bool,
 }
 
 /// The templates of workloads that request pools or addresses.
@@ -167,10 +171,4 @@ pub(super) struct Residents<'a> {
 pub(super) fn is_not_ready(cache: &Inventory, node: NodeId) -> bool {
     let facts = cache.node_facts(node);
     facts.is_some_and(|facts| facts.host.is_not_ready)
-}
-
-/// Returns whether `kubectl rollout restart` replaces the pods of a workload.
-pub(super) fn rolls(workload: &Workload) -> bool {
-    let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
-    kinds.into_iter().any(|kind| workload.is("apps", kind))
 }

@@ -16,7 +16,7 @@ use super::residents::Moves;
 use crate::drain::DrainInput;
 use crate::need::{Need, PodNeeds, index_of};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
-use crate::trial::{Harm, Refusal, Trial};
+use crate::trial::{Harm, Refusal, Trial, model_of};
 
 /// Whether the other pools have room, if every pod stays on its node.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,18 @@ pub struct Elsewhere {
     pub findings: Vec<AnyFinding>,
     /// Addresses of these pools that are in use, and that a pod which moves could get.
     pub(super) unprotected: Vec<IpAddr>,
+}
+
+impl Elsewhere {
+    /// Returns the numbers of the addresses of a family that are missing, by node.
+    pub(super) fn missing(&self, family: Family) -> BTreeMap<&str, usize> {
+        let name = format!("IPv{}", family.number());
+        let mut missing = BTreeMap::new();
+        for shortfall in self.shortfalls.iter().filter(|s| s.family == name) {
+            *missing.entry(shortfall.node.as_str()).or_default() += shortfall.missing;
+        }
+        missing
+    }
 }
 
 /// Returns the numbers of pods by node and by what they request once their annotations are changed.
@@ -62,7 +74,7 @@ fn requests(
         } else {
             &[]
         };
-        let pools = input.facts.pools;
+        let pools = &pool.pools;
         let family = pool.family();
         let entries = match &request {
             PodRequest::Any { pools, .. } => &pools[index_of(family)][..],
@@ -144,7 +156,15 @@ pub(super) fn elsewhere(
     if let Some(Harm::LastRoom(losers)) = refusal.map(|refusal| &refusal.harm) {
         dependent.extend(losers.iter().map(|loser| loser.shortfall.clone()));
     }
-    let tunnels = tunnel_pools(before.pool_rows()).unwrap_or_default();
+    let mut tunnels = tunnel_pools(before.pool_rows()).unwrap_or_default();
+    for new in trial.new_pools() {
+        let model = model_of(input.facts.pools, &new.name, family);
+        for names in [&mut tunnels.ipip, &mut tunnels.vxlan] {
+            if model.is_some_and(|model| names.contains(&model.key)) {
+                names.insert(new.name.clone());
+            }
+        }
+    }
     let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
     let mut placement = Placement::new(disabled.copy(), tunnels, now);
 
@@ -173,11 +193,18 @@ pub(super) fn elsewhere(
         }
     }
     let balancers = Host::of_load_balancers();
+    let is_for_balancers = |name: &str| {
+        pool.pools
+            .iter()
+            .any(|row| row.key == name && row.value.allows(Use::LoadBalancer))
+    };
+    let target = pool.target.iter().filter(|to| is_for_balancers(&to.name));
+    let named = Vec::from_iter(target.map(|to| to.cidr));
     placement.addresses(
         &balancers,
         Use::LoadBalancer,
         family,
-        &[],
+        &named,
         moves.load_balancers,
     );
 

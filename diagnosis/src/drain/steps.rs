@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use super::pool::Drained;
 use super::residents::{Remedy, Resident, Residents};
 use super::room::Elsewhere;
+use crate::calico_node::DaemonSet;
 use crate::drain::DrainInput;
-use crate::restarts::CalicoNodes;
 use crate::trial::{Refusal, Trial};
 use crate::{Command, Forecast, Step};
 
@@ -26,6 +26,8 @@ pub struct Stage {
     pub commands: Vec<Command>,
     /// Commands that open the pool again, only for the case that the description names.
     pub way_back: Vec<Command>,
+    /// The description and the commands as steps, if they were made from some.
+    pub steps: Vec<Step>,
 }
 
 fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Command>) -> Stage {
@@ -33,18 +35,21 @@ fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Comma
         description: description.into(),
         commands: commands.into_iter().collect(),
         way_back: Vec::new(),
+        steps: Vec::new(),
     }
 }
 
 impl Stage {
     /// Joins steps that every command words alike, between two sentences of the drain.
     fn of(before: &str, steps: &[Step], after: &str) -> Self {
-        let sentences = steps.iter().map(|step| sentence(&step.instruction()));
-        let mut parts = Vec::from_iter(sentences);
-        parts.insert(0, before.into());
-        parts.push(after.into());
-        let commands = steps.iter().filter_map(|step| step.command.clone());
-        step(parts.join(" ").trim(), commands)
+        let mut steps = [&[Step::say(before)], steps, &[Step::say(after.trim())]].concat();
+        steps.retain(|step| !step.text.is_empty());
+        let sentences = Vec::from_iter(steps.iter().map(|step| sentence(&step.instruction())));
+        let stage = step(
+            sentences.join(" "),
+            steps.iter().filter_map(|step| step.command.clone()),
+        );
+        Self { steps, ..stage }
     }
 
     /// Returns what is said in place of a step that would do harm.
@@ -54,7 +59,7 @@ impl Stage {
 }
 
 fn sentence(clause: &str) -> String {
-    let mut sentence = format!("{clause}.");
+    let mut sentence = format!("{}.", clause.trim_end_matches('.'));
     if let Some(first) = sentence.get_mut(..1) {
         first.make_ascii_uppercase();
     }
@@ -71,14 +76,15 @@ pub(super) struct Plan<'a> {
     pub disabling: Result<Vec<Step>, Refusal>,
     /// The cluster after these steps.
     pub closed: Trial<'a>,
+    /// The cluster as it is.
+    pub trial: &'a Trial<'a>,
     /// Pods that get no address for an unknown reason, as `namespace/name`.
     pub hanging: &'a [&'a str],
 }
 
 impl<'a> Plan<'a> {
-    /// Returns a command for the DaemonSet that runs calico-node.
-    fn for_calico_node(&self, verb: &'static str) -> Command {
-        CalicoNodes::of(&self.input.facts).daemon_set(verb)
+    fn calico_node(&self) -> DaemonSet {
+        DaemonSet::of(&self.input.facts)
     }
 
     fn residents_with(&self, remedy: Remedy) -> impl Iterator<Item = &'a Resident> + use<'a> {

@@ -8,6 +8,7 @@ use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::Lookup;
 
 use super::{Remedies, is_problem};
+use crate::Facts;
 
 /// A cause, the worst first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +22,8 @@ pub(super) enum Cause {
     /// Somebody uses an address that belongs to another.
     SharedAddress,
     Unreserved,
+    /// The same for pods on nodes that another plugin still serves.
+    UnreservedOnForeignNode,
     /// A pool overlaps the network of the nodes; whether an address of it is in use.
     NodeNetwork {
         is_hit: bool,
@@ -37,7 +40,10 @@ pub(super) enum Cause {
     /// The index is that of the shortage that the pods of the node meet as well.
     TunnelWithoutRoom(Family, Option<usize>),
     TunnelMissing,
+    /// A block has the address of a node, and no reservation can change that.
+    NodeBlock,
     OtherPlugin,
+    DeletingPool(String),
     /// Pods use a pool that is disabled.
     DisabledPool(String),
     OutsidePools,
@@ -60,30 +66,6 @@ pub(super) enum Cause {
     OtherIpam,
     /// A kind that was added to the audit, but not here. A test finds it.
     Unknown,
-}
-
-impl Cause {
-    /// Returns whether its steps give pods other addresses, and do not begin with an adoption.
-    pub(super) fn restarts_pods(&self) -> bool {
-        matches!(
-            self,
-            Self::SharedAddress
-                | Self::NodeNetwork { is_hit: true }
-                | Self::ServiceNetwork { is_hit: true }
-                | Self::BlocksOverlap
-                | Self::OtherPlugin
-                | Self::OutsidePools
-        )
-    }
-}
-
-/// Returns whether findings of a kind mean that a new pod may get no address.
-pub(super) fn is_lack_of_room(kind: AnyFindingKind) -> bool {
-    use AnyFindingKind::{Basic, NamespaceWithoutRoom, NoPool};
-    matches!(
-        kind,
-        NoPool | NamespaceWithoutRoom | Basic(FindingKind::NodeWithoutRoom)
-    )
 }
 
 /// Returns the address that a finding is about.
@@ -151,8 +133,12 @@ impl Remedies<'_> {
             OtherIpam if self.facts.scope.assigner().is_none() => Cause::AssignerUnknown,
             OtherIpam if self.is_all_foreign() => Cause::OtherPlugin,
             OtherIpam => Cause::OtherIpam,
+            UsedUnreserved if !self.foreign_nodes_of(finding).is_empty() => {
+                Cause::UnreservedOnForeignNode
+            }
             UsedUnreserved => Cause::Unreserved,
             NodeAddressUsed => Cause::NodeNetwork { is_hit: true },
+            PoolContainsNodes if self.open_node_blocks().is_empty() => Cause::NodeBlock,
             PoolContainsNodes => Cause::NodeNetwork {
                 is_hit: self.is_node_hit,
             },
@@ -169,6 +155,21 @@ impl Remedies<'_> {
     /// Returns whether another plugin serves all pods, although Calico is meant to.
     pub(super) fn is_all_foreign(&self) -> bool {
         self.facts.scope.of_cluster().is_some() && !self.foreign_nodes.is_empty()
+    }
+
+    /// Returns the nodes of the pods of a finding that another plugin serves.
+    pub(super) fn foreign_nodes_of(&self, finding: &AnyFinding) -> Vec<&str> {
+        let Facts { cache, scope, .. } = self.facts;
+        let nodes = self
+            .pods_of(&[finding])
+            .into_iter()
+            .filter_map(|pod| match cache.pod(pod) {
+                Lookup::Seen(facts) => facts.node,
+                _ => None,
+            });
+        let foreign =
+            nodes.filter(|node| scope.is_foreign_node(*node) && scope.of_node(*node).is_none());
+        foreign.map(|node| cache.node_text(node)).collect()
     }
 
     fn cause_in_index(&self, finding: &AnyFinding) -> Cause {
@@ -195,9 +196,12 @@ impl Remedies<'_> {
         if self.families_without_pool.contains(&family) {
             return Cause::Room(self.room().of_family(family));
         }
-        let mut pools = self.facts.pools.iter();
-        if let Some(pool) = pools.find(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip))) {
-            return Cause::DisabledPool(pool.key.clone());
+        let pools = self.facts.pools.iter();
+        let around = pools.filter(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip)));
+        match around.min_by_key(|pool| !pool.value.deleting) {
+            Some(pool) if pool.value.deleting => return Cause::DeletingPool(pool.key.clone()),
+            Some(pool) => return Cause::DisabledPool(pool.key.clone()),
+            None => {}
         }
         let cache = self.facts.cache;
         let is_on_foreign_node = |pod| match cache.pod(pod) {

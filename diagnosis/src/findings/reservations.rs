@@ -4,23 +4,16 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
-use ipam::pools::{enabled, pool_for};
+use ipam::pools::{Enabled, Use, block_for, enabled, pool_for};
+use ipam_accounting::facts::HostFacts;
 use ipam_inspect::adoption::case_of;
+use ipnet::IpNet;
 
 use super::Remedies;
 use super::cause::address;
-use crate::Step;
 use crate::placement::FAMILIES;
 use crate::trial::{Change, MOST_RESERVED, Trial, check_reservation};
-
-/// A network whose addresses no pool may assign.
-struct Network {
-    /// Who has its addresses, which is also how the name of a reservation begins.
-    users: &'static str,
-    name: &'static str,
-    /// Its known addresses that a pool can assign, at once or after a release.
-    unreserved: BTreeSet<IpAddr>,
-}
+use crate::{Affected, Area, Problem, Severity, Step, runbooks};
 
 impl Remedies<'_> {
     /// Returns the steps for the addresses of pods that bypass IPAM.
@@ -37,34 +30,65 @@ impl Remedies<'_> {
         steps
     }
 
-    pub(super) fn reserve_network_of_nodes(&self, findings: &[&AnyFinding]) -> Vec<Step> {
-        self.reserve_network(self.nodes(), self.services(), findings)
+    /// Does the same for nodes of another plugin, whose next pod brings the finding back.
+    pub(super) fn finish_migration(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let nodes = BTreeSet::from_iter(
+            findings
+                .iter()
+                .flat_map(|finding| self.foreign_nodes_of(finding)),
+        );
+        let text = format!(
+            "finish the migration of {} to Calico",
+            Affected::of(nodes).phrase(3)
+        );
+        let mut steps = self.reserve_addresses(findings);
+        steps.push(
+            Step::see(text, runbooks::OTHER_PLUGIN)
+                .with_effect("ends the finding, and the need for the reservation"),
+        );
+        steps
     }
 
-    pub(super) fn reserve_network_of_services(&self, findings: &[&AnyFinding]) -> Vec<Step> {
-        self.reserve_network(self.services(), self.nodes(), findings)
+    /// Returns the enabled pools of which nodes claim blocks.
+    fn pools_of_nodes(&self) -> Vec<Enabled> {
+        let mut pools = FAMILIES
+            .map(|family| enabled(self.facts.pools, family))
+            .concat();
+        pools.retain(|pool| pool.pool.allows(Use::Workload) || pool.pool.allows(Use::Tunnel));
+        pools
     }
 
-    fn nodes(&self) -> Network {
+    fn hosts(&self) -> impl Iterator<Item = &HostFacts> {
         let cache = self.facts.cache;
         let nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
-        let real = nodes.filter(|node| !node.host.is_virtual);
-        let ips = real.flat_map(|node| node.host.addresses.iter().copied());
-        Network {
-            users: "nodes",
-            name: "the network of the nodes",
-            unreserved: self.unreserved(ips),
-        }
+        nodes.map(|node| &node.host).filter(|host| !host.is_virtual)
     }
 
-    fn services(&self) -> Network {
-        let services = self.facts.cache.services().iter();
-        let ips = services.flat_map(|(_, service)| service.cluster_ips.iter().copied());
-        Network {
-            users: "services",
-            name: "the Service CIDR of the cluster",
-            unreserved: self.unreserved(ips),
-        }
+    fn is_reserved(&self, net: IpNet) -> bool {
+        self.facts
+            .capacity
+            .is_some_and(|capacity| capacity.is_all_reserved(net))
+    }
+
+    /// Returns the blocks with addresses of nodes that are not wholly reserved. In a pool for load
+    /// balancers, whose blocks have no routes, only the addresses count.
+    pub(super) fn open_node_blocks(&self) -> Vec<IpNet> {
+        let pools = self.pools_of_nodes();
+        let ips = Vec::from_iter(self.hosts().flat_map(|host| host.addresses.iter().copied()));
+        let blocks = ips
+            .iter()
+            .filter_map(|ip| block_for(*ip, &pool_for(*ip, &pools)?.pool));
+        let mut open = Vec::from_iter(
+            blocks
+                .map(|block| block.net())
+                .filter(|net| !self.is_reserved(*net)),
+        );
+        open.extend(
+            self.unreserved(ips.into_iter())
+                .into_iter()
+                .map(IpNet::from),
+        );
+        IpNet::aggregate(&open)
     }
 
     /// Returns those of the addresses that lie in an enabled pool, and in no reservation.
@@ -72,38 +96,102 @@ impl Remedies<'_> {
         let pools = FAMILIES
             .map(|family| enabled(self.facts.pools, family))
             .concat();
-        let is_reserved = |ip| self.trial.as_ref().is_some_and(|t| t.is_reserved(ip));
-        ips.filter(|ip| pool_for(*ip, &pools).is_some() && !is_reserved(*ip))
+        ips.filter(|ip| pool_for(*ip, &pools).is_some() && !self.is_reserved((*ip).into()))
             .collect()
     }
 
-    /// Reserves the known addresses of a network at once. Only a person knows its range, which may
-    /// be so large that it leaves the pools nothing.
-    fn reserve_network(&self, own: Network, other: Network, findings: &[&AnyFinding]) -> Vec<Step> {
-        if self.trial.is_none() {
+    /// Reserves the network of the nodes, or their blocks if the pools cannot spare that.
+    pub(super) fn reserve_network_of_nodes(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let Some(mut trial) = self.trial.clone() else {
             return Trial::ask_doctor();
+        };
+        let blocks = self.open_node_blocks();
+        if blocks.is_empty() {
+            return self.vacate(findings);
         }
-        let is_exposed = !own.unreserved.is_empty();
-        let restarts = self.vacate(findings, is_exposed);
-        let mut steps = self.reserve_known(&own);
-        // Whoever is restarted must not get an address of the other network instead.
-        if !restarts.is_empty() {
-            steps.extend(self.reserve_known(&other));
-        }
-        if is_exposed {
-            steps.push(check_reservation(own.name, &[]));
-        }
-        steps.extend(restarts);
+        let pools = FAMILIES
+            .map(|family| enabled(self.facts.pools, family))
+            .concat();
+        let mut networks = BTreeSet::from_iter(self.hosts().flat_map(HostFacts::networks).copied());
+        networks.retain(|net| {
+            blocks.iter().any(|block| net.contains(block))
+                && !pools.iter().any(|pool| net.contains(&pool.cidr))
+        });
+        networks.extend(&blocks);
+        let reserve = |nets| Change::Reserve {
+            prefix: "nodes",
+            nets,
+        };
+        let whole = trial.take(reserve(IpNet::aggregate(&Vec::from_iter(networks))));
+        let achieves = "keeps pods and new blocks away from the present nodes";
+        let exposed = self.unreserved(self.hosts().flat_map(|host| host.addresses.iter().copied()));
+        let mut steps = match whole.or_else(|_| trial.take(reserve(blocks.clone()))) {
+            Ok(steps) => Step::achieving(steps, achieves),
+            // A further pool may start waiting pods, which must not get these addresses.
+            Err(_) if (1..=MOST_RESERVED).contains(&exposed.len()) => {
+                let mut steps = trial.advise(
+                    Change::reserve("nodes", exposed),
+                    "keeps pods from getting the address of a node",
+                );
+                steps.push(Step::ask_doctor(
+                    "then see how to reserve the blocks around them",
+                ));
+                return steps;
+            }
+            Err(_) => trial.advise(reserve(blocks), achieves),
+        };
+        steps.extend(ask_for_restarts(findings));
         steps
     }
 
-    fn reserve_known(&self, network: &Network) -> Vec<Step> {
-        if !(1..=MOST_RESERVED).contains(&network.unreserved.len()) {
-            return Vec::new();
-        }
-        let reservation = Change::reserve(network.users, network.unreserved.clone());
-        let achieves = format!("protects the present {}", network.users);
-        self.reserve(reservation, &achieves)
+    /// Reserves the present addresses of Services. No object that is read has the Service CIDR.
+    pub(super) fn reserve_network_of_services(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let pools = self.pools_of_nodes();
+        let cache = self.facts.cache;
+        let is_of_other_provider = |ip: &&IpAddr| {
+            pool_for(**ip, &pools).is_some()
+                && cache
+                    .allocations_at(**ip)
+                    .all(|(_, _, slot)| cache.service_text(slot).is_none())
+        };
+        let ips = cache.services().iter().flat_map(|(_, service)| {
+            service
+                .cluster_ips
+                .iter()
+                .chain(service.ingress.iter().filter(is_of_other_provider))
+        });
+        let exposed = self.unreserved(ips.copied());
+        let mut steps = match exposed.len() {
+            0 => return self.vacate(findings),
+            1..=MOST_RESERVED => self.reserve(
+                Change::reserve("services", exposed),
+                "protects the present Services",
+            ),
+            _ => vec![separate_from_services()],
+        };
+        steps.extend(ask_for_restarts(findings));
+        steps
+    }
+
+    /// Returns the note on pools in which only the present cluster IPs are reserved.
+    pub(super) fn pools_in_service_cidr(&self) -> Option<Problem> {
+        let pools = self.pools_of_nodes();
+        let services = self.facts.cache.services().iter();
+        let ips = services.flat_map(|(_, service)| service.cluster_ips.iter().copied());
+        let shared = BTreeSet::from_iter(ips.filter_map(|ip| {
+            let pool = pool_for(ip, &pools)?;
+            let is_alone =
+                self.is_reserved(ip.into()) && !self.is_reserved(block_for(ip, &pool.pool)?.net());
+            is_alone.then_some(&pool.name)
+        }));
+        let cause =
+            "pods and Services draw on one range, so a new Service may get the address of a pod";
+        (!shared.is_empty()).then(|| Problem {
+            needs_person: false,
+            affected: Affected::of(shared),
+            steps: vec![separate_from_services()],
+            ..Problem::new("pool-in-service-cidr", Area::Pools, Severity::Risk, cause)
+        })
     }
 
     fn reserve(&self, reservation: Change, achieves: &str) -> Vec<Step> {
@@ -112,4 +200,17 @@ impl Remedies<'_> {
             None => Trial::ask_doctor(),
         }
     }
+}
+
+fn separate_from_services() -> Step {
+    Step::see(
+        "separate the pool from the Service CIDR",
+        runbooks::OTHER_NETWORK,
+    )
+}
+
+/// Returns the step that follows a reservation, if pods or tunnels have to leave its addresses.
+fn ask_for_restarts(findings: &[&AnyFinding]) -> Option<Step> {
+    let is_used = findings.iter().any(|finding| address(finding).is_some());
+    is_used.then(|| Step::ask_doctor("then get the steps that move pods and tunnels away"))
 }

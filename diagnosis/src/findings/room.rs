@@ -9,11 +9,12 @@ use ipam::pools::{Family, Use, enabled};
 use ipam::selector::Labels;
 
 use super::Remedies;
-use super::restarts::restart_calico;
+use crate::calico_node::restart_calico;
 use crate::naming::{NamedBy, Naming, namespaces_of};
 use crate::need::Need;
 use crate::placement::Host;
-use crate::room::{Key, RoomAdvice, Tight};
+use crate::room::Key;
+use crate::room_advice::{RoomAdvice, Tight};
 use crate::trial::Trial;
 use crate::{Facts, Step};
 
@@ -196,15 +197,11 @@ impl<'a> Remedies<'a> {
                 let mut pools = enabled(self.facts.pools, family);
                 pools.retain(|p| p.pool.allows(Use::Tunnel));
                 let like = Vec::from_iter(pools.into_iter().map(|pool| pool.name));
-                advice.add_pool(family, &like, findings.len(), "has room for the tunnels")
+                advice.add_pool(family, &like, findings.len(), "gives the tunnels room")
             }
         };
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
-        steps.extend(restart_calico(
-            &self.facts,
-            nodes,
-            "which then takes its tunnel address",
-        ));
+        steps.extend(restart_calico(nodes, "gives it its tunnel address"));
         steps
     }
 }

@@ -3,14 +3,21 @@
 use std::collections::BTreeSet;
 
 use ipam::audit::{AnyFinding, AnyFindingKind};
+use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::Lookup;
 use ipam_objects::wire::stored_kinds;
 
 use super::Remedies;
 use super::cause::{Cause, address};
-use super::restarts::{MOST_COMMANDS, MOST_NAMES, first_steps, restart_calico};
+use crate::calico_node::restart_calico;
+use crate::restarts::Restart;
 use crate::room::require_strict_affinity;
+use crate::step::{MOST_COMMANDS, first_steps};
 use crate::trial::{Change, Trial, edit_pool};
-use crate::{Affected, Command, Facts, Lock, OperatorPresence, Step};
+use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, runbooks};
+
+/// Maximum number of addresses in one command.
+const MOST_NAMES: usize = 10;
 
 /// Returns the names of the objects that findings are about, each once.
 fn names<'f>(findings: &[&'f AnyFinding]) -> BTreeSet<&'f str> {
@@ -28,14 +35,8 @@ fn of_kind<'f>(findings: &[&'f AnyFinding], kind: AnyFindingKind) -> Vec<&'f Any
 impl Remedies<'_> {
     /// Returns what to do about findings that have this cause.
     pub(super) fn steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
-        let mut steps = self.own_steps(cause, findings);
-        // A filter may hide the findings about those addresses, and a new pod may get one of them.
-        if self.must_adopt && cause.restarts_pods() {
-            let text = "protect any addresses that are in use without an allocation, before a pod \
-                        is restarted";
-            steps.insert(0, Step::run(text, Command::ipamctl("adopt")));
-        }
-        steps
+        let steps = self.own_steps(cause, findings).into_iter();
+        steps.map(|step| self.facts.lock.permitting(step)).collect()
     }
 
     /// Returns the steps that end a cause if it is the only one.
@@ -43,12 +44,26 @@ impl Remedies<'_> {
         match cause {
             Cause::AssignerUnknown => crate::assigner::steps(&self.facts),
             Cause::SharedAddress => self.restart_strangers(findings),
-            Cause::Unallocated => crate::unprotected::steps(&self.facts, findings),
+            Cause::Unallocated => {
+                self.protect(&crate::unprotected::cases_of(&self.facts, findings))
+            }
             Cause::BlockSize => self.close_pools(names(findings)),
             Cause::Unreserved => self.reserve_addresses(findings),
             Cause::NodeNetwork { .. } => self.reserve_network_of_nodes(findings),
             Cause::ServiceNetwork { .. } => self.reserve_network_of_services(findings),
-            Cause::BlocksOverlap => self.empty_inner_blocks(findings),
+            Cause::BlocksOverlap => vec![Step::see(
+                "empty the smaller block, and do not delete it before",
+                runbooks::OVERLAP,
+            )],
+            Cause::NodeBlock => vec![Step::see(
+                "move the pods out of the block",
+                runbooks::OTHER_NETWORK,
+            )],
+            Cause::UnreservedOnForeignNode => self.finish_migration(findings),
+            Cause::DeletingPool(pool) => vec![Step::run(
+                "see how to move the pods out of the pool",
+                Command::ipamctl("drain").value(pool),
+            )],
             Cause::Room(shortage) => self.room().steps(*shortage),
             Cause::TunnelWithoutRoom(family, shortage) => {
                 self.make_room_for_tunnels(*family, *shortage, findings)
@@ -58,20 +73,21 @@ impl Remedies<'_> {
                 .trial
                 .clone()
                 .map_or_else(Trial::ask_doctor, require_strict_affinity),
-            Cause::NodeAddressTaken => free_node_addresses(&self.facts, findings),
+            Cause::NodeAddressTaken => free_node_addresses(findings),
             Cause::TunnelMissing => restart_calico(
-                &self.facts,
                 names(findings),
-                "which assigns the address when it starts; if it does not start, its log says why",
+                "assigns the address; if calico-node does not start, its log says why",
             ),
             Cause::OtherPlugin => self.replace_plugin(findings),
             Cause::DisabledPool(pool) => vec![Step::run(
                 "see how to move the pods out of the pool, unless it is to be enabled again",
                 Command::ipamctl("drain").value(pool),
             )],
-            Cause::OutsidePools => {
-                self.restart_pods(self.pods_of(findings), "for an address of an enabled pool")
-            }
+            Cause::OutsidePools => self.restart(Restart {
+                pods: self.pods_of(findings),
+                effect: "gives each new pod an address of an enabled pool",
+                ..Restart::default()
+            }),
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
                 let text = "correct the selector; a CIDR or block size cannot change, so then \
                             replace the pool with the command `drain`";
@@ -81,9 +97,9 @@ impl Remedies<'_> {
             Cause::SandboxesLeft => {
                 first_steps(findings.iter().flat_map(|f| &f.pods).map(describe))
             }
-            Cause::NodeNameUnknown => vec![Step::say(
-                "do nothing if the pod was moved from a deleted node; otherwise drain its node, and \
-                 set `nodename` in the CNI configuration there to the name of the Node",
+            Cause::NodeNameUnknown => vec![Step::see(
+                "find out under which name the plugin knows its node",
+                runbooks::NODE_NAME,
             )],
             Cause::BlockInvalid => vec![Step::say(
                 "find the program that writes the block, and check the clocks of the nodes",
@@ -95,18 +111,16 @@ impl Remedies<'_> {
                  or an address of their block is in use",
             )],
             Cause::TunnelLeft => restart_calico(
-                &self.facts,
                 self.holders(findings),
-                "which releases the tunnel addresses that it does not use",
+                "releases the tunnel addresses that it does not use",
             ),
             Cause::ServiceGone => release_unowned(findings),
             Cause::NodeNotReady => delete_nodes(
                 names(findings),
-                "which makes its addresses leaks that can be released",
+                "makes its addresses leaks that can be released",
             ),
             Cause::ReservedAllocated => vec![Step::say(
-                "do nothing if the reservation is newer than the allocation; otherwise restart the \
-                 pod",
+                "do nothing: the address is not assigned again once its owner has ended",
             )],
             Cause::OtherIpam => vec![Step::say("do nothing: those pods need no allocation")],
             Cause::Unknown => Vec::new(),
@@ -131,8 +145,7 @@ impl Remedies<'_> {
             ),
             _ => text.into(),
         };
-        let text = format!("{text}; the command waits 15 minutes for its second read");
-        Step::run(text, Command::ipamctl("repair"))
+        Step::run(text, changes::repair()).with_effect("waits 15 minutes for its second read")
     }
 
     /// Returns the steps that take pools out of service, because their block size cannot change.
@@ -156,32 +169,32 @@ impl Remedies<'_> {
         steps
     }
 
-    fn empty_inner_blocks(&self, findings: &[&AnyFinding]) -> Vec<Step> {
-        let mut steps = vec![Step::say(
-            "do not delete a block: cordon the node of the smaller one until that is empty",
-        )];
-        let which = "for an address outside of the smaller block";
-        steps.extend(self.restart_pods(self.pods_in_blocks(findings), which));
-        steps
-    }
-
+    /// The files of a node are unknown, so only a person can give Calico precedence there.
     fn replace_plugin(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let cache = self.facts.cache;
         let nodes = names(&of_kind(findings, AnyFindingKind::OtherPlugin));
         let place = match nodes.len() {
-            0 => "on the node".into(),
-            _ => format!("on {}", Affected::of(nodes).phrase(3)),
+            0 => "the node".into(),
+            _ => Affected::of(nodes).phrase(3),
         };
-        let mut text = format!(
-            "{place}, remove the files of other CNI plugins that sort before Calico's in \
-             /etc/cni/net.d: until then, a restarted pod gets such an address again"
-        );
-        if self.is_all_foreign() {
-            text += "; if that plugin is intended, only disable Calico's pools";
-        }
-        let that = "the pods are meant to use Calico, and do not choose another network, as with \
-                    the annotation v1.multus-cni.io/default-network";
-        let mut steps = vec![Step::say(text).after_checking(that)];
-        steps.extend(self.restart_pods(self.pods_of(findings), "this time with Calico's network"));
+        let mut steps = vec![Step::see(
+            format!("find out which plugin is meant to serve {place}"),
+            runbooks::OTHER_PLUGIN,
+        )];
+        let mut pods = self.pods_of(findings);
+        pods.retain(|pod| {
+            let Lookup::Seen(facts) = cache.pod(*pod) else {
+                return false;
+            };
+            let node = facts.node.and_then(|node| cache.node_facts(node));
+            node.is_some_and(|node| node.host.has_calico_node || !node.tunnels.is_empty())
+        });
+        steps.extend(self.restart(Restart {
+            pods,
+            effect: "gives each new pod an address from Calico",
+            condition: Some("Calico is meant, and its file is now the first in /etc/cni/net.d"),
+            ..Restart::default()
+        }));
         steps
     }
 
@@ -192,7 +205,7 @@ impl Remedies<'_> {
             Some((_, plural)) => self.facts.resource(plural),
             None => kind.to_lowercase(),
         };
-        let edit = Command::kubectl("edit").value(resource);
+        let edit = changes::edit().value(resource);
         let text = "correct the object; until then, nothing related to it is released";
         match finding.object.name.split_once('/') {
             _ if finding.object.name.ends_with('?') => Step::say(text),
@@ -215,20 +228,22 @@ fn describe((namespace, name): &(String, String)) -> Step {
 }
 
 /// Returns the steps that delete Nodes. One command names one Node, because each is a decision.
-fn delete_nodes(nodes: BTreeSet<&str>, purpose: &str) -> Vec<Step> {
+fn delete_nodes(nodes: BTreeSet<&str>, effect: &str) -> Vec<Step> {
     first_steps(nodes.into_iter().map(|node| {
-        let delete = Command::kubectl("delete node").value(node);
+        let delete = changes::delete_node(node);
         let that = format!("the machine of {node} is gone for good, and not just down");
-        Step::run(format!("delete its Node, {purpose}"), delete).after_checking(that)
+        Step::run(format!("delete Node {node}"), delete)
+            .with_effect(effect)
+            .after_checking(that)
     }))
 }
 
-fn free_node_addresses(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
+fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
     let stuck = of_kind(findings, AnyFindingKind::TunnelMissing);
     let mut dead = names(&of_kind(findings, AnyFindingKind::NodeNotReady));
     dead.extend(stuck.iter().flat_map(|f| &f.nodes).map(String::as_str));
-    let mut steps = delete_nodes(dead, "whose address another node has now");
-    steps.extend(restart_calico(facts, names(&stuck), "which can then start"));
+    let mut steps = delete_nodes(dead, "leaves its address to the node that has it now");
+    steps.extend(restart_calico(names(&stuck), "lets it start"));
     steps
 }
 
@@ -238,8 +253,7 @@ fn release_unowned(findings: &[&AnyFinding]) -> Vec<Step> {
         Step::run(
             "release the addresses, as the controller `loadbalancer` of calico-kube-controllers \
              would if it ran",
-            ips.iter()
-                .fold(Command::ipamctl("release --unowned"), Command::value),
+            changes::release().words("--unowned").values(ips),
         )
     }))
 }

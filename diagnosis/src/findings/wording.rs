@@ -58,6 +58,27 @@ fn wording(cause: &Cause) -> Option<Wording> {
             "address of a pod that bypasses IPAM is not reserved",
             "addresses of pods that bypass IPAM are not reserved"
         ),
+        Cause::UnreservedOnForeignNode => wording!(
+            "used-unreserved",
+            Conflicts,
+            Conflict,
+            "address on a node that another plugin still serves is not reserved",
+            "addresses on nodes that another plugin still serves are not reserved"
+        ),
+        Cause::NodeBlock => wording!(
+            "block-contains-nodes",
+            Pools,
+            Risk,
+            "pool has a block whose route covers the address of a node",
+            "pools have blocks whose routes cover addresses of nodes"
+        ),
+        Cause::DeletingPool(_) => wording!(
+            "deleting-pool",
+            Pools,
+            Risk,
+            "address in use belongs to a pool that is being deleted",
+            "addresses in use belong to a pool that is being deleted"
+        ),
         Cause::NodeNetwork { is_hit: true } => wording!(
             "node-address-used",
             Conflicts,
@@ -69,22 +90,22 @@ fn wording(cause: &Cause) -> Option<Wording> {
             "pool-contains-nodes",
             Pools,
             Risk,
-            "pool can assign the addresses of nodes",
-            "pools can assign the addresses of nodes"
+            "pool overlaps the network of the nodes",
+            "pools overlap the network of the nodes"
         ),
         Cause::ServiceNetwork { is_hit: true } => wording!(
             "service-address-used",
             Conflicts,
             Conflict,
-            "cluster IP is also the address of a pod or tunnel",
-            "cluster IPs are also addresses of pods or tunnels"
+            "address of a Service is also that of a pod or tunnel",
+            "addresses of Services are also those of pods or tunnels"
         ),
         Cause::ServiceNetwork { is_hit: false } => wording!(
             "pool-contains-services",
             Pools,
             Risk,
-            "pool can assign the cluster IPs of Services",
-            "pools can assign the cluster IPs of Services"
+            "pool can assign the addresses of Services",
+            "pools can assign the addresses of Services"
         ),
         Cause::BlocksOverlap => wording!(
             "blocks-overlap",

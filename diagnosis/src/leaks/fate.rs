@@ -53,7 +53,7 @@ impl Fate {
             Self::NoGracePeriod => "with a leak grace period of 0, the operator keeps leaks",
             Self::Audit => "the operator is in audit mode, and releases nothing",
             Self::Paused => "the operator is paused, and releases nothing",
-            Self::Stopped => "the operator does not work, and releases nothing",
+            Self::Stopped => "the operator is stopped or fails, and releases nothing",
             Self::NoOperator => "no operator is installed that would release leaks",
             Self::UnknownOperator => "leaks stay unless an operator runs in enforce mode",
             Self::UnknownOperatorBreaker => {

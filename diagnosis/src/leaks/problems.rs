@@ -7,7 +7,7 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::release_rules::Obstacle;
 
 use super::{Fate, Forecast, Leak};
-use crate::{Affected, Area, Command, Problem, Severity};
+use crate::{Affected, Area, Command, Problem, Severity, changes};
 
 impl Forecast<'_> {
     /// Returns one problem for each fate, without the leaks that a step of the `others` releases.
@@ -102,7 +102,7 @@ impl Leak {
 
 /// Returns the address if a command releases a single one.
 fn released_address(command: &Command) -> Option<IpAddr> {
-    let release = Command::ipamctl("release").argv;
+    let release = changes::release().argv;
     match command.argv.strip_prefix(&release[..])? {
         [address] => address.parse().ok(),
         _ => None,

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Command, Step};
+use crate::{Command, Step, changes};
 
 /// Number of nodes that get commands. The next diagnosis names the others.
 const MOST_NODES: usize = 3;
-
-/// The taint by which an administrator states that a machine is off.
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
 
 /// Returns the steps that end the hold of these nodes. Each taint has a command of its own, because
 /// it is a statement about one machine.
@@ -19,10 +16,10 @@ pub(super) fn steps(nodes: &BTreeSet<&str>) -> Vec<Step> {
         Command::kubectl("describe node").values(named()),
     )];
     for node in named() {
-        let taint = Command::kubectl("taint node").value(node);
-        let text = "declare it out of service until it runs again, or delete its Node";
+        let taint = changes::declare_out_of_service(node);
+        let text = format!("declare {node} out of service until it runs again");
         let is_off = format!("the machine of {node} is switched off, and not just unreachable");
-        steps.push(Step::run(text, taint.words(OUT_OF_SERVICE)).after_checking(is_off));
+        steps.push(Step::run(text, taint).after_checking(is_off));
     }
     if nodes.len() > MOST_NODES {
         let again = Command::ipamctl("check --only leaked");

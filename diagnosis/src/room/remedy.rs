@@ -4,15 +4,18 @@
 //! same pods meet in the other family.
 
 mod fixed;
+mod growth;
 mod measure;
 mod unused;
 
+use std::collections::BTreeSet;
+
+use ipam::pools::{Family, enabled, pool_for};
 use ipam_accounting::plural::quantity;
 use ipam_objects::text::one_line;
+use ipnet::IpNet;
 
-pub(crate) use self::fixed::require_strict_affinity;
 use self::measure::{Draft, Measure, Stage};
-pub(super) use self::unused::DesertedBlocks;
 use self::unused::{Unused, may_be_leaked};
 use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
@@ -20,9 +23,13 @@ use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
 use crate::{Command, Facts, Forecast, Step};
 
+pub(crate) use self::fixed::require_strict_affinity;
+pub(crate) use self::growth::Growth;
+pub(super) use self::unused::DesertedBlocks;
+
 /// What to do about a shortage.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     pub steps: Vec<Step>,
     pub evidence: Vec<String>,
     /// Whether no pod suffers until the operator or the end of a cooldown has made room.
@@ -35,9 +42,31 @@ pub(super) struct Plan {
 
 /// A shortage in one family.
 #[derive(Clone, Copy)]
-pub(super) struct Side<'a> {
+pub(crate) struct Side<'a> {
     pub key: &'a Key,
     pub shortage: &'a Shortage,
+}
+
+impl Side<'_> {
+    /// Returns the blocks of deleted or disabled pools that its nodes use or own.
+    fn blocks_of_closed_pools(self, facts: &Facts<'_>) -> BTreeSet<IpNet> {
+        let family = self.key.family;
+        let open = enabled(facts.pools, family);
+        let mut blocks = BTreeSet::new();
+        for pods in self.shortage.needs.keys() {
+            blocks.extend(facts.cache.owned_blocks(pods.node).map(|(cidr, _)| cidr));
+            blocks.extend(
+                facts
+                    .cache
+                    .allocations_of(pods.node)
+                    .map(|(_, block, _)| block.cidr),
+            );
+        }
+        blocks.retain(|block| {
+            Family::of(*block) == family && pool_for(block.addr(), &open).is_none()
+        });
+        blocks
+    }
 }
 
 struct Planner<'a> {
@@ -171,7 +200,7 @@ impl<'a> Planner<'a> {
         let candidates = self.unused.candidates();
         let mut is_enough = false;
         let mut frees_blocks = false;
-        if !candidates.is_empty() {
+        if !candidates.is_empty() && !self.facts.lock.may_be_of_migration() {
             let mut to_beat = self.judge(&self.draft, sides).outcome;
             // While pods wait, room for others is no help.
             if !self.own.shortage.pods.is_empty() {
@@ -226,7 +255,9 @@ impl<'a> Planner<'a> {
             self.plan.steps.push(fixed::last_resort(self.facts, side));
             return;
         };
-        if side.key.lack == Lack::NoPool || stages.iter().any(Stage::recreates_pool) {
+        if matches!(side.key.lack, Lack::NoPool | Lack::Unselected)
+            || stages.iter().any(Stage::recreates_pool)
+        {
             self.note_unprotected(side);
         }
         self.plan.evidence.extend(self.about_borrowing(side));
@@ -281,10 +312,10 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns what the latest measure of a draft achieves, as a clause that follows "which".
+    /// Returns what the latest measure of a draft achieves, as a clause that follows "this".
     fn achievement(&mut self, draft: &Draft<'_>, is_last: bool) -> String {
         let Some(before) = self.started else {
-            return "new pods need".into();
+            return "lets new pods use the pool again".into();
         };
         let outcome = draft.outcome(self.facts, self.own, None);
         self.started = Some(outcome.started);
@@ -299,7 +330,7 @@ impl<'a> Planner<'a> {
             } else if is_last {
                 "is not enough by itself".into()
             } else {
-                "the next step needs".into()
+                "prepares the next step".into()
             };
         }
         let starts = if is_sure { "starts" } else { "should start" };
@@ -316,11 +347,13 @@ impl<'a> Planner<'a> {
             1 => "leak".into(),
             count => format!("{count} leaks"),
         };
-        let mut text = format!("release the {leaks}, which {achieves}");
+        let mut effect = achieves.to_owned();
         if let seconds @ 1.. = self.draft.trial.config().cooldown_seconds {
-            text += &format!(" after a cooldown of {seconds} s");
+            effect += &format!(" after a cooldown of {seconds} s");
         }
-        self.forecast.release(text, Forecast::release_all())
+        self.forecast
+            .release(format!("release the {leaks}"), Forecast::release_all())
+            .with_effect(effect)
     }
 
     /// Warns of the addresses that a deleted or disabled pool would hand out again.

@@ -161,6 +161,25 @@ fn undecodable_pool<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     Some(&bad.find(|object| object.kind == PoolKind::NAME)?.name)
 }
 
+/// Names the pools of a family that are being deleted.
+fn deleting_pools(facts: &Facts<'_>, family: Family) -> Option<String> {
+    let rows = facts.pools.iter().filter(|row| {
+        row.value.deleting
+            && row
+                .value
+                .cidr
+                .as_ref()
+                .is_ok_and(|cidr| Family::of(*cidr) == family)
+    });
+    let names = Affected::of(rows.map(|row| &row.key));
+    (names.count > 0).then(|| {
+        format!(
+            "a pool that is being deleted keeps its range from others until it is drained: {}",
+            names.phrase(3)
+        )
+    })
+}
+
 /// All who meet one lack of room.
 #[derive(Clone, Debug)]
 pub(crate) struct Shortage {
@@ -333,6 +352,9 @@ impl Shortage {
         problem.needs_person = !plan.ends_by_itself && (self.has_stuck_pod || is_tight);
         problem.evidence = plan.evidence;
         problem.evidence.extend(self.circumstances(facts, key));
+        if matches!(key.lack, Lack::NoPool | Lack::Unselected) {
+            problem.evidence.extend(deleting_pools(facts, key.family));
+        }
         let own = BTreeSet::from_iter(self.namings.namespaces());
         if !own.is_empty() && !self.full_nodes.is_empty() {
             problem.evidence.extend(users.others(&key.pools, &own));

@@ -124,7 +124,7 @@ impl Trial<'_> {
     }
 
     /// Returns the pools that the changes add.
-    pub(super) fn new_pools(&self) -> impl Iterator<Item = &NewPool> {
+    pub(crate) fn new_pools(&self) -> impl Iterator<Item = &NewPool> {
         self.changes.iter().filter_map(|change| match change {
             Change::AddPool(pool) => Some(pool),
             _ => None,

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipam::capacity::Survey;
-use ipam::pools::Family;
+use ipam::pools::{Family, Use};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
@@ -207,7 +207,9 @@ impl Trial<'_> {
         let facts = self.facts();
         let ranges = facts.pools.iter().filter_map(|row| {
             let cidr = row.value.cidr.clone().ok()?;
-            (!serves_only_by_name(&row.value) || facts.has_blocks(cidr)).then_some(cidr)
+            let is_used = !serves_only_by_name(&row.value) || facts.has_blocks(cidr);
+            let is_of_nodes = row.value.allows(Use::Workload) || row.value.allows(Use::Tunnel);
+            (is_used && is_of_nodes).then_some(cidr)
         });
         ranges.collect()
     }
@@ -270,22 +272,20 @@ impl Trial<'_> {
         Some(need)
     }
 
-    /// Returns the smallest room that any pod has which has some.
-    pub(crate) fn least_room(&self) -> u128 {
-        let mut survey = self.survey();
-        let mut least = u128::MAX;
-        for (need, nodes) in self.subject.needs() {
-            for node in nodes {
-                let host = Host::of(self.facts().cache, *node);
-                if let room @ 1.. = need.room(&mut survey, &host).total() {
-                    least = least.min(room);
-                }
-            }
+    /// Returns the addresses in use that a new pod can get.
+    pub(super) fn endangered(&self) -> BTreeMap<IpAddr, User> {
+        if self.facts().scope.of_cluster().is_some() {
+            return BTreeMap::new();
         }
-        least
+        let copy = self.copy();
+        let users = self.subject.users_in(&self.pools_of_pods()).into_iter();
+        users
+            .filter(|(ip, _)| copy.can_assign(*ip))
+            .map(|(ip, user)| (ip, user.clone()))
+            .collect()
     }
 
-    fn survey(&self) -> Survey {
+    pub(crate) fn survey(&self) -> Survey {
         let mut capacity = self.copy();
         // The labels of namespaces come with the requests.
         if self.facts().requests.is_none() {

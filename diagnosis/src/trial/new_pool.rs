@@ -3,24 +3,27 @@
 use std::net::IpAddr;
 
 use ipam::model::{Allocatable, Pool, PoolKind};
-use ipam::pools::{Family, Use, enabled};
+use ipam::pools::{Family, Use};
 use ipam::store::Row;
-use ipam_accounting::facts::TUNNEL_TYPES;
+use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
-use super::Trial;
-use crate::{Command, Facts, Step};
+use super::{Trial, serves_only_by_name};
+use crate::facts::cidrs_of;
+use crate::{Command, Facts, Step, changes, runbooks};
 
 /// Prefix length of the largest pool that is advised.
 const LARGEST: u8 = 8;
 
-/// The condition on the range of a new pool for pods. kube-proxy translates the traffic of other
-/// addresses, which network policies then drop.
-const CLUSTER_CIDR: &str = "within kube-proxy's cluster CIDR";
-
-/// The condition on that of a pool for load balancers, whose clients are outside the cluster.
-const ROUTED: &str = "in a network that is routed to the cluster";
+/// The fields for encapsulation and NAT, also as early versions spell them.
+const NETWORK_SETTINGS: [&str; 5] = [
+    "ipipMode",
+    "vxlanMode",
+    "natOutgoing",
+    "ipip",
+    "nat-outgoing",
+];
 
 /// A pool that a step adds.
 #[derive(Clone, Debug)]
@@ -40,7 +43,7 @@ enum Range {
     /// Any unused one will do.
     Unused,
     /// It is that of a deleted pool, which contained this block or address.
-    OfDeleted(IpNet),
+    OfDeleted { remains: IpNet, is_block: bool },
 }
 
 /// Returns a pool with Calico's defaults.
@@ -74,23 +77,23 @@ pub fn model_of<'p>(
 
 /// Returns a block, or else the address of a pod, that shows that a pool of the family was deleted.
 fn remains_of_pool(facts: &Facts<'_>, family: Family) -> Option<IpNet> {
-    let tracker = &facts.cache.tracker;
-    let mut blocks = tracker.blocks();
-    if let Some((cidr, _)) =
-        blocks.find(|(cidr, pool)| pool.is_none() && Family::of(*cidr) == family)
-    {
-        return Some(cidr);
-    }
-    let pools = Vec::from_iter(tracker.pools().filter_map(|(_, _, cidr)| cidr));
-    let is_outside = |ip: &IpAddr| !pools.iter().any(|pool| pool.contains(ip));
-    let ips = facts.cache.reported().map(|(ip, _)| ip);
-    let of_family = ips.filter(|ip| Family::of_ip(*ip) == family);
-    of_family.filter(is_outside).min().map(IpNet::from)
+    let pools = cidrs_of(facts.pools);
+    let is_outside = |net: &IpNet| {
+        Family::of(*net) == family && !pools.iter().any(|pool| pool.contains(&net.addr()))
+    };
+    let blocks = facts.cache.blocks().map(|(_, block)| block.cidr);
+    let ips = facts.cache.reported().map(|(ip, _)| IpNet::from(ip));
+    blocks
+        .filter(is_outside)
+        .min()
+        .or_else(|| ips.filter(is_outside).min())
 }
 
 fn disabled_pool_in_use<'a>(facts: &Facts<'a>, family: Family) -> Option<&'a Row<PoolKind>> {
     let is_in_use = |cidr: &IpNet| Family::of(*cidr) == family && facts.has_blocks(*cidr);
-    let mut disabled = facts.pools.iter().filter(|row| row.value.disabled);
+    let mut disabled = facts.pools.iter().filter(|row| {
+        (row.value.disabled || row.value.deleting) && row.value.allows(Use::Workload)
+    });
     disabled.find(|row| row.value.cidr.as_ref().is_ok_and(is_in_use))
 }
 
@@ -145,7 +148,10 @@ impl NewPool {
                 allocatable: Allocatable::True,
                 ..settings
             },
-            range: remains.map_or(Range::Unused, Range::OfDeleted),
+            range: remains.map_or(Range::Unused, |remains| Range::OfDeleted {
+                remains,
+                is_block: facts.cache.block_of(remains).is_some(),
+            }),
         }
     }
 
@@ -174,7 +180,7 @@ impl NewPool {
 
     /// Returns whether it takes the place of a deleted pool, whose size is unknown.
     pub(crate) fn is_deleted_one(&self) -> bool {
-        matches!(self.range, Range::OfDeleted(_))
+        matches!(self.range, Range::OfDeleted { .. })
     }
 
     /// Returns the number of addresses in each of its blocks.
@@ -187,20 +193,23 @@ impl NewPool {
         Family::of(self.cidr)
     }
 
-    /// Returns where its range must lie.
-    fn place(&self) -> &'static str {
+    /// Returns where its range must lie. kube-proxy translates the traffic of other addresses, which
+    /// network policies then drop.
+    fn place(&self) -> String {
         if self.pool.allows(Use::LoadBalancer) && !self.pool.allows(Use::Workload) {
-            ROUTED
-        } else {
-            CLUSTER_CIDR
+            return "in a network that is routed to the cluster".into();
         }
+        format!(
+            "within kube-proxy's cluster CIDR, or widen that first ({})",
+            runbooks::ADD_POOL
+        )
     }
 
     /// Returns the command that tries the range which a person has chosen.
     pub(crate) fn check_command(&self) -> Command {
         let name = &self.name;
         let command = Command::simulate_pool(name);
-        if !self.is_deleted_one() {
+        if !matches!(self.range, Range::OfDeleted { is_block: true, .. }) {
             return command;
         }
         let size = format!("{name}={}", self.pool.block_size);
@@ -208,69 +217,69 @@ impl NewPool {
     }
 
     pub(super) fn step(&self, facts: &Facts<'_>) -> Step {
-        let name = &self.name;
-        let model = model_of(facts.pools, name, self.family());
-        let elsewhere = match model {
-            Some(row) if facts.is_managed(&row.key) => {
-                " (or add it to spec.calicoNetwork.ipPools of the Installation, if the Tigera \
-                 operator is to manage it)"
-            }
-            _ => "",
-        };
-        let simulate = self.check_command();
+        let version = self.family().number();
         match self.range {
             Range::Unused => {
-                let version = self.family().number();
+                let text = format!("add an IPv{version} pool, with the steps that this prints");
                 let prefix = self.cidr.prefix_len();
-                Step::run(
-                    format!("check it, and run what this prints to add a pool{elsewhere}"),
-                    simulate,
-                )
-                .after_checking(format!(
-                    "CIDR is an IPv{version} range that nothing else uses, /{prefix} or larger, {}",
+                Step::run(text, self.check_command()).after_checking(format!(
+                    "CIDR is an unused /{prefix} or larger {}",
                     self.place()
                 ))
             }
-            Range::OfDeleted(remains) => {
-                let text = "check them, and run what this prints to create the pool again";
-                Step::run(text, simulate).after_checking(format!(
-                    "CIDR and the block size are those of the deleted pool, which contained {remains}"
+            Range::OfDeleted { remains, is_block } => {
+                let options = if is_block {
+                    "its nodeSelector, if any, with --pool-selector"
+                } else {
+                    "its block size with --block-size, and any nodeSelector with --pool-selector"
+                };
+                let text = "create the pool again, with the steps that this prints";
+                Step::run(text, self.check_command()).after_checking(format!(
+                    "CIDR is that of the deleted pool, which contained {remains}; add {options}"
                 ))
             }
-            Range::Chosen => {
-                let state = if self.pool.disabled {
-                    ", at first disabled"
-                } else {
-                    ""
-                };
-                let create = Command::kubectl("create -f -").with_input(self.object(facts));
-                Step::run(format!("create pool {name}{state}{elsewhere}"), create)
-                    .after_checking(self.conditions(facts, model.is_some()))
-            }
+            Range::Chosen => self.creation(facts).after_checking(self.conditions(facts)),
         }
     }
 
+    fn creation(&self, facts: &Facts<'_>) -> Step {
+        let Self {
+            name, cidr, pool, ..
+        } = self;
+        let state = if pool.disabled {
+            ", at first disabled"
+        } else {
+            ""
+        };
+        if let Some(settings) = self.settings(facts) {
+            return Step::run(
+                format!("create pool {name}{state}"),
+                changes::create(self.object(facts, &settings)),
+            );
+        }
+        let text = format!(
+            "create pool {name} with CIDR {cidr} and blockSize {}{state}. No pool shows which \
+             encapsulation and NAT it needs, so use its original manifest, or the template",
+            pool.block_size
+        );
+        Step::see(text, runbooks::LOST_POOL)
+    }
+
     /// Returns what no trial can find out about a chosen range.
-    fn conditions(&self, facts: &Facts<'_>, has_model: bool) -> String {
+    fn conditions(&self, facts: &Facts<'_>) -> String {
         let mut nobody = "nothing outside the cluster".to_owned();
         if let Some(unseen) = facts.unseen_users() {
             nobody += &format!(" and no {unseen} that was not read");
         }
-        let settings = if has_model {
-            ""
-        } else {
-            "the settings suit your network, that "
-        };
         format!(
-            "{settings}{nobody} uses {}, and that it lies {}",
+            "{nobody} uses {}, and that it lies {}",
             self.cidr,
             self.place()
         )
     }
 
     /// Returns the IPPool as a line of JSON.
-    fn object(&self, facts: &Facts<'_>) -> String {
-        let settings = self.settings(facts);
+    fn object(&self, facts: &Facts<'_>, settings: &Map<String, Value>) -> String {
         let settings = settings
             .iter()
             .map(|(key, value)| format!(", {}: {value}", json!(key)));
@@ -283,61 +292,58 @@ impl NewPool {
         )
     }
 
-    /// Returns its fields other than the CIDR, without those that have their default.
-    fn settings(&self, facts: &Facts<'_>) -> Map<String, Value> {
+    /// Returns its fields other than the CIDR, without those that have their default; `None` if
+    /// there is no pool to copy them from.
+    fn settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
         let model = model_of(facts.pools, &self.name, self.family());
         let mut spec = model
             .and_then(stored_spec)
-            .unwrap_or_else(|| self.usual_settings(facts));
+            .or_else(|| self.usual_settings(facts))?;
         spec.insert("blockSize".into(), self.pool.block_size.into());
         spec.insert("nodeSelector".into(), json!(self.pool.node_selector));
         spec.insert("disabled".into(), self.pool.disabled.into());
-        let defaults = [
-            json!(null),
-            json!(false),
-            json!(""),
-            json!("Never"),
-            json!("all()"),
-            json!("Automatic"),
-            json!(["Workload", "Tunnel"]),
-        ];
-        spec.retain(|key, value| key != "cidr" && !defaults.contains(value));
-        spec
+        spec.retain(|key, value| key != "cidr" && !is_default(value));
+        Some(spec)
     }
 
-    /// Returns the encapsulation and the NAT of an enabled pool for pods, or else a guess.
-    fn usual_settings(&self, facts: &Facts<'_>) -> Map<String, Value> {
-        let mut pools = enabled(facts.pools, self.family()).into_iter();
-        let sibling = pools.find(|other| other.pool.allows(Use::Workload));
-        let row = sibling.and_then(|pool| facts.pools.iter().find(|row| row.key == pool.name));
-        let Some(mut spec) = row.and_then(stored_spec) else {
-            return self.guessed_settings(facts);
+    /// Returns the encapsulation and the NAT of the pools that pods use, if they agree.
+    fn usual_settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
+        let is_used = |row: &&Row<PoolKind>| {
+            let pool = &row.value;
+            let is_open = !pool.disabled && !serves_only_by_name(pool);
+            pool.allows(Use::Workload)
+                && pool.cidr.as_ref().is_ok_and(|cidr| {
+                    Family::of(*cidr) == self.family()
+                        && (is_open || facts.has_blocks(*cidr) && !overlap(*cidr, self.cidr))
+                })
         };
-        spec.retain(|key, _| ["ipipMode", "vxlanMode", "natOutgoing"].contains(&key.as_str()));
-        spec
-    }
-
-    /// Returns Calico's usual settings, with the encapsulation for which the nodes have tunnels.
-    fn guessed_settings(&self, facts: &Facts<'_>) -> Map<String, Value> {
-        let cache = facts.cache;
-        let has_tunnel = |name: &str| {
-            let nodes = cache.live_nodes().filter_map(|node| cache.node_facts(node));
-            let mut tunnels = nodes.flat_map(|node| &node.tunnels);
-            tunnels.any(|t| TUNNEL_TYPES.get(usize::from(t.tunnel)) == Some(&name))
-        };
-        let mode = match self.family() {
-            Family::V4 if has_tunnel("vxlanTunnelAddress") => Some("vxlanMode"),
-            Family::V4 if has_tunnel("ipipTunnelAddress") => Some("ipipMode"),
-            Family::V6 if has_tunnel("vxlanV6TunnelAddress") => Some("vxlanMode"),
-            _ => None,
-        };
-        let mut spec = Map::from_iter(mode.map(|mode| (mode.into(), "Always".into())));
-        spec.insert("natOutgoing".into(), (self.family() == Family::V4).into());
-        spec
+        let mut all = facts.pools.iter().filter(is_used).map(|row| {
+            let mut spec = stored_spec(row)?;
+            spec.retain(|key, value| {
+                NETWORK_SETTINGS.contains(&key.as_str()) && !is_default(value)
+            });
+            Some(spec)
+        });
+        let first = all.next()??;
+        all.all(|other| other.as_ref() == Some(&first))
+            .then_some(first)
     }
 }
 
 fn stored_spec(row: &Row<PoolKind>) -> Option<Map<String, Value>> {
     let object: Value = serde_json::from_str(row.extra.text()?).ok()?;
     object["spec"].as_object().cloned()
+}
+
+fn is_default(value: &Value) -> bool {
+    let defaults = [
+        json!(null),
+        json!(false),
+        json!(""),
+        json!("Never"),
+        json!("all()"),
+        json!("Automatic"),
+        json!(["Workload", "Tunnel"]),
+    ];
+    defaults.contains(value)
 }

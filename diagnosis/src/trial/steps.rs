@@ -1,15 +1,14 @@
 //! The text and the commands of each kind of change, with all of its conditions.
 
 use ipam::model::{ConfigKind, Pool};
-use ipam::pools::Use;
 use ipam_accounting::inventory::Trust;
 use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::wire::{PoolControllers, Wire as _};
 use ipnet::IpNet;
-use serde_json::json;
 
 use super::{Change, Setting, Trial};
-use crate::{Affected, Command, Facts, Step};
+use crate::machines::stranded_machines;
+use crate::{Affected, Command, Facts, Step, changes};
 
 /// Where the Tigera operator has its list of pools.
 pub(crate) const POOL_LIST: &str =
@@ -18,9 +17,6 @@ pub(crate) const POOL_LIST: &str =
 /// Selector by which a pool is closed where it cannot be disabled.
 const NO_NODE: &str = "!all()";
 
-/// Why a pool of the Tigera operator is changed elsewhere.
-const WOULD_UNDO: &str = "the Tigera operator manages the pool, and would undo a direct change";
-
 /// Returns whether only those pods get addresses of a pool that name it.
 pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
     pool.manual || pool.node_selector.trim() == NO_NODE
@@ -28,7 +24,7 @@ pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
 
 /// Returns the command that edits the settings of the Tigera operator.
 pub(crate) fn edit_installation() -> Command {
-    Command::kubectl("edit installation.operator.tigera.io/default")
+    changes::edit().words("installation.operator.tigera.io/default")
 }
 
 /// Returns the step in which a person corrects a pool.
@@ -36,21 +32,19 @@ pub(crate) fn edit_pool(facts: &Facts<'_>, pool: &str, text: &str) -> Step {
     if facts.is_managed(pool) {
         return Step::run(format!("in {POOL_LIST}, {text}"), edit_installation());
     }
-    let edit = Command::kubectl("edit").value(facts.resource("ippools"));
+    let edit = changes::edit().value(facts.resource("ippools"));
     Step::run(text, edit.value(pool))
 }
 
 /// Returns the step that has `simulate` try the reservation of `what`. Without `nets`, a person must
 /// supply the range.
 pub(crate) fn check_reservation(what: &str, nets: &[IpNet]) -> Step {
-    let text = format!(
-        "check that the pools keep room without {what}, and run what this prints to create an \
-         IPReservation"
-    );
+    let text = format!("reserve {what}, with the command that this prints");
     if nets.is_empty() {
-        let text = format!("{text}, without which its future addresses stay unprotected");
         let simulate = Command::simulate_reservation();
-        return Step::run(text, simulate).after_checking(format!("CIDR is {what}"));
+        return Step::run(text, simulate)
+            .after_checking("CIDR is that range")
+            .with_effect("protects its future addresses, too");
     }
     let nets = Vec::from_iter(nets.iter().map(IpNet::to_string));
     Step::run(
@@ -102,11 +96,6 @@ impl Facts<'_> {
     }
 }
 
-fn patch(object: &str, patch: &serde_json::Value) -> Command {
-    let command = Command::kubectl("patch").value(object);
-    command.words("--type merge -p").value(patch)
-}
-
 impl Trial<'_> {
     /// Returns the steps of a change that has passed its checks.
     pub(super) fn steps_of(&self, change: &Change) -> Vec<Step> {
@@ -115,7 +104,7 @@ impl Trial<'_> {
             Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => Vec::new(),
             Change::Adopt => {
                 let text = "allocate the addresses that are in use, but count as free";
-                vec![Step::run(text, Command::ipamctl("adopt"))]
+                vec![Step::run(text, changes::adopt())]
             }
             Change::AddPool(pool) => vec![pool.step(facts)],
             Change::Enable(pool) => {
@@ -123,9 +112,11 @@ impl Trial<'_> {
                 if let Some(unseen) = facts.unseen_users() {
                     that += &format!(", and that no {unseen} that was not read uses its range");
                 }
-                vec![self.enable(pool).after_checking(that)]
+                let mut steps = self.enable(pool);
+                steps[0].first = Some(that);
+                steps
             }
-            Change::Reopen(pool) => vec![self.enable(pool)],
+            Change::Reopen(pool) => self.enable(pool),
             Change::Disable { pool, .. } => self.disable(pool),
             Change::Delete(pool) => vec![self.delete(pool)],
             Change::Reserve { prefix, nets } => vec![self.reserve(prefix, nets)],
@@ -138,48 +129,54 @@ impl Trial<'_> {
         let cidr = self
             .cidr_of(pool)
             .map_or(pool.into(), |cidr| cidr.to_string());
-        let text = format!("{WOULD_UNDO}, so set {setting} for {cidr} in {POOL_LIST}");
-        Step::run(text, edit_installation())
+        Step::run(
+            format!("set {setting} for {cidr} in {POOL_LIST}"),
+            edit_installation(),
+        )
+        .with_effect("keeps the Tigera operator from undoing the change")
     }
 
-    fn enable(&self, pool: &str) -> Step {
+    /// The Tigera operator changes a pool only through Calico's API server, which may be missing or
+    /// wait for an address itself. So the pool is changed directly, too.
+    fn enable(&self, pool: &str) -> Vec<Step> {
         let facts = self.facts();
         if !facts.can_disable(pool) {
-            return self.set_in_installation(pool, "the earlier nodeSelector");
+            let edit = changes::edit().value(facts.pool_object(pool));
+            return vec![
+                self.set_in_installation(pool, "the earlier nodeSelector"),
+                Step::run("set the same selector in the pool", edit),
+            ];
         }
-        if facts.is_managed(pool) {
-            return self.set_in_installation(pool, "`disableNewAllocations: false`");
-        }
-        let command = patch(
-            &facts.pool_object(pool),
-            &json!({"spec": {"disabled": false}}),
-        );
-        Step::run(format!("enable pool {pool}"), command)
+        let first = facts
+            .is_managed(pool)
+            .then(|| self.set_in_installation(pool, "`disableNewAllocations: false`"));
+        let command = changes::set_field(&facts.pool_object(pool), "disabled", false.into());
+        first
+            .into_iter()
+            .chain([Step::run(format!("enable pool {pool}"), command)])
+            .collect()
     }
 
     fn disable(&self, pool: &str) -> Vec<Step> {
         let facts = self.facts();
         let object = facts.pool_object(pool);
-        if !facts.is_managed(pool) {
-            let command = patch(&object, &json!({"spec": {"disabled": true}}));
-            return vec![Step::run("disable the pool", command)];
-        }
-        let setting;
-        let result;
-        if facts.can_disable(pool) {
-            setting = "`disableNewAllocations: true`".into();
-            result = "{.spec.disabled}=true".into();
-        } else {
+        let mut setting = "`disableNewAllocations: true`".to_owned();
+        let mut command = changes::set_field(&object, "disabled", true.into());
+        if !facts.can_disable(pool) {
             setting = format!("`nodeSelector: \"{NO_NODE}\"`");
-            result = format!("{{.spec.nodeSelector}}={NO_NODE}");
+            command = changes::set_field(&object, "nodeSelector", NO_NODE.into());
         }
-        let wait = Command::kubectl("wait").value(object).words("--for");
-        let text = "go on only when the pool has changed: the operator needs Calico's API server for \
-                    that";
-        vec![
-            self.set_in_installation(pool, &setting),
-            Step::run(text, wait.value(format!("jsonpath={result}"))),
-        ]
+        let mut steps = Vec::from_iter(
+            facts
+                .is_managed(pool)
+                .then(|| self.set_in_installation(pool, &setting)),
+        );
+        steps.push(Step::run("disable the pool", command));
+        let stranded = self
+            .cidr_of(pool)
+            .and_then(|cidr| stranded_machines(facts.cache, cidr));
+        steps[0].first = stranded.map(|warning| format!("you can accept this: {warning}"));
+        steps
     }
 
     fn delete(&self, pool: &str) -> Step {
@@ -193,7 +190,7 @@ impl Trial<'_> {
                 Step::run(text, edit_installation())
             }
             _ => {
-                let command = Command::kubectl("delete").value(facts.pool_object(pool));
+                let command = changes::delete_pool(&facts.pool_object(pool));
                 Step::run("delete the pool", command)
             }
         }
@@ -211,7 +208,7 @@ impl Trial<'_> {
             "create an IPReservation for {}",
             Affected::of(nets).phrase(2)
         );
-        Step::run(text, Command::kubectl("create -f -").with_input(object))
+        Step::run(text, changes::create(object))
     }
 
     fn configure(&self, setting: Setting) -> Step {
@@ -225,11 +222,15 @@ impl Trial<'_> {
                     "{}/default",
                     facts.resource(ConfigKind::plural(facts.group))
                 );
-                let permit = json!({"spec": {"autoAllocateBlocks": true}});
-                ("permit new blocks", patch(&object, &permit))
+                (
+                    "permit new blocks",
+                    changes::set_field(&object, "autoAllocateBlocks", true.into()),
+                )
             }
             Setting::BlockLimit(limit) => {
-                let raise = Command::ipamctl("configure --max-blocks-per-host").value(limit);
+                let raise = changes::configure()
+                    .words("--max-blocks-per-host")
+                    .value(limit);
                 let strict = if is_switched {
                     "--strict-affinity true"
                 } else {
@@ -239,11 +240,11 @@ impl Trial<'_> {
             }
             Setting::StrictAffinity(true) => (
                 "switch strict affinity on",
-                Command::ipamctl("configure --strict-affinity true"),
+                changes::configure().words("--strict-affinity true"),
             ),
             Setting::StrictAffinity(false) => (
                 "switch strict affinity off",
-                Command::ipamctl("configure --strict-affinity false"),
+                changes::configure().words("--strict-affinity false"),
             ),
         };
         let step = Step::run(text, command);

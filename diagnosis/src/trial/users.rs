@@ -19,8 +19,8 @@ use ipnet::IpNet;
 use crate::Facts;
 use crate::naming::Naming;
 use crate::need::{Need, index_of, usual_families};
+use crate::pending::nodes_of_waiting_pods;
 use crate::placement::FAMILIES;
-use crate::waiting::nodes_of_waiting_pods;
 
 /// What keeps IPAM from assigning the address of a user.
 #[derive(Clone, Debug)]
@@ -135,6 +135,14 @@ fn users(facts: &Facts<'_>) -> BTreeMap<IpAddr, User> {
     }
     for (name, service) in cache.services().iter() {
         add("Service", name, &service.cluster_ips);
+        // Another provider of load balancers makes no allocations.
+        let mut ingress = service.ingress.clone();
+        ingress.retain(|ip| {
+            cache
+                .allocations_at(*ip)
+                .all(|(_, _, slot)| cache.service_text(slot).is_none())
+        });
+        add("Service", name, &ingress);
     }
     users
 }

@@ -1,5 +1,6 @@
 //! Assignments in a copy of the IPAM objects, which show why a pod has no address.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -7,15 +8,18 @@ use ipam::audit::OtherIpam;
 use ipam::capacity::{Capacity, Shortage};
 use ipam::model::{Config, NodeKind};
 use ipam::pools::{Enabled, Family, enabled};
+use ipam_accounting::facts::VmId;
+use ipam_accounting::launchers::LAUNCHER;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{NO_IPAM, POOLS, PodGroup, PodRequest};
 
 use super::Pod;
 use super::cause::Cause;
 use super::fixed::FixedAddresses;
-use super::message::lacks_calico_node;
-use crate::naming::{NamedBy, Naming};
-use crate::need::{Need, index_of, usual_families};
+use crate::machines::persistent_addresses;
+use crate::message::lacks_calico_node;
+use crate::naming::Naming;
+use crate::need::{Need, usual_families};
 use crate::placement::{FAMILIES, Host, Placement};
 use crate::{Facts, Forecast, Requests};
 
@@ -54,6 +58,7 @@ pub(super) struct Attempts<'a> {
     /// The groups of the pods that name pools themselves, by namespace and name.
     naming_pods: BTreeMap<(&'a str, &'a str), &'a PodGroup>,
     doubt: Option<Doubt>,
+    machines: OnceCell<Vec<(VmId, IpAddr)>>,
 }
 
 /// Something that is unknown about Calico.
@@ -112,6 +117,7 @@ impl<'a> Attempts<'a> {
             families: usual_families(facts),
             naming_pods,
             doubt: Doubt::of(facts, capacity),
+            machines: OnceCell::new(),
         }
     }
 
@@ -140,6 +146,9 @@ impl<'a> Attempts<'a> {
             Ok(request) => request,
             Err(annotation) => return Tried::Other(Cause::invalid(pod, annotation)),
         };
+        if let Some(cause) = self.cause_of_machine(pod) {
+            return Tried::Other(cause);
+        }
         if let Some(cause) = self.cause_with_address(pod, request) {
             return Tried::Other(cause);
         }
@@ -245,32 +254,34 @@ impl<'a> Attempts<'a> {
             return Vec::new();
         };
         let labels = self.requests.dump.namespaces.get(pod.namespace);
+        let group = self.naming_pods.get(&(pod.namespace, pod.name)).copied();
         Need::of_families(request, &self.families, |family, entries| {
             let labels = labels.cloned().unwrap_or_default();
             Need::named_in(
                 self.facts.pools,
                 family,
                 labels,
-                self.naming(pod, family, entries),
+                Naming::of_pod(self.facts, pod.namespace, group, family, entries),
             )
         })
     }
 
-    /// Returns where the pools of a pod are named. `entries` are those of its annotations.
-    fn naming(&self, pod: &Pod<'_>, family: Family, entries: &[String]) -> Option<Naming> {
-        if entries.is_empty() {
-            return Naming::of_cni_config(self.facts, family);
+    /// Returns the cause for a pod that needs no assignment, because its virtual machine has addresses.
+    fn cause_of_machine(&self, pod: &Pod<'_>) -> Option<Cause> {
+        let cache = self.facts.cache;
+        let persists = self
+            .facts
+            .config
+            .is_none_or(|config| config.vm_address_persistence);
+        if !persists || !pod.name.starts_with(LAUNCHER) {
+            return None;
         }
-        let key = POOLS[index_of(family)];
-        let by = match self.naming_pods.get(&(pod.namespace, pod.name)) {
-            Some(group) if !group.annotations.list(key).is_empty() => NamedBy::Pod {
-                namespace: pod.namespace.into(),
-                workload: group.workload.clone(),
-            },
-            _ => NamedBy::Namespace(pod.namespace.into()),
-        };
-        let entries = entries.to_vec();
-        Some(Naming { by, entries })
+        let all = self
+            .machines
+            .get_or_init(|| persistent_addresses(cache, |_| true));
+        let own = all.iter().filter(|(vm, _)| cache.runs_vm(pod.id, *vm));
+        let ips = Vec::from_iter(own.map(|(_, ip)| *ip));
+        (!ips.is_empty()).then(|| Cause::of_machine(self.facts, pod, &ips))
     }
 
     /// Assigns an address for each need.

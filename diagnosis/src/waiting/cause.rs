@@ -4,13 +4,18 @@ use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam::audit::OtherIpam;
+use ipam::pools::{Family, enabled, pool_for};
+use ipam_accounting::launchers::LAUNCHER;
+use ipam_objects::group::ApiGroup;
+use ipam_objects::networks::networks_in_files;
 use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
-use super::message::{is_ipam_error, lacks_calico_node};
-use crate::restarts::end_pod;
-use crate::{CalicoNodes, Command, Facts, Forecast, Step};
+use crate::calico_node::DaemonSet;
+use crate::message::{LOCKED, is_ipam_error, lacks_calico_node, other_network};
+use crate::trial::{Change, Trial};
+use crate::{Command, Facts, Forecast, Step, changes, runbooks};
 
 /// What a diagnosis cannot see, although it decides whether a pod gets an address.
 const UNSEEN: &str = "the CNI configuration of the node cannot be seen from here, and may name \
@@ -45,6 +50,17 @@ pub(super) struct Cause {
 fn describe(pod: &Pod<'_>, text: &str) -> Step {
     let command = Command::kubectl("describe pod -n").value(pod.namespace);
     Step::run(text, command.value(pod.name))
+}
+
+/// Returns the step that ends a pod which does not run.
+fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
+    if pod.facts.mirror {
+        Step::see("restart the static pod", runbooks::RESTART)
+    } else if pod.name.starts_with(LAUNCHER) {
+        Step::see("stop the virtual machine of the pod", runbooks::VMS)
+    } else {
+        Step::run(text, changes::delete_pod(pod.namespace, pod.name))
+    }
 }
 
 impl Cause {
@@ -102,7 +118,7 @@ impl Cause {
 
     pub(super) fn invalid(pod: &Pod<'_>, annotation: &InvalidAnnotation) -> Self {
         let step = if annotation.of_namespace {
-            let command = Command::kubectl("edit namespace").value(pod.namespace);
+            let command = changes::edit().words("namespace").value(pod.namespace);
             Step::run("correct the annotation", command)
         } else {
             edit_pod(pod, "correct the annotation of the pod")
@@ -113,7 +129,7 @@ impl Cause {
 
     pub(super) fn missing_node(pod: &Pod<'_>, node: &str) -> Self {
         let text = "delete the pod, so that it is scheduled again";
-        let step = end_pod((pod.namespace, pod.name), pod.facts, text);
+        let step = end_pod(pod, text);
         let step = step.after_checking(format!("the machine of node {node} is gone"));
         Self::refusal(
             "node-missing",
@@ -133,10 +149,14 @@ impl Cause {
     /// Returns the cause for a pod of an installation that calico-node has not completed.
     pub(super) fn before_calico_node(facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
         let reason = "calico-node has not started on the node, and there is no pool yet";
+        let DaemonSet { namespace, object } = DaemonSet::of(facts);
         let text = "see why calico-node fails; its first start usually creates the pool";
         Self {
             kind: WAITS_FOR_CALICO_NODE,
-            steps: vec![Step::run(text, CalicoNodes::of(facts).daemon_set("logs"))],
+            steps: vec![Step::run(
+                text,
+                Command::kubectl("logs -n").value(namespace).value(object),
+            )],
             ..Self::unknown(pod, reason.into())
         }
     }
@@ -172,6 +192,79 @@ impl Cause {
             .summed_up("IPAM has assigned the address, so a later step of the start fails or hangs")
     }
 
+    /// Returns the cause for the pod of a virtual machine, which gets the addresses of that.
+    pub(super) fn of_machine(facts: &Facts<'_>, pod: &Pod<'_>, ips: &[IpAddr]) -> Self {
+        let is_closed =
+            |ip: &&IpAddr| pool_for(**ip, &enabled(facts.pools, Family::of_ip(**ip))).is_none();
+        let Some(ip) = ips.iter().find(is_closed) else {
+            let reason =
+                "the pod gets the address of its virtual machine, so it waits for something else";
+            return Self::elsewhere("waits-with-address", pod, reason.into());
+        };
+        let mut disabled = facts
+            .pools
+            .iter()
+            .filter(|row| row.value.disabled && !row.value.deleting);
+        let pool = disabled.find(|row| row.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(ip)));
+        let (place, steps) = match pool.zip(Trial::new(facts)) {
+            Some((row, mut trial)) => (
+                format!("the disabled pool {}", row.key),
+                trial.advise(
+                    Change::Reopen(row.key.clone()),
+                    "lets the machine start; new pods use the pool again, too",
+                ),
+            ),
+            None => (
+                "no enabled pool".into(),
+                vec![Step::see(
+                    "restore the pool, or give the machine another address",
+                    runbooks::VMS,
+                )],
+            ),
+        };
+        let reason = format!("its virtual machine keeps address {ip}, which is in {place}");
+        Self::refusal("vm-without-pool", reason, steps)
+            .summed_up(&format!("the address of a virtual machine is in {place}"))
+    }
+
+    /// Returns the cause for a pod whose plugin has met a lock, although v3 is open.
+    fn reads_locked_group(pod: &Pod<'_>) -> Self {
+        let reason = "the plugin has met a lock, so unless one was just lifted, the node still reads the locked crd.projectcalico.org/v1";
+        let text = format!(
+            "see whether Calico's migration waits for you ({})",
+            runbooks::MIGRATION
+        );
+        Self {
+            steps: vec![Step::run(text, Command::kubectl("get datastoremigrations"))],
+            ..Self::elsewhere("reads-locked-group", pod, reason.into())
+        }
+    }
+
+    /// Returns the cause for a pod that gets no address on another network than the tried one.
+    fn of_other_network(facts: &Facts<'_>, pod: &Pod<'_>, network: &str) -> Self {
+        let mut cause = Self::elsewhere(
+            "other-network",
+            pod,
+            format!("the IPAM of network {network} has given no address"),
+        );
+        let mut configs = facts
+            .requests
+            .iter()
+            .flat_map(|requests| &networks_in_files(&requests.dump.requests).configs);
+        if let Some(pools) = configs
+            .find(|config| config.name == network)
+            .and_then(|config| config.pools.as_ref())
+        {
+            cause.reason += &format!(" from pool {}", pools.join(", "));
+            cause.summary.clone_from(&cause.reason);
+            cause.steps = vec![Step::run(
+                "see how full that is, and how much is leaked",
+                Command::ipamctl("show"),
+            )];
+        }
+        cause
+    }
+
     /// Returns the cause for a fixed address that cannot be used. `why` follows "which".
     pub(super) fn fixed_address(ip: IpAddr, why: &str, step: Step) -> Self {
         let reason = format!("the pod requests address {ip}, which {why}");
@@ -196,7 +289,7 @@ impl Cause {
                 to_rfc3339(from)
             );
         }
-        let delete = end_pod((pod.namespace, pod.name), pod.facts, "delete the pod");
+        let delete = end_pod(pod, "delete the pod");
         let release = Forecast::release_all().words("-n").value(pod.namespace);
         let steps = vec![
             delete.after_checking(first),
@@ -266,6 +359,14 @@ impl Cause {
             steps: vec![describe(pod, retry)],
             ..cause
         };
+        if let Some(error) = pod.failure().filter(|error| is_ipam_error(error)) {
+            if error.contains(LOCKED) && facts.group == ApiGroup::V3 {
+                return Self::reads_locked_group(pod);
+            }
+            if let Some(network) = other_network(error) {
+                return Self::of_other_network(facts, pod, network);
+            }
+        }
         match pod.failure() {
             Some(message) if lacks_calico_node(message) => Self {
                 needs_person: pod.is_failing(),
@@ -308,7 +409,7 @@ impl Cause {
 
 /// Returns the step that changes an annotation of a pod. The plugin reads it for each attempt.
 pub(super) fn edit_pod(pod: &Pod<'_>, text: &str) -> Step {
-    let command = Command::kubectl("edit pod -n").value(pod.namespace);
+    let command = changes::edit().words("pod -n").value(pod.namespace);
     let text = format!("{text}, and of the template from which it was made");
     Step::run(text, command.value(pod.name))
 }

@@ -16,7 +16,7 @@ use ipam_objects::requests::ADDRESSES;
 
 use super::Pod;
 use super::cause::{Cause, edit_pod};
-use crate::{Command, Facts, Fate, Forecast, Requests, Step};
+use crate::{Command, Facts, Fate, Forecast, Requests, Step, changes};
 
 /// Assigns fixed addresses in a copy of the IPAM objects, which is made for the first of them.
 pub(super) struct FixedAddresses<'a> {
@@ -60,7 +60,10 @@ impl<'a> FixedAddresses<'a> {
         let cache = self.facts.cache;
         let node = cache.node_text(pod.node);
         let error = block_on(ipam.assign_ip(&AssignIp::new(ip, node))).err()?;
-        if let Some(cause) = self.cause_of_allocation(ip) {
+        // No release helps while strict affinity keeps the address from the node.
+        if !matches!(error, Error::Block(BlockError::NotOwner(..)))
+            && let Some(cause) = self.cause_of_allocation(ip)
+        {
             return Some(cause);
         }
         let correct = format!("correct the annotation {ADDRESSES} of the pod");
@@ -100,7 +103,7 @@ impl<'a> FixedAddresses<'a> {
             && leak.obstacle.is_none()
         {
             let why = format!("is leaked, and still allocated to {owner}");
-            let release = Command::ipamctl("release").value(ip);
+            let release = changes::release().value(ip);
             let step = self.forecast.release_of("release it", &[leak], release);
             return Some(Cause::fixed_address(ip, &why, step));
         }

@@ -73,13 +73,15 @@ pub struct AssignerHints {
     /// Whether the installation may use that ConfigMap, and it has not been read.
     pub is_config_unread: bool,
     /// Blocks to which handles refer. Only those that do not exist matter.
-    pub blocks_of_handles: BTreeSet<BlockCidr>, is_other_ipam_installed: bool,
+    pub blocks_of_handles: BTreeSet<BlockCidr>,
+    is_other_ipam_installed: bool,
 }
 
 impl AssignerHints {
-/// Sets whether the Installation of the Tigera operator names another IPAM than Calico's.
-pub fn set_other_ipam_installed(&mut self, is_installed: bool) { self.is_other_ipam_installed = is_installed; }
-
+    /// Sets whether the Installation of the Tigera operator names another IPAM than Calico's.
+    pub fn set_other_ipam_installed(&mut self, is_installed: bool) {
+        self.is_other_ipam_installed = is_installed;
+    }
 
     /// Returns whether hints are worth reading: pods run, and none has an allocation, or one
     /// without has an address of its pod CIDR.
@@ -150,8 +152,9 @@ pub(super) enum Doubt {
     UnreadConfig,
     /// The user has stated another IPAM, but Calico's has served a running pod.
     Contradicted,
-/// calico-node runs, and has written nothing to Kubernetes.
-OtherDatastore, }
+    /// calico-node runs, and has written nothing to Kubernetes.
+    OtherDatastore,
+}
 
 impl Doubt {
     /// Returns the reason as a clause.
@@ -164,7 +167,7 @@ impl Doubt {
                 "calico-node runs, and Kubernetes has none of its objects, so Calico probably keeps \
                  its data in etcd, which only calicoctl can read"
             }
-Self::Contradicted => "running pods have allocations of Calico's IPAM",
+            Self::Contradicted => "running pods have allocations of Calico's IPAM",
         }
     }
 }
@@ -254,7 +257,9 @@ impl Inquiry<'_> {
         if !self.may_blocks_be_lost() {
             if is_configured {
                 Decision::Uncertain(other, Doubt::Configured)
-            } else if self.is_calico_without_objects() { Decision::Uncertain(other, Doubt::OtherDatastore) } else {
+            } else if self.is_calico_without_objects() {
+                Decision::Uncertain(other, Doubt::OtherDatastore)
+            } else {
                 Decision::Other(other)
             }
         } else if is_configured || self.has_tunnel_lost_its_block() {
@@ -267,15 +272,17 @@ impl Inquiry<'_> {
     }
 
     fn is_calico_without_objects(&self) -> bool {
-let cluster = self.cluster;
-let is_calico_node = |(pod, facts): (PodId, &PodFacts)| {
-let (_, name) = cluster.pod_name(pod);
-facts.host_network && name.starts_with("calico-node-")
-};
-self.installation.is_type_unknown && cluster.tracker.pools().next().is_none() && cluster.live_pods().any(is_calico_node)
-}
+        let cluster = self.cluster;
+        let is_calico_node = |(pod, facts): (PodId, &PodFacts)| {
+            let (_, name) = cluster.pod_name(pod);
+            facts.host_network && name.starts_with("calico-node-")
+        };
+        self.installation.is_type_unknown
+            && cluster.tracker.pools().next().is_none()
+            && cluster.live_pods().any(is_calico_node)
+    }
 
-/// Returns the running pods that need an allocation if Calico's IPAM serves the cluster.
+    /// Returns the running pods that need an allocation if Calico's IPAM serves the cluster.
     fn pods(&self) -> impl Iterator<Item = (PodId, &PodFacts, IpAddr)> {
         running(self.cluster).filter(|(_, facts, _)| !self.scope.is_exempt(facts))
     }

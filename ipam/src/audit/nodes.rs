@@ -171,7 +171,8 @@ pub(super) fn node_findings(
         installation,
         capacity: capacity
             .with_config(installation.config.clone().unwrap_or_default())
-            .accepting_limit_without_strict_affinity().with_take_over(installation.takes_over),
+            .accepting_limit_without_strict_affinity()
+            .with_take_over(installation.takes_over),
         pools: PerFamily {
             v4: enabled(&snapshot.pools, Family::V4),
             v6: enabled(&snapshot.pools, Family::V6),

@@ -26,22 +26,19 @@
 //! * A node of Canal if the `ClusterInformation` is missing, because only that object shows Canal.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
-use ipam_accounting::{Inventory};
+use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeFacts, NodeId, OwnerClass, PodFacts, PodId};
-use ipam_accounting::set::{Ranges};
+use ipam_accounting::set::Ranges;
 
-use crate::model::{PoolKind};
-use crate::pools::{Family, Use, deselects, enabled};
-use crate::store::{Row};
 use super::assigner::{Assigner, Decision, Doubt, Inquiry};
-use super::{join_first_names};
-use super::nodes::{Installation};
-use super::unclear::{MissingKinds};
-
-
-
+use super::join_first_names;
+use super::nodes::Installation;
+use super::unclear::MissingKinds;
+use crate::model::PoolKind;
+use crate::pools::{Family, Use, deselects, enabled};
+use crate::store::Row;
 
 /// What assigns the addresses of pods instead of Calico's IPAM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,8 +71,8 @@ pub struct IpamScope {
     virtual_nodes: BTreeSet<NodeId>,
     /// Nodes that another plugin serves, also where Calico's IPAM serves the rest of the cluster.
     foreign_nodes: BTreeSet<NodeId>,
-/// Those of them for which Calico is not meant.
-unselected_nodes: BTreeSet<NodeId>,
+    /// Those of them for which Calico is not meant.
+    unselected_nodes: BTreeSet<NodeId>,
     is_canal: bool,
     /// Whether calico-node has recorded the address of any node. It need not if it only enforces policy.
     records_addresses: bool,
@@ -112,16 +109,19 @@ pub(super) fn is_served(cluster: &Inventory, pod: PodId, facts: &PodFacts) -> bo
 
 /// Returns the nodes that show no sign of Calico.
 fn untouched_nodes(cluster: &Inventory) -> impl Iterator<Item = (NodeId, &NodeFacts)> {
-let nodes = cluster.live_nodes().filter(|node| !cluster.concerns(*node));
-let nodes = nodes.filter_map(|node| Some((node, cluster.node_facts(node)?)));
-nodes.filter(|(_, facts)| !facts.host.has_calico_node && facts.tunnels.is_empty() && !facts.unclear)
+    let nodes = cluster.live_nodes().filter(|node| !cluster.concerns(*node));
+    let nodes = nodes.filter_map(|node| Some((node, cluster.node_facts(node)?)));
+    nodes.filter(|(_, facts)| {
+        !facts.host.has_calico_node && facts.tunnels.is_empty() && !facts.unclear
+    })
 }
 
 /// Returns the nodes on which nothing is Calico's, and whose pods all have addresses of their pod
 /// CIDRs. The annotations of pods are not asked, because a restore of etcd rolls them back.
 fn nodes_without_calico(cluster: &Inventory) -> BTreeSet<NodeId> {
     let mut ranges = BTreeMap::new();
-    for (node, facts) in untouched_nodes(cluster) { if !facts.host.pod_cidrs.is_empty() {
+    for (node, facts) in untouched_nodes(cluster) {
+        if !facts.host.pod_cidrs.is_empty() {
             ranges.insert(node, &facts.host.pod_cidrs);
         }
     }
@@ -191,7 +191,8 @@ impl IpamScope {
         let mut scope = Self {
             decision: Decision::default(),
             virtual_nodes: cluster.live_nodes().filter(is_virtual).collect(),
-            foreign_nodes: foreign_nodes(cluster, missing), unselected_nodes: BTreeSet::new(),
+            foreign_nodes: foreign_nodes(cluster, missing),
+            unselected_nodes: BTreeSet::new(),
             is_canal: installation.is_canal,
             records_addresses: nodes.any(|facts| facts.host.has_calico_node),
             pools: if is_lost { None } else { pools },
@@ -212,36 +213,49 @@ impl IpamScope {
     }
 
     /// Leaves out the nodes for which Calico is not meant: no pool selects them, they show no sign of
-/// calico-node, unlike others, and their pods have addresses outside of all pools and blocks.
-#[must_use]
-pub fn with_pools(mut self, cluster: &Inventory, rows: &[Row<PoolKind>]) -> Self {
-let mut nodes = BTreeMap::from_iter(untouched_nodes(cluster));
-if nodes.is_empty() || !self.records_addresses { return self; }
-let mut pools = [Family::V4, Family::V6].map(|family| enabled(rows, family)).concat();
-pools.retain(|pool| pool.pool.allows(Use::Workload) && !pool.pool.manual);
-nodes.retain(|node, facts| {
-let labels = facts.host.labels();
-!self.is_virtual(*node) && pools.iter().all(|pool| deselects(pool, &labels))
-});
-if nodes.is_empty() || pools.is_empty() { return self; }
-let mut with_pods = BTreeSet::new();
-for (_, pod) in cluster.live_pods() {
-let Some(node) = pod.node.filter(|node| nodes.contains_key(node)) else { continue; };
-if self.has_only_foreign_addresses(cluster, pod) { with_pods.insert(node); }
-else if pod.vouches() && !primary(pod).is_empty() { nodes.remove(&node); }
-}
-// A node without such pods counts like the others.
-if nodes.keys().any(|node| with_pods.contains(node)) {
-self.unselected_nodes.extend(nodes.keys());
-self.foreign_nodes.extend(nodes.keys());
-}
-self
-}
+    /// calico-node, unlike others, and their pods have addresses outside of all pools and blocks.
+    #[must_use]
+    pub fn with_pools(mut self, cluster: &Inventory, rows: &[Row<PoolKind>]) -> Self {
+        let mut nodes = BTreeMap::from_iter(untouched_nodes(cluster));
+        if nodes.is_empty() || !self.records_addresses {
+            return self;
+        }
+        let mut pools = [Family::V4, Family::V6]
+            .map(|family| enabled(rows, family))
+            .concat();
+        pools.retain(|pool| pool.pool.allows(Use::Workload) && !pool.pool.manual);
+        nodes.retain(|node, facts| {
+            let labels = facts.host.labels();
+            !self.is_virtual(*node) && pools.iter().all(|pool| deselects(pool, &labels))
+        });
+        if nodes.is_empty() || pools.is_empty() {
+            return self;
+        }
+        let mut with_pods = BTreeSet::new();
+        for (_, pod) in cluster.live_pods() {
+            let Some(node) = pod.node.filter(|node| nodes.contains_key(node)) else {
+                continue;
+            };
+            if self.has_only_foreign_addresses(cluster, pod) {
+                with_pods.insert(node);
+            } else if pod.vouches() && !primary(pod).is_empty() {
+                nodes.remove(&node);
+            }
+        }
+        // A node without such pods counts like the others.
+        if nodes.keys().any(|node| with_pods.contains(node)) {
+            self.unselected_nodes.extend(nodes.keys());
+            self.foreign_nodes.extend(nodes.keys());
+        }
+        self
+    }
 
-/// Returns whether Calico seems to keep its data in etcd, so that nothing of it can be judged.
-pub fn may_use_etcd(&self) -> bool { matches!(self.decision, Decision::Uncertain(_, Doubt::OtherDatastore)) }
+    /// Returns whether Calico seems to keep its data in etcd, so that nothing of it can be judged.
+    pub fn may_use_etcd(&self) -> bool {
+        matches!(self.decision, Decision::Uncertain(_, Doubt::OtherDatastore))
+    }
 
-/// Returns the other source to which an address on a node points.
+    /// Returns the other source to which an address on a node points.
     pub(super) fn other_source(
         &self,
         cluster: &Inventory,
@@ -318,10 +332,13 @@ pub fn may_use_etcd(&self) -> bool { matches!(self.decision, Decision::Uncertain
     /// Returns whether a pod has its addresses without an allocation in any cluster: by an
     /// annotation, or on a node for which Calico is not meant.
     pub(super) fn is_exempt(&self, pod: &PodFacts) -> bool {
-        bypasses_ipam(pod) || pod.node.is_some_and(|node| self.is_left_out(node)) }
+        bypasses_ipam(pod) || pod.node.is_some_and(|node| self.is_left_out(node))
+    }
 
-/// Returns whether Calico is not meant for a node.
-pub(super) fn is_left_out(&self, node: NodeId) -> bool { self.is_virtual(node) || self.unselected_nodes.contains(&node) }
+    /// Returns whether Calico is not meant for a node.
+    pub(super) fn is_left_out(&self, node: NodeId) -> bool {
+        self.is_virtual(node) || self.unselected_nodes.contains(&node)
+    }
 
     /// Returns whether a provider runs the pods of a node somewhere else.
     pub(super) fn is_virtual(&self, node: NodeId) -> bool {
@@ -352,7 +369,9 @@ pub(super) fn is_left_out(&self, node: NodeId) -> bool { self.is_virtual(node) |
     pub fn of_node(&self, node: NodeId) -> Option<OtherIpam> {
         if self.is_virtual(node) {
             Some(OtherIpam::VirtualNode)
-        } else if self.unselected_nodes.contains(&node) { Some(OtherIpam::Plugin) } else {
+        } else if self.unselected_nodes.contains(&node) {
+            Some(OtherIpam::Plugin)
+        } else {
             self.of_cluster()
         }
     }
@@ -383,16 +402,24 @@ pub(super) fn is_left_out(&self, node: NodeId) -> bool { self.is_virtual(node) |
             ));
         }
         let mut parts = Vec::new();
-for (nodes, kind, source) in [(&self.virtual_nodes, "virtual ", "a provider"), (&self.unselected_nodes, "", OtherIpam::Plugin.name())] {
-let mut names = Vec::from_iter(nodes.iter().map(|node| cluster.node_text(*node).to_owned()));
-names.sort_unstable();
-let noun = match names.len() { 0 => continue, 1 => "node", _ => "nodes" };
+        for (nodes, kind, source) in [
+            (&self.virtual_nodes, "virtual ", "a provider"),
+            (&self.unselected_nodes, "", OtherIpam::Plugin.name()),
+        ] {
+            let mut names =
+                Vec::from_iter(nodes.iter().map(|node| cluster.node_text(*node).to_owned()));
+            names.sort_unstable();
+            let noun = match names.len() {
+                0 => continue,
+                1 => "node",
+                _ => "nodes",
+            };
             parts.push(format!(
                 "pods on the {kind}{noun} {} get their addresses from {source}, not from \
                  Calico's IPAM, so they are only checked for collisions",
                 join_first_names(&names)
             ));
-}
-(!parts.is_empty()).then(|| parts.join("; "))
+        }
+        (!parts.is_empty()).then(|| parts.join("; "))
     }
 }

@@ -18,19 +18,25 @@ pub(super) fn used_cluster_ips(snapshot: &AuditSnapshot, cluster: &Inventory) ->
     // A secondary network that Calico does not manage may use any range.
     let is_ours = |ip: IpAddr| pools.contains(ip) || cluster.blocks_with(ip).next().is_some();
     // A second user of such an address has another finding.
-let is_allocated_to_service = |ip| cluster.allocations_at(ip).any(|(_, _, slot)| cluster.service_text(slot).is_some());
-let mut findings = Vec::new();
+    let is_allocated_to_service = |ip| {
+        cluster
+            .allocations_at(ip)
+            .any(|(_, _, slot)| cluster.service_text(slot).is_some())
+    };
+    let mut findings = Vec::new();
     for (service, facts) in cluster.services().iter() {
         let cluster_ips = facts.cluster_ips.iter().map(|ip| (*ip, "cluster IP"));
-let balancers = facts.ingress.iter().filter(|ip| !is_allocated_to_service(**ip));
-for (ip, noun) in cluster_ips.chain(balancers.map(|ip| (*ip, "load-balancer address"))) {
+        let balancers = facts
+            .ingress
+            .iter()
+            .filter(|ip| !is_allocated_to_service(**ip));
+        for (ip, noun) in cluster_ips.chain(balancers.map(|ip| (*ip, "load-balancer address"))) {
             let users = cluster.reporter_names(ip);
             if users.is_empty() || !is_ours(ip) || is_only_announced(cluster, ip) {
                 continue;
             }
             let users = Reporter::join(&users, " and ");
-            let message =
-                format!("is the {noun} of Service {service}, and reported by {users}");
+            let message = format!("is the {noun} of Service {service}, and reported by {users}");
             let object = ObjectName::of_address(ip);
             findings.push(AnyFinding {
                 pods: reporting_pods(cluster, ip),

@@ -92,7 +92,10 @@ struct AddressSpace {
 impl AddressSpace {
     fn from_snapshot(snapshot: &AuditSnapshot) -> Self {
         let bad = |kind: &'static str| snapshot.bad.iter().filter(move |b| b.kind == kind);
-        let enabled = snapshot.pools.iter().filter(|p| !p.value.disabled && !p.value.deleting);
+        let enabled = snapshot
+            .pools
+            .iter()
+            .filter(|p| !p.value.disabled && !p.value.deleting);
         let cidr = |pool: &Row<PoolKind>| pool.value.cidr.clone().ok();
         let readable = snapshot.pools.iter().all(|p| p.value.cidr.is_ok());
         Self {
@@ -207,7 +210,9 @@ impl UsageCheck<'_> {
             .filter(|(_, facts)| bypasses_ipam(facts));
         let fixed = fixed.map(|(pod, _)| self.cluster.pod_text(pod)).min();
         fixed.map_or_else(String::new, |pod| {
-            format!("; the annotation ipAddrsNoIpam gives pod {pod} the same address after a restart")
+            format!(
+                "; the annotation ipAddrsNoIpam gives pod {pod} the same address after a restart"
+            )
         })
     }
 
@@ -375,11 +380,13 @@ impl UsageCheck<'_> {
             return None;
         }
         let pools = self.snapshot.pools.iter();
-let around = pools.filter(|p| p.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)));
-let disabled = around.min_by_key(|pool| !pool.value.deleting);
+        let around = pools.filter(|p| p.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)));
+        let disabled = around.min_by_key(|pool| !pool.value.deleting);
         let place = match disabled {
-            Some(pool) if pool.value.deleting => format!("in pool {}, which is being deleted", pool.key),
-Some(pool) => format!("in pool {}, which is disabled", pool.key),
+            Some(pool) if pool.value.deleting => {
+                format!("in pool {}, which is being deleted", pool.key)
+            }
+            Some(pool) => format!("in pool {}, which is disabled", pool.key),
             None if self.scope.is_lost => {
                 "in no pool; pools and blocks may have been lost: restore them before you restart \
                  any pod"

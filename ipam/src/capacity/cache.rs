@@ -78,7 +78,13 @@ impl RoomCache {
         for cidr in undecodable.filter_map(|cidr| BlockCidr::new(*cidr).ok()) {
             capacity.blocks.put_undecodable(cidr);
         }
-        Survey::new(capacity.with_config(config).accepting_limit_without_strict_affinity().with_take_over(takes_over), now)
+        Survey::new(
+            capacity
+                .with_config(config)
+                .accepting_limit_without_strict_affinity()
+                .with_take_over(takes_over),
+            now,
+        )
     }
 }
 

@@ -62,7 +62,8 @@ impl Capacity {
             snapshot: self.snapshot.clone(),
             blocks,
             reservations: self.reservations.clone(),
-            takes_over: self.takes_over, accepts_any_limit: self.accepts_any_limit,
+            takes_over: self.takes_over,
+            accepts_any_limit: self.accepts_any_limit,
             ..Self::new(rows, self.bad.clone())
         }
     }

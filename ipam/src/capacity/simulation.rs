@@ -72,6 +72,11 @@ impl Capacity {
         self.reserved().contains(ip)
     }
 
+    /// Returns whether reservations cover a whole range.
+    pub fn is_all_reserved(&self, net: IpNet) -> bool {
+        self.reserved().covers(net)
+    }
+
     /// Returns whether some request can get an address, now or after its cooldown, unless the IPAM
     /// configuration is in the way.
     // Public only for the other crates of this repository.

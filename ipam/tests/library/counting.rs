@@ -83,7 +83,7 @@ fn counts_addresses_that_became_free_before_the_second_attempt() {
     let request = want("a", 3).handle("h").max_per_handle(3);
     let mut call = pin!(lab.ipam.auto_assign(&request));
     go_until(&mut call, || lab.count("h") == Some(1));
-    block_on(
+    let _ = block_on(
         lab.client()
             .release_ips(&["10.0.0.0", "10.0.0.1"].map(|at| Release::anything(ip(at)))),
     )

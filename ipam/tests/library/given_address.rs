@@ -40,7 +40,7 @@ fn a_block_is_claimed_once_the_cooldown_of_its_addresses_is_over() {
     let lab = Lab::new(&["10.0.0.0/30@30"], &["a", "b"]);
     lab.config(|config| config.cooldown_seconds = 60);
     let used = lab.ips(&want("a", 1))[0];
-    block_on(lab.ipam.release_ips(&[Release::anything(used)])).expect("released");
+    let _ = block_on(lab.ipam.release_ips(&[Release::anything(used)])).expect("released");
     abandon(&lab);
     let owner = || lab.block(BLOCK).expect("a block").owner();
     let other = if used == ip("10.0.0.1") {

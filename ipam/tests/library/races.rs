@@ -406,7 +406,7 @@ fn claims_an_own_block_again_that_disappeared() {
     go_until(&mut call, || reads() > read);
     // The block was full. When it is listed, it is empty.
     let releases: Vec<Release> = ips.into_iter().map(Release::anything).collect();
-    block_on(lab.client().release_ips(&releases)).expect("released");
+    let _ = block_on(lab.client().release_ips(&releases)).expect("released");
     go_until(&mut call, || lists() > before);
     lab.store.take::<BlockKind>(&cidr("10.0.0.0/30"));
     let got = block_on(call).expect("no error").v4.expect("requested");

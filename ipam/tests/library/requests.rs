@@ -181,7 +181,7 @@ fn a_release_reads_each_node_once() {
             block_on(lab.ipam.release_by_handle(&HandleId::new("h"))).expect("released");
         } else {
             let releases: Vec<Release> = ips.into_iter().map(Release::anything).collect();
-            block_on(lab.ipam.release_ips(&releases)).expect("released");
+            let _ = block_on(lab.ipam.release_ips(&releases)).expect("released");
         }
         assert_eq!(lab.blocks(), []);
         assert_eq!(reads().unwrap_or_default() - before, 1);

@@ -136,7 +136,7 @@ fn reads_a_block_again_that_was_full() {
         go(&mut two, 1);
         let first = ips(block_on(one));
         // Another process releases an address before the second call proceeds.
-        block_on(
+        let _ = block_on(
             lab.client()
                 .release_ips(&[Release::anything(ip("10.0.0.0"))]),
         )

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipam::error::chain;
 use ipam::{BlockCidr, ErrorClass};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{CalicoNodes, Step, Target, restart_steps};
+use ipam_diagnosis::{Affected, Step, Target, steps_without_restart};
 use ipam_inspect::adoption::{Adopted, Case, Outcome, Report, Survey};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -190,6 +190,24 @@ pub(crate) struct AdoptionSummary {
     pub not_judged: Vec<String>,
 }
 
+/// Returns the steps for the refused addresses. This command reads too little to try a restart.
+fn steps_for(cases: &[Case]) -> Vec<Step> {
+    let mut steps = steps_without_restart(cases);
+    let users = BTreeSet::from_iter(
+        cases
+            .iter()
+            .flat_map(Case::to_restart)
+            .map(ToString::to_string),
+    );
+    if !users.is_empty() {
+        steps.push(Step::ask_doctor(format!(
+            "get the steps that give another address to {}",
+            Affected::of(users).phrase(5)
+        )));
+    }
+    steps
+}
+
 /// The rows of a plan or of an adoption.
 pub(super) struct Results {
     rows: Vec<AdoptionResult>,
@@ -207,7 +225,6 @@ impl Results {
 
     /// Returns what an adoption would do. Adoptable addresses get `status`.
     pub(super) fn of_plan(
-        calico: CalicoNodes<'_>,
         plan: &Survey,
         is_selected: impl Fn(&Case) -> bool,
         status: AdoptionStatus,
@@ -226,12 +243,12 @@ impl Results {
         Self {
             rows: cases.iter().map(row).collect(),
             blocks: blocks.into_iter().map(block).collect(),
-            steps: restart_steps(calico, &cases),
+            steps: steps_for(&cases),
             left_out: plan.left_out(&cases),
         }
     }
 
-    pub(super) fn of_report(calico: CalicoNodes<'_>, report: Report) -> Self {
+    pub(super) fn of_report(report: Report) -> Self {
         let mut blocks = Vec::new();
         for block in report.blocks {
             blocks.push(RestoredBlock {
@@ -249,7 +266,7 @@ impl Results {
         Self {
             rows: report.addresses.iter().map(AdoptionResult::of).collect(),
             blocks,
-            steps: restart_steps(calico, refused.map(|row| &row.case)),
+            steps: steps_for(&Vec::from_iter(refused.map(|row| row.case.clone()))),
             left_out: report.left_out,
         }
     }

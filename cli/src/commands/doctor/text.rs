@@ -67,7 +67,7 @@ fn label(all: &[Problem], index: usize) -> String {
         return "Note: ".into();
     }
     let numbered = all[..=index].iter().filter(|problem| problem.needs_person);
-    format!("{}. ", numbered.count())
+    format!("Problem {}: ", numbered.count())
 }
 
 fn area(line: &Line, screen: &Screen) -> String {
@@ -101,6 +101,9 @@ fn rest(all: &[Problem], shown: usize, room: usize, screen: &Screen) -> String {
         }
         named += &text;
     }
-    let hint = format!("Add -o wide for the steps of {}.", Problem::counted(all));
+    let hint = format!(
+        "Add -o wide for the rest: {}.",
+        Problem::counted(&all[shown..])
+    );
     format!("\n{named}{}", screen.fold(&hint, 0))
 }

@@ -84,12 +84,17 @@ fn steps(steps: &[Step], target: &Target, screen: &Screen) -> String {
     let mut out = String::new();
     for (number, Step { stage, .. }) in (1..).zip(steps) {
         let mark = format!("{number}. ");
-        out += &item(&mark, &stage.description, screen);
-        out += &commands(&stage.commands, target, mark.len() + 2, screen);
+        if stage.steps.is_empty() {
+            out += &item(&mark, &stage.description, screen);
+            out += &commands(&stage.commands, target, mark.len() + 3, screen);
+        } else {
+            out += &mark;
+            out += crate::steps::steps_text(&stage.steps, target, mark.len(), screen).trim_start();
+        }
         if !stage.way_back.is_empty() {
             out += &screen.fold("The way back, only in that case:", mark.len());
         }
-        out += &commands(&stage.way_back, target, mark.len() + 2, screen);
+        out += &commands(&stage.way_back, target, mark.len() + 3, screen);
     }
     out
 }

@@ -167,7 +167,9 @@ impl Explainer<'_> {
         out.why = format!("in use by {users}, although {}", out.why);
         let conflict = "the address is used without an allocation: whoever receives it will \
                         conflict with its user";
-        out.obstacles.push(conflict.into());
+        if out.is_assignable || out.verdict == Verdict::Cooling.kind() {
+            out.obstacles.push(conflict.into());
+        }
         if let Some(steps) = self.unallocated.get(&out.ip) {
             out.advise(steps.clone(), self.target);
         }

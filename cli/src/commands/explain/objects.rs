@@ -9,7 +9,7 @@ use ipam_accounting::explain::pod_line;
 use ipam_accounting::facts::{Lookup, NodeId, PodId};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::{Evidence as _, VerdictKind};
-use ipam_diagnosis::{Command, Fate, Target};
+use ipam_diagnosis::{Fate, Step, Target, changes};
 use ipam_inspect::empty_blocks::of_deleted_nodes;
 use ipam_inspect::release_rules::AnyLeakState;
 
@@ -218,9 +218,14 @@ fn empty_blocks_text(loaded: &Loaded, node: &str, named: &Target, screen: &Scree
     }
     if let count @ 1.. = blocks.releasable().count() {
         let are = quantity(count, "block is", "blocks are");
-        let command = Command::ipamctl("release --empty-blocks").line(named);
-        let remedy =
-            format!("{are} empty; unless an operator releases such blocks, run `{command}`");
+        let step = Step::run(
+            "unless an operator releases such blocks, run",
+            changes::release_empty_blocks(),
+        );
+        let remedy = format!(
+            "{are} empty; {}",
+            crate::known::lock(loaded).permitting(step).clause(named)
+        );
         out += &field(screen, "Remedy:", &remedy);
     }
     out

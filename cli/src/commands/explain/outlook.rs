@@ -43,7 +43,8 @@ impl<'a> Outlook<'a> {
             by_namespace,
             forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
                 .with_calico(&loaded.cache, loaded.dump.settings, now)
-                .with_invalid_config(loaded.has_invalid_config()),
+                .with_invalid_config(loaded.has_invalid_config())
+                .with_lock(crate::known::lock(loaded)),
             limits: operator.state().map_or(given, |state| state.grace),
         }
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::error::chain;
-use ipam::{BlockCidr, Ipam, MonotonicClock, Owner};
+use ipam::{BlockCidr, MonotonicClock, Owner};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::client::like_calico;
 use ipam_inspect::empty_blocks::{EmptyBlock, Kept, of_deleted_nodes};

@@ -8,7 +8,7 @@ use ipam::audit::{Finding, FindingKind, ObjectName};
 use ipam::error::chain;
 use ipam::model::{ClusterKind, HandleKind};
 use ipam::repair::Repaired;
-use ipam::{Clock as _, HandleId, Ipam, Row};
+use ipam::{Clock as _, HandleId, Row};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::client::like_calico;
 use ipam_objects::names::calico_uid;

@@ -12,8 +12,8 @@ use ipam::selector::Labels;
 use ipam::{Row, Time};
 use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
 use ipam_accounting::{Evidence as _, Inventory, judge};
-use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Shortfall};
-use ipam_diagnosis::{Facts, Need, OperatorPresence, PodNeeds};
+use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Shortfall, find_pool};
+use ipam_diagnosis::{Facts, Need, PodNeeds, stranded_machines};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::requests::{PodRequest, RequestAnnotations};
@@ -397,8 +397,7 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let mut loaded = load(args)?;
     let now = args.judging.now();
     loaded.cache.set_time(Some(now));
-    let operator = OperatorPresence::Unknown("it was not looked for".into());
-    let cluster = Known::of(&loaded, now, operator).with_requests(None)?;
+    let cluster = Known::of(&loaded, now).with_requests(None)?;
     let facts = cluster.facts();
     let before = loaded.capacity()?;
     let scope = loaded.scope();
@@ -413,6 +412,12 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let host_bits = smallest_block_bits(&changed.capacity);
     check_size(nodes, added, host_bits, &args.config(loaded.config())?)?;
 
+    for name in &args.disable_pool {
+        let (_, cidr) = find_pool(changed.capacity.pool_rows(), name)?;
+        if let Some(warning) = stranded_machines(&loaded.cache, cidr) {
+            note(format_args!("warning: {warning}"));
+        }
+    }
     let creation = Creation::of(&loaded, facts, &changed.added_pools(), &args.reserve);
     let target = args.assigner.pass_on(args.source.target());
     let allocations = changed.free(args, &loaded, now);

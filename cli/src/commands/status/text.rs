@@ -178,12 +178,7 @@ fn permit(counted: Counted, replica: &Replica, target: &Target, screen: &Screen)
     let values = proposed_values(due, SystemClock.now());
     let mut text = format!("{}  {values}\n", screen.fold(&question, 0));
     if let (Some(release), Some(namespace)) = (&replica.helm_release, replica.namespace()) {
-        let upgrade = Command::helm("upgrade")
-            .value(release)
-            .words("CHART -n")
-            .value(namespace)
-            .words("--reuse-values --set")
-            .value(values);
+        let upgrade = ipam_diagnosis::changes::permit(release, namespace, &values);
         let how = "If this Helm release is yours, run this with its version of the chart as CHART:";
         text += &format!("{}  {}\n", screen.fold(how, 0), upgrade.line(target));
     }

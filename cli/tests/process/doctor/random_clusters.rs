@@ -36,7 +36,7 @@ use self::rules::Moment;
 const SEEDS: u64 = Fault::PAIRS;
 
 /// The kinds of steps that the default seeds must lead to.
-const EXPECTED: [Kind; 14] = [
+const EXPECTED: [Kind; 16] = [
     Kind::Adopt,
     Kind::ReleaseLeaks,
     Kind::ReleaseEmptyBlocks,
@@ -44,7 +44,9 @@ const EXPECTED: [Kind; 14] = [
     Kind::Configure,
     Kind::Simulate,
     Kind::CreatePool,
-    Kind::CreateDisabledPool,
+    Kind::RestorePool,
+    Kind::RollOut,
+    Kind::Unlock,
     Kind::Reserve,
     Kind::EnablePool,
     Kind::DisablePool,
@@ -139,8 +141,15 @@ fn assert_variety(runs: &[Run]) {
     let claims: usize = runs.iter().map(|run| run.log.claims).sum();
     assert!(4 * claims > runs.len(), "only {claims} claims were read");
     // Advice that leaves everything to a person would break no rule. Only a pool with another
-    // block size must end in `drain`, which this person does not follow.
-    let needs_drain = |run: &Run| run.faults.iter().any(|hit| hit.0 == Fault::OtherBlockSize);
+    // block size, or a block over the nodes, must end in `drain`, which this person does not follow.
+    let needs_drain = |run: &Run| {
+        run.faults.iter().any(|hit| hit.0 == Fault::OtherBlockSize)
+            || run
+                .log
+                .lines
+                .iter()
+                .any(|line| line.contains("block-contains-nodes"))
+    };
     let runs = Vec::from_iter(runs.iter().filter(|run| !needs_drain(run)));
     let healthy = runs.iter().filter(|run| run.ending == Ending::Healthy);
     let healthy = healthy.count();

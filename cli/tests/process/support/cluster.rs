@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::Value;
 
-use crate::support::shell::{NOW, dump, name, run};
+use crate::support::shell::{NOW, assert_says, dump, name, run};
 
 /// Commands on the dump of a cluster.
 pub trait Examined {
@@ -76,4 +76,12 @@ pub fn items(cluster: &Cluster, command: &[&str]) -> Vec<Value> {
     let (json, notes, _) = run(&[command, &["-o", "json", "--from", name(&file)]].concat());
     let result: Value = serde_json::from_str(&json).unwrap_or_else(|_| panic!("{notes}"));
     result["items"].as_array().expect("a list").clone()
+}
+
+/// Runs a command on the complete dump of a cluster, and applies [`assert_says`] to all it prints.
+#[track_caller]
+pub fn says(cluster: &Cluster, command: &str, parts: &[&str]) {
+    let command = Vec::from_iter(command.split(' ').chain(["-o", "wide"]));
+    let (out, notes) = on_dump(&cluster.complete(), &command);
+    assert_says(&(out + &notes), parts);
 }

@@ -92,7 +92,8 @@ fn details(problem: &Problem, target: &Target) -> Markup {
 
 fn step(step: &Step, target: &Target) -> Markup {
     html! {
-        (sentence(&step.instruction()))
+        (sentence(&step.text))
+        @for remark in step.remarks() { br; (sentence(&remark)) }
         @if let Some(command) = &step.command {
             @if !command.placeholders.is_empty() {
                 " Replace " (command.placeholders.join(" and ")) "."

@@ -85,7 +85,12 @@ impl Document {
 pub(super) fn steps(steps: &[Step], target: &Target, indent: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for step in steps {
-        lines.push(format!("{indent}{}", step.instruction()));
+        lines.push(format!("{indent}{}", step.text));
+        lines.extend(
+            step.remarks()
+                .iter()
+                .map(|remark| format!("{indent}{remark}.")),
+        );
         if let Some(command) = &step.command {
             lines.push(format!("{indent}  {}", command.line(target)));
         }

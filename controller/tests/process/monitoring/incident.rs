@@ -185,6 +185,7 @@ async fn install() -> Installed {
     let cluster = Cluster::new("v3.32.1")
         .node("node-a")
         .pool("pods", "10.9.0.0/24")
+        .spec(json!({"blockSize": 26}))
         .pool("old", "10.8.0.0/20")
         .disabled();
     let dump = dumps::file(&json!({"items": cluster.0}).to_string());

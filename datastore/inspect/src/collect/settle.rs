@@ -12,7 +12,7 @@ use ipam::clock::SimClock;
 use ipam::mem::StoredKind;
 use ipam::model::{AffinityKind, BlockKind, HandleKind, PoolKind};
 use ipam::repair::Repaired;
-use ipam::{BlockCidr, Ipam, Row, StoreError};
+use ipam::{BlockCidr, Row, StoreError};
 use ipam_accounting::facts::{Lookup, OwnerClass};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::object::Name;

@@ -30,6 +30,8 @@ pub struct OperatorState {
     pub adopts: bool,
     /// Whether it works.
     pub health: Health,
+    /// Whether somebody has stopped it on purpose.
+    pub is_scaled_down: bool,
     /// Its conditions that are not normal.
     pub conditions: Vec<Condition>,
     /// Why its conditions could not be read. Its health then rests on its Lease and its pods.

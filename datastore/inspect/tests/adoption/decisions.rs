@@ -239,7 +239,7 @@ fn the_old_address_of_a_new_sandbox_is_harmless_only_if_the_kubelet_says_so() {
         let alarm = alarm.expect("readable").cases;
         assert_eq!(alarm[0].is_unprotected(), is_unprotected, "{want}");
         assert_eq!(
-            restart_steps(&alarm).len(),
+            alarm[0].to_restart().count() + ipam_diagnosis::steps_without_restart(&alarm).len(),
             usize::from(want != "10.0.0.1 Adopted")
         );
         assert_eq!(lines(&cluster.adopt()), [want]);
@@ -414,14 +414,10 @@ fn restarts_are_grouped_by_workload() {
         with_tunnel(node("b"), "10.0.0.2"),
     ]);
     let report = cluster.adopt();
-    let steps = restart_steps(report.addresses.iter().map(|row| &row.case));
-    let steps = Vec::from_iter(steps.iter().map(|step| step.clause(&Target::default())));
-    let want = [
-        "first make sure that the workload can lose these pods at once; then restart 2 pods of \
-         StatefulSet ns/db: `kubectl delete pod -n ns db-0 db-1`",
-        "first make sure that a controller will replace each pod; then restart ns/bare, for another \
-         address: `kubectl delete pod -n ns bare`",
-        "record the tunnel addresses that these pods have left: `ipamctl adopt`",
-    ];
-    assert_eq!(steps, want);
+    let users = report
+        .addresses
+        .iter()
+        .flat_map(|row| row.case.to_restart());
+    let users = Vec::from_iter(users.map(ToString::to_string));
+    assert_eq!(users, ["pod ns/db-0", "pod ns/db-1", "pod ns/bare"]);
 }

@@ -15,7 +15,7 @@ use ipam::model::{AffinityKind, BlockKind, PoolKind};
 use ipam::{AssignIp, Attrs, Inventory, RowEvent, StoreError};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::{Completeness, Trust};
-use ipam_diagnosis::{CalicoNodes, Step};
+use ipam_diagnosis::Step;
 use ipam_inspect::adoption::*;
 use ipam_lab::{Lab, ip};
 use ipam_objects::Update;
@@ -23,12 +23,6 @@ use ipam_objects::facts::CoreObject;
 use serde_json::{Value, json};
 
 const BLOCK: &str = "10.0.0.0/29";
-
-/// Returns the advice for cases in a cluster with the usual Calico.
-fn restart_steps<'a>(cases: impl IntoIterator<Item = &'a Case>) -> Vec<Step> {
-    let cache = Inventory::new();
-    ipam_diagnosis::restart_steps(CalicoNodes::new(&cache, &Default::default()), cases)
-}
 
 /// Returns a container id.
 fn container(digit: char) -> String {

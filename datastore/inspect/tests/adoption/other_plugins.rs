@@ -42,13 +42,13 @@ fn a_pod_on_a_node_without_calico_is_refused_until_its_address_is_reserved() {
     );
     assert_eq!(unprotected(&report), ["10.0.0.1"]);
     assert_eq!(cluster.held(), ["10.0.0.1 adopted.uid-web", OWN]);
-    let steps = restart_steps(report.addresses.iter().map(|row| &row.case));
+    let cases = Vec::from_iter(report.addresses.iter().map(|row| row.case.clone()));
+    let steps = ipam_diagnosis::steps_without_restart(&cases);
     assert_eq!(
         Vec::from_iter(steps.iter().map(|step| step.clause(&Target::default()))),
         [
-            "check that the pools keep room without 10.0.0.17, and run what this \
-             prints to create an IPReservation; it is needed for as long as the other plugin \
-             serves pods: `ipamctl simulate --reserve 10.0.0.17/32`"
+            "reserve 10.0.0.17, with the command that this prints. This protects pods that bypass \
+             IPAM, which a restart does not: `ipamctl simulate --reserve 10.0.0.17/32`"
         ]
     );
     cluster.lab.reserve("r", &["10.0.0.17"]);

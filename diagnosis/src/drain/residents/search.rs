@@ -148,6 +148,13 @@ impl<'a> Search<'a> {
             members: BTreeSet::new(),
             workload: workload.cloned(),
             edits: Edits::new(),
+            names_pool: matches!(
+                remedy,
+                Remedy::CniConfiguration
+                    | Remedy::PodAnnotation
+                    | Remedy::NamespaceAnnotation
+                    | Remedy::TemplateAnnotation
+            ),
         })
     }
 
@@ -290,7 +297,8 @@ impl<'a> Search<'a> {
                 self.entry(
                     Remedy::ServiceAnnotation,
                     Object::namespaced("Service", namespace, name),
-                );
+                )
+                .names_pool = names_pool;
             }
         }
     }
@@ -448,6 +456,10 @@ impl<'a> Search<'a> {
             };
             entry.addresses.extend(addresses);
             entry.members.insert(name.into());
+            entry.names_pool |= matches!(
+                requested,
+                Some(Remedy::PodAnnotation | Remedy::TemplateAnnotation)
+            );
         }
     }
 }

@@ -6,33 +6,35 @@ use ipam_objects::networks::{CONFIG_MAP, PODS_BY_NAME};
 use ipam_objects::requests::POOLS;
 
 use super::{Plan, Stage, step};
-use crate::Command;
+use crate::machines::stranded_machines;
 use crate::trial::{Change, Refusal};
-
-/// Name of the pod that shows whether new pods start.
-const PROBE: &str = "ipamctl-probe";
-/// Its image, which does nothing.
-const PROBE_IMAGE: &str = "registry.k8s.io/pause:3.10";
+use crate::{Command, Step, changes};
 
 fn no_way_back(refusal: &Refusal) -> String {
     format!("There is no way back: {refusal}.")
 }
 
 impl Plan<'_> {
-    /// Returns the commands that undo [`Self::disable`], or why they would do harm.
-    fn reopen(&self) -> Result<Vec<Command>, Refusal> {
+    /// Returns the steps that undo [`Self::disable`], or why they would do harm.
+    fn reopen(&self) -> Result<Vec<Step>, Refusal> {
         if self.pool.state == PoolState::Deleting {
             return Ok(Vec::new());
         }
         let reopen = Change::Reopen(self.pool.name.clone());
-        let steps = self.closed.clone().take(reopen)?.into_iter();
-        Ok(steps.filter_map(|step| step.command).collect())
+        self.closed.clone().take(reopen)
     }
 
     /// Adds the way back to a step, or says that there is none.
     pub(super) fn with_way_back(&self, mut stage: Stage) -> Stage {
         match self.reopen() {
-            Ok(commands) => stage.way_back = [commands, stage.way_back].concat(),
+            Ok(steps) => {
+                if let Some(edit) = steps.first().filter(|_| self.pool.is_managed) {
+                    stage.description += &format!(" On the way back, {}.", edit.text);
+                }
+                stage
+                    .way_back
+                    .splice(..0, steps.into_iter().filter_map(|step| step.command));
+            }
             Err(refusal) => stage.description += &format!(" {}", no_way_back(&refusal)),
         }
         stage
@@ -104,18 +106,7 @@ impl Plan<'_> {
         if !self.pool.allows(Use::Workload) {
             return None;
         }
-        let kubectl = |verb| {
-            Command::kubectl("-n")
-                .value(self.probe_namespace())
-                .words(verb)
-        };
-        let pod = format!("pod/{PROBE}");
-        let run = kubectl("run").value(PROBE).words("--restart Never --image");
-        let run = run.value(PROBE_IMAGE);
-        let wait = kubectl("wait").value(&pod);
-        let wait = wait.words("--for condition=Ready --timeout 2m");
-        let delete = kubectl("delete").value(&pod);
-        let delete = delete.words("--now --ignore-not-found");
+        let [run, wait, delete] = changes::probe(self.probe_namespace());
         let description = "Prove that a new pod starts; any image and settings that your cluster \
              accepts will do. If it gets no address, restart nothing and take the way back.";
         Some(self.with_way_back(Stage {
@@ -141,6 +132,9 @@ impl Plan<'_> {
         }
         description += " If their events name the pool, a CNI configuration still does: correct \
              it, or take the way back.";
+        if stranded_machines(self.input.facts.cache, self.pool.cidr).is_some() {
+            description += " Take it also for a virtual machine whose address is in the pool.";
+        }
         Some(self.with_way_back(step(description, commands)))
     }
 }

@@ -3,12 +3,12 @@
 use ipam::pools::{Enabled, PoolState, Use, enabled};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::CalicoRelease;
 use ipnet::IpNet;
 
 use super::unready::REPAIR;
 use super::{Plan, Stage, step};
+use crate::changes;
 use crate::trial::{Change, POOL_LIST, edit_installation};
 
 /// What has to wait while pods hang.
@@ -157,14 +157,10 @@ impl Plan<'_> {
             "{DEFAULT_POOL} Either leave it disabled, or set NO_DEFAULT_POOLS and remove the CIDRs \
              of the default pools, also where the manifest is maintained. This restarts calico-node."
         );
-        let set = self
-            .for_calico_node("set env")
-            .words("NO_DEFAULT_POOLS=true");
-        let set = set.words("CALICO_IPV4POOL_CIDR- CALICO_IPV6POOL_CIDR-");
-        Preparation::Possible(step(
-            description,
-            [set, self.for_calico_node("rollout status")],
-        ))
+        let calico = self.calico_node();
+        let set = changes::switch_off_default_pools(calico.namespace, calico.object);
+        let [_, wait] = calico.roll_out();
+        Preparation::Possible(step(description, [set, wait]))
     }
 
     /// Returns a sentence about the blocks that outlast a disabled pool.
@@ -176,14 +172,9 @@ impl Plan<'_> {
         if count == 0 {
             return String::new();
         }
-        let alternative = if self.input.dump.group == Some(ApiGroup::V3) {
-            ""
-        } else {
-            "; `calicoctl delete ippool` leaves none"
-        };
         format!(
             "This leaves {} for the operator to release, and until then Calico refuses another \
-             block size for the range{alternative}.",
+             block size for the range.",
             quantity(count, "empty block", "empty blocks")
         )
     }

@@ -3,13 +3,21 @@
 use std::collections::BTreeMap;
 
 use ipam::audit::AnyFinding;
-use ipam::pools::{Family, Use, enabled};
+use ipam::pools::enabled;
 use ipam_accounting::plural::quantity;
 
-use super::super::room::Elsewhere;
+use super::super::pool::Destination;
+use super::super::room::{Elsewhere, elsewhere};
 use super::{Plan, Stage, step};
-use crate::trial::{Change, NewPool, serves_only_by_name};
-use crate::{Affected, Command, Remedies};
+use crate::need::Need;
+use crate::placement::Host;
+use crate::room::{Growth, Key, Lack};
+use crate::trial::{NewPool, Trial, model_of, serves_only_by_name};
+use crate::{Affected, Command, Remedies, Step, changes, runbooks};
+
+fn go_on_with(pool: &str) -> String {
+    format!("Go on with --to {pool}, so that the annotations name that pool.")
+}
 
 impl Plan<'_> {
     /// Returns the steps that must precede all others, if pods would get no address or a wrong one.
@@ -30,7 +38,7 @@ impl Plan<'_> {
                  Protect such addresses first.",
                 Affected::of(&room.unprotected).phrase(3)
             );
-            steps.push(step(description, [Command::ipamctl("adopt")]));
+            steps.push(step(description, [changes::adopt()]));
         }
         if room.shortfalls.is_empty() {
             steps.extend(self.redirect_to_target(room));
@@ -40,71 +48,130 @@ impl Plan<'_> {
         steps
     }
 
-    /// Returns the step that adds a pool like the drained one, for all that has to move.
+    /// Returns the first steps after which all that has to move has room, or else those that help most.
     fn make_room(&self, room: &Elsewhere) -> Stage {
         let family = self.pool.family();
-        let name = if family == Family::V4 { "IPv4" } else { "IPv6" };
-        let mut missing = BTreeMap::<&str, usize>::new();
-        for shortfall in room.shortfalls.iter().filter(|s| s.family == name) {
-            *missing.entry(&shortfall.node).or_default() += shortfall.missing;
-        }
+        let version = family.number();
+        let missing = room.missing(family);
         if missing.is_empty() {
             let description =
                 "Make room first: a new pod would get no address of the other family.";
             return step(description, [Command::ipamctl("doctor")]);
         }
-        let lacks = |purpose: &Use| {
-            let mut shortfalls = room.shortfalls.iter();
-            shortfalls.any(|s| s.family == name && s.purpose == purpose.as_str())
-        };
-        let mut lacking = [Use::Workload, Use::Tunnel, Use::LoadBalancer]
-            .into_iter()
-            .filter(lacks);
-        if let Some(purpose) = lacking.find(|purpose| !self.pool.allows(*purpose)) {
-            return self.make_room_for(purpose, missing.into_values());
+        let mut others = enabled(self.input.facts.pools, family);
+        others.retain(|other| other.name != self.pool.name);
+        for other in others
+            .iter()
+            .filter(|other| self.pool.target.is_none() && serves_only_by_name(&other.pool))
+        {
+            let name = &other.name;
+            let is_copy = model_of(self.input.facts.pools, name, family)
+                .is_some_and(|model| model.key == self.pool.name);
+            let target = Destination {
+                name: name.clone(),
+                cidr: other.cidr,
+            };
+            if is_copy && self.missing_after(self.trial, Some(target)) == 0 {
+                return step(go_on_with(name), []);
+            }
         }
-        let mut pools = enabled(self.input.facts.pools, family).into_iter();
-        let why = if pools.any(|other| other.name != self.pool.name) {
-            "Make room first.".into()
-        } else {
-            format!("Make room first: there is no other enabled {name} pool.")
-        };
-        let mut trial = self.closed.clone();
-        let pool = NewPool::like(&trial, family, std::slice::from_ref(&self.pool.name));
-        let pool = pool.for_nodes(missing.into_values(), 0);
-        let mut naming = String::new();
-        if serves_only_by_name(&pool.pool) {
-            let new = &pool.name;
-            naming = format!(
-                "Like the drained pool, it serves only pods that name it, so go on with --to {new}. \
-                 If other pods are to use it, give it another name than {new}."
-            );
+        let mut why = "Make room first.".to_owned();
+        let mut model = &self.pool.name;
+        let mut purposes = room.shortfalls.iter().map(|shortfall| shortfall.purpose);
+        if let Some(purpose) = purposes.find(|purpose| !self.pool.row.value.allows(purpose)) {
+            why = format!("Make room for the use {purpose} first.");
+            let fitting = others
+                .iter()
+                .find(|other| other.pool.allows(purpose) && !serves_only_by_name(&other.pool));
+            model = fitting.map_or(model, |other| &other.name);
+        } else if others.is_empty() {
+            why = format!("Make room first: there is no other enabled IPv{version} pool.");
         }
-        let steps = trial.advise(Change::AddPool(pool), "the move needs");
-        Stage::of(&why, &steps, &naming)
+        let unknown = Step::see(
+            "find other settings for a further pool, because a copy would not help",
+            runbooks::ADD_POOL,
+        );
+        let mut best = Stage::of(&why, &[unknown], "");
+        let mut to_beat = missing.values().sum();
+        for (steps, trial) in self.growth(model, &missing).attempts(self.trial) {
+            let new = trial.new_pools().map(|pool| {
+                Some(Destination {
+                    name: pool.name.clone(),
+                    cidr: pool.cidr,
+                })
+            });
+            for target in std::iter::once(None).chain(new) {
+                let next = target
+                    .as_ref()
+                    .map(|to| go_on_with(&to.name))
+                    .unwrap_or_default();
+                let left = self.missing_after(&trial, target);
+                if left < to_beat {
+                    let achieves = if left == 0 {
+                        "gives the move room"
+                    } else {
+                        "is not enough by itself"
+                    };
+                    best = Stage::of(&why, &Step::achieving(steps.clone(), achieves), &next);
+                    to_beat = left;
+                }
+                if left == 0 {
+                    return best;
+                }
+            }
+        }
+        best
     }
 
-    /// Returns the step that makes room for a use which a pool like the drained one would not allow.
-    /// `missing` has the numbers of addresses by node.
-    fn make_room_for(&self, purpose: Use, missing: impl Iterator<Item = usize>) -> Stage {
+    /// Returns what may give these nodes their `missing` addresses, with a pool like `model`.
+    fn growth(&self, model: &str, missing: &BTreeMap<&str, usize>) -> Growth {
+        let facts = &self.input.facts;
         let family = self.pool.family();
-        let name = purpose.as_str();
-        let mut pools = enabled(self.input.facts.pools, family).into_iter();
-        let model =
-            pools.find(|other| other.pool.allows(purpose) && !serves_only_by_name(&other.pool));
-        let Some(model) = model else {
-            let description = format!(
-                "Make room first: no pool assigns addresses for the use {name}, not even the \
-                 drained one. Add {name} to the allowedUses of another IPv{} pool, or create such \
-                 a pool.",
-                family.number()
-            );
-            return step(description, []);
+        let need = Need::new(facts.pools, family, Default::default(), &[]);
+        let mut survey = self.trial.after(self.pool.disabling()).survey();
+        let pools = enabled(facts.pools, family);
+        let bits = pools
+            .iter()
+            .map(|p| family.bits().saturating_sub(p.pool.block_size))
+            .min();
+        let limit = self.trial.config().block_limit();
+        let mut growth = Growth {
+            lack: Lack::Full,
+            pool: NewPool::like(self.trial, family, &[model.to_owned()])
+                .for_nodes(missing.values().copied(), 0),
+            limit: limit.saturating_mul(2),
         };
-        let mut trial = self.closed.clone();
-        let pool = NewPool::like(&trial, family, &[model.name]).for_nodes(missing, 0);
-        let steps = trial.advise(Change::AddPool(pool), "the move needs");
-        Stage::of(&format!("Make room for the use {name} first."), &steps, "")
+        for (name, count) in missing {
+            let Some(node) = facts.cache.node_id(name) else {
+                continue;
+            };
+            let room = need.room(&mut survey, &Host::of(facts.cache, node));
+            if let lack @ (Lack::BlockLimit | Lack::NoNewBlocks) =
+                Key::of(facts, node, &need, &room).lack
+            {
+                growth.lack = lack;
+            }
+            let blocks = count.div_ceil(1 << bits.unwrap_or_default().min(16));
+            growth.limit = growth
+                .limit
+                .max(limit.max(room.blocks as u32).saturating_add(blocks as u32));
+        }
+        growth
+    }
+
+    /// Returns how many addresses the move lacks after a trial, perhaps with another target.
+    fn missing_after(&self, trial: &Trial<'_>, target: Option<Destination>) -> usize {
+        let other = target.map(|target| self.pool.towards(target, trial.copy().pool_rows()));
+        let pool = other.as_ref().unwrap_or(self.pool);
+        let refusal = trial.clone().take(pool.disabling()).err();
+        let room = elsewhere(
+            self.input,
+            pool,
+            &self.residents.moves,
+            trial,
+            refusal.as_ref(),
+        );
+        room.map_or(0, |room| room.missing(pool.family()).values().sum())
     }
 
     /// Returns a step if pods would move to another pool than the one that the user has named.

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::text::escape_json;
-use ipam_objects::workloads::Workload;
 use serde_json::{Value, json};
 
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
-use crate::Command;
+use crate::{Command, Step, changes};
 
 /// Maximum number of addresses in one command.
 const ADDRESSES_PER_COMMAND: usize = 500;
@@ -31,18 +30,11 @@ impl Resident {
     }
 }
 
-impl<'a> Plan<'a> {
-    fn for_workload(&self, verb: &'static str, name: WorkloadName<'_>) -> Command {
-        let Workload { kind, group, .. } = name.workload;
-        let kind = kind.to_lowercase();
-        let object = match group.as_str() {
-            "" | "apps" | "batch" => format!("{kind}/{}", name.workload.name),
-            group => format!("{kind}.{group}/{}", name.workload.name),
-        };
-        let command = Command::kubectl("-n").value(name.namespace);
-        command.words(verb).value(object)
-    }
+fn roll_out(name: WorkloadName<'_>) -> [Command; 2] {
+    changes::roll_out(name.namespace, &changes::object_of(name.workload))
+}
 
+impl<'a> Plan<'a> {
     /// Returns the workloads whose pods must not be replaced.
     pub(super) fn held_workloads(&self) -> BTreeSet<WorkloadName<'a>> {
         let residents = self.residents.all.iter();
@@ -66,24 +58,20 @@ impl<'a> Plan<'a> {
     fn edit_configurations(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         for config in self.residents_with(Remedy::CniConfiguration) {
-            let edit = Command::kubectl("-n")
-                .value(&config.namespace)
-                .words("edit");
+            let edit = changes::edit().words("-n").value(&config.namespace);
             if !config.is_calico_config() {
                 let kind = "network-attachment-definitions.k8s.cni.cncf.io";
                 commands.push(edit.value(format!("{kind}/{}", config.name)));
             } else if self.nodes_that_stall_calico().is_none() {
                 commands.push(edit.value(format!("configmap/{}", config.name)));
-                commands.push(self.for_calico_node("rollout restart"));
-                commands.push(self.for_calico_node("rollout status"));
+                commands.extend(self.calico_node().roll_out());
             }
         }
         commands
     }
 
     fn annotate_namespace(&self, namespace: &Resident) -> Command {
-        let command = Command::kubectl("annotate --overwrite");
-        let command = command.value(format!("namespace/{}", namespace.name));
+        let command = changes::name_pools().value(format!("namespace/{}", namespace.name));
         (namespace.edits.iter()).fold(command, |command, (key, value)| match value {
             Some(value) => command.value(format!("{key}={}", escape_json(value))),
             None => command.value(format!("{key}-")),
@@ -95,13 +83,14 @@ impl<'a> Plan<'a> {
         for (resident, name) in self.replaceable(Remedy::TemplateAnnotation) {
             let edits = resident.edits.iter();
             let edits = Value::from_iter(edits.map(|(key, value)| (*key, json!(value))));
-            let template = json!({"metadata": {"annotations": edits}});
-            let path = name.workload.template_path().iter().rev();
-            let patch = path.fold(template, |inner, key| json!({ *key: inner }));
-            let command = self.for_workload("patch", name).words("--type merge -p");
-            commands.push(command.value(escape_json(&patch.to_string())));
+            commands.push(changes::name_pools_in_template(
+                name.namespace,
+                name.workload,
+                edits,
+            ));
             if self.can_roll_out(name) {
-                commands.push(self.for_workload("rollout status", name));
+                let [_, wait] = roll_out(name);
+                commands.push(wait);
             }
         }
         commands
@@ -118,8 +107,7 @@ impl<'a> Plan<'a> {
         let names = BTreeSet::from_iter(all.into_iter().map(|(_, name)| name));
         let mut commands = Vec::new();
         for name in names.into_iter().filter(|name| self.can_roll_out(*name)) {
-            commands.push(self.for_workload("rollout restart", name));
-            commands.push(self.for_workload("rollout status", name));
+            commands.extend(roll_out(name));
         }
         commands
     }
@@ -144,7 +132,7 @@ impl<'a> Plan<'a> {
                     && addresses().next().is_some()
                     && self.nodes_that_stall_calico().is_none() =>
             {
-                vec![self.for_calico_node("rollout restart")]
+                Vec::from_iter(self.calico_node().restart().command)
             }
             Remedy::Kept | Remedy::Unknown => Vec::from_iter(
                 addresses()
@@ -165,13 +153,13 @@ impl<'a> Plan<'a> {
         let allocations = ips.iter().flat_map(|ip| cache.allocations_at(**ip));
         let leaks = Vec::from_iter(allocations.filter_map(|(at, ..)| self.forecast.leak(at)));
         let chunks = ips.chunks(ADDRESSES_PER_COMMAND);
-        let mut commands = chunks.map(|ips| Command::ipamctl("release").values(ips));
+        let mut commands = chunks.map(|ips| changes::release().values(ips));
         let text = Remedy::Leaked.text();
         let text = format!("{} ({})", text.instruction, text.name);
         let first = self.forecast.release_of(text, &leaks, commands.next()?);
-        let mut stage = Stage::of("", &[first], "");
-        stage.commands.extend(commands);
-        Some(stage)
+        let mut steps = vec![first];
+        steps.extend(commands.map(|command| Step::run("release the next ones", command)));
+        Some(Stage::of("", &steps, ""))
     }
 
     /// Returns the step for a remedy, if anything needs it.
@@ -199,6 +187,9 @@ impl<'a> Plan<'a> {
         {
             description +=
                 " Without the annotation, pods get an address of any pool; --to names one instead.";
+        }
+        if matches!(remedy, Remedy::Restart | Remedy::TemplateAnnotation) {
+            description += &format!(" Check first that {}.", crate::rollout::STRATEGY);
         }
         if remedy == Remedy::Tunnel
             && let Some(nodes) = self.nodes_that_stall_calico()

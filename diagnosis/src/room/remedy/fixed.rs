@@ -9,11 +9,10 @@ use super::measure::Draft;
 use crate::naming::Unusable;
 use crate::need::Need;
 use crate::placement::Host;
-use crate::restarts::CalicoNodes;
 use crate::room::Lack;
 use crate::room::outcome::has_room;
-use crate::trial::{Change, Setting, Trial, edit_pool};
-use crate::{Affected, Command, Facts, Step};
+use crate::trial::{Change, Setting, Trial, edit_pool, serves_only_by_name};
+use crate::{Affected, Command, Facts, Step, runbooks};
 
 /// Similarity, from 0 to 1, from which a name counts as a misspelling of another.
 const SIMILAR: f64 = 0.7;
@@ -28,7 +27,9 @@ pub(super) fn for_refusal(
 ) -> Option<Vec<Step>> {
     Some(match &side.key.lack {
         Lack::Unusable(unusable) => name_another_pool(facts, draft, side, unusable),
-        Lack::Unselected => vec![compare_labels(facts, side)],
+        Lack::Unselected if side.blocks_of_closed_pools(facts).is_empty() => {
+            vec![compare_labels(facts, side)]
+        }
         Lack::NeedsStrictAffinity => require_strict_affinity(draft.trial.clone()),
         Lack::Refused(_) => vec![for_error(facts, side.shortage.room.refusal.as_ref())],
         _ => return None,
@@ -38,16 +39,19 @@ pub(super) fn for_refusal(
 /// Returns the steps for Windows nodes in a cluster without strict affinity.
 pub(crate) fn require_strict_affinity(mut trial: Trial<'_>) -> Vec<Step> {
     let change = Change::Configure(Setting::StrictAffinity(true));
-    trial.advise(change, "Windows requires")
+    trial.advise(change, "lets Windows nodes get addresses")
 }
 
 /// Returns the step for a shortage for which no tried remedy is enough.
-pub(super) fn last_resort(facts: &Facts<'_>, Side { key, shortage }: Side<'_>) -> Step {
+pub(super) fn last_resort(facts: &Facts<'_>, side: Side<'_>) -> Step {
+    let Side { key, shortage } = side;
+    if key.lack == Lack::Unselected {
+        return compare_labels(facts, side);
+    }
     if key.lack == Lack::SingleBlock {
-        return Step::say(
-            "a Windows node gets only one block, so run fewer pods on it, or give it a larger \
-             block: drain the node, add a pool with larger blocks, and exclude the node from its \
-             present pools with their nodeSelector",
+        return Step::see(
+            "run fewer pods on the Windows node, which gets only one block",
+            runbooks::LOW_ROOM,
         );
     }
     let node = shortage.needs.keys().next();
@@ -84,7 +88,7 @@ fn name_another_pool(
             (first.clone(), that)
         }
         (None, None) => {
-            let pool = draft.new_pool(side);
+            let pool = draft.new_pool(facts, side);
             let name = pool.name.clone();
             let purpose = "is needed because no other one has room";
             steps = draft.trial.clone().advise(Change::AddPool(pool), purpose);
@@ -96,9 +100,9 @@ fn name_another_pool(
         entries.cloned().collect()
     };
     let namings = &side.shortage.namings;
-    let mut naming = namings.steps(CalicoNodes::of(facts), side.key.family, replace);
+    let mut naming = namings.steps(facts, side.key.family, replace);
     if let Some(step) = naming.first_mut() {
-        step.first = Some(first);
+        *step = step.clone().after_checking(first);
     }
     [steps, naming].concat()
 }
@@ -145,7 +149,7 @@ fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
             let Ok(of_nodes) = &other.node_selector else {
                 continue;
             };
-            let comparison = if other.pool.manual {
+            let comparison = if serves_only_by_name(&other.pool) {
                 "serves only pods that name it".into()
             } else if of_nodes.matches(&host.labels) {
                 mismatch(
@@ -165,7 +169,7 @@ fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
         comparisons.push(format!("{more} more do not select it either"));
     }
     Step::say(format!(
-        "give the node or the namespace the label that its pool selects: {}",
+        "find out which pool is meant for the pod, and which label is missing: {}",
         comparisons.join("; ")
     ))
 }

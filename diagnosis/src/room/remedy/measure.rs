@@ -7,12 +7,11 @@ use ipam::pools::{Family, PoolState};
 use ipam_accounting::plural::quantity;
 use ipnet::IpNet;
 
-use super::Side;
-use crate::restarts::CalicoNodes;
+use super::{Growth, Side};
 use crate::room::Lack;
 use crate::room::outcome::Outcome;
 use crate::trial::{Change, NewPool, Refusal, Setting, Trial};
-use crate::{Command, Facts, Step};
+use crate::{Facts, Step, changes};
 
 /// Maximum number of disabled pools that are tried.
 const MOST_DISABLED: usize = 8;
@@ -26,6 +25,18 @@ pub(super) enum Measure {
     Enable(String),
     /// The pool is also added to each list of named pools.
     AddPool(NewPool),
+}
+
+impl Measure {
+    pub(super) fn change(&self) -> Change {
+        match self.clone() {
+            Self::Release(ips) => Change::Release(ips),
+            Self::FreeBlocks(blocks) => Change::FreeBlocks(blocks),
+            Self::Configure(setting) => Change::Configure(setting),
+            Self::Enable(pool) => Change::Enable(pool),
+            Self::AddPool(pool) => Change::AddPool(pool),
+        }
+    }
 }
 
 /// The cluster after some measures.
@@ -64,18 +75,20 @@ impl Stage<'_> {
         [self.steps.clone(), vec![release]].concat()
     }
 
-    /// Returns its steps. `achieves` is a clause that follows "which".
+    /// Returns its steps. `achieves` is a clause that follows "this".
     pub(super) fn steps(&self, achieves: &str) -> Vec<Step> {
         if let Measure::FreeBlocks(blocks) = &self.measure {
             let blocks = quantity(blocks.len(), "empty block", "empty blocks");
-            let text = format!("release the {blocks} of deleted nodes, which {achieves}");
-            return self.ending_with(Step::run(text, Command::ipamctl("release --empty-blocks")));
+            let text = format!("release the {blocks} of deleted nodes");
+            return self.ending_with(
+                Step::run(text, changes::release_empty_blocks()).with_effect(achieves),
+            );
         }
         let mut naming = self.naming.clone();
         let Some(last) = naming.last_mut() else {
             return Step::achieving(self.steps.clone(), achieves);
         };
-        last.text += &format!("; that {achieves}");
+        last.effect = Some(achieves.into());
         let added = Step::achieving(self.steps.clone(), "has no effect until it is named");
         [added, naming].concat()
     }
@@ -126,31 +139,20 @@ impl<'a> Draft<'a> {
         let family = side.key.family;
         for measure in measures {
             let mut naming = Vec::new();
-            let change = match measure.clone() {
-                Measure::Release(ips) => {
-                    draft.has_released = true;
-                    Change::Release(ips)
-                }
-                Measure::FreeBlocks(blocks) => Change::FreeBlocks(blocks),
-                Measure::Configure(setting) => Change::Configure(setting),
-                Measure::Enable(pool) => {
-                    draft.with_further_pool.insert(family);
-                    Change::Enable(pool)
-                }
+            match &measure {
+                Measure::Release(_) => draft.has_released = true,
+                Measure::FreeBlocks(_) | Measure::Configure(_) => {}
+                Measure::Enable(_) => draft.with_further_pool.extend([family]),
                 Measure::AddPool(pool) => {
                     draft.with_further_pool.insert(family);
                     draft.also_named.push(pool.cidr);
                     let with_pool =
                         |old: &[String]| [old, std::slice::from_ref(&pool.name)].concat();
-                    naming = side
-                        .shortage
-                        .namings
-                        .steps(CalicoNodes::of(facts), family, with_pool);
-                    Change::AddPool(pool)
+                    naming = side.shortage.namings.steps(facts, family, with_pool);
                 }
-            };
+            }
             stages.push(Stage {
-                steps: draft.trial.take_with_room(change)?,
+                steps: draft.trial.take_with_room(measure.change())?,
                 draft: draft.clone(),
                 measure,
                 naming,
@@ -161,30 +163,29 @@ impl<'a> Draft<'a> {
 
     /// Returns the changes of pools and settings that may help a side, the least intrusive first.
     pub(super) fn candidates(&self, facts: &Facts<'_>, side: Side<'_>) -> Vec<Vec<Measure>> {
-        let new_pool = self.new_pool(side);
-        let raise = Measure::Configure(Setting::BlockLimit(higher_limit(side, &new_pool)));
-        let add = Measure::AddPool(new_pool);
-        let permit = Measure::Configure(Setting::PermitNewBlocks);
+        let pool = self.new_pool(facts, side);
+        let mut all = Vec::new();
         match side.key.lack {
-            Lack::BlockLimit => vec![vec![raise.clone()], vec![add, raise]],
-            Lack::NoNewBlocks => vec![vec![permit.clone()], vec![add, permit]],
-            Lack::Full | Lack::StrictAffinity if !self.trial.config().auto_allocate_blocks => {
-                vec![vec![add, permit]]
-            }
-            Lack::NoPool => {
+            Lack::SingleBlock => return all,
+            Lack::NoPool | Lack::Unselected => {
                 let disabled = disabled_pools(facts, side.key.family).into_iter();
-                let enable = disabled.map(|name| vec![Measure::Enable(name)]);
-                enable.chain([vec![add]]).collect()
+                all.extend(disabled.map(|name| vec![Measure::Enable(name)]));
             }
-            // A node that has used up its pools may be at its limit of blocks as well.
-            Lack::Full | Lack::StrictAffinity => vec![vec![add.clone()], vec![add, raise]],
-            _ => Vec::new(),
+            _ => {}
         }
+        let growth = Growth {
+            lack: side.key.lack.clone(),
+            limit: higher_limit(side, &pool),
+            pool,
+        };
+        all.extend(growth.candidates(&self.trial));
+        all
     }
 
     /// Returns a pool with room for the waiting pods, a block for each node, and a quarter more
     /// addresses if the present ones are nearly used up.
-    pub(super) fn new_pool(&self, Side { key, shortage }: Side<'_>) -> NewPool {
+    pub(super) fn new_pool(&self, facts: &Facts<'_>, side: Side<'_>) -> NewPool {
+        let Side { key, shortage } = side;
         let mut by_node = BTreeMap::<_, usize>::new();
         for (pods, count) in &shortage.needs {
             *by_node.entry(pods.node).or_default() += count;
@@ -194,8 +195,17 @@ impl<'a> Draft<'a> {
         } else {
             0
         };
-        NewPool::like(&self.trial, key.family, &key.pools)
-            .for_nodes(by_node.into_values(), for_growth)
+        let mut like = key.pools.clone();
+        if key.lack == Lack::Unselected {
+            let blocks = side.blocks_of_closed_pools(facts);
+            let has_one = |cidr: &IpNet| blocks.iter().any(|block| cidr.contains(block));
+            let closed = facts
+                .pools
+                .iter()
+                .filter(|row| row.value.cidr.as_ref().is_ok_and(has_one));
+            like.extend(closed.map(|row| row.key.clone()));
+        }
+        NewPool::like(&self.trial, key.family, &like).for_nodes(by_node.into_values(), for_growth)
     }
 }
 

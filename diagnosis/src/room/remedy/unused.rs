@@ -7,19 +7,21 @@ use ipam_accounting::inventory::{AllocRef, Trust};
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::{Evidence as _, Verdict};
-use ipam_inspect::empty_blocks::{of_deleted_nodes, old_enough_at};
+use ipam_inspect::empty_blocks::{Kept, of_deleted_nodes, old_enough_at};
 use ipnet::IpNet;
 
 use super::measure::Measure;
-use crate::{Affected, Facts, Forecast, Leak};
+use crate::{Affected, Facts, Forecast, Leak, runbooks};
 
-/// A block of a deleted node that `release --empty-blocks` frees.
+/// An unused block of a deleted node.
 #[derive(Debug)]
 struct DesertedBlock {
     cidr: IpNet,
     node: String,
     /// Whether it is empty only once the leaks are released.
     has_leaks: bool,
+    /// What keeps it from `release --empty-blocks`.
+    kept: Option<Kept>,
 }
 
 /// The blocks of deleted nodes, by the name of their pool.
@@ -30,17 +32,18 @@ impl DesertedBlocks {
     pub(crate) fn of(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Self {
         let cache = facts.cache;
         let mut found = Self::default();
-        let mut add = |cidr: IpNet, node: &str, has_leaks: bool| {
+        let mut add = |cidr: IpNet, node: &str, has_leaks: bool, kept: Option<Kept>| {
             let node = node.to_owned();
             let of_pool = found.0.entry(cache.pool_text(cidr).into()).or_default();
             of_pool.push(DesertedBlock {
                 cidr,
                 node,
                 has_leaks,
+                kept,
             });
         };
-        for block in of_deleted_nodes(cache, facts.opt_outs).releasable() {
-            add(block.cidr, &block.node, false);
+        for block in of_deleted_nodes(cache, facts.opt_outs).0 {
+            add(block.cidr, &block.node, false, block.kept);
         }
         let has_cooldown = facts
             .config
@@ -66,7 +69,7 @@ impl DesertedBlocks {
                     && old_enough_at(block).is_none_or(|from| from <= facts.now)
                     && !cache.needs_block(block)
                 {
-                    add(cidr, cache.node_text(node), true);
+                    add(cidr, cache.node_text(node), true, None);
                 }
             }
         }
@@ -79,6 +82,7 @@ impl DesertedBlocks {
 pub(super) struct Unused<'a> {
     pub leaks: Vec<&'a Leak>,
     blocks: Vec<&'a DesertedBlock>,
+    kept: Vec<&'a DesertedBlock>,
 }
 
 impl<'a> Unused<'a> {
@@ -89,9 +93,11 @@ impl<'a> Unused<'a> {
         pools: &[String],
     ) -> Self {
         let blocks = pools.iter().filter_map(|pool| deserted.0.get(pool));
+        let (blocks, kept) = blocks.flatten().partition(|block| block.kept.is_none());
         Self {
             leaks: forecast.releasable_in(facts.cache, pools),
-            blocks: blocks.flatten().collect(),
+            blocks,
+            kept,
         }
     }
 
@@ -139,6 +145,18 @@ impl<'a> Unused<'a> {
                 ));
             }
             _ => {}
+        }
+        if let Some(why) = self.kept.iter().find_map(|block| block.kept) {
+            let blocks = Affected::of(
+                self.kept
+                    .iter()
+                    .map(|block| format!("{} of {}", block.cidr, block.node)),
+            );
+            evidence.push(format!(
+                "deleted nodes keep empty blocks ({}), because {why}: see {}",
+                blocks.phrase(2),
+                runbooks::KEPT_BLOCKS
+            ));
         }
         evidence
     }

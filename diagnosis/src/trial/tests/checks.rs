@@ -295,13 +295,6 @@ fn an_address_without_an_allocation_is_unprotected_once_a_pool_can_assign_it() {
 }
 
 #[test]
-fn the_least_room_is_that_of_the_tightest_node_that_has_some() {
-    let cluster = with_zones(&["a", "b"]).zone("without-pool");
-    let cluster = cluster.reserve("10.0.0.0/25").strict();
-    assert_eq!(cluster.with_trial(|trial| trial.least_room()), 128);
-}
-
-#[test]
 fn a_node_with_two_families_has_a_need_and_a_tunnel_in_each() {
     let cluster = one_node()
         .pool("four", "10.0.0.0/24")

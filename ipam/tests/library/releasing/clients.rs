@@ -22,7 +22,7 @@ fn a_client_without_collection_never_frees_cooled_addresses() {
             .filter(|(_, a)| a.released_at.is_some())
             .count()
     };
-    block_on(careful.release_ips(&[Release::anything(got[1])])).expect("released");
+    let _ = block_on(careful.release_ips(&[Release::anything(got[1])])).expect("released");
     assert_eq!(cooling(), 2, "a release frees nothing");
     lab.wait(600);
     let config = block_on(careful.get_config()).expect("valid");
@@ -63,8 +63,8 @@ fn a_client_without_collection_never_frees_cooled_addresses() {
         ..Config::default()
     };
     block_on(lab.ipam.set_config(&config)).expect("stored");
-    block_on(careful.release_ips(&[Release::anything(got[0])])).expect("released");
-    block_on(careful.release_ips(&[Release::anything(other[0].addr())])).expect("released");
+    let _ = block_on(careful.release_ips(&[Release::anything(got[0])])).expect("released");
+    let _ = block_on(careful.release_ips(&[Release::anything(other[0].addr())])).expect("released");
     assert_eq!(cooling(), 0);
 }
 
@@ -92,7 +92,7 @@ fn a_release_only_client_keeps_blocks_and_cooled_addresses() {
     let got = lab.ips(&want("host-a", 2));
     lab.release(got[0]);
     lab.wait(600);
-    block_on(
+    let _ = block_on(
         lab.ipam
             .only_releasing()
             .release_ips(&[Release::anything(got[1])]),

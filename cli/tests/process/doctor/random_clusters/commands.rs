@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde_json::Value;
 
 use super::dump::TUNNEL;
@@ -32,9 +33,19 @@ pub enum Command {
         patch: Value,
     },
     DeletePods(Vec<String>),
+    RollOut(String),
+    Unlock,
+    /// The pool that a person creates from its original manifest.
+    RestorePool {
+        name: String,
+        cidr: IpNet,
+        disabled: bool,
+    },
+    /// `doctor` once more.
+    Again,
     RestartCalicoNode(String),
     ForgetTunnel(String),
-    /// Gives the further steps of the same problem, which the next diagnosis does as well.
+    /// Waits, or gives the further steps of the same problem, as the next diagnosis does.
     ListMore,
     /// Only shows something, or opens an editor.
     ForPerson,
@@ -56,6 +67,9 @@ pub enum Kind {
     EnablePool,
     DisablePool,
     RestartPods,
+    RollOut,
+    Unlock,
+    RestorePool,
     RestartCalicoNode,
     ForgetTunnel,
 }
@@ -80,6 +94,20 @@ impl Command {
         }
     }
 
+    /// Reads a step without a command that the runbook lets a person carry out.
+    pub fn of_text(text: &str) -> Option<Self> {
+        let ["create", "pool", name, "with", "CIDR", cidr, ..] =
+            Vec::from_iter(text.split(' '))[..]
+        else {
+            return None;
+        };
+        Some(Self::RestorePool {
+            name: name.into(),
+            cidr: cidr.parse().ok()?,
+            disabled: text.contains("at first disabled"),
+        })
+    }
+
     fn of_ipamctl(words: &[&str]) -> Option<Self> {
         Some(match words {
             ["doctor", "--assigned-by", "calico"] => Self::StateAssigner,
@@ -93,6 +121,8 @@ impl Command {
                 let addresses = addresses.iter().map(|ip| ip.parse().ok());
                 Self::Release(addresses.collect::<Option<_>>()?)
             }
+            ["doctor"] | ["doctor", OF_CALICO] => Self::Again,
+            ["unlock"] => Self::Unlock,
             ["repair"] => Self::Repair,
             ["configure", options @ ..] => {
                 let words = Vec::from_iter(options.iter().flat_map(|word| word.split('=')));
@@ -132,6 +162,10 @@ impl Command {
             ["annotate", "node", node, change] if change.strip_suffix('-') == Some(TUNNEL) => {
                 Self::ForgetTunnel(node.into())
             }
+            ["-n", NAMESPACE, "rollout", "restart", object] => {
+                Self::RollOut(object.strip_prefix("deployment/")?.into())
+            }
+            ["-n", NAMESPACE, "rollout", "status", _] => Self::ListMore,
             ["describe" | "edit" | "get", ..] => Self::ForPerson,
             _ => return None,
         })
@@ -155,7 +189,10 @@ impl Command {
             Self::DeletePods(_) | Self::RestartAsListed(_) => Kind::RestartPods,
             Self::RestartCalicoNode(_) => Kind::RestartCalicoNode,
             Self::ForgetTunnel(_) => Kind::ForgetTunnel,
-            Self::ListMore | Self::ForPerson => return None,
+            Self::RollOut(_) => Kind::RollOut,
+            Self::Unlock => Kind::Unlock,
+            Self::RestorePool { .. } => Kind::RestorePool,
+            Self::Again | Self::ListMore | Self::ForPerson => return None,
         })
     }
 }

@@ -11,12 +11,15 @@ use ipam_objects::wire::{Wire, encode};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::record::{NAMESPACE, Node, Pod, Record, Service};
+use super::record::{Controller, NAMESPACE, Node, Pod, Record, Service};
 use super::world::{GROUP, World};
 use crate::support::shell::{name, run};
 
 /// The annotation of a Node with the address of its tunnel.
 pub const TUNNEL: &str = "projectcalico.org/IPv4VXLANTunnelAddr";
+const KUBEVIRT: &str = "kubevirt.io/v1";
+const LOCK_REASON: &str = "ipam-operator/lock-reason";
+
 /// The kinds of which a dump states that it has all objects.
 const COUNTED: [&str; 8] = [
     "BlockAffinity",
@@ -62,6 +65,15 @@ fn pod(pod: &Pod) -> Value {
         "metadata": {"namespace": NAMESPACE, "name": pod.name, "uid": format!("uid-{}", pod.name),
             "creationTimestamp": rfc3339(pod.created)},
         "spec": {"nodeName": pod.node}, "status": {"phase": "Pending"}});
+    if let Some(controller) = &pod.controller {
+        let (version, kind, name) = match controller {
+            Controller::Deployment(name) => ("apps/v1", "ReplicaSet", format!("{name}-1")),
+            Controller::Machine(name) => (KUBEVIRT, "VirtualMachineInstance", name.clone()),
+        };
+        object["metadata"]["labels"] = json!({"pod-template-hash": "1"});
+        object["metadata"]["ownerReferences"] =
+            json!([{"apiVersion": version, "kind": kind, "name": name, "controller": true}]);
+    }
     let Some(sandbox) = &pod.sandbox else {
         return object;
     };
@@ -92,10 +104,14 @@ pub fn write(world: &World, path: &Path) {
     } else {
         "v3.30.2"
     };
+    let lock = record
+        .is_locked
+        .then(|| json!({LOCK_REASON: "anna with ipamctl: a restore"}));
     let mut items = vec![
         json!({"apiVersion": GROUP.api_version(), "kind": "ClusterInformation",
-            "metadata": {"name": "default"},
-            "spec": {"calicoVersion": version, "clusterType": "k8s,kdd", "datastoreReady": true}}),
+            "metadata": {"name": "default", "annotations": lock},
+            "spec": {"calicoVersion": version, "clusterType": "k8s,kdd",
+                "datastoreReady": !record.is_locked}}),
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}),
     ];
     items.extend(rows::<ConfigKind>(world));
@@ -107,6 +123,16 @@ pub fn write(world: &World, path: &Path) {
     items.extend(record.nodes.iter().map(|each| node(record, each)));
     items.extend(record.pods.iter().map(pod));
     items.extend(record.services.iter().map(service));
+    for pod in &record.pods {
+        if let Some(Controller::Machine(name)) = &pod.controller {
+            let metadata = json!({"namespace": NAMESPACE, "name": name});
+            items.extend(
+                ["VirtualMachine", "VirtualMachineInstance"].map(
+                    |kind| json!({"apiVersion": KUBEVIRT, "kind": kind, "metadata": metadata}),
+                ),
+            );
+        }
+    }
     let counts = COUNTED.map(|kind| {
         let count = items.iter().filter(|item| item["kind"] == kind).count();
         format!("{kind}={count}")

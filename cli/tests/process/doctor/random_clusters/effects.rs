@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::commands::Command;
 use super::dump::{ask, list, run_on_dump};
-use super::record::NAMESPACE;
+use super::record::{Controller, NAMESPACE};
 use super::world::{GROUP, World};
 use crate::support::cluster::text;
 
@@ -58,14 +58,43 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
             world.set_tunnel(node, None);
             Ok(())
         }
-        Command::StateAssigner | Command::Simulate(_) | Command::ListMore | Command::ForPerson => {
+        Command::RollOut(name) => roll_out(world, name),
+        Command::Unlock => require(
+            std::mem::take(&mut world.record.is_locked),
+            "there is no lock",
+        ),
+        Command::RestorePool {
+            name,
+            cidr,
+            disabled,
+        } => {
+            world.add_pool(name, *cidr, *disabled);
             Ok(())
         }
+        Command::Again
+        | Command::StateAssigner
+        | Command::Simulate(_)
+        | Command::ListMore
+        | Command::ForPerson => Ok(()),
     }
 }
 
 fn delete_pod(world: &mut World, name: &str) -> Outcome {
     require(world.replace_pod(name).is_some(), "there is no such pod")
+}
+
+/// Replaces the pods of a Deployment one after the other, until a successor does not start.
+fn roll_out(world: &mut World, name: &str) -> Outcome {
+    let mut pods = world.record.pods.clone();
+    pods.retain(|pod| pod.controller == Some(Controller::Deployment(name.into())));
+    require(!pods.is_empty(), "there is no such workload")?;
+    for pod in pods {
+        let successor = world.replace_pod(&pod.name).expect("exists");
+        if !world.start(&successor) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn restart_calico_node(world: &mut World, node: &str) -> Outcome {
@@ -225,7 +254,7 @@ fn create(world: &mut World, mut object: Value) -> Outcome {
     }
 }
 
-fn patch_pool(world: &World, name: &str, patch: &Value) -> Outcome {
+pub fn patch_pool(world: &World, name: &str, patch: &Value) -> Outcome {
     let stored = world.store.peek::<PoolKind>(&name.to_owned());
     let (row, _) = stored.ok_or("there is no such pool")?;
     let mut object = Value::from(encode(&row, GROUP));

@@ -11,7 +11,8 @@ use ipam::{Config, Family};
 use ipnet::IpNet;
 use serde_json::json;
 
-use super::record::{Record, Service, range};
+use super::effects::patch_pool;
+use super::record::{Controller, Record, Service, range};
 use super::world::{BLOCK_BITS, GROUP, World};
 
 /// The faults, in the order in which they happen to a cluster.
@@ -37,14 +38,20 @@ pub enum Fault {
     NestedPool,
     /// The pool is created again with larger blocks than those that it has.
     OtherBlockSize,
+    /// Beside the usual pool, there is one that selects no node.
+    PoolWithSelector,
     DisabledPool,
     DeletedPool,
+    /// The pool is deleted, and another one takes its place.
+    ReplacedPool,
     /// One block or all blocks are lost, perhaps with their affinities and handles.
     LostBlocks,
+    /// The datastore is locked, once further pods have started.
+    Locked,
 }
 
 impl Fault {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 17] = [
         Self::PoolOverNodes,
         Self::PoolOverServices,
         Self::NatExemption,
@@ -56,9 +63,12 @@ impl Fault {
         Self::Reservation,
         Self::NestedPool,
         Self::OtherBlockSize,
+        Self::PoolWithSelector,
         Self::DisabledPool,
         Self::DeletedPool,
+        Self::ReplacedPool,
         Self::LostBlocks,
+        Self::Locked,
     ];
     /// So many consecutive seeds have each pair of faults twice.
     pub const PAIRS: u64 = (Self::ALL.len() * Self::ALL.len()) as u64;
@@ -69,6 +79,8 @@ pub type Hit = (Fault, Family);
 
 /// The numbered parts of the network.
 const PODS: u8 = 48;
+const TEAM: u8 = 60;
+const NEXT: u8 = 70;
 const SERVICES: u8 = 96;
 const NODES: u8 = 200;
 
@@ -86,6 +98,13 @@ pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
     let hits = choose_faults(seed, &mut random, &families);
     let mut builder = Builder::new(random, families);
     builder.install(&hits);
+    if seed.is_multiple_of(8) {
+        let node = builder.any_node();
+        builder
+            .world
+            .add_pod_of(Some(Controller::Machine("vm".into())), &node);
+        builder.world.settle();
+    }
     for (fault, family) in &hits {
         builder.inflict(*fault, *family);
     }
@@ -94,6 +113,7 @@ pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
         builder.grow();
     }
     builder.world.settle();
+    builder.world.record.is_locked = hits.iter().any(|hit| hit.0 == Fault::Locked);
     (builder.world, hits)
 }
 
@@ -213,7 +233,14 @@ impl Builder {
         for _ in 0..self.random.u8(2..=3) {
             let node = self.join();
             for _ in 0..self.random.u8(1..=3) {
-                self.world.add_pod(&node);
+                let workload = self
+                    .random
+                    .choice([None, Some("db"), Some("web")])
+                    .flatten();
+                self.world.add_pod_of(
+                    workload.map(|name| Controller::Deployment(name.into())),
+                    &node,
+                );
             }
         }
         self.world.settle();
@@ -283,7 +310,9 @@ impl Builder {
     fn fill(&mut self, node: &str, most: usize) -> Vec<String> {
         let mut names = Vec::new();
         while names.len() < most {
-            let name = self.world.add_pod(node);
+            let name = self
+                .world
+                .add_pod_of(Some(Controller::Deployment(format!("on-{node}"))), node);
             if !self.world.start(&name) {
                 self.world.lose_pod(&name);
                 break;
@@ -306,8 +335,8 @@ impl Builder {
         let pool = self.pool(family);
         let node = self.any_node();
         match fault {
-            // These were made at the installation.
-            Fault::PoolOverNodes | Fault::PoolOverServices => {}
+            // These are made at the installation, or at the end.
+            Fault::PoolOverNodes | Fault::PoolOverServices | Fault::Locked => {}
             Fault::NatExemption => {
                 let mut networks = self.world.record.node_networks.iter();
                 let network = networks.find(|net| Family::of(**net) == family);
@@ -351,9 +380,25 @@ impl Builder {
                     .add_pool_with_blocks(&name, pool, false, BLOCK_BITS + 1);
             }
             Fault::DisabledPool => self.world.add_pool(&pool_name(family), pool, true),
-            Fault::DeletedPool => {
+            Fault::PoolWithSelector => {
+                self.world.add_pool("team", range(family, TEAM, 5), false);
+                patch_pool(
+                    &self.world,
+                    "team",
+                    &json!({"spec": {"nodeSelector": "!all()"}}),
+                )
+                .expect("exists");
+            }
+            Fault::DeletedPool | Fault::ReplacedPool => {
                 self.world.store.take::<PoolKind>(&pool_name(family));
                 self.world.record.deleted_pools.push(pool);
+                if fault == Fault::ReplacedPool {
+                    self.world.add_pool("next", range(family, NEXT, 7), false);
+                }
+                // calico-node gives up a tunnel address that lies in no pool.
+                for node in self.world.record.nodes.clone() {
+                    self.world.start_calico_node(&node.name);
+                }
             }
             Fault::LostBlocks => self.lose_blocks(pool),
         }

@@ -15,8 +15,8 @@ use super::rules::{Breach, Claim, Moment, Rule};
 use super::world::{BLOCK_BITS, Prospect, World};
 use crate::support::cluster::text;
 
-/// More runs of `doctor` than three faults can need.
-const MOST_ROUNDS: usize = 12;
+/// More runs of `doctor` than three faults can need, with one for each pod that is restarted.
+const MOST_ROUNDS: usize = 100;
 /// The numbered parts of the network that are free for new pools.
 const FREE_RANGES: std::ops::Range<u8> = 110..190;
 
@@ -50,8 +50,6 @@ pub struct Log {
 enum Stop {
     /// What the person is to make sure of is not true.
     ConditionFails,
-    /// `simulate` refuses a range that the person cannot choose.
-    Refused,
     /// The step runs `doctor` in another way.
     BeginsAgain,
     Ends(Ending),
@@ -91,7 +89,7 @@ fn prefix_in(text: &str) -> Option<u8> {
 
 impl Person {
     pub fn follow_the_advice(&mut self) -> Ending {
-        let mut seen = BTreeMap::new();
+        let mut seen = BTreeSet::new();
         for _ in 0..MOST_ROUNDS {
             let mut doctor = vec!["doctor"];
             if self.log.steps.contains(&Kind::StateAssigner) {
@@ -124,19 +122,15 @@ impl Person {
                 return self.fail(None, (Rule::ProblemWithoutStep, why));
             }
             let summary = Vec::from_iter(problems.iter().map(summary));
-            match seen.get(&summary) {
-                // The refusal has said what the person can do.
-                Some(Err(Stop::Refused)) => return Ending::StepForPerson,
-                Some(_) => break,
-                None => {}
+            if !seen.insert(summary) {
+                break;
             }
             for problem in &problems[1..] {
                 self.check_claims_alone(problem);
             }
-            match self.follow_first(&problems) {
-                Err(Stop::Ends(ending)) => return ending,
-                result => seen.insert(summary, result),
-            };
+            if let Err(Stop::Ends(ending)) = self.follow_first(&problems) {
+                return ending;
+            }
         }
         self.fail(None, (Rule::NeverEnds, "the steps do not help".into()))
     }
@@ -147,6 +141,9 @@ impl Person {
             let before = self.world.now;
             match self.follow(problem) {
                 Err(Stop::ConditionFails) if self.world.now == before => {}
+                // No step can remove such a block, and the other problems do not depend on it.
+                Err(Stop::Ends(Ending::StepForPerson))
+                    if problem["kind"] == "block-contains-nodes" => {}
                 result => return result,
             }
         }
@@ -199,6 +196,11 @@ impl Person {
             return Err(Stop::ConditionFails);
         }
         let Some(printed) = step["command"].as_str() else {
+            if let Some(command) = Command::of_text(text(&step["text"])) {
+                self.log.steps.insert(Kind::RestorePool);
+                self.run(&command, Kind::RestorePool, &instruction);
+                return Ok(());
+            }
             if !instruction.starts_with("wait") {
                 return Err(Stop::Ends(Ending::StepForPerson));
             }
@@ -213,6 +215,7 @@ impl Person {
         let Some(kind) = command.kind() else {
             return match command {
                 Command::ListMore => Ok(()),
+                Command::Again => Err(Stop::BeginsAgain),
                 _ => Err(Stop::Ends(Ending::StepForPerson)),
             };
         };
@@ -223,10 +226,7 @@ impl Person {
         }
         match &command {
             Command::StateAssigner => return Err(Stop::BeginsAgain),
-            Command::Simulate(args) => {
-                let is_range_new = prefix_in(&instruction).is_some();
-                self.simulate(task, args, is_range_new, depth)?;
-            }
+            Command::Simulate(args) => self.simulate(task, args, depth)?,
             _ => self.run(&command, kind, &instruction),
         }
         self.check_claim(task, &command, text(&step["text"]));
@@ -267,11 +267,15 @@ impl Person {
         let parts = line.split("reservedCIDRs");
         let parts = Vec::from_iter(parts.map(|part| part.replace("CIDR", &range.to_string())));
         let mut line = parts.join("reservedCIDRs");
-        // Without blocks, the program can only guess the block size of a deleted pool.
+        // Without blocks, only the person knows the block size of a deleted pool.
         if text(&step["makeSure"]).contains("block size") {
             let bits = range.max_prefix_len();
             let guess = format!("={} ", bits - 6);
             line = line.replace(&guess, &format!("={} ", bits - BLOCK_BITS));
+            if !line.contains("--block-size") {
+                let pool = line.split([' ', '=']).nth(3).expect("a name").to_owned();
+                line += &format!(" --block-size {pool}={}", bits - BLOCK_BITS);
+            }
         }
         Ok(line)
     }
@@ -309,13 +313,7 @@ impl Person {
     }
 
     /// Runs `simulate`, and takes the steps that it prints.
-    fn simulate(
-        &mut self,
-        task: &Task<'_>,
-        args: &[String],
-        is_range_new: bool,
-        depth: usize,
-    ) -> Result<(), Stop> {
+    fn simulate(&mut self, task: &Task<'_>, args: &[String], depth: usize) -> Result<(), Stop> {
         let kind = Some(Kind::Simulate);
         if depth > 2 {
             let why = "simulate only leads to itself".into();
@@ -323,13 +321,10 @@ impl Person {
         }
         let args = Vec::from_iter(args.iter().map(String::as_str));
         let result = ask(&self.world, &args).unwrap_or_else(Value::from);
-        let refusal = result["summary"]["refusal"].as_str();
-        if let Some(refusal) = refusal {
-            self.note(format!("      {refusal}"));
-            // Only the range of a network or of a deleted pool is not the program's own choice.
-            if !is_range_new {
-                return Err(Stop::Refused);
-            }
+        if let Some(refusal) = result["summary"]["refusal"].as_str() {
+            return Err(Stop::Ends(
+                self.fail(kind, (Rule::DoesNotWork, refusal.into())),
+            ));
         }
         let steps = list(&result["summary"]["steps"]);
         if steps.is_empty() {
@@ -343,9 +338,14 @@ impl Person {
     /// Runs a command, lets the pods start that can, and judges both.
     fn run(&mut self, command: &Command, kind: Kind, instruction: &str) {
         let before = Moment::of(&self.world);
+        let earlier = self.world.clone();
         if let Err(why) = apply(&mut self.world, command) {
             self.report(Some(kind), [(Rule::DoesNotWork, why)]);
         }
+        self.report(
+            Some(kind),
+            rules::of_pools(&earlier, &self.world, command, instruction),
+        );
         let after = Moment::of(&self.world);
         self.report(Some(kind), rules::of_command(&before, &after, instruction));
         self.world.settle();

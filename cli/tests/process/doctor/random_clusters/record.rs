@@ -24,8 +24,17 @@ pub struct Pod {
     pub name: String,
     pub node: String,
     pub created: Time,
+    pub controller: Option<Controller>,
     /// `None` while the pod waits.
     pub sandbox: Option<Sandbox>,
+}
+
+/// What replaces a pod, if the dump shows that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Controller {
+    Deployment(String),
+    /// A virtual machine, which keeps its addresses from one pod to the next.
+    Machine(String),
 }
 
 #[derive(Clone, Debug)]
@@ -52,6 +61,7 @@ pub struct Record {
     pub families: Vec<Family>,
     /// Whether every node needs an IPv4 address for a VXLAN tunnel.
     pub has_overlay: bool,
+    pub is_locked: bool,
     pub nodes: Vec<Node>,
     pub pods: Vec<Pod>,
     pub services: Vec<Service>,

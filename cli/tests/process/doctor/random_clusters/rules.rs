@@ -1,9 +1,10 @@
 //! What must hold for every verdict and step. Only the record and the allocator decide that.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
-use super::commands::Kind;
-use super::record::{NAMESPACE, Record};
+use super::commands::{Command, Kind};
+use super::record::{Controller, NAMESPACE, Record};
 use super::world::{Prospect, World};
 
 /// The ways in which advice can be wrong.
@@ -15,6 +16,14 @@ pub enum Rule {
     HandsOutAddressInUse,
     /// After a step, a pod gets no address that had one, or would have got one.
     TakesLastRoom,
+    /// A step ends a running pod whose successor does not start.
+    EndsPodInVain,
+    /// A step other than a rollout ends several running pods.
+    EndsSeveralPods,
+    /// A new pool lacks the encapsulation of the cluster.
+    LacksEncapsulation,
+    /// A pool is disabled without a word about a virtual machine that needs it.
+    StrandsMachine,
     /// What a step promises does not happen.
     FalseClaim,
     /// A command fails, or has nothing to do.
@@ -73,8 +82,14 @@ pub fn of_command(before: &Moment, after: &Moment, text: &str) -> Vec<Breach> {
     if protects && text.contains("last room") {
         return breaches;
     }
-    // A restarted calico-node takes its address at once, as any new pod would.
-    if before.record.assigned().len() < after.record.assigned().len() {
+    // A restarted calico-node and a rollout take their addresses at once, as any new pod would.
+    let assigned = before.record.assigned();
+    if after
+        .record
+        .assigned()
+        .iter()
+        .any(|user| !assigned.contains(user))
+    {
         return breaches;
     }
     for (node, room) in &before.prospect.room {
@@ -85,6 +100,28 @@ pub fn of_command(before: &Moment, after: &Moment, text: &str) -> Vec<Breach> {
         }
     }
     breaches
+}
+
+/// Judges what a command has done to a pool.
+pub fn of_pools(before: &World, after: &World, command: &Command, text: &str) -> Option<Breach> {
+    if let Command::Create(object) = command
+        && let Some(cidr) = object["spec"]["cidr"].as_str()
+    {
+        let needs_vxlan = after.record.has_overlay && !cidr.contains(':');
+        return (needs_vxlan && object["spec"]["vxlanMode"] != "Always")
+            .then(|| (Rule::LacksEncapsulation, object.to_string()));
+    }
+    before.record.pods.iter().find_map(|pod| {
+        let Some(Controller::Machine(name)) = &pod.controller else {
+            return None;
+        };
+        let has_allocation = |ip: &IpAddr| before.blocks().iter().any(|block| block.contains(ip));
+        let is_stranded = pod.addresses().iter().any(|ip| {
+            has_allocation(ip) && before.is_in_enabled_pool(*ip) && !after.is_in_enabled_pool(*ip)
+        });
+        (is_stranded && !text.contains(&format!("{NAMESPACE}/{name}")))
+            .then(|| (Rule::StrandsMachine, name.clone()))
+    })
 }
 
 /// Judges who uses what, once all pods and tunnels have asked for their addresses.
@@ -99,16 +136,18 @@ pub fn of_consequences(kind: Kind, before: &Record, after: &Record) -> Vec<Breac
             break;
         }
     }
-    if kind == Kind::RestartPods {
-        // A pod that shares its address is better off without one.
-        let mut deleted = before.pods.clone();
-        deleted.retain(|pod| after.pod(&pod.name).is_none());
-        deleted.retain(|pod| pod.addresses().iter().any(|ip| users_before[ip].len() > 1));
-        let hanging = after.waiting().difference(&before.waiting()).count();
-        if hanging > deleted.len() {
-            let why = format!("{hanging} of the restarted pods get no address");
-            breaches.push((Rule::TakesLastRoom, why));
-        }
+    let ended = before
+        .pods
+        .iter()
+        .filter(|pod| pod.sandbox.is_some() && after.pod(&pod.name).is_none())
+        .count();
+    if ended > 1 && kind != Kind::RollOut {
+        breaches.push((Rule::EndsSeveralPods, format!("{ended} pods end at once")));
+    }
+    if ended > 0
+        && let Some(pod) = after.waiting().difference(&before.waiting()).next()
+    {
+        breaches.push((Rule::EndsPodInVain, format!("{pod} does not start")));
     }
     breaches
 }
@@ -129,12 +168,13 @@ impl Claim {
     /// The text promises to start pods in words that the test does not know.
     pub fn of(text: &str) -> Result<Option<Self>, Breach> {
         let words = Vec::from_iter(text.split([' ', ',', ';', ':']));
-        let is_claim = |pair: &[&str]| matches!(pair, ["which" | "that" | "and", "starts"]);
+        let is_claim =
+            |pair: &[&str]| matches!(pair, ["This" | "which" | "that" | "and", "starts"]);
         let Some(at) = words.windows(2).position(is_claim) else {
             if text.contains("makes room") {
                 return Ok(Some(Self::MakesRoom));
             }
-            let takes = text.contains("takes") || text.contains("gets");
+            let takes = text.contains("tunnel address") && !text.contains("releases");
             return Ok((text.contains("calico-node") && takes).then_some(Self::GivesTunnel));
         };
         let count = match words[at + 2..] {

@@ -21,7 +21,7 @@ use ipam_tests::lab::start;
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::record::{NAMESPACE, Node, Pod, Record, Sandbox};
+use super::record::{Controller, NAMESPACE, Node, Pod, Record, Sandbox};
 
 pub const GROUP: ApiGroup = ApiGroup::V1;
 /// Blocks have eight addresses.
@@ -129,6 +129,15 @@ impl World {
         rows.filter_map(|row| row.value.cidr.ok()).collect()
     }
 
+    pub fn is_in_enabled_pool(&self, ip: IpAddr) -> bool {
+        let mut pools = self
+            .store
+            .rows::<PoolKind>()
+            .into_iter()
+            .map(|row| row.value);
+        pools.any(|pool| !pool.disabled && pool.cidr.is_ok_and(|cidr| cidr.contains(&ip)))
+    }
+
     /// Returns the ranges of all blocks.
     pub fn blocks(&self) -> Vec<IpNet> {
         let rows = self.store.rows::<BlockKind>();
@@ -150,11 +159,19 @@ impl World {
 
     /// Schedules a pod, and returns its name.
     pub fn add_pod(&mut self, node: &str) -> String {
-        let name = self.unique("pod-");
+        self.add_pod_of(None, node)
+    }
+
+    pub fn add_pod_of(&mut self, controller: Option<Controller>, node: &str) -> String {
+        let name = match &controller {
+            Some(Controller::Machine(machine)) => self.unique(&format!("virt-launcher-{machine}-")),
+            _ => self.unique("pod-"),
+        };
         self.record.pods.push(Pod {
             name: name.clone(),
             node: node.into(),
             created: self.now,
+            controller,
             sandbox: None,
         });
         name
@@ -172,7 +189,7 @@ impl World {
         if let Some(sandbox) = &pod.sandbox {
             self.release(&handle_ids::pod("", &sandbox.container));
         }
-        Some(self.add_pod(&pod.node))
+        Some(self.add_pod_of(pod.controller, &pod.node))
     }
 
     fn release(&self, handle: &str) {
@@ -193,24 +210,41 @@ impl World {
 
     /// Lets the kubelet try to set up the sandbox of a waiting pod. Returns whether the pod runs.
     pub fn start(&mut self, name: &str) -> bool {
+        if self.record.is_locked {
+            return false;
+        }
         self.serial += 1;
         let container = format!("{:064x}", self.serial);
-        let node = &self.record.pod(name).expect("a pod").node;
+        let Pod {
+            node, controller, ..
+        } = self.record.pod(name).expect("a pod");
         let time = self.now.format("%Y-%m-%d %H:%M:%S +0000 UTC").to_string();
-        let owner = [
+        let mut handle = handle_ids::pod("", &container);
+        let mut owner = vec![
             ("namespace", NAMESPACE),
             ("pod", name),
             ("node", node),
             ("timestamp", &time),
         ];
+        if let Some(Controller::Machine(machine)) = controller {
+            handle = handle_ids::vm("", NAMESPACE, machine).expect("a name");
+            owner.extend([("vmi-name", machine.as_str()), ("vm-name", machine)]);
+        }
         let count = |family| usize::from(self.record.families.contains(&family));
         let request = AutoAssign::new(node, Use::Workload)
             .v4(count(Family::V4))
             .v6(count(Family::V6))
-            .handle(&handle_ids::pod("", &container))
+            .handle(&handle)
             .attrs(attrs(&owner))
             .all_or_nothing();
-        let addresses = self.assign(&request);
+        let addresses = match block_on(self.ipam().ips_by_handle(&handle)).expect("read") {
+            // Calico hands the addresses of a machine on only in enabled pools.
+            Some(kept) => kept
+                .into_iter()
+                .filter(|ip| self.is_in_enabled_pool(*ip))
+                .collect(),
+            None => self.assign(&request),
+        };
         if addresses.len() < self.record.families.len() {
             self.release(&handle_ids::pod("", &container));
             return false;
@@ -231,12 +265,9 @@ impl World {
         }
         let handle = handle_ids::tunnel(Tunnel::VxlanV4, name);
         let allocated = block_on(self.ipam().ips_by_handle(&handle)).expect("read");
-        let mut pools = self.store.rows::<PoolKind>();
-        pools.retain(|row| !row.value.disabled);
-        let mut enabled = pools.iter().flat_map(|row| &row.value.cidr);
         if let Some(ip) = self.record.node(name).and_then(|node| node.tunnel)
             && allocated.is_some_and(|all| all.contains(&ip))
-            && enabled.any(|cidr| cidr.contains(&ip))
+            && self.is_in_enabled_pool(ip)
         {
             return;
         }

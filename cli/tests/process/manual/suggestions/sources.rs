@@ -98,3 +98,52 @@ fn literals_count_and_comments_and_tests_do_not() {
     ];
     assert_eq!(commands(&format!("{source}\n{tests}")), want);
 }
+
+#[test]
+fn only_one_module_constructs_commands_that_change_a_cluster() {
+    let readers = "check doctor drain explain history room show simulate status stuck top \
+                   describe get logs";
+    let mut count = 0;
+    for (path, source) in FOLDERS
+        .iter()
+        .flat_map(|folder| files(folder, &["rs"]))
+        .filter(|(path, _)| !is_test(path))
+    {
+        for program in PROGRAMS {
+            for rest in code(&source).split(&format!("::{program}(")).skip(1) {
+                let verb = rest
+                    .trim_start()
+                    .split(['"', ' '])
+                    .nth(1)
+                    .unwrap_or_default();
+                assert!(
+                    readers.split(' ').any(|reader| reader == verb),
+                    "{}: {program} {verb}",
+                    path.display()
+                );
+                count += 1;
+            }
+        }
+    }
+    assert!(count > 30, "{count}");
+}
+
+#[test]
+fn every_runbook_that_a_program_links_exists() {
+    let runbooks = std::fs::read_to_string(repo("docs/runbooks.md")).expect("exists");
+    let anchors = runbooks.to_lowercase().replace(' ', "-");
+    for (path, source) in FOLDERS.iter().flat_map(|folder| files(folder, &["rs"])) {
+        for rest in code(&source)
+            .split("docs/runbooks.md#")
+            .skip(1)
+            .filter(|rest| !rest.starts_with('{'))
+        {
+            let anchor = rest.split(['"', ' ']).next().unwrap_or_default();
+            assert!(
+                anchors.contains(&format!("#-{anchor}\n")),
+                "{}: {anchor}",
+                path.display()
+            );
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! A proxy removes pods from lists, and refuses to show them by name.
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::Request;
+use axum::response::IntoResponse as _;
+use http::StatusCode;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use ipam_tests::lab::cluster::Cluster;
+use serde_json::{Value, json};
+use tokio::task::{JoinSet, spawn_blocking};
+
+use crate::support::lab::{Lab, lab};
+use crate::support::proxy::{Server, serve};
+use crate::support::shell::{assert_says, folder, name, run};
+
+/// Namespace `ns` has the leak 10.0.0.7, and `sys` has more running pods than are read by name.
+fn cluster() -> Cluster {
+    let hidden = (1..=5).fold(Cluster::default(), |all, n| {
+        all.used(&format!("10.0.{n}.0/29"), "a", 8)
+    });
+    let hidden = json!(hidden.0).to_string().replace(r#""ns""#, r#""sys""#);
+    let mut cluster = Cluster::new("v3.32.1")
+        .core("Namespace", "sys")
+        .node("a")
+        .pool("p", "10.0.0.0/16")
+        .leaking("10.0.0.0/29", "a", 1);
+    cluster
+        .0
+        .extend(serde_json::from_str::<Vec<Value>>(&hidden).expect("JSON"));
+    cluster.complete()
+}
+
+/// Runs a command behind a proxy that hides `sys`, and refuses paths with this part.
+async fn behind_proxy(lab: &Lab, refused: &'static str, line: String) -> String {
+    let server = Server::of(lab).await;
+    let answer = async move |mut request: Request| {
+        if request.uri().path().contains(refused) {
+            return StatusCode::FORBIDDEN.into_response();
+        }
+        if request.uri().path() != "/api/v1/pods" {
+            return server.forward(request).await;
+        }
+        request.headers_mut().remove(ACCEPT);
+        let body = to_bytes(server.forward(request).await.into_body(), usize::MAX).await;
+        let mut list: Value = serde_json::from_slice(&body.expect("a body")).expect("JSON");
+        list["items"]
+            .as_array_mut()
+            .expect("a list")
+            .retain(|pod| pod["metadata"]["namespace"] != "sys");
+        ([(CONTENT_TYPE, "application/json")], list.to_string()).into_response()
+    };
+    let mut tasks = JoinSet::new();
+    let kubeconfig = serve(Router::new().fallback(answer), &mut tasks).await;
+    let program = move || {
+        run(&Vec::from_iter(
+            line.split(' ').chain(["--kubeconfig", name(&kubeconfig)]),
+        ))
+    };
+    let (out, notes, _) = spawn_blocking(program).await.expect("ends");
+    out + &notes
+}
+
+/// Removes a report, and returns the addresses that calicoctl would release from it.
+fn unused_in(report: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(report).expect("written");
+    std::fs::remove_file(report).expect("removed");
+    let report: Value = serde_json::from_str(&text).expect("JSON");
+    let all = report["allocations"].as_object().expect("a map").iter();
+    all.filter(|(_, entries)| entries[0]["inUse"] != true)
+        .map(|(ip, _)| ip.clone())
+        .collect()
+}
+
+#[tokio::test]
+#[ignore = "needs tests/tools"]
+async fn a_pod_that_may_not_be_read_is_not_gone() {
+    let lab = lab(cluster()).await;
+    let (_folder, path) = folder();
+    let [report, dump] =
+        ["report.json", "dump.yaml"].map(|file| path.join(file).display().to_string());
+    let only_sys = "/namespaces/sys/pods/";
+    for (refused, said, unused) in [
+        (
+            only_sys,
+            [
+                "missing pods are unknown: sys",
+                "40 addresses with an uncertain owner",
+            ],
+            vec!["10.0.0.7"],
+        ),
+        (
+            "/pods/",
+            ["only if no proxy filters lists", "41 leaked"],
+            vec![],
+        ),
+    ] {
+        assert_says(
+            &behind_proxy(&lab, refused, format!("check --report {report}")).await,
+            &said,
+        );
+        assert_eq!(unused_in(&report), unused);
+        assert_says(
+            &behind_proxy(&lab, refused, format!("collect {dump}")).await,
+            &said[..1],
+        );
+        run(&["check", "--from", &dump, "--report", &report]);
+        assert!(unused_in(&report).is_empty());
+    }
+    let planned = behind_proxy(&lab, only_sys, "release --all-leaked --dry-run".into()).await;
+    assert_says(&planned, &["10.0.0.7", "!10.0.1.0"]);
+}

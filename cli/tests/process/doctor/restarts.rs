@@ -1,0 +1,161 @@
+//! A step ends a running pod only if its successor starts, and never several at once.
+
+use ipam_tests::lab::cluster::Cluster;
+use serde_json::json;
+
+use crate::support::cluster::{on_dump, says};
+use crate::support::shell::assert_says;
+
+/// Three pods have addresses of a deleted pool.
+fn replaced(pool: &str) -> Cluster {
+    Cluster::new("v3.31.0")
+        .node("a")
+        .used("10.0.0.0/29", "a", 3)
+        .pool("new", pool)
+}
+
+fn of_database(mut cluster: Cluster) -> Cluster {
+    let owner =
+        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "controller": true});
+    for pod in cluster
+        .0
+        .iter_mut()
+        .filter(|object| object["kind"] == "Pod")
+    {
+        pod["metadata"]["ownerReferences"] = json!([owner]);
+    }
+    cluster
+}
+
+#[test]
+fn a_workload_is_rolled_out_and_other_pods_go_one_at_a_time() {
+    let cluster = replaced("10.1.0.0/24");
+    for command in ["doctor", "check"] {
+        says(
+            &cluster,
+            command,
+            &[
+                "delete pod -n ns p-10.0.0.0 Once its successor is ready",
+                "2 more pods",
+            ],
+        );
+        says(
+            &of_database(cluster.clone()),
+            command,
+            &[
+                "rollout restart statefulset/db",
+                "Recreate stops all",
+                "!delete pod",
+            ],
+        );
+    }
+    let tight = of_database(cluster)
+        .reserve("10.1.0.0/24")
+        .spec(json!({"reservedCIDRs": ["10.1.0.0/30", "10.1.0.4/31"]}));
+    let tight = tight.change("IPPool", json!({"spec": {"cidr": "10.1.0.0/29"}}));
+    says(
+        &tight,
+        "doctor",
+        &["delete pod -n ns p-10.0.0.0 Once", "!rollout"],
+    );
+}
+
+#[test]
+fn a_rollout_does_not_end_the_owner_of_a_shared_address() {
+    let shared = replaced("10.0.0.0/24")
+        .pod("x", "a", "10.0.0.1")
+        .pod("y", "a", "10.0.0.2");
+    says(
+        &of_database(shared),
+        "doctor",
+        &["delete pod -n ns x Once", "!rollout"],
+    );
+}
+
+#[test]
+fn the_room_or_the_unlock_comes_first() {
+    let unselected = replaced("10.1.0.0/24").spec(json!({"nodeSelector": "!all()"}));
+    says(
+        &unselected,
+        "doctor",
+        &["Create the pool again", "!delete pod", "!label"],
+    );
+    let disabled = unselected.pool("old", "10.0.0.0/24").disabled();
+    says(&disabled, "doctor", &["Enable pool old", "!label"]);
+    let locked = replaced("10.0.0.0/24").pod("x", "a", "10.0.0.1").change(
+        "ClusterInformation",
+        json!({"spec": {"datastoreReady": false}}),
+    );
+    for command in ["doctor", "check", "explain 10.0.0.1"] {
+        says(
+            &locked,
+            command,
+            &["ipamctl unlock", "under the lock", "!delete pod"],
+        );
+    }
+}
+
+#[test]
+fn calico_node_is_found_after_a_migration_from_canal() {
+    let cluster = replaced("10.0.0.0/24")
+        .change(
+            "ClusterInformation",
+            json!({"spec": {"clusterType": "k8s,canal"}}),
+        )
+        .node("b")
+        .annotated("projectcalico.org/IPv4VXLANTunnelAddr", "10.0.0.1");
+    says(
+        &cluster,
+        "doctor",
+        &["(calico-node,canal,", "spec.nodeName=b"],
+    );
+}
+
+/// Runs a command on a cluster in which the pod of a virtual machine waits, which has 10.0.0.0.
+#[track_caller]
+fn with_machine(is_disabled: bool, command: &str, parts: &[&str]) {
+    let handle = "k8s-pod-network.vmi.ns.db";
+    let owner = json!({"namespace": "ns", "vmi-name": "db", "vm-name": "db", "node": "a"});
+    let mut cluster = Cluster::new("v3.32.1")
+        .node("a")
+        .pool("new", "10.1.0.0/24")
+        .used("10.1.0.0/29", "a", 1)
+        .complete()
+        .pool("old", "10.0.0.0/29")
+        .spec(json!({"disabled": is_disabled}))
+        .waiting("virt-launcher-db-x7k2p", "a")
+        .block("10.0.0.0/29", "a", std::slice::from_ref(&owner))
+        .spec(json!({"attributes": [{"handle_id": handle, "secondary": owner}]}));
+    for kind in ["VirtualMachine", "VirtualMachineInstance"] {
+        cluster = cluster
+            .core(kind, "db")
+            .with(json!({"apiVersion": "kubevirt.io/v1", "metadata": {"namespace": "ns"}}));
+    }
+    if command.starts_with("drain") {
+        cluster
+            .0
+            .retain(|object| object["status"]["phase"] != "Pending");
+    }
+    let (out, notes) = on_dump(&cluster, &Vec::from_iter(command.split(' ')));
+    assert_says(&(out + &notes), parts);
+}
+
+#[test]
+fn a_virtual_machine_needs_its_pool_but_no_further_address() {
+    let warning = "can neither restart nor migrate: ns/db";
+    with_machine(
+        false,
+        "drain old --to new",
+        &[warning, "!Restart these virtual"],
+    );
+    with_machine(false, "simulate --disable-pool old", &[warning]);
+    with_machine(false, "stuck", &["gets the address of its virtual machine"]);
+    with_machine(
+        true,
+        "stuck",
+        &[
+            "10.0.0.0, which is in the disabled pool old",
+            "Enable pool old",
+        ],
+    );
+}

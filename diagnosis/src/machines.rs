@@ -1,0 +1,46 @@
+//! Virtual machines whose addresses persist. Calico hands such an address to the next pod of its
+//! machine only while its pool is enabled.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipam_accounting::facts::{OwnerClass, VmId};
+use ipam_accounting::set::overlap;
+use ipam_accounting::{Inventory, judge};
+use ipnet::IpNet;
+
+use crate::{Affected, runbooks};
+
+/// Returns the addresses that are allocated to existing machines, in blocks that are wanted.
+pub(crate) fn persistent_addresses(
+    cache: &Inventory,
+    is_wanted: impl Fn(IpNet) -> bool,
+) -> Vec<(VmId, IpAddr)> {
+    let mut found = Vec::new();
+    for (_, block) in cache.blocks().filter(|(_, block)| is_wanted(block.cidr)) {
+        for slot in &block.slots {
+            if let OwnerClass::Vm(Some(vm)) = slot.class()
+                && judge(&cache.allocation(block, slot), cache)
+                    .leak()
+                    .is_none()
+            {
+                found.push((vm, block.ip(slot)));
+            }
+        }
+    }
+    found
+}
+
+/// Says which machines a pool strands while it is disabled; `None` if there are none.
+pub fn stranded_machines(cache: &Inventory, pool: IpNet) -> Option<String> {
+    let all = persistent_addresses(cache, |block| overlap(block, pool));
+    let names = BTreeSet::from_iter(all.iter().map(|(vm, _)| cache.vm_text(*vm)));
+    (!names.is_empty()).then(|| {
+        format!(
+            "while the pool is disabled, these virtual machines can neither restart nor migrate: \
+             {}; see {}",
+            Affected::of(names).phrase(usize::MAX),
+            runbooks::VMS
+        )
+    })
+}

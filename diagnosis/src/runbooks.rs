@@ -1,0 +1,13 @@
+//! The runbooks that take over where a remedy cannot be tried.
+
+pub(crate) const ADD_POOL: &str = "docs/runbooks.md#adding-a-pool";
+pub(crate) const LOST_POOL: &str = "docs/runbooks.md#restoring-a-pool";
+pub(crate) const OTHER_NETWORK: &str = "docs/runbooks.md#a-pool-over-another-network";
+pub(crate) const RESTART: &str = "docs/runbooks.md#restarting-pods";
+pub(crate) const VMS: &str = "docs/runbooks.md#virtual-machines";
+pub(crate) const OTHER_PLUGIN: &str = "docs/runbooks.md#pods-of-another-plugin";
+pub(crate) const OVERLAP: &str = "docs/runbooks.md#overlapping-blocks";
+pub(crate) const NODE_NAME: &str = "docs/runbooks.md#unknown-node-names";
+pub(crate) const LOW_ROOM: &str = "docs/runbooks.md#ipamnodeslowonroom";
+pub(crate) const KEPT_BLOCKS: &str = "docs/runbooks.md#blocks-of-replaced-nodes";
+pub(crate) const MIGRATION: &str = "docs/runbooks.md#during-the-migration-to-v3";

@@ -1,0 +1,185 @@
+//! The closed list of commands that change a cluster. No other module can construct one.
+//!
+//! A caller may print such a command only if it has read or been given all of its inputs, and has
+//! made the check that `docs/reference/advice.md` names for the kind. Otherwise it names the cause,
+//! and links a runbook.
+
+use ipam_objects::text::escape_json;
+use ipam_objects::workloads::Workload;
+use serde_json::{Value, json};
+
+use super::Command;
+
+fn ipamctl(words: &'static str) -> Command {
+    Command::of("ipamctl").words(words)
+}
+
+fn kubectl(words: &'static str) -> Command {
+    Command::of("kubectl").words(words)
+}
+
+fn in_namespace(namespace: &str, words: &'static str) -> Command {
+    kubectl("-n").value(namespace).words(words)
+}
+
+// These commands check each object again before they write.
+
+/// Allocates addresses to their users.
+pub fn adopt() -> Command {
+    ipamctl("adopt")
+}
+
+pub(crate) fn release() -> Command {
+    ipamctl("release")
+}
+
+/// Releases the empty blocks of deleted nodes.
+pub fn release_empty_blocks() -> Command {
+    ipamctl("release --empty-blocks")
+}
+
+pub(crate) fn repair() -> Command {
+    ipamctl("repair")
+}
+
+// These need a trial.
+
+/// Creates a pool or a reservation from a line of JSON.
+pub(crate) fn create(object: String) -> Command {
+    Command {
+        input: Some(object),
+        ..kubectl("create -f -")
+    }
+}
+
+/// Sets a field of a pool or of the IPAM configuration.
+pub(crate) fn set_field(object: &str, field: &str, value: Value) -> Command {
+    let patch = json!({"spec": {field: value}});
+    kubectl("patch")
+        .value(object)
+        .words("--type merge -p")
+        .value(patch)
+}
+
+pub(crate) fn delete_pool(object: &str) -> Command {
+    kubectl("delete").value(object)
+}
+
+pub(crate) fn configure() -> Command {
+    ipamctl("configure")
+}
+
+/// Begins the command that changes which pools namespaces or waiting pods name.
+pub(crate) fn name_pools() -> Command {
+    kubectl("annotate --overwrite")
+}
+
+/// Changes which pools the template of a workload names, and so rolls the workload out.
+pub(crate) fn name_pools_in_template(
+    namespace: &str,
+    workload: &Workload,
+    annotations: Value,
+) -> Command {
+    let template = json!({"metadata": {"annotations": annotations}});
+    let path = workload.template_path().iter().rev();
+    let patch = path.fold(template, |inner, key| json!({ *key: inner }));
+    let command = in_namespace(namespace, "patch").value(object_of(workload));
+    command
+        .words("--type merge -p")
+        .value(escape_json(&patch.to_string()))
+}
+
+/// Deletes one pod. No command deletes several.
+pub(crate) fn delete_pod(namespace: &str, name: &str) -> Command {
+    kubectl("delete pod -n").value(namespace).value(name)
+}
+
+/// Restarts a workload, and waits for the end of that.
+pub(crate) fn roll_out(namespace: &str, object: &str) -> [Command; 2] {
+    ["rollout restart", "rollout status"].map(|verb| in_namespace(namespace, verb).value(object))
+}
+
+/// Returns the name of a workload for kubectl.
+pub(crate) fn object_of(
+    Workload {
+        kind, name, group, ..
+    }: &Workload,
+) -> String {
+    let kind = kind.to_lowercase();
+    match group.as_str() {
+        "" | "apps" | "batch" => format!("{kind}/{name}"),
+        group => format!("{kind}.{group}/{name}"),
+    }
+}
+
+/// Starts a pod that does nothing, waits for it, and deletes it.
+pub(crate) fn probe(namespace: &str) -> [Command; 3] {
+    [
+        "run ipamctl-probe --restart Never --image registry.k8s.io/pause:3.10",
+        "wait pod/ipamctl-probe --for condition=Ready --timeout 2m",
+        "delete pod/ipamctl-probe --now --ignore-not-found",
+    ]
+    .map(|words| in_namespace(namespace, words))
+}
+
+// No copy can show what these do, so their steps say what a person must know first.
+
+pub(crate) fn unlock() -> Command {
+    ipamctl("unlock")
+}
+
+/// Begins the command that opens an object in an editor.
+pub(crate) fn edit() -> Command {
+    kubectl("edit")
+}
+
+pub(crate) fn declare_out_of_service(node: &str) -> Command {
+    let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+    kubectl("taint node").value(node).words(taint)
+}
+
+pub(crate) fn delete_node(node: &str) -> Command {
+    kubectl("delete node").value(node)
+}
+
+pub(crate) fn forget_tunnel(node: &str, annotation: &str) -> Command {
+    kubectl("annotate node")
+        .value(node)
+        .value(format!("{annotation}-"))
+}
+
+pub(crate) fn restart_calico_node(node: &str) -> Command {
+    kubectl("delete pod -A -l")
+        .value("k8s-app in (calico-node,canal,calico-node-windows)")
+        .words("--field-selector")
+        .value(format!("spec.nodeName={node}"))
+}
+
+pub(crate) fn switch_off_default_pools(namespace: &str, daemon_set: &str) -> Command {
+    in_namespace(namespace, "set env")
+        .value(daemon_set)
+        .words("NO_DEFAULT_POOLS=true CALICO_IPV4POOL_CIDR- CALICO_IPV6POOL_CIDR-")
+}
+
+pub(crate) fn restart_operator(namespace: &str, deployment: &str) -> Command {
+    kubectl("rollout restart deployment -n")
+        .value(namespace)
+        .value(deployment)
+}
+
+pub(crate) fn stop_operator(namespace: &str, pod: &str) -> Command {
+    kubectl("delete pod --wait=false --ignore-not-found -n")
+        .value(namespace)
+        .value(pod)
+}
+
+/// Gives a Helm release of the operator the values of a permit.
+pub fn permit(release: &str, namespace: &str, values: &str) -> Command {
+    Command::of("helm")
+        .words("upgrade")
+        .value(release)
+        .words("CHART -n")
+        .value(namespace)
+        .words("--reuse-values --set")
+        .value(values)
+}
