@@ -21,8 +21,10 @@ use ipam_client::discovery::discover;
 use ipam_client::{Access, Connection, DISCOVERY_INTERVAL, controllers_settings};
 use ipam_dump::files::refuse_input;
 use ipam_dump::save;
+use ipam_inspect::hidden_pods;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutEffects};
 use ipam_objects::ApiGroup;
+use ipam_objects::networks::{PODS_BY_NAME, networks_in_files};
 use ipam_objects::text::escape_json;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -402,6 +404,12 @@ fn run_on_dumps(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     let mut session = Session::load(&run.load, &run.complete, &setup.config, &mut |_| {})?;
     for note in &session.dump.notes {
         tell(&format!("note: {}", escape_controls(note)));
+    }
+    if networks_in_files(&session.dump.requests)
+        .unread
+        .contains(PODS_BY_NAME)
+    {
+        tell(&format!("note: {}", hidden_pods::UNCONFIRMED));
     }
     if run.fast_forward {
         fast_forward_and_print(run, &setup.config, &mut session)?;

@@ -188,7 +188,7 @@ fn doubt(loaded: &Loaded) -> Option<String> {
     if loaded.has_invalid_config() {
         return Some("the IPAM configuration is invalid".into());
     }
-    if loaded.pod_access.is_unconfirmed {
+    if loaded.pod_access.is_doubtful() {
         return Some("missing pods could not be read by name".into());
     }
     let gaps = loaded.dump.gaps();
@@ -304,7 +304,9 @@ pub(crate) fn write(
     if let Some(why) = doubt(loaded) {
         let remedy = match loaded.cluster {
             _ if loaded.has_invalid_config() => "correct the cause in the note above",
-            _ if loaded.pod_access.is_unconfirmed => "read the cluster as a user who may get pods",
+            _ if loaded.pod_access.is_doubtful() => {
+                "read the cluster as a user who may get all pods"
+            }
             Some(_) => "correct the cause in the warning above",
             None => "write the dump with `ipamctl collect FILE`, or follow the notes above",
         };

@@ -140,7 +140,7 @@ impl CollectedCluster {
         if calico.is_operator_managed() {
             networks.merge(tigera_installation(store).await?);
         }
-        if access.is_unconfirmed {
+        if access.is_doubtful() {
             networks.unread.insert(PODS_BY_NAME.into());
         }
         if !has_services {

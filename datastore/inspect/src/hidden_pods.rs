@@ -46,8 +46,8 @@ pub fn caveat(access: &PodAccess) -> Option<String> {
     }
     let namespaces = Vec::from_iter(access.hidden.iter().map(String::as_str)).join(", ");
     Some(format!(
-        "reading pods is forbidden in these namespaces, so the list may hide some, and the \
-         addresses of missing pods are unknown: {namespaces}"
+        "reading pods is forbidden in some namespaces, so the list may hide a user of any address. \
+         Release nothing as this user. There, the addresses of missing pods are unknown: {namespaces}"
     ))
 }
 

@@ -79,27 +79,24 @@ async fn a_pod_that_may_not_be_read_is_not_gone() {
     let (_folder, path) = folder();
     let [report, dump] =
         ["report.json", "dump.yaml"].map(|file| path.join(file).display().to_string());
+    behind_proxy(&lab, "nothing", format!("check --report {report}")).await;
+    assert!(unused_in(&report).contains(&"10.0.0.7".into()));
     let only_sys = "/namespaces/sys/pods/";
-    for (refused, said, unused) in [
+    for (refused, said) in [
         (
             only_sys,
             [
                 "missing pods are unknown: sys",
                 "40 addresses with an uncertain owner",
             ],
-            vec!["10.0.0.7"],
         ),
-        (
-            "/pods/",
-            ["only if no proxy filters lists", "41 leaked"],
-            vec![],
-        ),
+        ("/pods/", ["only if no proxy filters lists", "41 pod-gone"]),
     ] {
         assert_says(
             &behind_proxy(&lab, refused, format!("check --report {report}")).await,
             &said,
         );
-        assert_eq!(unused_in(&report), unused);
+        assert!(unused_in(&report).is_empty());
         assert_says(
             &behind_proxy(&lab, refused, format!("collect {dump}")).await,
             &said[..1],

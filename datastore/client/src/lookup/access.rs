@@ -34,6 +34,8 @@ impl PodSample {
 pub struct PodAccess {
     /// The namespaces whose pods the user may not read, unlike others.
     pub hidden: BTreeSet<String>,
+    /// The namespaces for which the read has failed.
+    pub unanswered: BTreeSet<String>,
     /// Whether the reads have shown nothing, as for a user who may list pods, but get none.
     pub is_unconfirmed: bool,
 }
@@ -46,17 +48,25 @@ enum Answer {
 }
 
 impl PodAccess {
+    /// Returns whether the list may lack running pods, which may use any address.
+    pub fn is_doubtful(&self) -> bool {
+        self.is_unconfirmed || !self.hidden.is_empty()
+    }
+
     /// Reads the pods that are `missing` in a list. If all are refused, it tries `listed` ones.
     pub async fn probe(connection: &Connection, missing: PodSample, listed: PodSample) -> Self {
         let missing = Vec::from_iter(missing.0);
         let answers = ask_all(connection, &missing).await;
         let mut access = Self {
             hidden: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
             is_unconfirmed: answers.contains(&Answer::Failed),
         };
         for ((namespace, _), answer) in missing.into_iter().zip(&answers) {
             if *answer == Answer::Forbidden {
                 access.hidden.insert(namespace);
+            } else if *answer == Answer::Failed {
+                access.unanswered.insert(namespace);
             }
         }
         if access.hidden.is_empty() || answers.contains(&Answer::Permitted) {

@@ -44,15 +44,19 @@ impl NamedObjects<'_> {
         max_by_name: usize,
         take: &mut Take<'_>,
     ) -> Result<(), StoreError> {
-        if self.names.len() <= max_by_name
-            && let Some(found) = self.get(store).await
-        {
-            for (name, object) in &found {
-                take(name, Some(object));
+        let mut unsure = Vec::new();
+        if self.names.len() <= max_by_name {
+            match self.get(store).await {
+                Ok(found) => {
+                    for (name, object) in &found {
+                        take(name, Some(object));
+                    }
+                    return Ok(());
+                }
+                Err(names) => unsure = names,
             }
-            return Ok(());
         }
-        self.list(store, take).await
+        self.list_after(&unsure, store, take).await
     }
 
     /// Passes all objects of the kind to `take`, also those of other names. A wanted pod that the
@@ -61,6 +65,16 @@ impl NamedObjects<'_> {
     /// # Errors
     /// The kind cannot be listed.
     pub async fn list(self, store: &KubeStore, take: &mut Take<'_>) -> Result<(), StoreError> {
+        self.list_after(&[], store, take).await
+    }
+
+    /// Does the same after reads by name, of which some were `unsure`. These stand for their namespaces.
+    async fn list_after(
+        self,
+        unsure: &[Name],
+        store: &KubeStore,
+        take: &mut Take<'_>,
+    ) -> Result<(), StoreError> {
         let mut revisions = BTreeMap::new();
         let mut listed = PodSample::default();
         let mut each = |item: Item| {
@@ -81,9 +95,9 @@ impl NamedObjects<'_> {
         reader.each_item(kind, &path, &mut each).await?;
         let mut missing = PodSample::default();
         if self.kind == ResourceKind::Pod {
-            for (namespace, name) in self
-                .names
+            for (namespace, name) in unsure
                 .iter()
+                .chain(self.names)
                 .filter(|name| !revisions.contains_key(name))
             {
                 missing.add((namespace, name));
@@ -91,7 +105,8 @@ impl NamedObjects<'_> {
         }
         let access = PodAccess::probe(store.connection(), missing, listed).await;
         for name in self.names {
-            if access.hidden.contains(&name.0) && !revisions.contains_key(name) {
+            let is_open = access.hidden.contains(&name.0) || access.unanswered.contains(&name.0);
+            if is_open && !revisions.contains_key(name) {
                 take(name, None);
                 continue;
             }
@@ -103,8 +118,9 @@ impl NamedObjects<'_> {
         Ok(())
     }
 
-    /// Returns the objects that exist; `None` after an answer that is not certain.
-    async fn get(self, store: &KubeStore) -> Option<Vec<(Name, CoreObject)>> {
+    /// Returns the objects that exist, or else the first names whose answers were not certain.
+    async fn get(self, store: &KubeStore) -> Result<Vec<(Name, CoreObject)>, Vec<Name>> {
+        let mut unsure = Vec::new();
         let mut found = Vec::new();
         for names in Vec::from_iter(self.names).chunks(AT_ONCE) {
             let mut reads = Vec::new();
@@ -116,10 +132,13 @@ impl NamedObjects<'_> {
                 match answer {
                     Lookup::Seen(object) => found.push(((*name).clone(), object)),
                     Lookup::Absent => {}
-                    Lookup::Unsure => return None,
+                    Lookup::Unsure => unsure.push((*name).clone()),
                 }
             }
+            if !unsure.is_empty() {
+                return Err(unsure);
+            }
         }
-        Some(found)
+        Ok(found)
     }
 }

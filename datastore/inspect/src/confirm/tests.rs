@@ -386,7 +386,12 @@ async fn many_suspects_cost_one_list_of_each_kind_and_all_are_looked_at() {
     requests.sort_unstable();
     assert_eq!(
         requests,
-        ["list ipamblocks", "list ipamhandles", "list pods"]
+        [
+            "get pods",
+            "list ipamblocks",
+            "list ipamhandles",
+            "list pods"
+        ]
     );
 }
 
