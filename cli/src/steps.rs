@@ -2,15 +2,12 @@
 
 use std::cell::RefCell;
 
-use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Command, Problem, Step, Target, with_short_ids};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::Screen;
 
-/// Number of the steps of a problem that are shown.
-const STEPS: usize = 4;
 /// Maximum number of characters of a piece of evidence. Events begin with a long preamble.
 const EVIDENCE: usize = 220;
 /// Indentation of commands.
@@ -113,14 +110,8 @@ pub(crate) fn problem_text(
     for evidence in problem.evidence.iter().take(pieces) {
         out += &screen.fold(&sentence(&fitted(evidence), '.'), 3);
     }
-    let most = if screen.is_wide() { usize::MAX } else { STEPS };
-    let (shown, others) = problem.steps.split_at(most.min(problem.steps.len()));
-    out += &steps_text(shown, target, 3, screen);
-    if !others.is_empty() {
-        let more = quantity(others.len(), "more step", "more steps");
-        out += &screen.fold(&format!("Add -o wide for {more}."), 3);
-    }
-    out
+    // No step is left out: half a remedy may do harm.
+    out + &steps_text(&problem.steps, target, 3, screen)
 }
 
 /// Formats the cause of a problem after its label.

@@ -127,7 +127,8 @@ impl<'a> Remedies<'a> {
         quoted.sort_by_key(|finding| (finding.object.kind != "Node", !is_problem(finding)));
         let mut evidence = Vec::from_iter(quoted.iter().take(QUOTED).map(quote));
         if matches!(cause, Cause::NodeNetwork { .. } | Cause::NodeBlock) {
-            let nat = "pods get outgoing NAT towards the network of the nodes only if another pool replaces this one";
+            let nat =
+                "traffic to the nodes' network gets no NAT until another pool replaces this one";
             evidence.insert(1, nat.into());
         }
         Some(Problem {

@@ -127,7 +127,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
 fn unusual_config(facts: &Facts<'_>) -> Option<Problem> {
     let config = facts.config?;
     let cause = "maxBlocksPerHost is set without strictAffinity";
-    let step = "do nothing: Calico assigns under it, but `ipamctl configure` does not write it";
+    let step = "do nothing: Calico assigns under it, although no client would write it";
     (config.validate().is_err() && config.validate_stored().is_ok()).then(|| Problem {
         needs_person: false,
         steps: vec![Step::say(step)],

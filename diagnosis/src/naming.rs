@@ -273,7 +273,7 @@ fn in_pods(
     };
     if pods.is_empty() {
         return vec![Step::see(
-            "name the pool in the template of the pods",
+            format!("set {key} to {list} in the template of the pods, which restarts them"),
             runbooks::RESTART,
         )];
     }

@@ -16,7 +16,8 @@ use ipam::pools::Family;
 use ipam_accounting::facts::{NodeId, PodId};
 use ipam_accounting::plural::quantity;
 
-use self::successors::{Obstacle, Successors};
+use self::successors::Obstacle;
+pub(crate) use self::successors::Successors;
 use crate::room::Key;
 use crate::room_advice::{RoomAdvice, Tight};
 use crate::step::MOST_COMMANDS;
@@ -73,15 +74,25 @@ impl<'a> Restarts<'a> {
             let why = "restart nothing while a pool can assign addresses that are in use";
             return vec![Step::see(why, runbooks::RESTART)];
         };
-        let again = || Step::ask_doctor("then get the steps for the restart");
+        let again = |why| {
+            Step::ask_doctor(format!(
+                "restart nothing before that, because {why}. Afterwards, run"
+            ))
+        };
         let mut steps = self.protection.clone();
         if let Lock::Locked { unlock, .. } = self.facts.lock {
-            let why = "comes first, because no restarted pod would start under the lock";
-            steps.extend([unlock.step().with_effect(why), again()]);
+            steps.extend([unlock.step(), again("no pod starts under the lock")]);
             return steps;
         }
         let mut pods = restart.pods.clone();
-        pods.sort_by_key(|pod| self.facts.cache.pod_text(*pod));
+        // A person may refuse to end these, which must not hold up the others.
+        let loses_work = |pod| {
+            successors.is_bare(pod)
+                || successors
+                    .workload(pod)
+                    .is_some_and(|(_, owner)| owner.is("batch", "Job"))
+        };
+        pods.sort_by_key(|pod| (loses_work(*pod), self.facts.cache.pod_text(*pod)));
         pods.dedup();
         let mut obstacles = BTreeMap::<Obstacle, Vec<&str>>::new();
         pods.retain(|pod| match successors.obstacle(*pod) {
@@ -108,7 +119,9 @@ impl<'a> Restarts<'a> {
                 steps.extend(ending);
                 if let left @ 1.. = left + short.len() {
                     let pods = quantity(left, "more pod", "more pods");
-                    steps.push(Step::ask_doctor(format!("once its successor is ready, get the next step: {pods} must follow, one at a time")));
+                    steps.push(Step::ask_doctor(format!(
+                        "once its successor is ready, check again ({pods} to go)"
+                    )));
                 }
             }
         }
@@ -117,9 +130,7 @@ impl<'a> Restarts<'a> {
             if steps.is_empty() {
                 steps = self.make_room(tight);
             }
-            steps.push(
-                again().with_effect("has to wait, because a restart would get no address now"),
-            );
+            steps.push(again("a new pod would get no address"));
         }
         steps.extend(
             obstacles
@@ -139,6 +150,12 @@ impl<'a> Restarts<'a> {
     ) -> (Vec<Step>, usize) {
         let mut steps = Vec::new();
         let mut taken = restart.tunnels.len();
+        let checked = |step: Step| {
+            restart
+                .condition
+                .into_iter()
+                .fold(step, Step::after_checking)
+        };
         let mut affected = BTreeMap::<_, usize>::new();
         for workload in pods.iter().filter_map(|pod| successors.workload(*pod)) {
             *affected.entry(workload).or_default() += 1;
@@ -153,7 +170,8 @@ impl<'a> Restarts<'a> {
                 && rolled.len() < MOST_COMMANDS
                 && replicas.iter().all(can_roll)
             {
-                steps.extend(rollout::steps(namespace, workload, restart.effect));
+                let [start, wait] = rollout::steps(namespace, workload, restart.effect);
+                steps.extend([checked(start), wait]);
                 taken += replicas.len();
                 rolled.insert((namespace, workload));
             }
@@ -167,25 +185,24 @@ impl<'a> Restarts<'a> {
         if let Some(&pod) = pods.first()
             && successors.lack(pod, taken + 1).is_none()
         {
-            steps.push(self.delete(successors, pod).with_effect(restart.effect));
+            steps.push(checked(self.delete(successors, pod)).with_effect(restart.effect));
             left -= 1;
-        }
-        if let Some(that) = restart.condition
-            && let Some(first) = steps.first_mut()
-        {
-            *first = first.clone().after_checking(that);
         }
         (steps, left)
     }
 
     fn delete(&self, successors: &Successors<'_>, pod: PodId) -> Step {
         let (namespace, name) = self.facts.cache.pod_name(pod);
-        let step = Step::run(
-            format!("restart {namespace}/{name}"),
-            changes::delete_pod(namespace, name),
-        );
+        let is_bare = successors.is_bare(pod);
+        let text = if is_bare {
+            format!("delete {namespace}/{name}, and then create it again")
+        } else {
+            format!("restart {namespace}/{name}")
+        };
+        let step = Step::run(text, changes::delete_pod(namespace, name));
         let step = step.after_checking(match successors.workload(pod) {
             Some((_, owner)) => format!("{} {} can spare the pod", owner.kind, owner.name),
+            None if is_bare => "you have its manifest: no controller replaces it".into(),
             None => "a controller will replace the pod".into(),
         });
         match successors.other_ipam(pod) {

@@ -79,10 +79,11 @@ impl Step {
 
     /// Returns the lines that follow the action: what to check before it, and what it achieves.
     pub fn remarks(&self) -> Vec<String> {
-        let first = self
-            .first
-            .iter()
-            .map(|that| format!("Check first that {that}"));
+        let checks = self.first.iter().flat_map(|all| all.split(", and that "));
+        let first = checks.enumerate().map(|(at, that)| match at {
+            0 => format!("Check first that {that}"),
+            _ => format!("Check also that {that}"),
+        });
         let effect = self.effect.iter().map(|effect| format!("This {effect}"));
         first.chain(effect).collect()
     }

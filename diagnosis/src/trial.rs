@@ -41,6 +41,7 @@ use ipam::model::PoolKind;
 use ipnet::IpNet;
 
 use self::users::{Protection, Subject, User};
+use crate::pending::pods_of;
 use crate::{Facts, Step};
 
 pub(crate) use self::change::{Change, Setting};
@@ -157,16 +158,27 @@ impl<'a> Trial<'a> {
     ) -> Result<Vec<Step>, Refusal> {
         let mut trial = self.clone();
         let mut steps = Vec::new();
+        let mut users = users.clone();
         // Only the addresses of a pool can be adopted, so a new one begins disabled.
         let change = match change {
             Change::AddPool(pool) => {
                 let name = pool.name.clone();
+                // Calico routes whole blocks, so none may be claimed that has the address of a node.
+                let nodes = users.extract_if(.., |_, user| user.is_node);
+                let blocks = nodes.filter_map(|(ip, _)| IpNet::new(ip, pool.pool.block_size).ok());
+                let nets = IpNet::aggregate(&blocks.collect());
                 steps.extend(trial.take(Change::AddPool(pool.disabled()))?);
+                if !nets.is_empty() {
+                    steps.extend(trial.take(Change::Reserve {
+                        prefix: "nodes",
+                        nets,
+                    })?);
+                }
                 Change::Reopen(name)
             }
             other => other,
         };
-        steps.extend(trial.protect(users.clone())?);
+        steps.extend(trial.protect(users)?);
         if let Some(harm) = trial.harm_of(&change) {
             return Err(Refusal::new(&change, harm));
         }
@@ -195,7 +207,20 @@ impl<'a> Trial<'a> {
     /// Keeps a new pod from getting any address that is in use; `None` if no steps achieve that.
     pub(crate) fn protect_all(&mut self) -> Option<Vec<Step>> {
         let mut findings = self.facts().findings.into_iter().flatten();
-        let users = self.endangered();
+        let mut users = self.endangered();
+        // The status of a pod that waits for a new sandbox still has the address of its last one.
+        let cache = self.facts().cache;
+        let waiting = self
+            .facts()
+            .requests
+            .iter()
+            .flat_map(|requests| pods_of(cache, requests.dump));
+        let waiting = BTreeSet::from_iter(waiting.map(|pod| pod.id));
+        users.retain(|ip, user| {
+            !user.can_be_protected()
+                || !cache.node_reporters(*ip).is_empty()
+                || cache.reporters(*ip).any(|pod| !waiting.contains(&pod))
+        });
         let to_reserve = users
             .values()
             .filter(|user| !matches!(user.protection, Protection::Adoption(_)));

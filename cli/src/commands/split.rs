@@ -39,7 +39,7 @@ pub(crate) const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       
     after_long_help = "\
 The datastore must be locked while a pool is split. Run `ipamctl lock` before, and `ipamctl unlock` \
      after the split. Pools that the Tigera operator manages are refused: add other pools, and see \
-`ipamctl drain`."
+`ipamctl drain NAME`."
 )]
 pub struct SplitArgs {
     /// Name of the pool, and the number of parts: a power of two.

@@ -8,8 +8,8 @@ use ipam_accounting::set::overlap;
 use ipam_objects::networks::{Networks, PODS_BY_NAME};
 
 use super::pool::Drained;
+use crate::Lock;
 use crate::drain::DrainInput;
-use crate::{Lock, Target};
 
 /// Returns the doubts, each as a clause with its remedy.
 pub(super) fn doubts(input: &DrainInput<'_>, pool: &Drained) -> Vec<String> {
@@ -17,10 +17,9 @@ pub(super) fn doubts(input: &DrainInput<'_>, pool: &Drained) -> Vec<String> {
     doubts.extend(missing(input, pool));
     doubts.extend(undecodable(input, pool));
     // The objects may be those that Calico's migration has left behind.
-    if let Lock::Locked { origin, unlock } = input.facts.lock {
+    if let Lock::Locked { origin, .. } = input.facts.lock {
         doubts.push(format!(
-            "the datastore is locked ({origin}), so no pod can move: {}",
-            unlock.step().clause(&Target::default())
+            "the datastore is locked ({origin}), so no pod can move: see `ipamctl doctor`"
         ));
     }
     for other in input.facts.pools.iter().filter(|row| row.key != pool.name) {

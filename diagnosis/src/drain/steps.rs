@@ -118,6 +118,7 @@ impl<'a> Plan<'a> {
             obstacles.extend(
                 self.investigate_hanging_pods("Restart nothing until these pods run or are gone."),
             );
+            obstacles.extend(self.harmful_rollouts());
             // Where a restart is forbidden, the remedy ends with one, which must wait as well.
             let may_apply = |remedy: Remedy| obstacles.is_empty() || !remedy.forbids_restart();
             steps.extend(self.remedy_steps(|r| r < Remedy::TemplateAnnotation && may_apply(r)));

@@ -122,24 +122,47 @@ impl Remedies<'_> {
             prefix: "nodes",
             nets,
         };
-        let whole = trial.take(reserve(IpNet::aggregate(&Vec::from_iter(networks))));
+        let is_claimed = blocks
+            .iter()
+            .any(|block| self.facts.cache.block_of(*block).is_some());
         let achieves = "keeps pods and new blocks away from the present nodes";
         let exposed = self.unreserved(self.hosts().flat_map(|host| host.addresses.iter().copied()));
-        let mut steps = match whole.or_else(|_| trial.take(reserve(blocks.clone()))) {
-            Ok(steps) => Step::achieving(steps, achieves),
+        // Even a full pool must stay open, for the successors of its pods.
+        let closes_a_pool = |nets: &[IpNet]| {
+            pools
+                .iter()
+                .any(|pool| nets.iter().any(|net| net.contains(&pool.cidr)))
+        };
+        let choices = [IpNet::aggregate(&Vec::from_iter(networks)), blocks.clone()];
+        let mut choices = choices.into_iter().filter(|nets| !closes_a_pool(nets));
+        let mut steps = match choices.find_map(|nets| trial.take(reserve(nets)).ok()) {
+            Some(steps) => Step::achieving(steps, achieves),
             // A further pool may start waiting pods, which must not get these addresses.
-            Err(_) if (1..=MOST_RESERVED).contains(&exposed.len()) => {
+            None if (1..=MOST_RESERVED).contains(&exposed.len()) => {
                 let mut steps = trial.advise(
                     Change::reserve("nodes", exposed),
                     "keeps pods from getting the address of a node",
                 );
                 steps.push(Step::ask_doctor(
-                    "then see how to reserve the blocks around them",
+                    "then see what the blocks around them need",
                 ));
                 return steps;
             }
-            Err(_) => trial.advise(reserve(blocks), achieves),
+            None if closes_a_pool(&blocks) => {
+                return [
+                    vec![Step::see("replace the pool", runbooks::OTHER_NETWORK)],
+                    self.vacate(findings),
+                ]
+                .concat();
+            }
+            None => trial.advise(reserve(blocks), achieves),
         };
+        steps.extend(is_claimed.then(|| {
+            Step::see(
+                "get rid of the block that is claimed there already",
+                runbooks::OTHER_NETWORK,
+            )
+        }));
         steps.extend(ask_for_restarts(findings));
         steps
     }

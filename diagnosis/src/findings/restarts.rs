@@ -1,5 +1,6 @@
 //! Which pods and tunnels need other addresses.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
@@ -13,7 +14,7 @@ use super::Remedies;
 use super::cause::address;
 use crate::calico_node::restart_calico;
 use crate::restarts::{Restart, Restarts};
-use crate::step::first_steps;
+use crate::step::MOST_COMMANDS;
 use crate::{Step, changes};
 
 impl Remedies<'_> {
@@ -117,7 +118,7 @@ impl Remedies<'_> {
     pub(super) fn vacate(&self, findings: &[&AnyFinding]) -> Vec<Step> {
         let cache = self.facts.cache;
         let mut tunnels = Vec::new();
-        let mut removals = Vec::new();
+        let mut removals = BTreeMap::<_, Vec<Step>>::new();
         for ip in findings.iter().copied().filter_map(address) {
             for &node in cache.node_reporters(ip) {
                 let name = cache.node_text(node);
@@ -126,18 +127,29 @@ impl Remedies<'_> {
                 for key in own.filter_map(|tunnel| TUNNELS.get(usize::from(tunnel.tunnel))) {
                     let text = format!("take the tunnel address from node {name}");
                     let that = "you can restart its calico-node at once";
-                    removals.push(
+                    removals.entry(name).or_default().push(
                         Step::run(text, changes::forget_tunnel(name, key)).after_checking(that),
                     );
                     tunnels.push((node, Family::of_ip(ip)));
                 }
             }
         }
+        let has_more = removals.len() > MOST_COMMANDS;
+        let mut tunnel_steps = Vec::new();
+        for (node, steps) in removals.into_iter().take(MOST_COMMANDS) {
+            tunnel_steps.extend(steps);
+            tunnel_steps.extend(restart_calico(
+                [node],
+                "gives it a tunnel address of its own",
+            ));
+        }
+        tunnel_steps
+            .extend(has_more.then(|| Step::ask_doctor("then get the steps for the other nodes")));
         self.restart(Restart {
             pods: self.pods_of(findings),
             effect: "gives the new pod another address",
             condition: None,
-            tunnel_steps: [first_steps(removals), self.restart_tunnels(&tunnels)].concat(),
+            tunnel_steps,
             tunnels,
         })
     }

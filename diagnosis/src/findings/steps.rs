@@ -56,7 +56,7 @@ impl Remedies<'_> {
                 runbooks::OVERLAP,
             )],
             Cause::NodeBlock => vec![Step::see(
-                "move the pods out of the block",
+                "drain the pool, or get rid of the block",
                 runbooks::OTHER_NETWORK,
             )],
             Cause::UnreservedOnForeignNode => self.finish_migration(findings),

@@ -1,7 +1,7 @@
 //! Whether the successor of a pod would start.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam::audit::OtherIpam;
@@ -14,12 +14,14 @@ use ipam_accounting::launchers::LAUNCHER;
 use ipam_objects::requests::{PodGroup, PodRequest};
 use ipam_objects::workloads::Workload;
 
+use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
 use crate::need::{Need, usual_families};
+use crate::pending::waiting_pods;
 use crate::placement::Host;
 use crate::room_advice::Tight;
 use crate::trial::Trial;
-use crate::{Facts, Requests, Step, runbooks};
+use crate::{Command, Facts, Requests, Step, runbooks};
 
 /// Why no command ends a pod.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +35,8 @@ pub(super) enum Obstacle {
     NodeNotReady,
     /// Its end would free an address that somebody else uses.
     OwnsSharedAddress,
+    /// Another pod of its workload waits, or IPAM fails for a cause that no object shows.
+    NewPodsWait,
 }
 
 impl Obstacle {
@@ -41,6 +45,10 @@ impl Obstacle {
             Self::VirtualMachine => {
                 let text = format!("do not delete {pods}, where a virtual machine runs");
                 return Step::see(text, runbooks::VMS);
+            }
+            Self::NewPodsWait => {
+                let text = format!("do not delete {pods} yet. First find out why new pods wait");
+                return Step::run(text, Command::ipamctl("stuck"));
             }
             Self::FixedAddress => "the annotation ipAddrs or ipAddrsNoIpam must change first",
             Self::InvalidRequest => "an annotation would keep a new pod from starting",
@@ -59,13 +67,16 @@ impl Obstacle {
 type Owner<'a> = (&'a str, &'a Workload);
 
 /// The pods of a cluster, and the room that their successors would have.
-pub(super) struct Successors<'a> {
+pub(crate) struct Successors<'a> {
     facts: Facts<'a>,
     requests: Requests<'a>,
     usual: Vec<Family>,
     survey: RefCell<Survey>,
     groups: BTreeMap<PodId, &'a PodGroup>,
     replicas: BTreeMap<Owner<'a>, Vec<PodId>>,
+    waiting: BTreeMap<Owner<'a>, Vec<PodId>>,
+    /// Whether IPAM refuses a pod for which the copy has room, as when a file on its node names a deleted pool.
+    is_copy_wrong: bool,
 }
 
 fn owner_of(group: &PodGroup) -> Option<Owner<'_>> {
@@ -74,7 +85,7 @@ fn owner_of(group: &PodGroup) -> Option<Owner<'_>> {
 }
 
 impl<'a> Successors<'a> {
-    pub(super) fn new(facts: &Facts<'a>, requests: Requests<'a>, trial: &Trial<'_>) -> Self {
+    pub(crate) fn new(facts: &Facts<'a>, requests: Requests<'a>, trial: &Trial<'_>) -> Self {
         let mut groups = BTreeMap::new();
         let mut replicas = BTreeMap::<_, Vec<_>>::new();
         for (group, names) in requests.dump.requests.groups() {
@@ -85,14 +96,28 @@ impl<'a> Successors<'a> {
                 }
             }
         }
-        Self {
+        let mut all = Self {
             facts: *facts,
             requests,
             usual: usual_families(facts),
             survey: trial.survey().into(),
             groups,
             replicas,
+            waiting: BTreeMap::new(),
+            is_copy_wrong: false,
+        };
+        for pod in waiting_pods(facts, requests) {
+            if let Some(owner) = all.workload(pod.id) {
+                all.waiting.entry(owner).or_default().push(pod.id);
+            }
+            let is_refusal = |error| is_ipam_error(error) && other_network(error).is_none();
+            all.is_copy_wrong = all.is_copy_wrong
+                || pod.failure().is_some_and(is_refusal)
+                    && matches!(pod.request, Ok(PodRequest::Any { .. }))
+                    && all.other_ipam(pod.id).is_none()
+                    && all.lack(pod.id, 1).is_none();
         }
+        all
     }
 
     pub(super) fn workload(&self, pod: PodId) -> Option<Owner<'a>> {
@@ -137,6 +162,50 @@ impl<'a> Successors<'a> {
         cache.reporters(ip).count() + cache.node_reporters(ip).len() > 1
     }
 
+    fn owns_shared_address(&self, pod: PodId) -> bool {
+        let is_own = |ip: &&IpAddr| {
+            self.facts
+                .cache
+                .allocations_at(**ip)
+                .any(|(_, _, slot)| slot.class() == OwnerClass::Pod(pod))
+        };
+        self.facts_of(pod).is_some_and(|facts| {
+            facts
+                .ips
+                .iter()
+                .filter(is_own)
+                .any(|ip| self.is_shared(*ip))
+        })
+    }
+
+    /// Returns whether a pod is known to have no controller. A dump without any has left them out.
+    pub(super) fn is_bare(&self, pod: PodId) -> bool {
+        !self.replicas.is_empty()
+            && self
+                .groups
+                .get(&pod)
+                .is_some_and(|group| group.workload.is_none())
+    }
+
+    /// Says why a workload must not be rolled out. The caller has found room for the pods named in `placed`.
+    pub(crate) fn harm_of_rollout(
+        &self,
+        owner: Owner<'a>,
+        placed: &BTreeSet<String>,
+    ) -> Option<String> {
+        self.replicas.get(&owner)?.iter().find_map(|&pod| {
+            let (_, name) = self.facts.cache.pod_name(pod);
+            if self.owns_shared_address(pod) {
+                return Some(format!(
+                    "the end of {name} would free an address that is used twice"
+                ));
+            }
+            let is_running = !self.facts_of(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
+            (is_running && !placed.contains(name) && self.lack(pod, 1).is_some())
+                .then(|| format!("the successor of {name} would get no address"))
+        })
+    }
+
     pub(super) fn obstacle(&self, pod: PodId) -> Option<Obstacle> {
         let cache = self.facts.cache;
         let (Some(facts), Some(request)) = (self.facts_of(pod), self.request(pod)) else {
@@ -147,11 +216,10 @@ impl<'a> Successors<'a> {
         let is_of = |kind| owner.filter(|(_, workload)| workload.kind == kind);
         let awaited =
             is_of("StatefulSet").map_or(std::slice::from_ref(&pod), |set| &self.replicas[&set]);
-        let is_own = |ip: &&IpAddr| {
-            cache
-                .allocations_at(**ip)
-                .any(|(_, _, slot)| slot.class() == OwnerClass::Pod(pod))
-        };
+        let mut waiting = owner
+            .and_then(|owner| self.waiting.get(&owner))
+            .into_iter()
+            .flatten();
         Some(match request {
             PodRequest::Unallocated(_) => Obstacle::FixedAddress,
             _ if facts.mirror => Obstacle::Static,
@@ -162,14 +230,8 @@ impl<'a> Successors<'a> {
                 Obstacle::FixedAddress
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
-            _ if facts
-                .ips
-                .iter()
-                .filter(is_own)
-                .any(|ip| self.is_shared(*ip)) =>
-            {
-                Obstacle::OwnsSharedAddress
-            }
+            _ if self.owns_shared_address(pod) => Obstacle::OwnsSharedAddress,
+            _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,
         })
     }

@@ -380,8 +380,9 @@ impl<'a> Planner<'a> {
         lax.applied_to(self.draft.trial.config()).validate().ok()?;
         let mut draft = self.draft.clone();
         draft.trial.take(Change::Configure(lax)).ok()?;
-        self.judge(&draft, &[side])
-            .is_enough
-            .then(|| "switching strict affinity off would do as well, if nothing needs it".into())
+        self.judge(&draft, &[side]).is_enough.then(|| {
+            "instead of adding a pool, you can switch strict affinity off if nothing needs it"
+                .into()
+        })
     }
 }

@@ -175,7 +175,7 @@ fn deleting_pools(facts: &Facts<'_>, family: Family) -> Option<String> {
     (names.count > 0).then(|| {
         format!(
             "a pool that is being deleted keeps its range from others until it is drained: {}",
-            names.phrase(3)
+            names.phrase(1)
         )
     })
 }

@@ -65,8 +65,16 @@ pub(crate) fn delete_pool(object: &str) -> Command {
     kubectl("delete").value(object)
 }
 
-pub(crate) fn configure() -> Command {
-    ipamctl("configure")
+pub(crate) fn set_block_limit(limit: u32) -> Command {
+    ipamctl("configure --max-blocks-per-host").value(limit)
+}
+
+pub(crate) fn set_strict_affinity(is_on: bool) -> Command {
+    if is_on {
+        ipamctl("configure --strict-affinity true")
+    } else {
+        ipamctl("configure --strict-affinity false")
+    }
 }
 
 /// Begins the command that changes which pools namespaces or waiting pods name.

@@ -200,7 +200,7 @@ impl NewPool {
             return "in a network that is routed to the cluster".into();
         }
         format!(
-            "within kube-proxy's cluster CIDR, or widen that first ({})",
+            "within kube-proxy's cluster CIDR (to widen that, see {})",
             runbooks::ADD_POOL
         )
     }
@@ -220,7 +220,8 @@ impl NewPool {
         let version = self.family().number();
         match self.range {
             Range::Unused => {
-                let text = format!("add an IPv{version} pool, with the steps that this prints");
+                let text =
+                    format!("add a pool for IPv{version}, with the steps that this check prints");
                 let prefix = self.cidr.prefix_len();
                 Step::run(text, self.check_command()).after_checking(format!(
                     "CIDR is an unused /{prefix} or larger {}",
@@ -233,7 +234,7 @@ impl NewPool {
                 } else {
                     "its block size with --block-size, and any nodeSelector with --pool-selector"
                 };
-                let text = "create the pool again, with the steps that this prints";
+                let text = "create the pool again, with the steps that this check prints";
                 Step::run(text, self.check_command()).after_checking(format!(
                     "CIDR is that of the deleted pool, which contained {remains}; add {options}"
                 ))
@@ -252,15 +253,22 @@ impl NewPool {
             ""
         };
         if let Some(settings) = self.settings(facts) {
-            return Step::run(
+            let step = Step::run(
                 format!("create pool {name}{state}"),
                 changes::create(self.object(facts, &settings)),
             );
+            return match model_of(facts.pools, name, self.family()) {
+                Some(_) => step,
+                None => {
+                    step.after_checking("it needs the encapsulation and NAT of the other pools")
+                }
+            };
         }
         let text = format!(
-            "create pool {name} with CIDR {cidr} and blockSize {}{state}. No pool shows which \
-             encapsulation and NAT it needs, so use its original manifest, or the template",
-            pool.block_size
+            "create pool {name} with cidr {cidr}, blockSize {}, nodeSelector `{}` and disabled {}. \
+             No pool shows which encapsulation and NAT it needs, so use its original manifest, or \
+             the template",
+            pool.block_size, pool.node_selector, pool.disabled
         );
         Step::see(text, runbooks::LOST_POOL)
     }
@@ -310,11 +318,11 @@ impl NewPool {
     fn usual_settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
         let is_used = |row: &&Row<PoolKind>| {
             let pool = &row.value;
-            let is_open = !pool.disabled && !serves_only_by_name(pool);
             pool.allows(Use::Workload)
+                && !serves_only_by_name(pool)
                 && pool.cidr.as_ref().is_ok_and(|cidr| {
                     Family::of(*cidr) == self.family()
-                        && (is_open || facts.has_blocks(*cidr) && !overlap(*cidr, self.cidr))
+                        && (!pool.disabled || facts.has_blocks(*cidr) && !overlap(*cidr, self.cidr))
                 })
         };
         let mut all = facts.pools.iter().filter(is_used).map(|row| {

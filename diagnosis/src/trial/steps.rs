@@ -175,7 +175,7 @@ impl Trial<'_> {
         let stranded = self
             .cidr_of(pool)
             .and_then(|cidr| stranded_machines(facts.cache, cidr));
-        steps[0].first = stranded.map(|warning| format!("you can accept this: {warning}"));
+        steps[0].first = stranded.map(|warning| format!("the machines can wait: {warning}"));
         steps
     }
 
@@ -228,9 +228,7 @@ impl Trial<'_> {
                 )
             }
             Setting::BlockLimit(limit) => {
-                let raise = changes::configure()
-                    .words("--max-blocks-per-host")
-                    .value(limit);
+                let raise = changes::set_block_limit(limit);
                 let strict = if is_switched {
                     "--strict-affinity true"
                 } else {
@@ -240,17 +238,17 @@ impl Trial<'_> {
             }
             Setting::StrictAffinity(true) => (
                 "switch strict affinity on",
-                changes::configure().words("--strict-affinity true"),
+                changes::set_strict_affinity(true),
             ),
             Setting::StrictAffinity(false) => (
                 "switch strict affinity off",
-                changes::configure().words("--strict-affinity false"),
+                changes::set_strict_affinity(false),
             ),
         };
         let step = Step::run(text, command);
         if !(is_switched && after.strict_affinity) {
             return step;
         }
-        step.after_checking("each future node can get a block, as none may borrow any more")
+        step.after_checking("each future node can get a block: none may borrow then")
     }
 }

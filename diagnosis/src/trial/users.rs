@@ -38,6 +38,7 @@ pub(crate) struct User {
     /// Such as `pod shop/web` or `node a`.
     pub name: String,
     pub protection: Protection,
+    pub is_node: bool,
 }
 
 impl User {
@@ -124,7 +125,14 @@ fn users(facts: &Facts<'_>) -> BTreeMap<IpAddr, User> {
         for ip in ips {
             let name = format!("{kind} {name}");
             let protection = Protection::Nothing;
-            users.insert(*ip, User { name, protection });
+            users.insert(
+                *ip,
+                User {
+                    name,
+                    protection,
+                    is_node: kind == "node",
+                },
+            );
         }
     };
     for node in cache.live_nodes() {
@@ -169,7 +177,11 @@ fn pod_or_tunnel(facts: &Facts<'_>, ip: IpAddr) -> Option<User> {
         }
     };
     let name = user.to_string();
-    Some(User { name, protection })
+    Some(User {
+        name,
+        protection,
+        is_node: false,
+    })
 }
 
 /// Finds the pods that may start next: a successor of each pod, a pod of the namespace `default` on

@@ -92,7 +92,7 @@ fn steps(steps: &[Step], target: &Target, screen: &Screen) -> String {
             out += crate::steps::steps_text(&stage.steps, target, mark.len(), screen).trim_start();
         }
         if !stage.way_back.is_empty() {
-            out += &screen.fold("The way back, only in that case:", mark.len());
+            out += &screen.fold("Only in that case:", mark.len());
         }
         out += &commands(&stage.way_back, target, mark.len() + 3, screen);
     }

@@ -86,6 +86,20 @@ impl Explainer<'_> {
         all
     }
 
+    /// Returns the pool of an address if that is being deleted, and so is not in the cache.
+    fn deleting_pool(&self, ip: IpAddr) -> Option<String> {
+        let mut deleting = self
+            .loaded
+            .pools()
+            .into_iter()
+            .filter(|row| row.value.deleting);
+        Some(
+            deleting
+                .find(|row| row.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip)))?
+                .key,
+        )
+    }
+
     fn one(&self, e: Explanation, shared: &mut Shared) -> ExplainedAddress {
         let ip = e.ip;
         let (verdict, why) = e.verdict();
@@ -93,7 +107,10 @@ impl Explainer<'_> {
         let mut out = ExplainedAddress {
             block: e.block.map(|block| block.to_string()),
             block_owner: e.block_owner,
-            pool: e.pool.or_else(|| pool_of(&self.loaded.cache, ip)),
+            pool: e
+                .pool
+                .or_else(|| pool_of(&self.loaded.cache, ip))
+                .or_else(|| self.deleting_pool(ip)),
             evidence: reported.collect(),
             ..ExplainedAddress::new(ip, verdict, why.into_owned())
         };

@@ -89,7 +89,7 @@ pub(super) fn for_nodes(
         groups.entry(node.key()).or_default().push(node);
     }
     let advice = LazyCell::new(|| RoomAdvice::new(facts));
-    let mut remedies = Vec::new();
+    let mut remedies = Vec::<Remedy>::new();
     for (key, members) in groups {
         let nodes = Vec::from_iter(members.iter().map(|member| (member.node, &member.room)));
         let names_no_pool = namespace.pools.iter().all(Vec::is_empty);
@@ -120,7 +120,16 @@ pub(super) fn for_nodes(
         }
         if let Some(cause) = cause {
             let cause = format!("{} ({names}): {cause}", key.limit);
-            remedies.push(Remedy { cause, steps });
+            // Both families may meet the same limit.
+            match remedies.iter_mut().find(|known| known.cause == cause) {
+                Some(known) => {
+                    let new = Vec::from_iter(
+                        steps.into_iter().filter(|step| !known.steps.contains(step)),
+                    );
+                    known.steps.extend(new);
+                }
+                None => remedies.push(Remedy { cause, steps }),
+            }
         }
     }
     remedies

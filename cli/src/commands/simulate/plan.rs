@@ -239,7 +239,7 @@ impl Plan {
         }
         let advice = match rows.iter().find(|row| row.recommended) {
             Some(best) => format!(
-                "Use at least {}. That has room for {}; each bit less in the prefix doubles it.",
+                "Use at least {}. That has room for {}; a prefix that is one bit shorter doubles that.",
                 best.describe(),
                 quantity(best.max_nodes, "such node", "such nodes"),
             ),

@@ -198,7 +198,7 @@ async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
     assert_diagnosis(&lab, "problem", &["leader still leads, although its node"]);
     let screen = words(&lab.session(&["doctor"]));
     let (_, row) = screen.split_once("Operator PROBLEM").expect("a row");
-    let (row, _) = row.split_once(" 1. ").expect("a problem");
+    let (row, _) = row.split_once(" Problem 1: ").expect("a problem");
     assert_eq!(row.matches("although").count(), 1, "{row}");
     let text = release_of_a_leak();
     assert!(
@@ -220,11 +220,7 @@ async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
     assert!(read(&lab, LEADER).await["metadata"]["deletionTimestamp"].is_string());
     let vacant = json!({"spec": {"holderIdentity": null}});
     lab.patch(&format!("{LEASES}/ipam-operator"), vacant).await;
-    assert_diagnosis(
-        &lab,
-        "problem",
-        &["does not work: its Deployment is scaled"],
-    );
+    assert_diagnosis(&lab, "problem", &["is stopped: its Deployment is scaled"]);
     let text = release_of_a_leak();
     assert!(text.contains("releases nothing"), "{text}");
 }

@@ -73,6 +73,67 @@ fn a_rollout_does_not_end_the_owner_of_a_shared_address() {
 }
 
 #[test]
+fn a_drain_tries_the_replicas_outside_its_pool_too() {
+    let cluster = replaced("10.1.0.0/24")
+        .spec(json!({"nodeSelector": "!has(apart)"}))
+        .pool("old", "10.0.0.0/24")
+        .disabled();
+    let drain = "drain old --skip-templates";
+    says(
+        &of_database(cluster.clone()),
+        drain,
+        &["rollout restart statefulset/db"],
+    );
+    let shared = of_database(cluster.clone().used("10.1.0.0/29", "a", 1)).pod("x", "a", "10.1.0.0");
+    says(
+        &shared,
+        drain,
+        &["p-10.1.0.0 would free", "!rollout restart"],
+    );
+    let apart = cluster
+        .node("b")
+        .labelled("apart", "yes")
+        .pool("other", "10.2.0.0/24")
+        .disabled()
+        .used("10.2.0.0/29", "b", 1);
+    says(
+        &of_database(apart),
+        drain,
+        &["p-10.2.0.0 would get no address", "!rollout restart"],
+    );
+}
+
+#[test]
+fn no_pod_is_ended_while_new_ones_fail() {
+    let event = json!({"metadata": {"namespace": "ns"}, "reason": "FailedCreatePodSandBox",
+        "involvedObject": {"kind": "Pod", "namespace": "ns", "name": "w"},
+        "message": "error parsing pool old"});
+    let cluster = replaced("10.1.0.0/24").waiting("w", "a");
+    for cluster in [
+        of_database(cluster.clone()),
+        cluster.core("Event", "e").with(event),
+    ] {
+        for command in ["doctor", "check"] {
+            says(
+                &cluster,
+                command,
+                &["why new pods wait", "!delete pod", "!rollout"],
+            );
+        }
+    }
+}
+
+#[test]
+fn a_pod_without_a_controller_needs_its_manifest() {
+    let cluster = of_database(replaced("10.0.0.0/24")).pod("x", "a", "10.0.0.1");
+    says(
+        &cluster,
+        "doctor",
+        &["you have its manifest", "!Restart ns/x"],
+    );
+}
+
+#[test]
 fn the_room_or_the_unlock_comes_first() {
     let unselected = replaced("10.1.0.0/24").spec(json!({"nodeSelector": "!all()"}));
     says(

@@ -34,7 +34,7 @@ fn leaks_are_released_if_that_starts_the_pods() {
     let found = doctor(&full(5).with_waiting(3, "a"));
     found
         .needs(&["pool-full"])
-        .says("release the 5 leaks, which starts all 3 pods");
+        .says("release the 5 leaks. This starts all 3 pods");
     assert_eq!(found.commands(), [RELEASE]);
     assert_eq!(found.area("leaks"), "problem");
 }
@@ -45,7 +45,7 @@ fn a_pool_is_added_if_the_leaks_are_too_few() {
     let found = doctor(&cluster);
     found
         .needs(&["pool-full"])
-        .says("add a pool, which starts all 30 pods");
+        .says("this check prints. This starts all 30 pods");
     assert_eq!(found.commands().len(), 1);
     assert_cured(&with_pool(cluster, &found));
 
@@ -138,7 +138,7 @@ fn the_limit_is_raised_above_the_blocks_that_any_node_has() {
         let cluster = blocks.fold(cluster, |all, cidr| all.used(cidr, "b", 8));
         let mut cluster = cluster.change("IPAMConfig", limit(1)).waiting("w", "b");
         let found = doctor(&cluster);
-        found.says("raise the limit, which starts the pod");
+        found.says("raise the limit. This starts the pod");
         assert_eq!(
             found.commands()[usize::from(is_full)..],
             ["ipamctl configure --max-blocks-per-host 4"]
@@ -245,7 +245,7 @@ fn a_misspelt_pool_is_corrected_where_it_is_named() {
     }
     let owner = json!({"metadata": {"labels": {"pod-template-hash": "1"}, "ownerReferences":
         [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-1", "controller": true}]}});
-    doctor(&of_pod.clone().with(owner)).says("kubectl patch -n ns deployment/web");
+    doctor(&of_pod.clone().with(owner)).says("later in the template of Deployment web");
     let unlike = doctor(&of_pod.with(annotated("ipv4pools", r#"["payments"]"#)));
     unlike.says("the pods should use pool default");
     assert!(unlike.commands()[0].ends_with(right));
@@ -300,7 +300,7 @@ fn a_full_pool_that_selects_a_namespace_is_a_problem_until_one_is_added() {
         let found = doctor(&cluster);
         found
             .needs(&["pool-full"])
-            .says("add a pool, which makes room");
+            .says("this check prints. This makes room");
         assert_cured(&with_pool(cluster, &found));
     }
 }

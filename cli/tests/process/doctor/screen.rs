@@ -20,7 +20,7 @@ fn screen(cluster: &Cluster) -> String {
 fn problems_have_one_count_and_notes_another() {
     let out = screen_of(GROUPS[0], &[]);
     assert!(out.contains("3 problems need you."), "{out}");
-    assert!(out.contains("of 3 problems and 1 note."), "{out}");
+    assert!(out.contains("the rest: 2 problems and 1 note."), "{out}");
 }
 
 #[test]
@@ -63,6 +63,6 @@ fn a_cause_that_is_only_named_is_not_cut_off() {
         .used("10.0.0.0/29", "a", 8)
         .pod("twin", "a", "10.0.0.1");
     let out = screen(&cluster);
-    let second = out.split("\n2. ").nth(1).expect(&out);
+    let second = out.split("\nProblem 2: ").nth(1).expect(&out);
     assert!(second.contains(pool) && !out.contains('…'), "{out}");
 }

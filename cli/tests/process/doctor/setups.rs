@@ -134,3 +134,20 @@ fn room_is_claimed_only_for_the_default_network() {
         &["IPAM of network second", "!has free addresses"],
     );
 }
+
+#[test]
+fn a_restored_pool_spares_the_blocks_of_nodes_and_copies_no_special_pool() {
+    let cluster = with_pool("10.9.0.0/24")
+        .spec(json!({"nodeSelector": "!all()"}))
+        .used("10.9.0.0/29", "a", 1)
+        .used("192.168.64.0/29", "a", 1);
+    says(
+        &cluster,
+        "simulate --add-pool back=192.168.0.0/16 --block-size back=29",
+        &[
+            "disabled true",
+            "original manifest",
+            "IPReservation for 192.168.1.16/29",
+        ],
+    );
+}

@@ -53,9 +53,7 @@ fn a_deleted_pool_returns_disabled_until_its_addresses_are_adopted() {
     let figures = found.figures("conflicts");
     assert_eq!(figures, "addresses in use have no allocation");
     let steps = Simulated::of(&cluster, found.commands()[0], "10.0.0.0/24").commands;
-    let want =
-        json!({"cidr": "10.0.0.0/24", "blockSize": 29, "disabled": true, "natOutgoing": true});
-    assert_eq!(created(&steps[0])["spec"], want);
+    assert_eq!(steps[0], "", "no pool shows the settings");
     let enable = r#"kubectl patch ippools.crd.projectcalico.org/ipv4-1 --type merge -p '{"spec":{"disabled":false}}'"#;
     assert_eq!(steps[1..], ["ipamctl adopt", enable]);
 
@@ -81,12 +79,13 @@ fn an_address_that_cannot_be_adopted_is_reserved_before_its_pool_is_enabled() {
 fn the_known_addresses_of_a_network_are_reserved_but_never_the_whole_pool() {
     let cluster = roomy().change("Node", with_address("10.0.0.40"));
     let found = doctor(&cluster);
-    let [known, network] = found.needs(&["pool-contains-nodes"]).commands()[..] else {
+    let network = "ipamctl simulate --reserve CIDR";
+    let [known] = found.needs(&["pool-contains-nodes"]).commands()[..] else {
         panic!("{:#}", found.item);
     };
     assert_eq!(
         created(known)["spec"]["reservedCIDRs"],
-        json!(["10.0.0.40/32"])
+        json!(["10.0.0.40/29"])
     );
     Simulated::of(&cluster, network, "10.0.0.0/24").assert_refused("the last room from pods on a");
     let half = Simulated::of(&cluster, network, "10.0.0.32/27").commands;
@@ -94,7 +93,7 @@ fn the_known_addresses_of_a_network_are_reserved_but_never_the_whole_pool() {
         created(&half[0])["spec"]["reservedCIDRs"],
         json!(["10.0.0.32/27"])
     );
-    doctor(&cluster.reserve("10.0.0.40/32")).needs(&[]);
+    doctor(&cluster.reserve("10.0.0.40/29")).needs(&[]);
 }
 
 #[test]
@@ -208,7 +207,7 @@ fn pods_of_two_families_start_only_with_the_second_pool() {
     let steps = &found.needs(&["pool-full"]).item["problems"][0]["steps"];
     assert!(!text(&steps[0]["text"]).contains("starts"), "{steps:#}");
     assert!(
-        text(&steps[1]["text"]).ends_with("which starts all 3 pods"),
+        text(&steps[1]["text"]).ends_with("This starts all 3 pods"),
         "{steps:#}"
     );
     let mut still_stuck = Vec::new();
@@ -240,7 +239,7 @@ fn empty_blocks_of_deleted_nodes_are_the_cause() {
     let found = doctor(&without_free_block("spot"));
     found
         .says("deleted nodes: spot")
-        .says("which starts both pods");
+        .says("This starts both pods");
     assert_eq!(found.commands(), ["ipamctl release --empty-blocks"]);
     let of_live_node = doctor(&without_free_block("b").node("b"));
     assert!(of_live_node.commands()[0].contains("--add-pool"));
@@ -251,7 +250,7 @@ fn all_commands_ask_for_a_pool_of_the_same_size() {
     let file = dump(&without_free_block("b").node("b").complete().0);
     let sizes = ["doctor", "stuck", "check", "room"].map(|command| {
         let (output, ..) = run(&[command, "-o", "json", "--now", NOW, "--from", name(&file)]);
-        let sizes = output.split("nothing else uses, ").skip(1);
+        let sizes = output.split("is an unused ").skip(1);
         std::collections::BTreeSet::from_iter(sizes.map(|rest| rest[..3].to_owned()))
     });
     assert_eq!(sizes[0].len(), 1, "{sizes:?}");
@@ -298,11 +297,15 @@ fn a_pool_of_the_tigera_operator_is_changed_in_the_installation() {
     let managed =
         json!({"metadata": {"labels": {"app.kubernetes.io/managed-by": "tigera-operator"}}});
     let cluster = roomy().change("IPPool", managed).waiting("w", "a");
-    for mistake in [disabled(), json!({"spec": {"nodeSelector": "zone ="}})] {
-        let found = doctor(&cluster.clone().change("IPPool", mistake));
+    let edit = "kubectl edit installation.operator.tigera.io/default";
+    let patch = r#"kubectl patch ippools.crd.projectcalico.org/default --type merge -p '{"spec":{"disabled":false}}'"#;
+    for (mistake, want) in [
+        (disabled(), vec![edit, patch]),
+        (json!({"spec": {"nodeSelector": "zone ="}}), vec![edit]),
+    ] {
         assert_eq!(
-            found.commands(),
-            ["kubectl edit installation.operator.tigera.io/default"]
+            doctor(&cluster.clone().change("IPPool", mistake)).commands(),
+            want
         );
     }
 }
@@ -342,7 +345,7 @@ fn the_pod_of_a_virtual_machine_is_not_deleted() {
     let found = doctor(&roomy().pod("virt-launcher-db-x", "a", "10.0.0.0"));
     found
         .needs(&["shared-address"])
-        .says("restart the virtual machines");
+        .says("where a virtual machine runs");
     assert_eq!(found.commands(), [""; 0]);
 }
 
@@ -352,8 +355,8 @@ fn calico_node_is_restarted_under_the_name_that_it_has() {
         json!({"metadata": {"annotations": {"projectcalico.org/IPv4VXLANTunnelAddr": "10.0.0.0"}}});
     let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
     let cluster = roomy().strict().node("w").with(tunnel);
-    doctor(&cluster).says("-l k8s-app=calico-node --field-selector spec.nodeName=w");
-    doctor(&cluster.with(windows)).says("-l k8s-app=calico-node-windows --field-selector");
+    doctor(&cluster).says("in (calico-node,");
+    doctor(&cluster.with(windows)).says(",calico-node-windows)' --field-selector spec.nodeName=w");
 }
 
 #[test]

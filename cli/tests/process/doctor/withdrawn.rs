@@ -22,8 +22,8 @@ fn a_deleted_pool_over_a_node_returns_after_a_reservation() {
         &cluster,
         "simulate --add-pool p=10.0.0.0/16 --block-size p=29",
         &[
-            "at first disabled",
-            "IPReservation for 10.0.9.1/32",
+            "disabled true",
+            "IPReservation for 10.0.9.0/29",
             "Enable pool p",
         ],
     );
@@ -92,7 +92,9 @@ fn drain_asks_for_one_pool_for_a_load_balancer() {
 
 #[test]
 fn every_command_that_advises_a_release_knows_of_a_pause() {
-    let config = ipam_tests::dumps::file("mode: enforce\npaused: true\n");
+    let config = ipam_tests::dumps::file(
+        "apiVersion: ipam-operator/v1\nkind: OperatorConfig\nmode: enforce\npaused: true\n",
+    );
     let cluster = Cluster::new("v3.32.1")
         .node("a")
         .pool("p", "10.0.0.0/29")

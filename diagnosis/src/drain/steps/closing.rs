@@ -11,7 +11,7 @@ use crate::trial::{Change, Refusal};
 use crate::{Command, Step, changes};
 
 fn no_way_back(refusal: &Refusal) -> String {
-    format!("There is no way back: {refusal}.")
+    format!("That cannot be undone: {refusal}.")
 }
 
 impl Plan<'_> {
@@ -29,7 +29,7 @@ impl Plan<'_> {
         match self.reopen() {
             Ok(steps) => {
                 if let Some(edit) = steps.first().filter(|_| self.pool.is_managed) {
-                    stage.description += &format!(" On the way back, {}.", edit.text);
+                    stage.description += &format!(" To enable it, first {}.", edit.text);
                 }
                 stage
                     .way_back
@@ -108,7 +108,7 @@ impl Plan<'_> {
         }
         let [run, wait, delete] = changes::probe(self.probe_namespace());
         let description = "Prove that a new pod starts; any image and settings that your cluster \
-             accepts will do. If it gets no address, restart nothing and take the way back.";
+             accepts will do. If it gets no address, restart nothing and enable the pool again.";
         Some(self.with_way_back(Stage {
             way_back: vec![delete.clone()],
             ..step(description, [run, wait, delete])
@@ -131,9 +131,9 @@ impl Plan<'_> {
             return Some(step(description, commands));
         }
         description += " If their events name the pool, a CNI configuration still does: correct \
-             it, or take the way back.";
+             it, or enable the pool again.";
         if stranded_machines(self.input.facts.cache, self.pool.cidr).is_some() {
-            description += " Take it also for a virtual machine whose address is in the pool.";
+            description += " Enable it also for a virtual machine whose address is in the pool.";
         }
         Some(self.with_way_back(step(description, commands)))
     }

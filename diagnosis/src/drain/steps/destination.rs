@@ -16,7 +16,7 @@ use crate::trial::{NewPool, Trial, model_of, serves_only_by_name};
 use crate::{Affected, Command, Remedies, Step, changes, runbooks};
 
 fn go_on_with(pool: &str) -> String {
-    format!("Go on with --to {pool}, so that the annotations name that pool.")
+    format!("Add --to {pool} when you check again, so that the annotations name that pool.")
 }
 
 impl Plan<'_> {
@@ -108,7 +108,7 @@ impl Plan<'_> {
                 let left = self.missing_after(&trial, target);
                 if left < to_beat {
                     let achieves = if left == 0 {
-                        "gives the move room"
+                        "makes room for all that has to move"
                     } else {
                         "is not enough by itself"
                     };

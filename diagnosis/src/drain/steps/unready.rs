@@ -61,7 +61,7 @@ impl<'a> Plan<'a> {
              {REPAIR}. Until then, leave calico-config as it is, and restart nothing."
         );
         if self.pool.is_closed {
-            description += " If new pods get no address meanwhile, take the way back.";
+            description += " If new pods get no address meanwhile, enable the pool again.";
             return Some(self.with_way_back(step(description, [])));
         }
         description += " Keep the pool enabled, or no new pod starts.";

@@ -153,7 +153,7 @@ impl<'a> Unused<'a> {
                     .map(|block| format!("{} of {}", block.cidr, block.node)),
             );
             evidence.push(format!(
-                "deleted nodes keep empty blocks ({}), because {why}: see {}",
+                "empty blocks of deleted nodes are kept ({}), each because {why}: see {}",
                 blocks.phrase(2),
                 runbooks::KEPT_BLOCKS
             ));

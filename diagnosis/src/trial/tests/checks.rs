@@ -234,12 +234,12 @@ fn a_setting_needs_a_reservation_only_in_pools_that_pods_use() {
 
 #[test]
 fn the_address_of_a_node_is_not_reserved_twice() {
-    let cluster = one_node().pool("p", "10.0.0.0/24").reserve("10.0.0.98/32");
-    let cluster = cluster.node_at("b", "10.0.0.98").node_at("c", "10.0.0.99");
+    let cluster = one_node().pool("p", "10.0.0.0/24").reserve("10.0.0.88/29");
+    let cluster = cluster.node_at("b", "10.0.0.90").node_at("c", "10.0.0.99");
     let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
     let found = cluster.finding(kind, ("IPPool", "p"), None);
     let reservation = &commands(&found.advice())[0];
-    assert!(reservation.contains(r#"["10.0.0.99/32"]"#), "{reservation}");
+    assert!(reservation.contains(r#"["10.0.0.96/29"]"#), "{reservation}");
 }
 
 /// The operator does not know what pods request.
@@ -255,8 +255,8 @@ fn a_release_counts_once_if_the_room_is_only_counted() {
         diagnose(&facts).problems.remove(0).steps
     });
     assert_eq!(
-        steps[0].text,
-        "release the leak, which should start 1 of the 2 pods"
+        steps[0].instruction(),
+        "release the leak. This should start 1 of the 2 pods"
     );
 }
 
@@ -274,8 +274,8 @@ fn the_leaked_address_of_a_node_is_reserved_also_if_the_room_is_only_counted() {
     });
     assert_eq!(steps[0].text, "create an IPReservation for 10.0.0.7/32");
     assert_eq!(
-        steps[1].text,
-        "release the 2 leaks, which should start 1 of the 2 pods"
+        steps[1].instruction(),
+        "release the 2 leaks. This should start 1 of the 2 pods"
     );
 }
 

@@ -25,10 +25,9 @@ fn managed() -> Cluster {
 #[test]
 fn a_pool_without_a_model_replaces_a_deleted_or_disabled_one_that_is_in_use() {
     let pool = || one_node().pool("p", "10.0.0.0/24");
-    let unrelated = "to add a pool: `ipamctl simulate --add-pool ipv4-1=CIDR`";
-    let deleted = "which contained 10.5.0.7/32; then check them, and run what this prints to \
-                   create the pool again: `ipamctl simulate --add-pool ipv4-1=CIDR --block-size \
-                   ipv4-1=26`";
+    let unrelated = "#adding-a-pool): `ipamctl simulate --add-pool ipv4-1=CIDR`";
+    let deleted = "which contained 10.5.0.7/32; add its block size with --block-size, and any \
+                   nodeSelector with --pool-selector: `ipamctl simulate --add-pool ipv4-1=CIDR`";
     for (cluster, end) in [
         (pool().first_block(1).running(1), unrelated),
         (pool().disabled(), unrelated),
@@ -54,24 +53,28 @@ fn only_a_pool_for_load_balancers_alone_lies_outside_the_cluster_cidr() {
 }
 
 #[test]
-fn a_pool_like_one_of_the_tigera_operator_may_go_into_the_installation() {
+fn a_pool_like_one_of_the_tigera_operator_does_not_go_into_the_installation() {
     let step = step_for_pool_like(&managed(), &["p".into()]);
-    assert!(step.contains("ipPools of the Installation"), "{step}");
+    assert!(
+        step.contains("p-2=CIDR") && !step.contains("Installation"),
+        "{step}"
+    );
 }
 
 #[test]
 fn a_person_checks_a_chosen_range_and_the_settings_that_have_no_model() {
     let cluster = one_node().pool("p", "10.0.0.0/24").pod_at("10.0.0.1");
     let range = "nothing outside the cluster and no Service that was not read uses 10.1.0.0/24, \
-                 and that it lies within kube-proxy's cluster CIDR";
+                 and that it lies within kube-proxy's cluster CIDR (to widen that, see \
+                 docs/runbooks.md#adding-a-pool)";
     let first = |name| creation(&cluster, name, "10.1.0.0/24").first;
     assert_eq!(first("p-2").as_deref(), Some(range));
-    let both = format!("the settings suit your network, that {range}");
+    let both = format!("it needs the encapsulation and NAT of the other pools, and that {range}");
     assert_eq!(first("other"), Some(both));
 }
 
 #[test]
-fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_of_the_tunnels() {
+fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_no_command() {
     let tunnel =
         |kind: &str, ip| one_node().annotated(&format!("projectcalico.org/{kind}TunnelAddr"), ip);
     let pools = one_node().pool("balancers", "192.0.2.0/24");
@@ -80,31 +83,25 @@ fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_of_the_tunnels(
         .pool("pods", "10.0.0.0/24")
         .spec(json!({"ipipMode": "CrossSubnet"}));
     let [v4, v6] = ["10.1.0.0/24", "fd01::/120"];
-    for (cluster, cidr, want) in [
-        (pools, v4, json!({"ipipMode": "CrossSubnet"})),
-        (one_node(), v4, json!({"natOutgoing": true})),
-        (
-            tunnel("IPv4VXLAN", "10.0.0.1"),
-            v4,
-            json!({"vxlanMode": "Always", "natOutgoing": true}),
-        ),
-        (
-            tunnel("IPv4IPIP", "10.0.0.1"),
-            v4,
-            json!({"ipipMode": "Always", "natOutgoing": true}),
-        ),
-        (
-            tunnel("IPv6VXLAN", "fd00::1"),
-            v6,
-            json!({"vxlanMode": "Always"}),
-        ),
-        (tunnel("IPv4VXLAN", "10.0.0.1"), v6, json!({})),
+    let command = creation(&pools, "new", v4).command.expect("a command");
+    let object: Value = serde_json::from_str(&command.input.expect("an object")).expect("JSON");
+    assert_eq!(
+        object["spec"],
+        json!({"cidr": v4, "blockSize": 29, "ipipMode": "CrossSubnet"})
+    );
+    for (cluster, cidr) in [
+        (pools.clone().pool("plain", "10.2.0.0/24"), v4),
+        (pools, v6),
+        (one_node(), v4),
+        (tunnel("IPv4VXLAN", "10.0.0.1"), v4),
+        (tunnel("IPv4IPIP", "10.0.0.1"), v4),
+        (tunnel("IPv6VXLAN", "fd00::1"), v6),
     ] {
-        let command = creation(&cluster, "new", cidr).command.expect("a command");
-        let object: Value = serde_json::from_str(&command.input.expect("an object")).expect("JSON");
-        let mut spec = object["spec"].as_object().expect("fields").clone();
-        spec.retain(|key, _| key != "cidr" && key != "blockSize");
-        assert_eq!(Value::from(spec), want, "{:?}", cluster.0);
+        let step = creation(&cluster, "new", cidr);
+        assert!(
+            step.command.is_none() && step.text.contains("original manifest"),
+            "{step:?}"
+        );
     }
 }
 

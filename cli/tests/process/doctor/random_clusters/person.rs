@@ -1,6 +1,6 @@
 //! A person who runs `doctor`, follows the steps of its first problem, and begins again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ipam::Family;
 use ipnet::IpNet;
