@@ -41,7 +41,7 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list]
-  # Only for drain and collect: the workloads that use a pool.
+  # Only for drain, split and collect: the workloads that use a pool.
   - apiGroups: [apps]
     resources: [daemonsets, replicasets, statefulsets]
     verbs: [list]

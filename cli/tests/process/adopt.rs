@@ -57,8 +57,8 @@ Block 10.0.0.8/29 is to be restored, with its affinity.
 Dry run: 3 would be adopted, and 1 refused; nothing was written.
 
 For the refused addresses, once all others are adopted:
-  Restart 1 pod of StatefulSet ns/web:
-      kubectl delete pod -n ns web-1
+  Get the steps that give another address to pod ns/web-1:
+      ipamctl doctor --from=DUMP
 ";
     assert!(found.starts_with(want), "{found}");
     assert!(found.contains("[exit status 2]"), "{found}");
@@ -113,21 +113,34 @@ fn room_does_not_call_used_addresses_free() {
 #[test]
 fn doctor_says_first_to_adopt_and_then_what_to_restart() {
     let twin = restored().pod("twin", "a", "10.0.0.1");
-    let locked = twin.change(
+    let locked = twin.clone().change(
         "ClusterInformation",
         json!({"spec": {"datastoreReady": false}}),
     );
-    let (clusters, _, code) = locked.run(&["doctor"]);
-    let first = &clusters[0]["problems"][0];
-    let steps = first["steps"].as_array().expect("a list").iter();
-    let commands = Vec::from_iter(steps.map(|step| text(&step["command"])));
-    let want = [
-        "ipamctl adopt",
-        "kubectl delete pod -n ns web-2",
-        "kubectl delete pod -n ns twin",
-    ];
-    assert_eq!((text(&first["kind"]), code), ("used-unallocated", 2));
-    assert_eq!(commands, want);
+    for (cluster, third) in [
+        (twin, "kubectl delete pod -n ns web-2"),
+        (locked, "kubectl get datastoremigrations"),
+    ] {
+        let (clusters, _, code) = cluster.run(&["doctor"]);
+        let first = &clusters[0]["problems"][0];
+        let steps = first["steps"].as_array().expect("a list").iter();
+        let commands = Vec::from_iter(steps.map(|step| text(&step["command"])));
+        let want = [
+            "ipamctl adopt",
+            r#"["10.0.0.1/32"]"#,
+            third,
+            "ipamctl doctor",
+        ];
+        assert_eq!((text(&first["kind"]), code), ("used-unallocated", 2));
+        assert_eq!(commands.len(), want.len(), "{commands:?}");
+        assert!(
+            commands
+                .iter()
+                .zip(want)
+                .all(|(got, want)| got.contains(want)),
+            "{commands:?}"
+        );
+    }
 }
 
 /// A server on which pods get an address of each family, as from Calico's plugin.

@@ -94,15 +94,14 @@ pub fn commands(list: &Value) -> Vec<&str> {
     all
 }
 
-/// Asserts that the plan only reserves an address, and then its network.
+/// Asserts that the plan only reserves a range.
 #[track_caller]
-pub fn only_reserves(list: &Value, ip: &str) {
-    let [known, network] = commands_with_probe(list)[..] else {
+pub fn only_reserves(list: &Value, range: &str) {
+    let [known] = commands_with_probe(list)[..] else {
         panic!("{list:#}");
     };
     let reserved = &crate::support::simulated::created(known)["spec"]["reservedCIDRs"];
-    assert_eq!(*reserved, json!([format!("{ip}/32")]));
-    assert_eq!(network, "ipamctl simulate --reserve CIDR");
+    assert_eq!(*reserved, json!([range]));
 }
 
 /// Asserts that the pool must not be deleted because of exactly one resident, given as `remedy

@@ -212,6 +212,13 @@ impl World {
             ["config", "broken"] => self.put::<ConfigKind>(
                 (),
                 Config {
+                    auto_allocate_blocks: false,
+                    ..Config::default()
+                },
+            ),
+            ["config", "limited"] => self.put::<ConfigKind>(
+                (),
+                Config {
                     max_blocks_per_host: 5,
                     ..Config::default()
                 },

@@ -342,7 +342,7 @@ fn a_dump_that_records_empty_kinds_is_examined() {
     let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=1";
     let (diagnosis, notes, status) = examine(json!({"ipam-operator/objects": counts}));
     assert_eq!(status, Some(2), "{notes}");
-    let logs = "kubectl -n kube-system logs daemonset/calico-node";
+    let logs = "kubectl logs -n kube-system daemonset/calico-node";
     assert!(diagnosis.contains(logs), "{diagnosis}");
     assert!(!diagnosis.contains("--add-pool"), "{diagnosis}");
     assert_eq!(examine(json!({})).2, Some(1));
@@ -440,12 +440,15 @@ async fn a_lost_pool_without_blocks_and_tunnels_is_restored_after_the_answer() {
     let simulated = follow(&simulate, &[]);
     let steps = simulated["summary"]["steps"].as_array().expect("a list");
     let commands = Vec::from_iter(steps.iter().map(|step| text(&step["command"])));
-    let [creation, adoption, ..] = commands[..] else {
+    let ["", adoption, ..] = commands[..] else {
         panic!("{simulated:#}");
     };
-    let pool = &shlex::split(creation).expect("a command")[1];
-    let pool: Value = serde_json::from_str(pool).expect("a pool");
-    assert_eq!(pool["spec"]["disabled"], true);
+    let asked =
+        "ipv4-1 with cidr 10.0.0.0/16, blockSize 26, nodeSelector `all()` and disabled true";
+    assert!(text(&steps[0]["text"]).contains(asked), "{simulated:#}");
+    let pool = json!({"apiVersion": "crd.projectcalico.org/v1", "kind": "IPPool",
+        "metadata": {"name": "ipv4-1"},
+        "spec": {"cidr": "10.0.0.0/16", "blockSize": 26, "disabled": true}});
     let path = "/apis/crd.projectcalico.org/v1/ippools";
     create(&lab.plane.client().await, path, &pool).await;
     follow(adoption, &["--yes"]);

@@ -80,9 +80,9 @@ async fn refuses_to_split_pools_of_the_tigera_operator(lab: &Lab) {
         let path = format!("{V1}/ippools/{pool}");
         lab.patch(&path, json!({ "metadata": metadata })).await;
         let (before, split) = (lab.pools().await, format!("split {pool} 2"));
-        expect(lab, &split, 1, &["spec.calicoNetwork.ipPools"]);
+        expect(lab, &split, 1, &["Do not split its entry"]);
         expect(lab, "lock", 0, &["Felix stops", "pods cannot be deleted"]);
-        let refusal = ["spec.calicoNetwork.ipPools", "the datastore stays locked"];
+        let refusal = ["Do not split its entry", "the datastore stays locked"];
         expect(lab, &split, 1, &refusal);
         expect(lab, "unlock", 0, &["locked by alice"]);
         assert_eq!(lab.pools().await, before);

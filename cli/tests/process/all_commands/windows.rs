@@ -40,7 +40,7 @@ fn the_room_ends_with_the_first_block() {
     assert_eq!(shown[0]["limit"], 1);
     let found = full().run(&["check", "--kind", "node-without-room"]).0;
     assert!(
-        text(&found[0]["advice"]).contains(SINGLE_BLOCK),
+        text(&found[0]["advice"]).contains("gets only one block"),
         "{found:?}"
     );
 }
@@ -61,7 +61,7 @@ fn the_remedy_is_a_larger_block_and_neither_a_limit_nor_a_further_pool() {
         for advised in [&stuck[0], &room(&cluster).0] {
             let remedy = text(&advised["remedy"]);
             assert!(
-                remedy.contains("exclude the node from its present pools"),
+                remedy.contains("runbooks.md#ipamnodeslowonroom"),
                 "{remedy}"
             );
             assert!(!remedy.contains("--max-blocks-per-host"), "{remedy}");

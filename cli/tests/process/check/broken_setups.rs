@@ -67,7 +67,7 @@ fn overlay() -> Cluster {
         .with(created(LONG_AGO))
 }
 
-const RESTART_ON_B: &str = "delete pod -A -l k8s-app=calico-node --field-selector spec.nodeName=b";
+const RESTART_ON_B: &str = "delete pod -A -l 'k8s-app in (calico-node,canal,calico-node-windows)' --field-selector spec.nodeName=b";
 
 #[test]
 fn a_node_without_its_tunnel_address_is_a_problem_once_it_has_joined() {
@@ -118,7 +118,7 @@ fn a_dead_node_is_no_problem_unless_a_new_one_has_its_address() {
     let replaced = dead.node("b").with(machine("192.0.2.1", "True"));
     let found = replaced.finds(2, &["tunnel-missing Node/b", not_ready]);
     assert!(text(&found[0]["message"]).contains("while node a, which is not ready"));
-    assert!(text(&found[0]["advice"]).starts_with("first make sure that the machine of a is gone"));
+    assert!(text(&found[0]["advice"]).contains("Check first that the machine of a is gone"));
     assert_eq!(kubectl(&replaced), ["delete node a", RESTART_ON_B]);
 }
 
@@ -142,11 +142,11 @@ fn a_restart_is_not_advised_where_it_changes_nothing() {
     for (more, advice) in [
         (
             annotated("ipAddrsNoIpam", r#"["10.0.0.1"]"#),
-            "Give ns/alien another address",
+            "ipAddrsNoIpam must change first",
         ),
         (
             with_annotation("kubernetes.io/config.mirror", "m"),
-            "Restart the static pod ns/alien",
+            "the mirror of a static pod",
         ),
     ] {
         let cluster = shared.clone().with(more);
@@ -168,7 +168,7 @@ fn a_pod_of_another_plugin_is_restarted_only_after_calico_serves_its_node() {
     for finding in found {
         let advice = text(&finding["advice"]);
         assert!(
-            advice.starts_with("first make sure that the pods are meant to use Calico"),
+            advice.starts_with("find out which plugin is meant"),
             "{advice}"
         );
         let order = ["/etc/cni/net.d", "kubectl delete"].map(|part| advice.find(part));
@@ -196,10 +196,14 @@ fn another_plugin_for_all_pods_is_a_problem_if_calico_routes() {
     let routed = policy_only
         .change("ClusterInformation", bgp)
         .used("10.0.0.0/29", "a", 0);
-    for cluster in [&routed, &tunnelled] {
+    // Only the tunnel shows that calico-node runs on the node.
+    for (cluster, restarts) in [
+        (&routed, vec![]),
+        (&tunnelled, vec!["delete pod -n ns alien"]),
+    ] {
         cluster.finds(2, &["other-ipam", "other-plugin Node/a"]);
-        assert_eq!(kubectl(cluster), ["delete pod -n ns alien"]);
-        assert!(says(cluster, &["check"]).contains("only disable Calico's pools"));
+        assert_eq!(kubectl(cluster), restarts);
+        assert!(says(cluster, &["check"]).contains("#pods-of-another-plugin"));
     }
     let intended = routed.change("IPPool", json!({"spec": {"disabled": true}}));
     intended.finds(0, &["other-ipam"]);
@@ -248,10 +252,10 @@ fn a_node_that_lives_on_borrowed_addresses_is_told_to_add_a_pool() {
         text(&found[0]["advice"]).contains("add a pool"),
         "{found:?}"
     );
-    assert!(says(&cluster, &["room"]).contains("add a pool"));
+    assert!(says(&cluster, &["room"]).contains("Add a pool"));
     let followed = cluster.pool("q", "10.1.0.0/24");
     followed.finds(0, &[]);
-    assert!(!says(&followed, &["room"]).contains("add a pool"));
+    assert!(!says(&followed, &["room"]).contains("Add a pool"));
 }
 
 /// Returns a cluster whose pods have filled pool `small`, and in which pool `large` has room.

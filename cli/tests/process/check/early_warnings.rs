@@ -111,7 +111,9 @@ fn addresses_of_nodes_in_a_pool_are_reported() {
     let exposed = cluster.clone().with(own_address("10.0.0.12"));
     let pool = "pool-contains-nodes IPPool/p: can assign the address of node c (10.0.0.12)";
     exposed.finds(2, &[pool]);
-    exposed.reserve("10.0.0.12/30").finds(0, &[]);
+    exposed
+        .reserve("10.0.0.12/30")
+        .finds(2, &["pool-contains-nodes IPPool/p: has block 10.0.0.8/29"]);
     let exempt = cluster
         .with(own_address("192.0.2.1"))
         .pool("no-nat", "192.0.2.0/24");
@@ -159,7 +161,9 @@ fn show_counts_the_blocks_that_a_node_can_really_claim() {
 /// Returns a cluster in which 10.9.0.0 is allocated to the Service `shop/web`.
 fn load_balancer() -> Cluster {
     let owner = json!({"namespace": "shop", "service": "web", "type": "LoadBalancer"});
-    let cluster = two_blocks("v3.30.7", 1).pool("lb", "10.9.0.0/29");
+    let cluster = two_blocks("v3.30.7", 1)
+        .pool("lb", "10.9.0.0/29")
+        .spec(json!({"allowedUses": ["LoadBalancer"]}));
     cluster.block("10.9.0.0/29", "a", &[owner])
 }
 

@@ -70,7 +70,7 @@ fn two_pods_share_the_address_of_a_vm_only_if_both_run_it() {
     let doubled = launcher(running, "virt-launcher-db-2-m4n5b", "db-2");
     doctor(&doubled)
         .needs(&["shared-address"])
-        .says("restart the virtual machines of these pods: ns/virt-launcher-db-2-m4n5b\"");
+        .says("do not delete ns/virt-launcher-db-2-m4n5b, where");
     assert_eq!(adoptions(&doubled), ["10.0.0.8 reported-twice"]);
 }
 

@@ -77,7 +77,7 @@ pub fn way_back(list: &Value) -> Vec<&str> {
 #[test]
 fn a_cni_configuration_that_names_the_pool_is_changed_before_it_is_disabled() {
     let edit = [
-        "kubectl -n kube-system edit configmap/calico-config",
+        "kubectl edit -n kube-system configmap/calico-config",
         "kubectl -n kube-system rollout restart daemonset/calico-node",
         "kubectl -n kube-system rollout status daemonset/calico-node",
     ];
@@ -90,7 +90,7 @@ fn a_cni_configuration_that_names_the_pool_is_changed_before_it_is_disabled() {
     is_kept_by(
         &drained().attachment(r#"["old"]"#),
         "cni-configuration NetworkAttachmentDefinition/side",
-        &["kubectl -n ns edit network-attachment-definitions.k8s.cni.cncf.io/side"],
+        &["kubectl edit -n ns network-attachment-definitions.k8s.cni.cncf.io/side"],
     );
     let others = drained().calico_config("[]").attachment(r#"["new"]"#);
     assert_eq!(plan(&others)["summary"]["verdict"], "safe");

@@ -46,16 +46,24 @@ fn a_cluster_ip_in_a_pool_is_a_finding_until_the_advice_is_followed() {
 
 #[test]
 fn drain_moves_no_pod_to_a_pool_that_could_give_it_the_address_of_another() {
-    for (cluster, kind) in [
-        (node_at(web(), "10.1.0.12"), "pool-contains-nodes"),
-        (web().service("dns", "10.1.0.12"), "pool-contains-services"),
+    for (cluster, kind, range) in [
+        (
+            node_at(web(), "10.1.0.12"),
+            "pool-contains-nodes",
+            "10.1.0.8/29",
+        ),
+        (
+            web().service("dns", "10.1.0.12"),
+            "pool-contains-services",
+            "10.1.0.12/32",
+        ),
     ] {
         let (list, _) = listed(Some(&enabled(cluster.clone())), DRAIN);
-        only_reserves(&list, "10.1.0.12");
+        only_reserves(&list, range);
         assert_eq!(kinds(&list["summary"]["room"]["findings"]), [kind]);
         assert!(advice(&list)[0].contains("IPReservation"), "{list:#}");
 
-        let (list, _) = listed(Some(&enabled(cluster.reserve("10.1.0.12/30"))), DRAIN);
+        let (list, _) = listed(Some(&enabled(cluster.reserve(range))), DRAIN);
         assert_eq!(commands(&list).len(), 3, "{list:#}");
     }
     // Leaving such a pool is what the user should do.
@@ -75,7 +83,7 @@ fn simulate_fails_for_a_finding_that_its_changes_add() {
     ] {
         let (list, code) = listed(Some(&cluster), add);
         assert_eq!((kinds(&list["summary"]["findings"]), code), (vec![kind], 2));
-        let (list, code) = listed(Some(&cluster), &format!("{add} --reserve 192.0.2.0/28"));
+        let (list, code) = listed(Some(&cluster), &format!("{add} --reserve 192.0.2.0/26"));
         assert_eq!((kinds(&list["summary"]["findings"]), code), (vec![], 0));
     }
     let known = node_at(one_pod(), "10.0.0.99");

@@ -55,10 +55,14 @@ fn nothing_relies_on_a_change_of_calico_config_that_cannot_reach_the_nodes() {
         assert_eq!(way_back(&list).len(), ways_back, "{list:#}");
     }
     let secondary = plan(&open.clone().attachment(r#"["old"]"#));
-    let edit = "kubectl -n ns edit network-attachment-definitions.k8s.cni.cncf.io/side";
+    let edit = "kubectl edit -n ns network-attachment-definitions.k8s.cni.cncf.io/side";
     assert_eq!(commands_with_probe(&secondary), [edit]);
 
-    let goes_on = ["edit configmap/calico-config", "rollout status", DISABLE];
+    let goes_on = [
+        "edit -n kube-system configmap/calico-config",
+        "rollout status",
+        DISABLE,
+    ];
     assert_order(&plan(&open.clone().repaired()), &goes_on);
     let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
     assert_order(&plan(&open.with(windows)), &goes_on);
@@ -127,7 +131,10 @@ fn the_pools_to_which_tunnels_and_load_balancers_move_are_audited() {
     let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
     let balancer = json!({"namespace": "ns", "service": "s", "type": "LoadBalancer"});
     let addresses = json!([{"type": "InternalIP", "address": "192.0.2.11"}]);
-    for (purpose, owner) in [("Tunnel", tunnel), ("LoadBalancer", balancer)] {
+    for (purpose, owner, range) in [
+        ("Tunnel", tunnel, "192.0.2.8/29"),
+        ("LoadBalancer", balancer, "192.0.2.11/32"),
+    ] {
         let only_pods = enabled(web())
             .change("Node", json!({"status": { "addresses": addresses }}))
             .pool("wide", "192.0.2.0/24")
@@ -139,7 +146,7 @@ fn the_pools_to_which_tunnels_and_load_balancers_move_are_audited() {
         let findings = items(&list["summary"]["room"]["findings"]);
         let kinds = Vec::from_iter(findings.map(|finding| text(&finding["kind"])));
         assert_eq!(kinds, ["pool-contains-nodes"], "{list:#}");
-        only_reserves(&list, "192.0.2.11");
+        only_reserves(&list, range);
         assert_order(&plan(&cluster.reserve("192.0.2.8/29")), &[DISABLE]);
     }
 }

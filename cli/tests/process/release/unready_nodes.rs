@@ -41,7 +41,7 @@ fn state(cluster: &Cluster) -> String {
 fn the_hold_is_a_note_with_the_ways_out_and_no_command_advises_a_release() {
     let diagnosed = Diagnosed::of(&silent(), &[]);
     let note = problem(diagnosed.needs(&[]), "leaks").to_string();
-    for part in ["repair the node", TAINT, "delete its Node", "switched off"] {
+    for part in ["repair the node", TAINT, "switched off"] {
         assert!(note.contains(part), "{part}: {note}");
     }
     let file = dump(&silent().complete().0);

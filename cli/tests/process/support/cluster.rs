@@ -1,7 +1,7 @@
 //! What the program says about the dumps of small clusters.
 
 use ipam_tests::lab::cluster::Cluster;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::shell::{NOW, assert_says, dump, name, run};
 
@@ -82,6 +82,27 @@ pub fn items(cluster: &Cluster, command: &[&str]) -> Vec<Value> {
 #[track_caller]
 pub fn says(cluster: &Cluster, command: &str, parts: &[&str]) {
     let command = Vec::from_iter(command.split(' ').chain(["-o", "wide"]));
-    let (out, notes) = on_dump(&cluster.complete(), &command);
+    let objects = cluster.complete().0;
+    // As in a dump of `collect`, a mark says that a kind without objects has none.
+    let counts = [
+        "BlockAffinity",
+        "IPAMBlock",
+        "IPAMHandle",
+        "IPPool",
+        "Namespace",
+        "Node",
+        "Pod",
+    ]
+    .map(|kind| {
+        let count = objects
+            .iter()
+            .filter(|object| object["kind"] == kind)
+            .count();
+        format!("{kind}={count}")
+    });
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
+        "metadata": {"annotations": {"ipam-operator/objects": counts.join(",")}}});
+    let file = ipam_tests::dumps::file(&list.to_string());
+    let (out, notes, _) = run(&[&command[..], &["--from", name(&file), "--now", NOW]].concat());
     assert_says(&(out + &notes), parts);
 }

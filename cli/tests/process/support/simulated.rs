@@ -89,7 +89,7 @@ pub fn pool_of(cluster: &Cluster, found: &Diagnosed, start: &str) -> Value {
     let step = steps.iter().find(|s| s["placeholders"] == json!(["CIDR"]));
     let step = step.unwrap_or_else(|| panic!("{:#}", found.item));
     let prefix = text(&step["makeSure"])
-        .split_once(", /")
+        .split_once("unused /")
         .expect("a prefix")
         .1;
     let cidr = format!("{start}/{}", prefix.split(' ').next().expect("a number"));

@@ -139,6 +139,13 @@ fn closed_gates_name_their_reason() {
                 max_blocks_per_host: 5,
                 ..Config::default()
             })],
+            None,
+        ),
+        (
+            vec![config(Config {
+                auto_allocate_blocks: false,
+                ..Config::default()
+            })],
             Some("the IPAM configuration is invalid"),
         ),
     ];

@@ -4,7 +4,6 @@ use ipam::HandleId;
 use ipam::model::HandleKind;
 use ipam_accounting::judge::{InUse, Leak};
 use ipam_accounting::{Verdict, judge};
-use ipam_diagnosis::Target;
 use ipam_lab::cidr;
 
 use super::*;
@@ -401,7 +400,7 @@ fn only_the_affinity_of_an_interrupted_adoption_is_work() {
 }
 
 #[test]
-fn restarts_are_grouped_by_workload() {
+fn all_pods_leave_a_shared_address_but_a_tunnel_stays() {
     let of = |kind: &str, owner: &str, mut pod: Value| {
         pod["metadata"]["ownerReferences"] =
             json!([{"apiVersion": "apps/v1", "kind": kind, "name": owner, "controller": true}]);
@@ -418,6 +417,8 @@ fn restarts_are_grouped_by_workload() {
         .addresses
         .iter()
         .flat_map(|row| row.case.to_restart());
-    let users = Vec::from_iter(users.map(ToString::to_string));
-    assert_eq!(users, ["pod ns/db-0", "pod ns/db-1", "pod ns/bare"]);
+    let mut users = Vec::from_iter(users.map(ToString::to_string));
+    users.sort();
+    users.dedup();
+    assert_eq!(users, ["pod ns/bare", "pod ns/db-0", "pod ns/db-1"]);
 }

@@ -15,7 +15,6 @@ use ipam::model::{AffinityKind, BlockKind, PoolKind};
 use ipam::{AssignIp, Attrs, Inventory, RowEvent, StoreError};
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::{Completeness, Trust};
-use ipam_diagnosis::Step;
 use ipam_inspect::adoption::*;
 use ipam_lab::{Lab, ip};
 use ipam_objects::Update;

@@ -93,6 +93,9 @@ fn class(error: &Error) -> String {
         | Error::Block(BlockError::ReserveTooLarge(..)) => "bad-argument",
         Error::Pool(PoolError::WrongFamily(..)) => "wrong-family",
         Error::Pool(PoolError::Unknown(_)) => "unknown-pool",
+        Error::Pool(PoolError::NoQualifiedPool(why)) if why.starts_with("no block is free") => {
+            "no-free-block"
+        }
         Error::Pool(PoolError::NoQualifiedPool(_)) => "no-qualified-pool",
         Error::Pool(PoolError::NoneForNode(_)) => "no-pool-for-node",
         Error::Pool(PoolError::UseNotAllowed { .. }) => "use-not-allowed",

@@ -15,7 +15,10 @@ use serde_json::{Value, json};
 /// Differences of the recording after which this library now does what Calico did.
 const MENDED: [&str; 1] = ["fault: queue order"];
 
-/// Here Calico borrows from the inner one of two overlapping blocks, and this library from neither.
+/// The recording files this call under another name, but it differed only in the order of the queue.
+const ALSO_MENDED: &str = "77/44";
+
+/// With overlapping blocks, the addresses may differ from Calico's, but none may be allocated already.
 const OVERLAP: &str = "fault: borrows an address that an overlapping block has allocated";
 
 const KINDS: [(&str, &str); 7] = [
@@ -107,11 +110,12 @@ async fn replay_one<S: Datastore>(store: S, case: &Value, difference: &str) -> R
             Ok(())
         };
     }
-    let (want, changes) = if difference.is_empty() || MENDED.contains(&difference) {
-        (&case["result"], &case["changes"])
-    } else {
-        (&case["ourResult"], &case["ourChanges"])
-    };
+    let (want, changes) =
+        if difference.is_empty() || MENDED.contains(&difference) || case["id"] == ALSO_MENDED {
+            (&case["result"], &case["changes"])
+        } else {
+            (&case["ourResult"], &case["ourChanges"])
+        };
     if !calls::agree(&got, want) {
         return Err(format!("{got} instead of {want}"));
     }
