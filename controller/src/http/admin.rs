@@ -16,9 +16,6 @@ use futures::stream;
 use ipam_diagnosis::Diagnosis;
 use ipam_metrics::MetricsPage;
 use ipam_objects::text::{self, escape_json, is_unprintable};
-use prometheus::TextEncoder;
-use prometheus::core::Collector as _;
-use prometheus::process_collector::ProcessCollector;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -187,11 +184,22 @@ fn escape_labels(piece: String) -> String {
 }
 
 /// Returns the metrics of the process itself, such as CPU time and memory.
+#[cfg(target_os = "linux")]
 fn process_metrics() -> String {
+    use prometheus::TextEncoder;
+    use prometheus::core::Collector as _;
+    use prometheus::process_collector::ProcessCollector;
+
     let families = ProcessCollector::for_self().collect();
     TextEncoder::new()
         .encode_to_string(&families)
         .unwrap_or_default()
+}
+
+/// The collector reads `/proc`, and exists only on Linux.
+#[cfg(not(target_os = "linux"))]
+fn process_metrics() -> String {
+    String::new()
 }
 
 async fn healthz(State((_, status)): State<(MetricsPage, Status)>) -> Response {
