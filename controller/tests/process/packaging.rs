@@ -1,4 +1,4 @@
-//! Tests what a release takes from the repository: its version and its address.
+//! Tests what a release takes from the repository: its version, its address and its notes.
 
 use std::process::Command;
 
@@ -8,6 +8,31 @@ use tempfile::TempDir;
 use super::repo;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Publishes as the workflow does, with `$2` as `REGISTRY`, and with only one package for macOS.
+/// Nothing is compiled, and `skopeo` and `gh` only print their arguments.
+const PUBLISH: &str = r#"
+    mkdir -p bin target/macos
+    PATH=$PWD/bin:$(dirname "$1"):$PATH
+    for name in skopeo gh; do
+      printf '#!/bin/sh\necho %s "$@"\n' $name > bin/$name && chmod +x bin/$name
+    done
+    export GITHUB_SERVER_URL=https://github.com GITHUB_REPOSITORY=Net/IPAM GITHUB_ACTOR=me
+    export GH_TOKEN=token REGISTRY=$2
+    git config remote.origin.url https://git.example/net/ipam
+    version=$(release/version)
+    files=target/release-$version
+    release/build --chart-only
+    touch ipamctl && ln -sf ipamctl kubectl-ipam
+    tar -czf $files/ipamctl-$version-linux-amd64.tar.gz LICENSE ipamctl kubectl-ipam
+    cp $files/ipamctl-* target/macos/ipamctl-$version-darwin-arm64.tar.gz
+    release/index https://git.example/net/ipam
+    release/publish
+    helm template $files/*.tgz | grep image:
+    cd $files
+    awk -F '[/"]' '/uri:/ { file = $NF } /sha256:/ { print $2 "  " file }' ipam.yaml | sha256sum -c
+    echo "for krew:" $(tar -tf kubectl-ipam-*-linux-amd64.tar.gz)
+    cat ipam.yaml"#;
 
 /// A repository with the files of this one, and without a remote.
 struct Checkout(TempDir);
@@ -32,6 +57,8 @@ impl Checkout {
             .args(arguments)
             .current_dir(self.0.path())
             .env_remove("REGISTRY")
+            .env_remove("REGISTRY_USER")
+            .env_remove("GITHUB_SERVER_URL")
             .env("CARGO_NET_OFFLINE", "true")
             .output()
             .expect("bash runs");
@@ -154,4 +181,54 @@ fn other_sources_of_the_same_version_get_another_image_tag() {
         tags.push(tag);
     }
     assert_eq!(run("release/revision"), "unknown\n");
+}
+
+#[test]
+#[ignore = "needs tests/tools"]
+fn a_tag_publishes_to_the_registry_of_the_repository_unless_another_is_set() {
+    let checkout = Checkout::new();
+    let helm = tool("helm").display().to_string();
+    let tag = checkout.run("release/tag", &[]).expect("a tag");
+    for (setting, registry) in [("", "ghcr.io/net/ipam"), ("r.example/", "r.example")] {
+        let log = checkout.run(PUBLISH, &[&helm, setting]).expect("published");
+        for text in [
+            format!("image: \"{registry}/ipam-operator:{VERSION}\"\n"),
+            format!("docker://{registry}/ipam-operator:{VERSION}\n"),
+            format!("docker://{registry}/ipam-operator:{tag}"),
+            format!("docker://{registry}/charts/ipam-operator:{VERSION}\n"),
+            format!("--notes-file target/release-{VERSION}/NOTES.md "),
+            format!("/ipamctl-{VERSION}-darwin-arm64.tar.gz "),
+            format!("kubectl-ipam-{VERSION}-darwin-arm64.tar.gz: OK\n"),
+            format!("kubectl-ipam-{VERSION}-linux-amd64.tar.gz: OK\n"),
+            "{os: darwin, arch: arm64}".into(),
+            "for krew: LICENSE ipamctl\n".into(),
+        ] {
+            assert!(log.contains(&text), "no {text} in {log}");
+        }
+        assert!(!log.contains("darwin-amd64"), "{log}");
+        // No other registry may get the token of the workflow.
+        assert_eq!(log.contains("skopeo login"), setting.is_empty(), "{log}");
+    }
+}
+
+#[test]
+#[ignore = "needs tests/tools"]
+fn the_notes_are_the_section_of_the_version_with_absolute_links() {
+    let checkout = Checkout::new();
+    let helm = tool("helm").display().to_string();
+    let script = r#"
+        PATH=$(dirname "$1"):$PATH
+        git config remote.origin.url https://git.example/ipam
+        echo "$2" > CHANGELOG.md
+        release/build --chart-only >&2
+        cat target/release-*/NOTES.md"#;
+    let other = format!("## {VERSION}0\n\nOther.\n\n");
+    let refused = checkout.run(script, &[&helm, &other]);
+    assert!(refused.expect_err("refused").contains("has no section"));
+
+    let section = "### Added\n\n[a](docs/a.md#b), [c](https://c.example)\n";
+    let changelog = format!("{other}## {VERSION} (2030-01-01)\n\n{section}\n{other}");
+    let docs = format!("https://git.example/ipam/blob/v{VERSION}/docs");
+    let notes = checkout.run(script, &[&helm, &changelog]);
+    assert_eq!(notes, Ok(section.replace("docs", &docs)));
 }
