@@ -1,8 +1,5 @@
-//! Runs `release/build`, and with it all stages of the Dockerfile, for both architectures.
-//!
-//! Compiling the workspace twice more would take too long. Two small programs of the same names take
-//! the place of the real ones. This test therefore does not show that the real programs compile in
-//! the image, start there and are small enough; `release/build` checks this for each release.
+//! Runs `release/build` on this workspace, and with it all stages of the Dockerfile, for both
+//! architectures. Only the base image is a stand-in. The files stay in `target/release-VERSION`.
 
 use std::fs::File;
 use std::net::UdpSocket;
@@ -12,20 +9,6 @@ use std::process::Command;
 use ipam_tests::control_plane::tool;
 
 use super::repo;
-
-/// Connects to its last argument, and prints the result and the revision.
-const PROGRAM: &str = r#"
-fn main() {
-    let last = std::env::args().next_back().unwrap();
-    let server = last.trim_start_matches("http://").trim_end_matches('/');
-    match server {
-        "--version" => println!(
-            "{} {} ({})", env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"), env!("IPAM_REVISION")
-        ),
-        server => println!("{} {:?}", env!("IPAM_REVISION"), std::net::TcpStream::connect(server)),
-    }
-}
-"#;
 
 /// Creates the image that takes the place of the base image, which comes from a registry. A proxy
 /// between this machine and the registries may need certificates of its own.
@@ -41,48 +24,41 @@ buildah commit --quiet --rm "$container" localhost/debian
 /// Starts a program in the image of an architecture, with the name server of this test. The image
 /// must contain certificates: without them, `ipam-operator healthcheck` fails.
 const CONNECT: &str = r#"
-container=$(buildah from --pull=never "localhost/ipam-operator:0.1.0-$1")
+container=$(buildah from --pull=never "localhost/ipam-operator:$(release/version)-$1")
 root=$(buildah mount "$container")
 grep --quiet "BEGIN CERTIFICATE" "$root/etc/ssl/certs/ca-certificates.crt"
 echo "nameserver 127.0.0.153" > "$root/etc/resolv.conf"
 cp "/usr/bin/qemu-$2-static" "$root/qemu"
-chroot "$root" /qemu /usr/local/bin/ipamctl api.example:1 | grep "^$(git rev-parse HEAD) "
+chroot "$root" /qemu /usr/local/bin/ipam-operator healthcheck --url http://api.example:1/ 2>&1 ||
+  true
 buildah inspect "$container" | grep "image.revision.*$(git rev-parse HEAD)" > /dev/null
 buildah rm "$container" > /dev/null
 "#;
 
-/// Creates a workspace with two small programs and the files that a release needs.
-fn small_workspace(folder: &Path) {
-    let write = |path: &str, text: &str| std::fs::write(folder.join(path), text).expect("written");
-    write(
-        "Cargo.toml",
-        "[workspace]\nresolver = \"3\"\nmembers = [\"ipam-operator\", \"ipamctl\"]\n\n\
-         [workspace.package]\nversion = \"0.1.0\"\n\n[profile.dist]\ninherits = \"release\"\n",
-    );
-    write("main.rs", PROGRAM);
-    for name in ["ipam-operator", "ipamctl"] {
-        std::fs::create_dir(folder.join(name)).expect("made");
-        write(
-            &format!("{name}/Cargo.toml"),
-            &format!(
-                "[package]\nname = \"{name}\"\nversion.workspace = true\nedition = \"2024\"\n\n\
-                 [[bin]]\nname = \"{name}\"\npath = \"../main.rs\"\n"
-            ),
-        );
-    }
-    // With equal times, buildah recognizes the layers of an earlier run.
-    let script = "cp -r \"$0\"/{Dockerfile,.dockerignore,LICENSE,release,charts} . && \
-                  cargo generate-lockfile --quiet && find . -exec touch --date=@0 {} + && \
-                  git init --quiet && git add . && \
-                  git -c user.name=x -c user.email=x commit --quiet --message x";
-    let done = Command::new("bash")
-        .args(["-c", script])
-        .arg(repo(".").canonicalize().expect("found"))
-        .envs(["GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"].map(|name| (name, "@1700000000 +0000")))
-        .current_dir(folder)
-        .status();
-    assert!(done.expect("bash runs").success());
-}
+/// Uses the files of the release outside the clone.
+const USE_THE_FILES: &str = r#"
+version=$(release/version)
+cp -r "target/release-$version" "$TMPDIR/files"
+cp examples/full-pool.yaml "$TMPDIR"
+cd "$TMPDIR/files"
+sha256sum --check SHA256SUMS
+diff <(ls -I SHA256SUMS | sort) <(cut -c 67- SHA256SUMS | sort)
+test -s NOTES.md
+for arch in amd64 arm64; do
+  mkdir $arch
+  tar -xzf "ipamctl-$version-linux-$arch.tar.gz" -C $arch
+  grep "pkg:cargo/ipamctl@$version" "ipam-operator-$version-linux-$arch.cdx.json"
+  grep pkg:deb/debian/libc6@ "ipam-operator-$version-linux-$arch.cdx.json"
+done
+PATH=$PWD/$(dpkg --print-architecture):$PATH
+ipamctl doctor --from ../full-pool.yaml || [[ $? == 2 ]]
+kubectl ipam doctor --from ../full-pool.yaml || [[ $? == 2 ]]
+helm show chart "ipam-operator-$version.tgz"
+skopeo copy --quiet --all "oci-archive:ipam-operator-image-$version.tar" dir:image
+skopeo copy --quiet "oci-archive:ipam-operator-chart-$version.tar" dir:chart
+tar -xOf "ipam-operator-image-$version.tar" index.json
+tar -xOf "ipam-operator-chart-$version.tar" index.json
+"#;
 
 /// Answers every question for an IPv4 address with 127.0.0.1.
 #[expect(
@@ -126,7 +102,7 @@ impl Buildah<'_> {
         let done = Command::new("bash")
             .args(["-euo", "pipefail", "-c", script, "test"])
             .args(arguments)
-            .current_dir(self.folder.join("workspace"))
+            .current_dir(repo("."))
             .env("CONTAINERS_STORAGE_CONF", storage)
             .env("BUILDAH_ISOLATION", "chroot")
             // Here buildah keeps the caches of the Dockerfile.
@@ -145,9 +121,6 @@ impl Buildah<'_> {
 #[ignore = "needs root: tests/run long image"]
 fn release_contains_images_charts_and_packages_for_all_architectures() {
     let folder = tempfile::tempdir().expect("a folder");
-    let workspace = folder.path().join("workspace");
-    std::fs::create_dir(&workspace).expect("made");
-    small_workspace(&workspace);
     let buildah = Buildah {
         folder: folder.path(),
     };
@@ -155,31 +128,17 @@ fn release_contains_images_charts_and_packages_for_all_architectures() {
     let lock = File::create(tool("../containers.lock")).expect("created");
     lock.lock().expect("locked");
     buildah.run(BASE_IMAGE, &[]);
-    buildah.run(
-        "release/build 0.1.0 --pull=never --from localhost/debian",
-        &[],
-    );
+    buildah.run("release/build --pull=never --from localhost/debian", &[]);
 
     start_name_server();
     for (arch, cpu) in [("amd64", "x86_64"), ("arm64", "aarch64")] {
         let answer = buildah.run(CONNECT, &[arch, cpu]);
         assert!(
-            answer.contains("ConnectionRefused"),
+            answer.contains("refused"),
             "the image for {arch} resolves a name with DNS: {answer}"
         );
     }
 
-    let checks = "
-        cd target/release-0.1.0
-        sha256sum --check SHA256SUMS
-        tar -xzf ipamctl-0.1.0-linux-amd64.tar.gz && ./kubectl-ipam --version
-        grep pkg:cargo/ipamctl@0.1.0 ipam-operator-0.1.0-linux-arm64.cdx.json
-        grep pkg:deb/debian/libc6@ ipam-operator-0.1.0-linux-arm64.cdx.json
-        helm show chart ipam-operator-0.1.0.tgz
-        skopeo copy --quiet --all oci-archive:ipam-operator-image-0.1.0.tar dir:image
-        skopeo copy --quiet oci-archive:ipam-operator-chart-0.1.0.tar dir:chart
-        tar -xOf ipam-operator-image-0.1.0.tar index.json
-        tar -xOf ipam-operator-chart-0.1.0.tar index.json";
-    let found = buildah.run(checks, &[]);
-    assert_eq!(found.matches(": OK\n").count(), 7, "{found}");
+    let found = buildah.run(USE_THE_FILES, &[]);
+    assert_eq!(found.matches("3 pods cannot start").count(), 2, "{found}");
 }
