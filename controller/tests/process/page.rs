@@ -1,8 +1,8 @@
 //! Tests the pages of the admin port: every link works, names are escaped, ten thousand blocks are
 //! rendered in reasonable time, and a browser displays the pages in light and dark mode.
 //! Screenshots are written to `IPAM_SCREENSHOTS`, by default `ipam-screenshots` in the temporary
-//! directory. `docs/page.png` and `docs/page-dark.png` are copies of `overview.png` and
-//! `overview-dark.png`.
+//! directory. `docs/page.png` and `docs/page-dark.png` show `examples/full-pool.yaml` in audit
+//! mode, in a window of the same width.
 
 mod accessibility;
 mod verdict;
