@@ -27,3 +27,20 @@ jobs:
         with:
           build: checks
       - run: tests/run
+
+  # The tests need Linux. These are the README's commands for both programs.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - run: cargo run --bin ipam-operator -- run --load examples/leaky-cluster.yaml --fast-forward
+      # The status 2 means that the example needs a person.
+      - run: |
+          cargo run --bin ipamctl -- doctor --from examples/full-pool.yaml > screen || test $? -eq 2
+          grep "pods cannot start" screen

@@ -1,7 +1,7 @@
 //! Runs the first commands of the README as they are written, with Rust alone.
 //!
 //! A script takes the place of `cargo`, and starts the operator that was built for the tests.
-//! The tests of `ipamctl` run the very first, and `commands.rs` those that need a cluster.
+//! The tests of `ipamctl` run `doctor`, and `commands.rs` those that need a cluster.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -79,18 +79,18 @@ fn output(command: &mut Command) -> String {
 }
 
 #[test]
-fn the_second_command_reclaims_leaks_and_ends_with_the_summary_that_is_shown() {
-    let text = output(&mut Shell::new().command(&command(1)));
+fn the_first_command_reclaims_leaks_and_ends_with_the_summary_that_is_shown() {
+    let text = output(&mut Shell::new().command(&command(0)));
     assert!(text.contains("  released 10.48.46.137 "), "{text}");
     // The tunnel address of a node that exists.
     assert!(!text.contains("10.48.46.135"), "{text}");
-    let shown = blocks("text").into_iter().nth(1).expect("a summary");
+    let shown = blocks("text").into_iter().next().expect("a summary");
     assert!(shown.starts_with("Summary:\n"), "{shown}");
     assert!(text.ends_with(&shown), "{text}");
 }
 
 #[test]
-fn the_third_command_serves_the_page_and_the_metrics() {
+fn the_last_command_serves_the_page_and_the_metrics() {
     let defaults = OperatorConfig::default();
     for url in [
         format!("<http://{}>", defaults.admin_listen),
@@ -100,7 +100,8 @@ fn the_third_command_serves_the_page_and_the_metrics() {
     }
     // A program of the developer may be using the default ports.
     let shell = Shell::new();
-    let mut command = shell.command(&command(2));
+    let line = blocks("sh").pop().expect("a command");
+    let mut command = shell.command(&line);
     command.env("IPAM_OPERATOR_LISTEN", "127.0.0.1:0");
     command.env("IPAM_OPERATOR_ADMIN_LISTEN", "127.0.0.1:0");
     let mut running = Running::start(&mut command);
@@ -116,20 +117,29 @@ fn the_third_command_serves_the_page_and_the_metrics() {
 }
 
 #[test]
-fn the_fourth_command_is_the_one_of_ci_and_names_the_quick_tier() {
+fn the_second_command_is_the_quick_tier_and_names_the_one_of_ci() {
     let shell = Shell::new();
-    let line = command(3);
+    let line = command(1);
+    let checks = line.split('`').nth(1).expect("a command in the comment");
     // `tests/run` cannot run inside itself, so this copy only shows how it is called.
     let copy = tempfile::tempdir().expect("a folder");
     write_script(&copy.path().join("tests/run"), "echo \"gate($*)\"");
     std::fs::create_dir(copy.path().join(".ci")).expect("made");
     std::fs::copy(repo(".ci/run"), copy.path().join(".ci/run")).expect("copied");
-    for caller in [line.as_str(), ".ci/run"] {
+    for caller in [checks, ".ci/run"] {
         let called = output(shell.command(caller).current_dir(copy.path()));
         assert_eq!(called, "gate()\n", "{caller}");
     }
 
-    let quick = line.split('`').nth(1).expect("a command in the comment");
-    let called = output(&mut shell.command(quick));
+    let called = output(&mut shell.command(&line));
     assert!(called.contains("\ncargo test --workspace "), "{called}");
+}
+
+#[test]
+fn a_workflow_runs_the_commands_of_both_programs_on_macos() {
+    let workflow = std::fs::read_to_string(repo(".github/workflows/checks.yml")).expect("found");
+    let (_, job) = workflow.split_once("runs-on: macos").expect("a job");
+    for line in [command(0), command(2)] {
+        assert!(job.contains(&line), "the job lacks {line}");
+    }
 }

@@ -50,9 +50,11 @@ impl Cluster {
         self.enforce().await;
     }
 
-    /// Runs the README's second command, and waits until it has taken effect.
+    /// Runs the README's command for enforce mode, with a short grace period, and waits until it
+    /// has taken effect.
     pub async fn enforce(&self) {
-        self.terminal.run(&readme_helm("upgrade", "")).await;
+        let grace = format!("--set config.gc.leakGracePeriod={}s", GRACE.as_secs());
+        self.terminal.run(&readme_helm("upgrade", &grace)).await;
         self.until_in_mode("enforce").await;
     }
 

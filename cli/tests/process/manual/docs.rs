@@ -35,18 +35,20 @@ fn inline_commands_of_the_pages_are_valid() {
 }
 
 #[test]
-fn the_readme_begins_with_doctor_and_its_screen() {
+fn the_readme_shows_doctor_and_its_screen() {
     let text = std::fs::read_to_string(repo("README.md")).expect("found");
-    let (_, commands) = text.split_once("```sh\n").expect("commands");
-    let first = commands.lines().next().expect("a command");
-    let arguments = first.strip_prefix("cargo run --bin ipamctl -- ");
-    let arguments = Vec::from_iter(arguments.expect("a call of ipamctl").split(' '));
+    let start = text.find("cargo run --bin ipamctl -- ");
+    let (head, text) = text.split_at(start.expect("a call of ipamctl"));
+    let command = text.lines().next().expect("a command");
+    let (_, arguments) = command.split_once(" -- ").expect("arguments");
+    let arguments = Vec::from_iter(arguments.split(' '));
     assert_eq!(arguments[0], "doctor");
     let (screen, notes, status) = run(&arguments);
     assert_eq!((notes.as_str(), status), ("", Some(2)));
     let (before, rest) = text.split_once("```text\n").expect("a screen");
     let (_, after) = rest.split_once("```").expect("an end");
-    golden([("README.md", format!("{before}```text\n{screen}```{after}"))]);
+    let readme = format!("{head}{before}```text\n{screen}```{after}");
+    golden([("README.md", readme)]);
 }
 
 #[test]
