@@ -18,7 +18,7 @@ pub(crate) use crate::waiting::StuckPod;
 use crate::waiting::find;
 
 /// Maximum number of pods that are named for a cause.
-const MAX_NAMED_PODS: usize = 10;
+const MAX_NAMED_PODS: usize = 8;
 
 /// Arguments of `stuck`.
 #[derive(Debug, Args)]

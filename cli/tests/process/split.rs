@@ -3,6 +3,7 @@
 use http::Method;
 use ipam::model::{AffinityKind, PoolKind};
 use ipam::{Freshness, Row, Table};
+use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{create, remove};
 use ipam_tests::proxy::{Proxy, Spoil};
 use serde_json::{Value, json};
@@ -39,7 +40,12 @@ pub async fn splits_pools(lab: &Lab) {
         "unlock",
         "unlock",
     ]);
-    golden("live/split.txt", refused + &done);
+    let all = refused + &done;
+    let (of_tunnels, rest): (Vec<_>, Vec<_>) = all
+        .split_inclusive('\n')
+        .partition(|line| line.contains("may give up its tunnel address"));
+    assert_eq!(of_tunnels.is_empty(), lab.plane.group == ApiGroup::V1);
+    golden("live/split.txt", rest.concat());
     // No pool is left terminating, as one would be that was deleted with Calico's finalizer.
     let pools = lab.pools().await;
     let cidrs = |prefix: &str| -> Vec<String> {

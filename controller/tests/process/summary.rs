@@ -124,7 +124,7 @@ fn text_and_json_say_what_the_circuit_breaker_holds_and_what_to_do() {
     let leaks = Vec::from_iter((1..ALLOCATED).map(|last| format!("10.0.0.{last}")));
     for mode in ["--mode enforce", "--mode audit"] {
         let text = simulate(&dump, mode);
-        assert!(text.contains("Check first that their pods"), "{text}");
+        assert!(text.contains("Check first that the pods"), "{text}");
         assert!(text.ends_with(" ipamctl release --all-leaked\n"), "{text}");
 
         let document = json(mode);

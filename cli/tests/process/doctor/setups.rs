@@ -151,3 +151,34 @@ fn a_restored_pool_spares_the_blocks_of_nodes_and_copies_no_special_pool() {
         ],
     );
 }
+
+#[test]
+fn calico_without_objects_in_kubernetes_is_not_called_healthy() {
+    let cluster = Cluster::default()
+        .core("Namespace", "ns")
+        .node("a")
+        .pod("web", "a", "10.0.0.1")
+        .pod("calico-node-x", "a", "192.0.2.1")
+        .spec(json!({"hostNetwork": true}));
+    says(
+        &cluster,
+        "doctor",
+        &["data in etcd", "calicoctl ipam check"],
+    );
+}
+
+#[test]
+fn a_node_that_still_has_flannel_is_told_to_finish_its_migration() {
+    let cluster = with_pool("10.0.0.0/16")
+        .used("10.0.0.0/29", "a", 1)
+        .node("b")
+        .labelled("projectcalico.org/node-network-during-migration", "flannel")
+        .spec(json!({"podCIDR": "10.0.2.0/24"}))
+        .used("10.0.2.0/29", "b", 0)
+        .pod("web", "b", "10.0.2.2");
+    says(
+        &cluster,
+        "doctor",
+        &["Finish the migration of b", "!ipamctl adopt", "!delete pod"],
+    );
+}

@@ -7,7 +7,6 @@ use crate::support::cluster::Examined as _;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, roomy, waiting_for_host_local, young};
 use crate::support::sandbox_errors::{ADDRESS_TAKEN, BLOCK_LIMIT, POOL_FULL, SANDBOX, of_calico};
-use crate::support::simulated::with_pool_at;
 
 const NO_POOL: &str = "cannot find a qualified ippool";
 const NO_NODENAME: &str = "stat /var/lib/calico/nodename: no such file or directory";
@@ -204,5 +203,6 @@ fn the_families_of_the_cni_configuration_need_pools() {
     waiting.waits(2, "IPv6");
     let found = doctor(&waiting);
     found.needs(&["no-pool"]).says("assign_ipv6");
-    doctor(&with_pool_at(waiting, &found, "fd00::")).needs(&[]);
+    found.says("add a pool for IPv6");
+    doctor(&waiting.pool("six", "fd00::/120")).needs(&[]);
 }

@@ -92,9 +92,16 @@ impl Plan<'_> {
             runbooks::ADD_POOL,
         );
         let mut best = Stage::of(&why, &[unknown], "");
+        // Only annotations and load balancers follow a target.
+        let needs_target = self.residents.moves.load_balancers > 0
+            || self
+                .residents
+                .all
+                .iter()
+                .any(|resident| resident.names_pool);
         let mut to_beat = missing.values().sum();
         for (steps, trial) in self.growth(model, &missing).attempts(self.trial) {
-            let new = trial.new_pools().map(|pool| {
+            let new = trial.new_pools().filter(|_| needs_target).map(|pool| {
                 Some(Destination {
                     name: pool.name.clone(),
                     cidr: pool.cidr,

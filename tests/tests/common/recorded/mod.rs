@@ -15,8 +15,15 @@ use serde_json::{Value, json};
 /// Differences of the recording after which this library now does what Calico did.
 const MENDED: [&str; 1] = ["fault: queue order"];
 
-/// The recording files this call under another name, but it differed only in the order of the queue.
-const ALSO_MENDED: &str = "77/44";
+/// One call differed for another reason, and also in the order of two queues. As in Calico, an
+/// address that has cooled now comes before those that the call releases.
+fn mend_queues(case: &mut Value) {
+    if case["id"] == "77/44" {
+        let blocks = &mut case["ourChanges"]["blocks"];
+        blocks["10-1-24-0-29"]["spec"]["unallocated"] = json!([1, 0, 5]);
+        blocks["10-2-3-0-30"]["spec"]["unallocated"] = json!([2, 1]);
+    }
+}
 
 /// With overlapping blocks, the addresses may differ from Calico's, but none may be allocated already.
 const OVERLAP: &str = "fault: borrows an address that an overlapping block has allocated";
@@ -78,7 +85,8 @@ pub async fn replay<S: Datastore>(store_with: impl AsyncFn(&[Value]) -> S) {
     let mut failures = Vec::new();
     let mut count = 0;
     for line in BufReader::new(GzDecoder::new(file)).lines() {
-        let case: Value = serde_json::from_str(&line.expect("read")).expect("JSON");
+        let mut case: Value = serde_json::from_str(&line.expect("read")).expect("JSON");
+        mend_queues(&mut case);
         let difference = case["difference"].as_str().unwrap_or_default();
         if let Some((_, name)) = difference.split_once(": ") {
             assert!(reasons.contains(&format!("| {name} |")), "{name}");
@@ -110,12 +118,11 @@ async fn replay_one<S: Datastore>(store: S, case: &Value, difference: &str) -> R
             Ok(())
         };
     }
-    let (want, changes) =
-        if difference.is_empty() || MENDED.contains(&difference) || case["id"] == ALSO_MENDED {
-            (&case["result"], &case["changes"])
-        } else {
-            (&case["ourResult"], &case["ourChanges"])
-        };
+    let (want, changes) = if difference.is_empty() || MENDED.contains(&difference) {
+        (&case["result"], &case["changes"])
+    } else {
+        (&case["ourResult"], &case["ourChanges"])
+    };
     if !calls::agree(&got, want) {
         return Err(format!("{got} instead of {want}"));
     }

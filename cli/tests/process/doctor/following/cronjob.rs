@@ -198,5 +198,5 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
             == 0
     };
     cluster.until("the operator has ended", has_ended).await;
-    monitor.assert_job(2, "the operator does not work");
+    monitor.assert_job(2, "the operator is stopped");
 }

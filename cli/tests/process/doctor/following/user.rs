@@ -44,7 +44,8 @@ impl User {
 
     /// Runs the commands of a screen from top to bottom, and those that `simulate` prints.
     pub async fn follow(&self, screen: &str) {
-        let commands = command_lines(screen);
+        let mut commands = Vec::from_iter(Self::pool_from_runbook(screen));
+        commands.extend(command_lines(screen));
         assert!(!commands.is_empty(), "no command is printed:\n{screen}");
         for line in screen.lines().filter(|l| l.chars().count() > COLUMNS) {
             let is_command = commands.iter().any(|command| command.contains(line));
@@ -59,6 +60,36 @@ impl User {
                 Box::pin(self.follow(&output)).await;
             }
         }
+    }
+
+    /// Fills in the runbook's template, if the screen refers to it.
+    fn pool_from_runbook(screen: &str) -> Option<String> {
+        let unfolded = screen.replace('\n', " ");
+        let words = Vec::from_iter(unfolded.split_once("No pool shows")?.0.split_whitespace());
+        let after = |key| {
+            let at = words.iter().rposition(|word| *word == key).expect(key);
+            words[at + 1].trim_matches([',', '.', '`'])
+        };
+        let runbooks = std::fs::read_to_string(repo("docs/runbooks.md")).expect("exists");
+        let (_, section) = runbooks
+            .split_once("# Restoring a pool")
+            .expect("a runbook");
+        let template = section.split("```").nth(1).expect("a template");
+        let mut pool = String::new();
+        for line in template.lines().skip(1) {
+            let (key, value) = line.split_once(':').expect("a field");
+            let value = match key.trim() {
+                "name" => after("pool"),
+                key @ ("cidr" | "blockSize" | "nodeSelector" | "disabled") => after(key),
+                "vxlanMode" | "ipipMode" => "Never",
+                "natOutgoing" => "true",
+                _ => value,
+            };
+            pool += &format!("{key}: {value}\n");
+        }
+        Some(format!(
+            "echo '{pool}' | kubectl create --context test -f -"
+        ))
     }
 
     /// Replaces the words that stand for what only a person knows.

@@ -96,15 +96,15 @@ impl Command {
 
     /// Reads a step without a command that the runbook lets a person carry out.
     pub fn of_text(text: &str) -> Option<Self> {
-        let ["create", "pool", name, "with", "CIDR", cidr, ..] =
+        let ["create", "pool", name, "with", "cidr", cidr, ..] =
             Vec::from_iter(text.split(' '))[..]
         else {
             return None;
         };
         Some(Self::RestorePool {
             name: name.into(),
-            cidr: cidr.parse().ok()?,
-            disabled: text.contains("at first disabled"),
+            cidr: cidr.trim_end_matches(',').parse().ok()?,
+            disabled: text.contains("disabled true"),
         })
     }
 

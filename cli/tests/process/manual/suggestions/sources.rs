@@ -138,7 +138,7 @@ fn every_runbook_that_a_program_links_exists() {
             .skip(1)
             .filter(|rest| !rest.starts_with('{'))
         {
-            let anchor = rest.split(['"', ' ']).next().unwrap_or_default();
+            let anchor = rest.split(['"', ' ', ')']).next().unwrap_or_default();
             assert!(
                 anchors.contains(&format!("#-{anchor}\n")),
                 "{}: {anchor}",
