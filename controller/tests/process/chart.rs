@@ -414,6 +414,7 @@ async fn check_permissions(group: ApiGroup, file: &str) {
         if mode == "adopt" {
             // No block contains this address.
             installed.pod_at("lost", "10.48.33.7").await;
+            pose_as_tigera_operator(plane).await;
         }
         installed.upgrade(&[&QUICK[..], values].concat());
         let mut running = installed.start("ipam-0", None).await;
@@ -483,6 +484,7 @@ async fn check_permissions(group: ApiGroup, file: &str) {
         let unused: Vec<_> = granted
             .iter()
             .filter(|right| !used.contains(*right))
+            .filter(|(.., resource)| resource != "installations" || mode == "adopt")
             .collect();
         assert!(unused.is_empty(), "{mode}: granted but unused: {unused:?}");
         asked = all.len();
@@ -567,3 +569,15 @@ async fn chart_grants_exactly_the_needed_permissions_v3() {
 
 const LEADER: &str = "ipam_operator_leader 1";
 const STANDBY: &str = "ipam_operator_leader 0";
+
+/// Only in such a cluster is the Installation read.
+async fn pose_as_tigera_operator(plane: &ControlPlane) {
+    let client = plane.client().await;
+    let path = format!(
+        "/apis/{}/clusterinformations/default",
+        plane.group.api_version()
+    );
+    let mut information: Value = client.request(get_request(&path)).await.expect("exists");
+    information["spec"]["clusterType"] = "k8s,kdd,operator".into();
+    replace(&client, &path, &information).await;
+}

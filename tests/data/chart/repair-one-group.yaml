@@ -85,6 +85,10 @@ rules:
     resources: [configmaps]
     resourceNames: [calico-config]
     verbs: [get] # which IPAM the CNI configuration names
+  - apiGroups: [operator.tigera.io]
+    resources: [installations]
+    resourceNames: [default]
+    verbs: [get] # the same under the Tigera operator
   - apiGroups: ["projectcalico.org"]
     resources: [ipamblocks, blockaffinities]
     verbs: [list, watch, get, update, delete] # get: an audit reads suspect objects again

@@ -391,16 +391,14 @@ impl Example {
         let text = String::from_utf8([done.stdout, done.stderr].concat()).expect("text");
         assert!(!text.is_empty(), "{command} prints nothing");
         assert_ne!(done.status.code(), Some(1), "{command} fails: {text}");
-        let lines = text.lines().map(|line| {
-            // Pods have been created just now, which the last column shows.
-            let (start, age) = line.rsplit_once(' ').unwrap_or((line, ""));
-            if command.contains("get pods") && age.ends_with('s') && start.ends_with(' ') {
-                format!("{start} 3d\n")
-            } else {
-                format!("{line}\n")
-            }
-        });
-        with_fixed_time(&lines.collect::<String>())
+        // `check` mentions the pod only once it is a minute old.
+        let text = text.replace(
+            " Also, 1 pod waits for an address: run `ipamctl doctor`.",
+            "",
+        );
+        with_fixed_time(&String::from_iter(
+            text.lines().map(|line| format!("{line}\n")),
+        ))
     }
 }
 
@@ -457,7 +455,7 @@ async fn with_current_output(example: &Example, path: &str) -> String {
 
 /// Returns what `doctor` and `status` say of the operator in the situation of each alert.
 async fn operator_in_each_situation(example: &Example) -> String {
-    let doctor = r"ipamctl doctor -o wide | grep -E '^(Operator|[0-9]+\. .*operator)'";
+    let doctor = r"ipamctl doctor -o wide | grep -E '^(Operator|Problem [0-9]+: .*operator)'";
     let status = r"ipamctl status | sed -n '/^REPLICA/,$p'";
     let alerts = SITUATIONS.map(|(alert, _)| alert);
     let mut made = String::new();
