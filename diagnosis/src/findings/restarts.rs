@@ -5,7 +5,6 @@ use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
 use ipam::pools::Family;
-use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_inspect::adoption::Case;
 use ipam_objects::facts::TUNNELS;
