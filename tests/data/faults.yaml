@@ -12,11 +12,11 @@
   noticed_by: {seed: Used, operations: [Release, Reuse]}
   changes:
     - file: ipam/src/release.rs
-      old: '«block.release(options, round_up(now), self.frees_after(config))?»'
+      old: '«block.release(options, since, cooldown)?»'
       new: |-
         let mut options = options.to_vec();
         options.iter_mut().for_each(|option| option.seq = None);
-        block.release(&options, round_up(now), self.frees_after(config))?
+        block.release(&options, since, cooldown)?
 
 # Addresses are counted for their handle after the block is written instead of before.
 - name: CountAfterWrite
@@ -152,13 +152,12 @@
   noticed_by: {seed: Used, operations: [AssignA, ReleaseHandle]}
   changes:
     - file: ipam/src/release/by_handle.rs
-      old: '«block.release_by_handle(handle, None, now, self.frees_after(config))»'
+      old: '«block.release_by_handle(handle, None, since, cooldown)»'
       new: |-
         let handles = row.value.attributes.iter().filter_map(|entry| entry.handle.as_deref());
-        let cooldown = self.frees_after(config);
-        let mut released = block.release_by_handle(handle, None, now, cooldown);
+        let mut released = block.release_by_handle(handle, None, since, cooldown);
         for other in handles {
-            released.extend(block.release_by_handle(&HandleId::new(other), None, now, cooldown));
+            released.extend(block.release_by_handle(&HandleId::new(other), None, since, cooldown));
         }
         released
 

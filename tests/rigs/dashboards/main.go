@@ -15,7 +15,8 @@ func check(path string) error {
 		return err
 	}
 	var decoded dashboard.Dashboard
-	if err := decoded.UnmarshalJSONStrict(text); err != nil {
+	// The decoder reports success as an empty list of errors.
+	if err := decoded.UnmarshalJSONStrict(text); err != nil && err.Error() != "" {
 		return err
 	}
 	return decoded.Validate()
