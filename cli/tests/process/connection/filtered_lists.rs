@@ -107,3 +107,23 @@ async fn a_pod_that_may_not_be_read_is_not_gone() {
     let planned = behind_proxy(&lab, only_sys, "release --all-leaked --dry-run".into()).await;
     assert_says(&planned, &["10.0.0.7", "!10.0.1.0"]);
 }
+
+#[tokio::test]
+#[ignore = "needs tests/tools"]
+async fn a_refusal_counts_although_another_pod_of_the_namespace_is_gone() {
+    let owners =
+        ["app-gone", "dns"].map(|pod| json!({"namespace": "sys", "pod": pod, "node": "a"}));
+    let cluster = Cluster::new("v3.32.1")
+        .core("Namespace", "sys")
+        .node("a")
+        .pool("p", "10.0.0.0/16")
+        .leaking("10.0.0.0/29", "a", 1)
+        .block("10.0.1.0/29", "a", &owners)
+        .pod("dns", "a", "10.0.1.1")
+        .with(json!({"metadata": {"namespace": "sys"}}));
+    let lab = lab(cluster.complete()).await;
+    let (_folder, path) = folder();
+    let report = path.join("report.json").display().to_string();
+    behind_proxy(&lab, "/pods/dns", format!("check --report {report}")).await;
+    assert_eq!(unused_in(&report), ["10.0.0.7"]);
+}
