@@ -51,7 +51,7 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
     let doctor = cluster.terminal.run("ipamctl doctor -o wide").await;
     let advises = doctor.status == 2 && doctor.says("ipamctl adopt");
     cluster.expect(advises, "doctor does not advise the adoption");
-    let adopt = cluster.terminal.run("ipamctl adopt").await;
+    cluster.terminal.run("ipamctl adopt").await;
     let adopted = cluster.oracle.sample().await;
     for sandbox in &adopted.sandboxes {
         let is_taken = adopted.allocations.contains_key(&sandbox.ip);
@@ -60,7 +60,10 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
 
     // Step 7.
     cluster.terminal.run("ipamctl unlock").await;
-    cluster.follow(&adopt).await;
+    let doctor = cluster.terminal.run("ipamctl doctor").await;
+    if doctor.says("does not own it") {
+        cluster.follow(&doctor).await;
+    }
     until_the_rebooted_run(cluster).await;
     cluster.until_running("returning", 1).await;
     let are_protected = async || cluster.oracle.sample().await.unprotected().is_empty();
