@@ -296,7 +296,7 @@ def names_of(binary, folder, *options):
     return re.findall(r"^(.*): test$", listed, re.M)
 
 
-def reach(tree, workers, judges):
+def reach(tree, workers, judges, changed: set[str]):
     """Builds the tests, and runs each once. Returns those that pass, are quick enough, and reach a mutant."""
     command = ["cargo", "test", "--no-run", "--message-format=json", *TESTS.split()]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True).stdout
@@ -329,7 +329,8 @@ def reach(tree, workers, judges):
             test.reached = reached
         return test
 
-    return [test for test in workers.map(once, tests) if test.reached]
+    needed = [test for test in tests if not test.files or test.files & changed]
+    return [test for test in workers.map(once, needed) if test.reached]
 
 
 class Judge:
@@ -385,6 +386,10 @@ def report(known, accepted):
     for group, wanted in GROUPS.items():
         members = [caught for name, caught in rest.items() if name.startswith(group)]
         rest = {name: caught for name, caught in rest.items() if not name.startswith(group)}
+        # The wanted shares are those of whole groups. Every survivor still needs its reason.
+        if os.environ.get("FILES"):
+            print(f"{group}: {sum(members)} of the {len(members)} selected are noticed")
+            continue
         share = sum(members) / max(len(members), 1)
         missed |= share < wanted
         print(f"{group}: {sum(members)} of {len(members)} noticed, {share:.1%}; wanted are {wanted:.0%}")
@@ -400,6 +405,8 @@ def main():
     root, out, listed, accepted = (pathlib.Path(argument).absolute() for argument in sys.argv[1:5])
     part, parts = map(int, sys.argv[5].split("/"))
     mutants = json.loads(listed.read_text())
+    if not mutants:
+        sys.exit("the selected files have no mutants")
     tree, results = out / "tree", out / "results.json"
     commit = prepare(root, tree)
     known = json.loads(results.read_text()) if results.exists() else {"commit": None}
@@ -408,7 +415,8 @@ def main():
     unviable = build(tree, mutants)
     print(f"of {len(mutants)} mutants, {len(unviable)} do not compile", flush=True)
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as workers:
-        judge = Judge(reach(tree, workers, named_judges(accepted.with_suffix(".judges"))))
+        changed = {mutant["file"] for mutant in mutants}
+        judge = Judge(reach(tree, workers, named_judges(accepted.with_suffix(".judges")), changed))
         names = {n: m["name"] for n, m in enumerate(mutants) if n not in unviable and n % parts == part - 1}
         left = [n for n, name in names.items() if name not in known["caught"] and name not in known["survivors"]]
         asked = {workers.submit(judge.caught_by, n, mutants[n]["file"], known.get("before", {}).get(names[n])): n for n in left}
