@@ -49,11 +49,15 @@ impl Remedies<'_> {
         steps
     }
 
+    fn enabled_pools(&self) -> Vec<Enabled> {
+        FAMILIES
+            .map(|family| enabled(self.facts.pools, family))
+            .concat()
+    }
+
     /// Returns the enabled pools of which nodes claim blocks.
     fn pools_of_nodes(&self) -> Vec<Enabled> {
-        let mut pools = FAMILIES
-            .map(|family| enabled(self.facts.pools, family))
-            .concat();
+        let mut pools = self.enabled_pools();
         pools.retain(|pool| pool.pool.allows(Use::Workload) || pool.pool.allows(Use::Tunnel));
         pools
     }
@@ -93,9 +97,7 @@ impl Remedies<'_> {
 
     /// Returns those of the addresses that lie in an enabled pool, and in no reservation.
     fn unreserved(&self, ips: impl Iterator<Item = IpAddr>) -> BTreeSet<IpAddr> {
-        let pools = FAMILIES
-            .map(|family| enabled(self.facts.pools, family))
-            .concat();
+        let pools = self.enabled_pools();
         ips.filter(|ip| pool_for(*ip, &pools).is_some() && !self.is_reserved((*ip).into()))
             .collect()
     }
@@ -109,9 +111,7 @@ impl Remedies<'_> {
         if blocks.is_empty() {
             return self.vacate(findings);
         }
-        let pools = FAMILIES
-            .map(|family| enabled(self.facts.pools, family))
-            .concat();
+        let pools = self.enabled_pools();
         let mut networks = BTreeSet::from_iter(self.hosts().flat_map(HostFacts::networks).copied());
         networks.retain(|net| {
             blocks.iter().any(|block| net.contains(block))
@@ -122,9 +122,7 @@ impl Remedies<'_> {
             prefix: "nodes",
             nets,
         };
-        let is_claimed = blocks
-            .iter()
-            .any(|block| self.facts.cache.block_of(*block).is_some());
+        let is_claimed = blocks.iter().any(|block| self.facts.has_blocks(*block));
         let achieves = "keeps pods and new blocks away from the present nodes";
         let exposed = self.unreserved(self.hosts().flat_map(|host| host.addresses.iter().copied()));
         // Even a full pool must stay open, for the successors of its pods.

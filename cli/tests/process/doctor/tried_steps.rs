@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Examined as _, text};
+use crate::support::cluster::{Examined as _, says, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy};
 use crate::support::shell::{NOW, dump, name, run};
@@ -94,6 +94,27 @@ fn the_known_addresses_of_a_network_are_reserved_but_never_the_whole_pool() {
         json!(["10.0.0.32/27"])
     );
     doctor(&cluster.reserve("10.0.0.40/29")).needs(&[]);
+}
+
+#[test]
+fn a_claimed_block_is_noticed_among_adjacent_blocks_of_nodes() {
+    let cluster = Cluster::new("v3.31.0")
+        .pool("p", "10.0.0.0/24")
+        .node("a")
+        .with(with_address("10.0.0.39"))
+        .node("b")
+        .with(with_address("10.0.0.47"));
+    says(
+        &cluster,
+        "doctor",
+        &["10.0.0.32/28", "!claimed there already"],
+    );
+    let claimed = cluster.used("10.0.0.32/29", "a", 1);
+    says(
+        &claimed,
+        "doctor",
+        &["10.0.0.32/28", "claimed there already"],
+    );
 }
 
 #[test]
