@@ -13,6 +13,7 @@
 //! | `message`, `pending` | the pods without an address, and the errors of their plugins |
 //! | `naming`, `need`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
 //! | `trial` | the check of every step that changes pools, reservations or settings |
+//! | `unlocking` | the steps that lift the datastore lock |
 //! | `room`, `balancers` | who lacks room, and which remedy helps |
 //! | `waiting`, `room_advice` | [`Waiting`]: why pods have no address; [`RoomAdvice`] for other commands |
 //! | `restarts` | the steps that give running pods and tunnels new addresses |
@@ -47,6 +48,7 @@ mod runbooks;
 mod step;
 mod symptoms;
 mod trial;
+mod unlocking;
 mod unprotected;
 mod waiting;
 
@@ -98,7 +100,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     } else {
         let areas = [Area::Pools, Area::Pods, Area::Nodes];
         gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
-        problems.extend(facts.lock.problem());
+        problems.extend(unlocking::problem(facts));
     }
     let balancers = Balancers::survey(facts);
     gaps.extend(balancers.gap());

@@ -1,6 +1,6 @@
 //! The datastore lock. Lifting it is a person's decision.
 
-use crate::{Area, Command, Problem, Severity, Step, changes, runbooks};
+use crate::{Command, Step, changes, runbooks};
 
 /// State of the datastore lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,16 +78,13 @@ impl Lock {
         step
     }
 
-    /// Returns the problem of a locked datastore, so far without the pods that wait.
-    pub(crate) fn problem(&self) -> Option<Problem> {
-        let Self::Locked { origin, unlock } = self else {
+    /// Says why no pod starts, if the datastore is locked.
+    pub(crate) fn cause(&self) -> Option<String> {
+        let Self::Locked { origin, .. } = self else {
             return None;
         };
-        let cause =
-            format!("the datastore is locked ({origin}), so Calico assigns no addresses to pods");
-        Some(Problem {
-            steps: vec![unlock.step()],
-            ..Problem::new("locked", Area::Lock, Severity::Outage, cause)
-        })
+        Some(format!(
+            "the datastore is locked ({origin}), so Calico assigns no addresses to pods"
+        ))
     }
 }

@@ -5,7 +5,7 @@
 //! * A pod is ended only if the datastore is open, every address in use is protected, and a
 //!   successor on the same node has room. Otherwise, the steps for that come first.
 //! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
-//! * No pod is ended whose address somebody else uses, if that would free the address.
+//! * No pod is ended whose address somebody else uses, if IPAM could then assign the address.
 
 mod successors;
 
@@ -22,7 +22,7 @@ use crate::room::Key;
 use crate::room_advice::{RoomAdvice, Tight};
 use crate::step::MOST_COMMANDS;
 use crate::trial::Trial;
-use crate::{Affected, Facts, Lock, Step, changes, rollout, runbooks};
+use crate::{Affected, Facts, Step, changes, rollout, runbooks, unlocking};
 
 /// Number of pods that a sentence names.
 const NAMED: usize = 3;
@@ -47,6 +47,8 @@ pub(crate) struct Restarts<'a> {
     protection: Vec<Step>,
     /// The cluster after them; `None` if no steps achieve that.
     successors: Option<Successors<'a>>,
+    /// The steps that lift the lock, if there is one.
+    unlocking: Vec<Step>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
     /// The steps that make room. Thousands of findings may need the same.
     room: RefCell<BTreeMap<Key, Vec<Step>>>,
@@ -64,6 +66,7 @@ impl<'a> Restarts<'a> {
                 .is_some()
                 .then(|| Successors::new(facts, requests, &trial)),
             protection: protection.unwrap_or_default(),
+            unlocking: unlocking::steps(facts),
             advice: OnceCell::new(),
             room: RefCell::default(),
         })
@@ -79,11 +82,12 @@ impl<'a> Restarts<'a> {
                 "restart nothing before that, because {why}. Afterwards, run"
             ))
         };
-        let mut steps = self.protection.clone();
-        if let Lock::Locked { unlock, .. } = self.facts.lock {
-            steps.extend([unlock.step(), again("no pod starts under the lock")]);
+        if !self.unlocking.is_empty() {
+            let mut steps = self.unlocking.clone();
+            steps.push(again("no pod starts under the lock"));
             return steps;
         }
+        let mut steps = self.protection.clone();
         let mut pods = restart.pods.clone();
         // A person may refuse to end these, which must not hold up the others.
         let loses_work = |pod| {

@@ -11,3 +11,4 @@ pub(crate) const NODE_NAME: &str = "docs/runbooks.md#unknown-node-names";
 pub(crate) const LOW_ROOM: &str = "docs/runbooks.md#ipamnodeslowonroom";
 pub(crate) const KEPT_BLOCKS: &str = "docs/runbooks.md#blocks-of-replaced-nodes";
 pub(crate) const MIGRATION: &str = "docs/runbooks.md#during-the-migration-to-v3";
+pub(crate) const RESTORE: &str = "docs/runbooks.md#after-a-restore-of-etcd";

@@ -229,7 +229,7 @@ impl<'a> Trial<'a> {
         {
             return None;
         }
-        let achieves = "keeps a restarted pod from getting an address that is in use";
+        let achieves = "keeps a new pod from getting an address that is in use";
         Some(Step::achieving(self.protect(users).ok()?, achieves))
     }
 

@@ -187,7 +187,7 @@ impl Waiting {
     ) -> Self {
         let mut waiting = Self::default();
         let mut indices = BTreeMap::new();
-        if let Some(problem) = facts.lock.problem() {
+        if let Some(problem) = crate::unlocking::problem(facts) {
             indices.insert(GroupKey::Lock, waiting.add(problem.cause.clone(), problem));
         }
         for (key, problem) in shortages.problems(forecast) {
@@ -339,7 +339,7 @@ fn try_all(
     };
     let without_tunnel = nodes_without_tunnel(facts);
     let mut attempts = Attempts::new(facts, forecast, requests, capacity);
-    let lock = facts.lock.problem();
+    let lock = facts.lock.cause();
     let mut explained = Vec::new();
     let mut served = Vec::new();
     let mut refused = BTreeSet::new();
@@ -348,7 +348,7 @@ fn try_all(
         if let Some(lock) = &lock
             && matches!(other, None | Some(OtherIpam::HostLocal))
         {
-            explained.push(Explanation::of_group(GroupKey::Lock, lock.cause.clone()));
+            explained.push(Explanation::of_group(GroupKey::Lock, lock.clone()));
             continue;
         }
         explained.push(match attempts.run(pod) {

@@ -162,7 +162,13 @@ impl<'a> Successors<'a> {
         cache.reporters(ip).count() + cache.node_reporters(ip).len() > 1
     }
 
+    /// Returns whether the end of a pod would let IPAM assign an address that somebody else uses.
     fn owns_shared_address(&self, pod: PodId) -> bool {
+        let is_reserved = |ip: IpAddr| {
+            self.facts
+                .capacity
+                .is_some_and(|capacity| capacity.is_all_reserved(ip.into()))
+        };
         let is_own = |ip: &&IpAddr| {
             self.facts
                 .cache
@@ -174,7 +180,7 @@ impl<'a> Successors<'a> {
                 .ips
                 .iter()
                 .filter(is_own)
-                .any(|ip| self.is_shared(*ip))
+                .any(|ip| self.is_shared(*ip) && !is_reserved(*ip))
         })
     }
 

@@ -4,7 +4,9 @@ use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
 use crate::support::cluster::{on_dump, says};
+use crate::support::diagnosed::Diagnosed;
 use crate::support::shell::assert_says;
+use crate::support::simulated::created;
 
 /// Three pods have addresses of a deleted pool.
 fn replaced(pool: &str) -> Cluster {
@@ -154,6 +156,90 @@ fn the_room_or_the_unlock_comes_first() {
             &["ipamctl unlock", "under the lock", "!delete pod"],
         );
     }
+}
+
+#[test]
+fn an_address_that_the_unlock_may_free_is_reserved_before_it() {
+    let shared = replaced("10.0.0.0/24").pod("x", "a", "10.0.0.1");
+    let mut taken = shared.clone();
+    taken
+        .0
+        .retain(|object| object["metadata"]["name"] != "p-10.0.0.1");
+    for open in [shared, taken.clone(), taken.waiting("p-10.0.0.1", "a")] {
+        says(&open, "doctor", &["!IPReservation"]);
+        let locked = open.change(
+            "ClusterInformation",
+            json!({"spec": {"datastoreReady": false}}),
+        );
+        let found = Diagnosed::of(&locked, &[]);
+        let [reserve, "ipamctl unlock", ..] = found.commands()[..] else {
+            panic!("{:#}", found.item);
+        };
+        assert_eq!(
+            created(reserve)["spec"]["reservedCIDRs"],
+            json!(["10.0.0.1/32"])
+        );
+        let reserved = Diagnosed::of(&locked.reserve("10.0.0.1/32"), &[]);
+        assert_eq!(reserved.commands()[0], "ipamctl unlock");
+    }
+}
+
+#[test]
+fn the_unlock_for_a_waiting_pod_follows_the_protection_of_addresses() {
+    let locked = replaced("10.0.0.0/22").waiting("w", "a").change(
+        "ClusterInformation",
+        json!({"spec": {"datastoreReady": false}}),
+    );
+    let mut many = locked.clone();
+    for n in 0..=256 {
+        many = many.pod(
+            &format!("virt-launcher-{n}-x"),
+            "a",
+            &format!("10.0.{}.{}", 1 + n / 256, n % 256),
+        );
+    }
+    let few = locked.pod("x", "a", "10.0.0.1").pod("y", "a", "10.0.0.5");
+    for command in ["stuck", "explain ns/w"] {
+        says(
+            &few,
+            command,
+            &[
+                "ipamctl adopt",
+                "an IPReservation for 10.0.0.1/32",
+                "ipamctl unlock",
+            ],
+        );
+        says(
+            &many,
+            command,
+            &["you unlock, adopt or reserve", "#after-a-restore-of-etcd"],
+        );
+    }
+}
+
+#[test]
+fn pods_with_swapped_addresses_are_restarted_once_these_are_reserved() {
+    let mut cluster = replaced("10.0.0.0/24");
+    for (owned, used) in [("10.0.0.0", "10.0.0.1"), ("10.0.0.1", "10.0.0.0")] {
+        let name = format!("p-{owned}");
+        cluster
+            .0
+            .retain(|object| object["metadata"]["name"] != name);
+        let restored = json!({"cni.projectcalico.org/podIPs": format!("{owned}/32")});
+        cluster = cluster
+            .pod(&name, "a", used)
+            .with(json!({"metadata": {"annotations": restored}}));
+    }
+    says(
+        &cluster,
+        "doctor",
+        &["would free another address", "!delete pod"],
+    );
+    says(
+        &cluster.reserve("10.0.0.0/31"),
+        "doctor",
+        &["delete pod -n ns p-10.0.0.0 Once"],
+    );
 }
 
 #[test]

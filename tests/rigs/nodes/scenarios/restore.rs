@@ -58,19 +58,28 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
         cluster.expect(is_taken, &format!("{} is still free", sandbox.ip));
     }
 
-    // Step 7.
-    cluster.terminal.run("ipamctl unlock").await;
-    let doctor = cluster.terminal.run("ipamctl doctor").await;
-    if doctor.says("does not own it") {
-        cluster.follow(&doctor).await;
-    }
-    until_the_rebooted_run(cluster).await;
+    // Step 7. After the unlock, the kubelet removes the old sandbox of `returning` once more, which
+    // frees the address that another pod has got since.
+    let locked = cluster.terminal.run("ipamctl doctor").await;
+    cluster.follow(&locked).await;
     cluster.until_running("returning", 1).await;
+    // One round adopts, and each of the five rebooted pods may have got the address of another.
+    for _ in 0..=5 {
+        let doctor = cluster.terminal.run("ipamctl doctor").await;
+        if doctor.status == 0 {
+            break;
+        }
+        cluster.follow(&doctor).await;
+        until_the_rebooted_run(cluster).await;
+    }
+    cluster.expect_healthy("with the reservations").await;
     let are_protected = async || cluster.oracle.sample().await.unprotected().is_empty();
     until("all addresses in use are allocated", are_protected).await;
     cluster.oracle.excuse_lost_allocations(false);
 
     // Steps 8 and 9. The earlier addresses of a rebooted pod stay allocated until it ends.
+    let delete = "kubectl get ipreservations -o name | grep /unlock- | xargs -r kubectl delete";
+    cluster.terminal.run(delete).await;
     cluster.deploy("new", 4, on("n2")).await;
     cluster.expect_healthy("after the runbook").await;
     tokio::join!(cluster.roll_out("web"), cluster.roll_out("cart"));
