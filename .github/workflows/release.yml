@@ -27,6 +27,7 @@ jobs:
         with:
           name: ${{ matrix.runner }}
           path: target/macos
+          if-no-files-found: error
 
   release:
     needs: macos

@@ -10,13 +10,15 @@ use super::repo;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Publishes as the workflow does, with `$2` as `REGISTRY`, and with only one package for macOS.
-/// Nothing is compiled, and `skopeo` and `gh` only print their arguments.
+/// Nothing is compiled, and `skopeo` and `gh` only print their arguments. The image claims the
+/// revision `$3`, or else that of the checkout.
 const PUBLISH: &str = r#"
     mkdir -p bin target/macos
     PATH=$PWD/bin:$(dirname "$1"):$PATH
     for name in skopeo gh; do
       printf '#!/bin/sh\necho %s "$@"\n' $name > bin/$name && chmod +x bin/$name
     done
+    sed -i "1a [ \$1 != inspect ] || exec echo ${3:-$(release/revision)}" bin/skopeo
     export GITHUB_SERVER_URL=https://github.com GITHUB_REPOSITORY=Net/IPAM GITHUB_ACTOR=me
     export GH_TOKEN=token REGISTRY=$2
     git config remote.origin.url https://git.example/net/ipam
@@ -231,4 +233,16 @@ fn the_notes_are_the_section_of_the_version_with_absolute_links() {
     let docs = format!("https://git.example/ipam/blob/v{VERSION}/docs");
     let notes = checkout.run(script, &[&helm, &changelog]);
     assert_eq!(notes, Ok(section.replace("docs", &docs)));
+}
+
+#[test]
+#[ignore = "needs tests/tools"]
+fn an_image_of_another_commit_is_not_published() {
+    let helm = tool("helm").display().to_string();
+    let refused = Checkout::new().run(PUBLISH, &[&helm, "", "abc"]);
+    assert!(
+        refused
+            .expect_err("refused")
+            .contains("the image was built from abc,")
+    );
 }
