@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use ipam_tests::control_plane::tool;
+use ipam_tests::say;
 
 use super::repo;
 
@@ -19,6 +20,13 @@ root=$(buildah mount "$container")
 mmdebstrap --quiet --variant=minbase bookworm "$root"
 cp -r /usr/local/share/ca-certificates "$root/usr/local/share/"
 buildah commit --quiet --rm "$container" localhost/debian
+"#;
+
+/// Builds the release. buildah keeps the caches of the Dockerfile in `$1`, so that a second run
+/// need not compile the dependencies.
+const BUILD: &str = r#"
+mkdir -p "$1"
+TMPDIR=$1 release/build --pull=never --from localhost/debian
 "#;
 
 /// Starts a program in the image of an architecture, with the name server of this test. The image
@@ -40,6 +48,8 @@ const USE_THE_FILES: &str = r#"
 version=$(release/version)
 cp -r "target/release-$version" "$TMPDIR/files"
 cp examples/full-pool.yaml "$TMPDIR"
+skopeo inspect --format '{{index .Labels "org.opencontainers.image.revision"}}' \
+  "oci-archive:$TMPDIR/files/ipam-operator-image-$version.tar" | grep -x "$(release/revision)"
 cd "$TMPDIR/files"
 sha256sum --check SHA256SUMS
 diff <(ls -I SHA256SUMS | sort) <(cut -c 67- SHA256SUMS | sort)
@@ -105,7 +115,6 @@ impl Buildah<'_> {
             .current_dir(repo("."))
             .env("CONTAINERS_STORAGE_CONF", storage)
             .env("BUILDAH_ISOLATION", "chroot")
-            // Here buildah keeps the caches of the Dockerfile.
             .env("TMPDIR", self.folder)
             .env("PATH", format!("{}:{path}", tool(".").display()))
             .output()
@@ -128,7 +137,10 @@ fn release_contains_images_charts_and_packages_for_all_architectures() {
     let lock = File::create(tool("../containers.lock")).expect("created");
     lock.lock().expect("locked");
     buildah.run(BASE_IMAGE, &[]);
-    buildah.run("release/build --pull=never --from localhost/debian", &[]);
+    let cache = tool("../containers-cache").display().to_string();
+    let built = buildah.run(BUILD, &[&cache]);
+    let sizes = built.lines().filter(|line| line.starts_with("linux/"));
+    sizes.for_each(say);
 
     start_name_server();
     for (arch, cpu) in [("amd64", "x86_64"), ("arm64", "aarch64")] {
