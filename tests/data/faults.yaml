@@ -529,14 +529,17 @@
       new: 'wakes.filter(|_| worked)'
 
 # No step is checked in its trial. doctor then enables a pool that only exempts the nodes from NAT,
-# reserves a whole pool, and brings a deleted pool back before its lost blocks are adopted.
+# takes the last room by a reservation or by disabling a pool, and brings a deleted pool back before
+# its lost blocks are adopted.
 - name: SkipTrial
   noticed_by:
     test: 'doctor::random_clusters::following_doctor_harms_no_random_cluster'
     failures:
       - [HandsOutAddressInUse by EnablePool, '[NatExemption, DeletedPool]']
-      - [TakesLastRoom by Reserve, PoolOverServices]
-      - [HandsOutAddressInUse by CreatePool, '[DeletedPool, LostBlocks]']
+      - [TakesLastRoom by Reserve, PoolOverNodes]
+      - [HandsOutAddressInUse by CreatePool, DeletedPool, LostBlocks]
+      - [HandsOutAddressInUse by RestorePool, DeletedPool, LostBlocks]
+      - [TakesLastRoom by DisablePool, '[OtherBlockSize]']
   changes:
     - file: diagnosis/src/trial/check.rs
       old: 'if let Some(other) = «after.overlap(change)» {'
