@@ -82,12 +82,18 @@ impl<'a> Restarts<'a> {
                 "restart nothing before that, because {why}. Afterwards, run"
             ))
         };
+        let mut steps = self.protection.clone();
         if !self.unlocking.is_empty() {
-            let mut steps = self.unlocking.clone();
+            // Steps that do lift the lock begin with the same protection.
+            steps.retain(|step| {
+                self.unlocking
+                    .iter()
+                    .all(|other| other.command != step.command)
+            });
+            steps.extend(self.unlocking.clone());
             steps.push(again("no pod starts under the lock"));
             return steps;
         }
-        let mut steps = self.protection.clone();
         let mut pods = restart.pods.clone();
         // A person may refuse to end these, which must not hold up the others.
         let loses_work = |pod| {
