@@ -44,8 +44,12 @@ fn parse_interval(text: &str) -> Result<Duration, IntervalError> {
 }
 
 /// Waits for a time.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a command waits between two reads"
+)]
 pub(crate) async fn pause(duration: Duration) {
-    drop(tokio::time::timeout(duration, std::future::pending::<()>()).await);
+    tokio::time::sleep(duration).await;
 }
 
 /// Runs a command once, or repeatedly if that is wanted. An error ends the repetition.

@@ -49,8 +49,12 @@ pub async fn now() -> Instant {
 }
 
 /// Lets `duration` pass.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "tests advance their paused clock with it"
+)]
 pub async fn pass(duration: Duration) {
-    drop(timeout(duration, std::future::pending::<()>()).await);
+    tokio::time::sleep(duration).await;
 }
 
 /// Sends text as part of a response body.

@@ -35,7 +35,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use ipam::{Clock as _, SystemClock};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::time::{Interval, interval, timeout};
+use tokio::time::{Interval, interval};
 
 use self::adapter::Step;
 use self::doubts::Doubts;
@@ -136,8 +136,12 @@ fn pauses(timings: Timings) -> ExponentialBackoff {
     pauses.without_max_times().with_jitter().build()
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a watch backs off before it is started again"
+)]
 async fn pause(time: Duration) {
-    drop(timeout(time, std::future::pending::<()>()).await);
+    tokio::time::sleep(time).await;
 }
 
 /// Returns a timer that ticks after `time`.

@@ -273,7 +273,11 @@ impl ListReader {
                         pause if pause > LONGEST_PAUSE => {
                             refusal.into_result(Purpose::List, self.kind)?;
                         }
-                        pause => drop(timeout(pause, std::future::pending::<()>()).await),
+                        #[expect(
+                            clippy::disallowed_methods,
+                            reason = "the server has asked for this pause"
+                        )]
+                        pause => tokio::time::sleep(pause).await,
                     }
                 }
             }

@@ -47,7 +47,6 @@ mod objects;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -66,7 +65,6 @@ use ipam_dump::{Dump, replace_row};
 use ipam_objects::resources::place;
 use ipam_objects::update::{ResourceKind, Update};
 use ipam_objects::wire::Wire as _;
-use tokio::time::timeout;
 
 use self::claims::{Claim, claims, is_still_conflict};
 use self::objects::{CurrentObjects, WantedObjects};
@@ -228,18 +226,22 @@ impl Suspects {
         cache: &Inventory,
         age: Duration,
     ) -> Result<Confirmed, StoreError> {
-        let after = |time: Duration| timeout(time.saturating_sub(age), pending::<()>());
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "operations that are under way need time to end"
+        )]
+        let after = |time: Duration| tokio::time::sleep(time.saturating_sub(age));
         let soon = after(SOON);
         let settled = after(SETTLED);
         let mut is_done = !self.needs_second_read();
         let (rows, objects) = self.wanted(cache);
         if !is_done && age < SETTLED && rows.most().max(objects.most()) <= self.max_by_name {
-            drop(soon.await);
+            soon.await;
             Box::pin(self.read_again(store, cache)).await?;
             is_done = !self.needs_second_read() || (!self.is_busy && self.changed == 0);
         }
         if !is_done {
-            drop(settled.await);
+            settled.await;
             Box::pin(self.read_again(store, cache)).await?;
         }
         let all_findings: Vec<AnyFinding> = self.findings.into_iter().map(|(f, _)| f).collect();

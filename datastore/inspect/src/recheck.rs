@@ -129,8 +129,12 @@ impl Recheck for ClusterRecheck {
     fn at_once(&self) -> usize {
         self.at_once
     }
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the caller races its requests against this deadline"
+    )]
     async fn time_limit(&self) {
-        drop(tokio::time::timeout(RECHECK_TIMEOUT, std::future::pending::<()>()).await);
+        tokio::time::sleep(RECHECK_TIMEOUT).await;
     }
 }
 
