@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
-use ipam_accounting::VerdictKind;
 use ipam_accounting::facts::Attrs;
+use ipam_accounting::{Verdict, VerdictKind};
 use ipam_inspect::release_rules::AnyLeakState;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -68,6 +68,9 @@ pub struct CheckedAllocation {
     /// Whether the address is leaked, and must be kept however long one waits.
     #[serde(skip)]
     pub is_kept: bool,
+    /// The verdict with its reason.
+    #[serde(skip)]
+    pub judged: Verdict,
 }
 
 /// Number of addresses by verdict and by reason, and of findings by kind.

@@ -35,11 +35,11 @@ impl DiagnosedStep {
         let command = step.command.as_ref();
         Self {
             text: Step {
-                first: None,
+                conditions: Vec::new(),
                 ..step.clone()
             }
             .instruction(),
-            make_sure: step.first.clone(),
+            make_sure: step.joined_conditions(),
             command: command.map(|command| command.line(target)),
             placeholders: command.map(|c| c.placeholders.clone()).unwrap_or_default(),
         }
@@ -70,7 +70,7 @@ impl StepPrinter {
                     step.text = format!("as above, {}", step.text);
                     // What a placeholder must be can differ, such as the size of a pool.
                     if command.placeholders.is_empty() {
-                        step.first = None;
+                        step.conditions.clear();
                     }
                 }
                 command => {
@@ -172,7 +172,7 @@ fn shortened(text: &str) -> String {
     if text.chars().count() <= EVIDENCE {
         return text.into();
     }
-    let words = Vec::from_iter(text.split(' '));
+    let words: Vec<_> = text.split(' ').collect();
     let (start, later) = words.split_at(fitting(words.iter(), EVIDENCE / 4));
     let end = &later[later.len() - fitting(later.iter().rev(), EVIDENCE * 3 / 4)..];
     [start, &["…"], end].concat().join(" ")

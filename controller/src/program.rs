@@ -24,7 +24,7 @@ use ipam_dump::save;
 use ipam_inspect::hidden_pods;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutEffects};
 use ipam_objects::ApiGroup;
-use ipam_objects::networks::{PODS_BY_NAME, networks_in_files};
+use ipam_objects::networks::networks_in_files;
 use ipam_objects::text::escape_json;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -405,10 +405,7 @@ fn run_on_dumps(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     for note in &session.dump.notes {
         tell(&format!("note: {}", escape_controls(note)));
     }
-    if networks_in_files(&session.dump.requests)
-        .unread
-        .contains(PODS_BY_NAME)
-    {
+    if networks_in_files(&session.dump.requests).may_lack_pods {
         tell(&format!("note: {}", hidden_pods::UNCONFIRMED));
     }
     if run.fast_forward {

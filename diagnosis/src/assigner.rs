@@ -1,9 +1,6 @@
 //! The problem that it is uncertain who assigns the addresses of pods.
 
-use crate::{Area, Command, Facts, Problem, Severity, Step};
-
-/// Kind of the problem, which comes before all others: their steps depend on the answer.
-pub(crate) const KIND: &str = "assigner-unknown";
+use crate::{Area, Command, Facts, Problem, ProblemKind, Severity, Step};
 
 /// Returns the problem, if the cluster has it.
 pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
@@ -13,13 +10,20 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
     let cause = "it is uncertain who assigns the addresses of pods";
     let danger = "in that case, a new pod may get the address of a running one";
     let mut evidence = Vec::from_iter(facts.scope.describe(facts.cache));
-    evidence.extend((!facts.scope.may_use_etcd()).then(|| danger.into()));
+    if !facts.scope.may_use_etcd() {
+        evidence.push(danger.into());
+    }
     Some(Problem {
         evidence,
         steps: steps(facts),
         // Their checks are skipped for the pods of another IPAM.
         also: vec![Area::Pools, Area::Nodes],
-        ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause.to_owned())
+        ..Problem::new(
+            ProblemKind::AssignerUnknown,
+            Area::Conflicts,
+            Severity::Conflict,
+            cause.to_owned(),
+        )
     })
 }
 

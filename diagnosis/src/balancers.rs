@@ -13,9 +13,9 @@ use ipam_inspect::named_pools::cidrs_of_pools;
 use crate::placement::FAMILIES;
 use crate::room::{Key, Lack};
 use crate::trial::{Change, NewPool, Trial};
-use crate::{Affected, Area, Facts, Gap, Problem, Severity, Step};
+use crate::{Affected, Area, Facts, Gap, Problem, ProblemKind, Severity, Step};
 
-const KIND: &str = "load-balancer-pool-full";
+const KIND: ProblemKind = ProblemKind::LoadBalancerPoolFull;
 
 /// Full pools that are all which some Services may use.
 struct Shortage<'a> {
@@ -41,7 +41,7 @@ impl<'a> Balancers<'a> {
         for family in FAMILIES {
             let mut pools = enabled(facts.pools, family);
             pools.retain(|pool| pool.pool.allows(Use::LoadBalancer));
-            let automatic = Vec::from_iter(pools.iter().filter(|pool| !pool.pool.manual));
+            let automatic: Vec<_> = pools.iter().filter(|pool| !pool.pool.manual).collect();
             balancers.shortage_in(family, &automatic);
             for (name, service) in facts.cache.services().iter() {
                 if !waits_for(service, family) {
@@ -49,7 +49,10 @@ impl<'a> Balancers<'a> {
                 }
                 let cidrs = cidrs_of_pools(facts.pools, &service.annotated_pools);
                 let cidrs = cidrs.unwrap_or_default();
-                let named = Vec::from_iter(pools.iter().filter(|pool| cidrs.contains(&pool.cidr)));
+                let named: Vec<_> = pools
+                    .iter()
+                    .filter(|pool| cidrs.contains(&pool.cidr))
+                    .collect();
                 let usable = if named.is_empty() { &automatic } else { &named };
                 if let Some(shortage) = balancers.shortage_in(family, usable) {
                     shortage.services.push(name);
@@ -84,17 +87,17 @@ impl<'a> Balancers<'a> {
     }
 
     pub(crate) fn problems(&self) -> Vec<Problem> {
-        let all = self.shortages.iter();
-        all.map(|(key, shortage)| shortage.problem(self.facts, key))
+        self.shortages
+            .iter()
+            .map(|(key, shortage)| shortage.problem(self.facts, key))
             .collect()
     }
 }
 
 impl Shortage<'_> {
     fn problem(&self, facts: &Facts<'_>, key: &Key) -> Problem {
-        let full = key.are_full();
         let problem = if self.services.is_empty() {
-            let cause = format!("the next load balancer gets no address: {full}");
+            let cause = "the next load balancer gets no address";
             Problem {
                 needs_person: false,
                 affected: Affected::of(&key.pools),
@@ -102,7 +105,7 @@ impl Shortage<'_> {
             }
         } else {
             let have = quantity(self.services.len(), "Service has", "Services have");
-            let cause = format!("{have} no load-balancer address: {full}");
+            let cause = format!("{have} no load-balancer address");
             Problem {
                 affected: Affected::of(&self.services),
                 ..Problem::new(KIND, Area::Pools, Severity::Outage, cause)
@@ -110,7 +113,7 @@ impl Shortage<'_> {
         };
         Problem {
             steps: self.steps(facts, key),
-            ..problem
+            ..problem.with_detail(key.are_full())
         }
     }
 

@@ -114,12 +114,11 @@ impl Drain {
         let forecast = input.facts.forecast();
         let residents = Residents::find(input, &pool, &forecast);
         let doubts = doubts::doubts(input, &pool);
-        let mut unseen = doubts::unseen_requests(input, &pool, input.networks);
-        unseen.extend(input.templates.doubt.clone());
+        let unseen = doubts::unseen_requests(input, &pool, input.networks);
         let mut reasons = reasons(&pool, &residents);
         let verdict = if !reasons.is_empty() {
             DrainVerdict::Unsafe
-        } else if doubts.is_empty() && unseen.is_empty() {
+        } else if doubts.is_empty() && unseen.is_empty() && input.templates.doubt.is_none() {
             DrainVerdict::Safe
         } else {
             DrainVerdict::Unknown
@@ -155,7 +154,8 @@ impl Drain {
             DrainVerdict::Unknown => Vec::new(),
             DrainVerdict::Unsafe => plan.drain(room.as_ref()),
         };
-        reasons.extend(doubts.into_iter().chain(unseen));
+        reasons.extend(doubts.iter().chain(&unseen).map(ToString::to_string));
+        reasons.extend(input.templates.doubt.clone());
         Ok(Self {
             pool: pool.name.clone(),
             cidr: pool.cidr,

@@ -3,17 +3,20 @@
 //! A [`Figure`] is worded and judged from the same numbers, so that a line is never "ok" beside one
 //! that is not, whether or not there is a problem for it.
 
+mod mention;
+
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam::pools::{Family, enabled};
 use ipam_accounting::plural::{quantity, readable};
 use ipam_accounting::tracker::Counts;
 
+use self::mention::Mention;
 use crate::problem::Figure;
-use crate::room::{LOW_ON_ROOM, Shortages, Usage};
+use crate::room::{Shortages, Usage};
 use crate::waiting::Waiting;
 use crate::{Area, Facts, Fate, Forecast, Lock, Problem};
 
-/// The figures of an area in which nothing is counted.
+/// What a line shows if it counts nothing and has no problem.
 const NONE: &str = "none";
 /// Number of problems that a line names.
 const FAULTS: usize = 2;
@@ -55,20 +58,20 @@ impl<'a> Figures<'a> {
     /// Returns the figures of an area, and what is wrong with it as far as they do not show that.
     pub(crate) fn of(&self, area: Area, problems: &[Problem]) -> Figure {
         let figure = match area {
-            Area::Pools => self.pools(),
+            Area::Pools => Some(self.pools()),
             Area::Pods => self.pods(),
             Area::Conflicts => self.conflicts(),
             Area::Leaks => self.leaks(),
-            Area::Nodes => self.nodes(),
-            Area::Lock => match self.facts.lock {
+            Area::Nodes => Some(self.nodes()),
+            Area::Lock => Some(match self.facts.lock {
                 Lock::Locked { origin, .. } => Figure::bad(format!("locked {origin}")),
                 Lock::Open | Lock::Unknown => Figure::fine("not locked"),
-            },
-            Area::Operator => self.facts.operator.summary(),
+            }),
+            Area::Operator => Some(self.facts.operator.summary()),
         };
         Figure {
-            text: with_faults(figure.text, area, problems),
-            ..figure
+            is_fine: figure.as_ref().is_none_or(|figure| figure.is_fine),
+            text: with_faults(figure.map(|figure| figure.text), area, problems),
         }
     }
 
@@ -109,17 +112,17 @@ impl<'a> Figures<'a> {
         }
     }
 
-    fn pods(&self) -> Figure {
+    fn pods(&self) -> Option<Figure> {
         let starting = format!("{} just starting", self.starting_pods);
         match (self.stuck_pods, self.starting_pods) {
-            (0, 0) => Figure::fine(NONE),
-            (0, _) => Figure::fine(starting),
-            (stuck, 0) => Figure::bad(format!("{stuck} stuck")),
-            (stuck, _) => Figure::bad(format!("{stuck} stuck, {starting}")),
+            (0, 0) => None,
+            (0, _) => Some(Figure::fine(starting)),
+            (stuck, 0) => Some(Figure::bad(format!("{stuck} stuck"))),
+            (stuck, _) => Some(Figure::bad(format!("{stuck} stuck, {starting}"))),
         }
     }
 
-    fn conflicts(&self) -> Figure {
+    fn conflicts(&self) -> Option<Figure> {
         let findings = self.facts.findings.unwrap_or_default();
         let count = |kinds: &[FindingKind]| {
             let is_of = |f: &&AnyFinding| f.kind.basic().is_some_and(|kind| kinds.contains(&kind));
@@ -139,15 +142,15 @@ impl<'a> Figures<'a> {
             ));
         }
         if parts.is_empty() {
-            return Figure::fine(NONE);
+            return None;
         }
-        Figure::bad(parts.join(", "))
+        Some(Figure::bad(parts.join(", ")))
     }
 
-    fn leaks(&self) -> Figure {
+    fn leaks(&self) -> Option<Figure> {
         let leaks = self.forecast.leaks();
         if leaks.is_empty() {
-            return Figure::fine(NONE);
+            return None;
         }
         let with = |fate| leaks.iter().filter(|leak| leak.fate == fate).count();
         let all = quantity(leaks.len(), "address", "addresses");
@@ -162,7 +165,7 @@ impl<'a> Figures<'a> {
                 format!("{all}; the operator will release {released}, and keep {kept}")
             }
         };
-        Figure::bad(text)
+        Some(Figure::bad(text))
     }
 
     fn nodes(&self) -> Figure {
@@ -178,9 +181,10 @@ impl<'a> Figures<'a> {
     }
 }
 
-/// Adds to the figures of an area the worst of its problems that they do not show.
-fn with_faults(figures: String, area: Area, problems: &[Problem]) -> String {
-    let has_figures = figures != NONE;
+/// Adds to the figures of an area the worst of its problems that they do not show. `figures` is
+/// `None` if the area counts nothing.
+fn with_faults(figures: Option<String>, area: Area, problems: &[Problem]) -> String {
+    let has_figures = figures.is_some();
     let mut faults = Vec::new();
     for problem in problems.iter().filter(|problem| problem.concerns(area)) {
         let fault = fault(area, problem);
@@ -194,7 +198,7 @@ fn with_faults(figures: String, area: Area, problems: &[Problem]) -> String {
         faults.push("and more");
     }
     if has_figures || faults.is_empty() {
-        faults.insert(0, &figures);
+        faults.insert(0, figures.as_deref().unwrap_or(NONE));
     }
     faults.join("; ")
 }
@@ -205,63 +209,53 @@ fn is_shown_by_figures(area: Area, problem: &Problem) -> bool {
     if problem.area != area {
         return true;
     }
-    let kinds: &[&str] = match area {
-        Area::Pods | Area::Lock => return true,
-        Area::Pools => &["pool-full", "pool-nearly-full"],
-        Area::Conflicts => &["shared-address", crate::unprotected::KIND],
-        Area::Leaks => &["leaks"],
-        Area::Nodes => &[LOW_ON_ROOM],
-        Area::Operator => &[
-            "operator-stopped",
-            "operator-paused",
-            "operator-releases-fail",
-        ],
-    };
-    kinds.contains(&problem.kind.as_str())
+    match area {
+        Area::Pods | Area::Lock => true,
+        Area::Pools | Area::Conflicts | Area::Leaks | Area::Nodes | Area::Operator => {
+            problem.kind.mention() == Mention::InFigures
+        }
+    }
 }
 
-/// Returns what is wrong in few words: the first clause of the cause. That of a lack of room is
-/// about the pods that suffer from it, and so does not serve.
+/// Returns what is wrong in few words.
 fn fault(area: Area, problem: &Problem) -> &str {
     // A shortage counts here only if a deleted or disabled pool has such addresses.
     if area == Area::Conflicts && problem.area != area {
         return "addresses in use have no allocation";
     }
-    match problem.kind.as_str() {
-        "strict-affinity" => "no block is left for a node",
-        "block-limit" => "the limit of blocks per node is reached",
-        "no-new-blocks" => "nodes may not claim blocks",
-        "windows-block-full" => "the block of a Windows node is full",
-        "no-pool" => "an IP family that pods need has no pool",
-        "no-pool-selects" => "no pool selects a node or namespace",
-        "pool-named-wrongly" => "pods ask for a pool that they cannot use",
-        "strict-affinity-required" => "Windows nodes need strict affinity",
-        "requests-refused" => "requests for addresses are refused",
-        _ => problem.cause.split(": ").next().unwrap_or_default(),
+    match problem.kind.mention() {
+        Mention::Text(text) => text,
+        Mention::InFigures | Mention::ShortCause => &problem.short_cause,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Severity;
+    use crate::{ProblemKind, Severity};
 
     #[test]
     fn a_line_says_what_its_figures_do_not() {
         let problem = |kind, area, cause| Problem::new(kind, area, Severity::Risk, cause);
         let problems = [
-            problem("service-gone", Area::Leaks, "2 addresses are unused"),
-            problem("pool-full", Area::Pools, "1 pod cannot start: p is full"),
-            problem("a", Area::Nodes, "a is down: details"),
-            problem("b", Area::Nodes, "b is down"),
-            problem("c", Area::Nodes, "c is down"),
+            problem(
+                ProblemKind::ServiceGone,
+                Area::Leaks,
+                "2 addresses are unused",
+            ),
+            problem(ProblemKind::PoolFull, Area::Pools, "1 pod cannot start")
+                .with_detail("p is full"),
+            problem(ProblemKind::OtherPlugin, Area::Nodes, "a is down").with_detail("details"),
+            problem(ProblemKind::TunnelMissing, Area::Nodes, "b is down"),
+            problem(ProblemKind::NodeNotReady, Area::Nodes, "c is down"),
         ];
-        let line = |figures: &str, area| with_faults(figures.into(), area, &problems);
-        assert_eq!(line("none", Area::Leaks), "2 addresses are unused");
-        assert_eq!(line("none", Area::Pods), "none");
-        assert_eq!(line("0 free", Area::Pools), "0 free");
+        let line =
+            |figures: Option<&str>, area| with_faults(figures.map(Into::into), area, &problems);
+        assert_eq!(line(None, Area::Leaks), "2 addresses are unused");
+        assert_eq!(line(None, Area::Pods), NONE);
+        assert_eq!(line(Some("0 free"), Area::Pools), "0 free");
         assert_eq!(
-            line("3 nodes", Area::Nodes),
+            line(Some("3 nodes"), Area::Nodes),
             "3 nodes; a is down; b is down; and more"
         );
     }

@@ -125,7 +125,7 @@ impl<'a> Remedies<'a> {
         // Findings about nodes name the cause, and those about addresses only its symptoms.
         let mut quoted = findings.to_vec();
         quoted.sort_by_key(|finding| (finding.object.kind != "Node", !is_problem(finding)));
-        let mut evidence = Vec::from_iter(quoted.iter().take(QUOTED).map(quote));
+        let mut evidence: Vec<_> = quoted.iter().take(QUOTED).map(quote).collect();
         if matches!(cause, Cause::NodeNetwork { .. } | Cause::NodeBlock) {
             let nat =
                 "traffic to the nodes' network gets no NAT until another pool replaces this one";
@@ -170,8 +170,8 @@ pub(crate) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
     // The diagnosis has its own problems for a lack of room.
     remedies.room.get_or_init(RoomRemedies::default);
     let groups = remedies.by_cause(facts.findings.unwrap_or_default());
-    let mut problems = Vec::from_iter(crate::unprotected::problems(facts, |cases| {
-        remedies.protect(cases)
+    let mut problems = Vec::from_iter(crate::unprotected::problems(facts, |cases, cost| {
+        remedies.protect_despite(cases, cost)
     }));
     problems.extend(
         groups

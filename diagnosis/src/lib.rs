@@ -7,7 +7,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `step`, `runbooks`, `problem` | the output: [`Step`], the closed list of [`changes`], [`Problem`] and [`Diagnosis`] |
+//! | `step`, `runbooks`, `problem` | the output: [`Step`], the closed list of [`changes`], [`Problem`] with its [`ProblemKind`], and [`Diagnosis`] |
 //! | `lock`, `operator`, `leaks`, `facts` | the input: [`Facts`], with the [`Forecast`] of the leaks |
 //! | `calico_node`, `rollout`, `machines` | what steps must know of calico-node, workloads and virtual machines |
 //! | `message`, `pending` | the pods without an address, and the errors of their plugins |
@@ -67,7 +67,8 @@ pub use self::machines::stranded_machines;
 pub use self::need::{Need, PodNeeds};
 pub use self::operator::OperatorPresence;
 pub use self::problem::{
-    Affected, Area, ClusterVerdict, Diagnosis, Gap, Line, Problem, Severity, Status, with_short_ids,
+    Affected, Area, ClusterVerdict, Diagnosis, Gap, Line, Problem, ProblemKind, Severity, Status,
+    with_short_ids,
 };
 use self::room::Shortages;
 pub use self::room_advice::RoomAdvice;
@@ -134,7 +135,7 @@ fn unusual_config(facts: &Facts<'_>) -> Option<Problem> {
         needs_person: false,
         steps: vec![Step::say(step)],
         ..Problem::new(
-            "limit-without-strict-affinity",
+            ProblemKind::LimitWithoutStrictAffinity,
             Area::Pools,
             Severity::Bookkeeping,
             cause,

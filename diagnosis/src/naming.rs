@@ -1,6 +1,7 @@
 //! Pools that a pod, its namespace or the CNI configuration names, and how to name others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use ipam::Row;
 use ipam::model::PoolKind;
@@ -45,15 +46,42 @@ pub(crate) struct Naming {
 pub(crate) struct Unusable {
     /// The pool as it is named.
     pub entry: String,
-    /// What is wrong, as a clause that follows "which".
-    pub why: String,
+    pub why: Defect,
 }
 
 impl Unusable {
-    fn new(entry: &str, why: impl Into<String>) -> Self {
+    fn new(entry: &str, why: Defect) -> Self {
         Self {
             entry: entry.into(),
-            why: why.into(),
+            why,
+        }
+    }
+}
+
+/// What is wrong with a named pool. It is displayed as a clause that follows "which".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Defect {
+    UnknownName,
+    UnknownCidr,
+    /// The pool does not have this family.
+    WrongFamily(Family),
+    /// The pool is not enabled, and has the state with this name.
+    NotEnabled(&'static str),
+    NotForWorkloads,
+    BlocksTooSmallForWindows,
+}
+
+impl fmt::Display for Defect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownName => f.write_str("does not exist"),
+            Self::UnknownCidr => f.write_str("is not the CIDR of any pool"),
+            Self::WrongFamily(family) => write!(f, "is not an IPv{} pool", family.number()),
+            Self::NotEnabled(state) => write!(f, "is {state}"),
+            Self::NotForWorkloads => f.write_str("does not allow the required use Workload"),
+            Self::BlocksTooSmallForWindows => {
+                f.write_str("has blocks that are too small for a Windows node")
+            }
         }
     }
 }
@@ -92,7 +120,13 @@ impl Naming {
             let cidr = cidrs.ok().and_then(|cidrs| cidrs.first().copied());
             cidr.map_or(Family::V4, Family::of) == family
         };
-        let entries = Vec::from_iter(config.pools.iter().flatten().filter(is_of_family).cloned());
+        let entries: Vec<_> = config
+            .pools
+            .iter()
+            .flatten()
+            .filter(is_of_family)
+            .cloned()
+            .collect();
         let by = NamedBy::CniConfig;
         (!entries.is_empty()).then_some(Self { by, entries })
     }
@@ -104,14 +138,11 @@ pub(crate) fn cidrs_of_entries(
     entries: &[String],
     family: Family,
 ) -> Result<Vec<IpNet>, Unusable> {
-    let cidrs =
-        cidrs_of_pools(pools, entries).map_err(|entry| Unusable::new(entry, "does not exist"))?;
+    let cidrs = cidrs_of_pools(pools, entries)
+        .map_err(|entry| Unusable::new(entry, Defect::UnknownName))?;
     let mut all = entries.iter().zip(&cidrs);
     match all.find(|(_, cidr)| Family::of(**cidr) != family) {
-        Some((entry, _)) => {
-            let why = format!("is not an IPv{} pool", family.number());
-            Err(Unusable::new(entry, why))
-        }
+        Some((entry, _)) => Err(Unusable::new(entry, Defect::WrongFamily(family))),
         None => Ok(cidrs),
     }
 }
@@ -130,20 +161,17 @@ pub(crate) fn first_unusable(
             .filter(|row| row.value.cidr.as_ref().is_ok_and(has_cidr));
         let states = rows.map(|row| (row, PoolState::of(pools, &row.key)));
         match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
-            None => return Some(Unusable::new(entry, "is not the CIDR of any pool")),
+            None => return Some(Unusable::new(entry, Defect::UnknownCidr)),
             Some((row, PoolState::Enabled)) => {
                 serves_pods |= row.value.allows(Use::Workload);
             }
             Some((_, state)) => {
-                return Some(Unusable::new(entry, format!("is {}", state.as_str())));
+                return Some(Unusable::new(entry, Defect::NotEnabled(state.as_str())));
             }
         }
     }
     let first = entries.first().filter(|_| !serves_pods)?;
-    Some(Unusable::new(
-        first,
-        "does not allow the required use Workload",
-    ))
+    Some(Unusable::new(first, Defect::NotForWorkloads))
 }
 
 /// The lists of pools that have to change together, each with the waiting pods that it applies to.

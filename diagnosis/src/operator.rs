@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
 use crate::problem::Figure;
-use crate::{Affected, Area, Command, Fate, Forecast, Gap, Problem, Severity, Step, changes};
+use crate::{
+    Affected, Area, Command, Fate, Forecast, Gap, Problem, ProblemKind, Severity, Step, changes,
+};
 
-/// Kind of the problem of an operator that releases nothing.
-pub(crate) const STOPPED: &str = "operator-stopped";
 /// Conditions for which there is another problem.
 const SHOWN_ELSEWHERE: [&str; 3] = ["BrakeEngaged", "DatastoreReady", "Paused"];
 /// Conditions that end by themselves, or that a person has chosen.
@@ -113,8 +113,10 @@ impl OperatorPresence {
                 .values()
                 .any(|one| one.gap_in_cluster(forecast).is_some()),
         };
-        let mut leaks = forecast.leaks().iter();
-        let is_awaited = leaks.any(|leak| leak.fate == Fate::UnreadOperator);
+        let is_awaited = forecast
+            .leaks()
+            .iter()
+            .any(|leak| leak.fate == Fate::UnreadOperator);
         (may_have_stopped || is_awaited).then(|| Gap::new(Area::Operator, self.summary().text))
     }
 
@@ -129,13 +131,13 @@ impl OperatorPresence {
         let Some(state) = self.state() else {
             return Vec::new();
         };
-        let problem = |kind: &str, cause: String| Problem {
+        let problem = |kind: ProblemKind, cause: String| Problem {
             steps: vec![Step::run("see its state", Command::ipamctl("status"))],
             ..Problem::new(kind, Area::Operator, Severity::Risk, cause)
         };
         if let Health::Stopped(why) = &state.health {
-            let cause = format!("the operator {}: {why}", not_running(state));
-            return vec![problem(STOPPED, cause)];
+            let cause = format!("the operator {}", not_running(state));
+            return vec![problem(ProblemKind::OperatorStopped, cause).with_detail(why)];
         }
         if let Health::Adrift { pod, although } = &state.health {
             return vec![adrift(state, pod, although)];
@@ -144,7 +146,7 @@ impl OperatorPresence {
         if state.paused {
             problems.push(Problem {
                 needs_person: false,
-                ..problem("operator-paused", "the operator is paused".into())
+                ..problem(ProblemKind::OperatorPaused, "the operator is paused".into())
             });
         }
         for Condition {
@@ -154,18 +156,18 @@ impl OperatorPresence {
         } in &state.conditions
         {
             if name == "ConfigNeedsRestart" {
-                let cause = format!("a setting of the operator is not in force: {message}");
+                let cause = "a setting of the operator is not in force".into();
                 problems.push(Problem {
                     steps: vec![restart(state)],
-                    ..problem("operator-needs-restart", cause)
+                    ..problem(ProblemKind::OperatorNeedsRestart, cause).with_detail(message)
                 });
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
                 && !Condition::is_expected(name, !state.enforces)
             {
-                let cause = format!("the operator's condition {name} is {is_true}: {message}");
+                let cause = format!("the operator's condition {name} is {is_true}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
-                    ..problem("operator-condition", cause)
+                    ..problem(ProblemKind::OperatorCondition, cause).with_detail(message)
                 });
             }
         }
@@ -184,11 +186,18 @@ impl OperatorPresence {
             let cause = Fate::Breaker.reason();
             problems.push(Problem {
                 steps: vec![Step::run("see its state", status)],
-                ..Problem::new("operator-condition", Area::Operator, Severity::Risk, cause)
+                ..Problem::new(
+                    ProblemKind::OperatorCondition,
+                    Area::Operator,
+                    Severity::Risk,
+                    cause,
+                )
             });
         }
         for problem in &mut problems {
-            problem.cause = format!("in namespace {namespace}, {}", problem.cause);
+            for cause in [&mut problem.cause, &mut problem.short_cause] {
+                *cause = format!("in namespace {namespace}, {cause}");
+            }
         }
         problems
     }
@@ -228,7 +237,12 @@ fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
             Step::run("delete its pod", delete).with_effect("stops it even without a kubelet"),
             Step::say(withdraw),
         ],
-        ..Problem::new("operator-adrift", Area::Operator, Severity::Risk, cause)
+        ..Problem::new(
+            ProblemKind::OperatorAdrift,
+            Area::Operator,
+            Severity::Risk,
+            cause,
+        )
     }
 }
 
@@ -246,7 +260,7 @@ fn failing_releases(state: &OperatorState) -> Option<Problem> {
         )],
         steps: vec![Step::run(text, logs)],
         ..Problem::new(
-            "operator-releases-fail",
+            ProblemKind::OperatorReleasesFail,
             Area::Operator,
             Severity::Risk,
             cause,

@@ -1,10 +1,15 @@
 //! The result of a diagnosis.
 
+mod kind;
+
 use std::cmp::Reverse;
+use std::fmt::Display;
 
 use ipam_accounting::plural::quantity;
 use serde::{Deserialize, Serialize};
 
+pub use self::kind::ProblemKind;
+pub(crate) use self::kind::Role;
 use crate::Step;
 
 /// A part of IPAM that has its own line in a diagnosis.
@@ -150,8 +155,8 @@ pub fn with_short_ids(text: &str) -> String {
 /// One cause, with all of its symptoms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// Name of the kind of cause, such as `no-pool`. Scripts may rely on it.
-    pub kind: String,
+    /// The kind of its cause.
+    pub kind: ProblemKind,
     /// The line on which the problem counts.
     pub area: Area,
     /// Further lines whose symptoms it explains.
@@ -170,22 +175,49 @@ pub struct Problem {
     /// What to do, in this order. Whoever runs all commands must be rid of the problem, so an
     /// alternative is only named in the text of a step.
     pub steps: Vec<Step>,
+    /// The cause without its details, for the line of its area.
+    #[serde(skip)]
+    pub(crate) short_cause: String,
+    /// The index of its group in [`Waiting::groups`](crate::Waiting::groups), if it has one.
+    #[serde(skip)]
+    pub(crate) group: Option<usize>,
 }
 
 impl Problem {
     /// Returns a problem that needs a person, so far without affected, evidence or steps.
-    pub fn new(kind: &str, area: Area, severity: Severity, cause: impl Into<String>) -> Self {
+    pub fn new(
+        kind: ProblemKind,
+        area: Area,
+        severity: Severity,
+        cause: impl Into<String>,
+    ) -> Self {
+        let cause = cause.into();
         Self {
-            kind: kind.into(),
+            kind,
             area,
             also: Vec::new(),
             severity,
             needs_person: true,
-            cause: cause.into(),
+            short_cause: cause.clone(),
+            cause,
             affected: Affected::default(),
             evidence: Vec::new(),
             steps: Vec::new(),
+            group: None,
         }
+    }
+
+    /// Adds details to the cause, which the line of the area leaves out.
+    #[must_use]
+    pub(crate) fn with_detail(mut self, detail: impl Display) -> Self {
+        self.set_cause(self.short_cause.clone(), detail);
+        self
+    }
+
+    /// Replaces the cause by a short cause and its details.
+    pub(crate) fn set_cause(&mut self, short_cause: String, detail: impl Display) {
+        self.cause = format!("{short_cause}: {detail}");
+        self.short_cause = short_cause;
     }
 
     /// Returns whether the problem counts on the line of an area.
@@ -331,18 +363,6 @@ impl ClusterVerdict {
     }
 }
 
-/// Kinds of the problems that come before all others, because IPAM can assign addresses that are in
-/// use. Each step that starts or restarts a pod may hand out one of them.
-const PROTECTIONS: [&str; 7] = [
-    crate::assigner::KIND,
-    crate::unprotected::KIND,
-    "block-size-mismatch",
-    "pool-contains-nodes",
-    "pool-contains-services",
-    "node-address-used",
-    "service-address-used",
-];
-
 /// The state of the IPAM of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
@@ -366,9 +386,9 @@ impl Diagnosis {
             let affected = Reverse(p.affected.count);
             (!p.needs_person, p.severity, p.area != Area::Lock, affected)
         });
-        problems.sort_by_key(|problem| {
-            let rank = PROTECTIONS.iter().position(|kind| *kind == problem.kind);
-            rank.unwrap_or(PROTECTIONS.len())
+        problems.sort_by_key(|problem| match problem.kind.role() {
+            Role::Protection { rank } => rank,
+            Role::BlocksCalicoNode { .. } | Role::Ordinary => u8::MAX,
         });
         let line = |area: Area| {
             let own = problems.iter().filter(|problem| problem.concerns(area));
@@ -399,8 +419,12 @@ impl Diagnosis {
 
     /// Returns the verdict as a sentence.
     pub fn headline(&self) -> String {
-        let unchecked = self.lines.iter().filter(|l| l.status == Status::NotChecked);
-        let unchecked = Vec::from_iter(unchecked.map(|line| line.area.title().to_lowercase()));
+        let unchecked: Vec<String> = self
+            .lines
+            .iter()
+            .filter(|line| line.status == Status::NotChecked)
+            .map(|line| line.area.title().to_lowercase())
+            .collect();
         let unchecked = unchecked.join(", ");
         match self.verdict {
             ClusterVerdict::Healthy if unchecked.is_empty() => "IPAM is healthy.".into(),

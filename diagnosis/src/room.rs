@@ -23,16 +23,13 @@ use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::placement::{FAMILIES, Host};
 use crate::trial::Trial;
-use crate::{Affected, Area, Command, Facts, Forecast, Problem, Severity, Step};
+use crate::{Affected, Area, Command, Facts, Forecast, Problem, ProblemKind, Severity, Step};
 
 pub(crate) use self::remedy::{Growth, Side, require_strict_affinity};
-pub(crate) use self::shortage::{Key, Lack, NO_POOL, Shortage, Usage};
+pub(crate) use self::shortage::{Key, Lack, Shortage, Usage};
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
-
-/// Kind of the problem of such nodes.
-pub(crate) const LOW_ON_ROOM: &str = "low-on-room";
 
 /// The shortages of a cluster, while they are collected.
 pub(crate) struct Shortages<'a> {
@@ -123,9 +120,11 @@ impl<'a> Shortages<'a> {
         naming: &[NamingNamespace],
     ) -> BTreeSet<String> {
         let facts = self.facts;
-        let rows = facts.pools.iter();
-        let selecting = rows.filter(|row| !row.value.namespace_selector.is_empty());
-        let selecting = BTreeSet::from_iter(selecting.map(|row| row.key.as_str()));
+        let selecting = facts
+            .pools
+            .iter()
+            .filter(|row| !row.value.namespace_selector.is_empty());
+        let selecting: BTreeSet<_> = selecting.map(|row| row.key.as_str()).collect();
         let mut pools = BTreeSet::new();
         if selecting.is_empty() {
             return pools;
@@ -149,12 +148,11 @@ impl<'a> Shortages<'a> {
                 by: NamedBy::Namespace(asked.namespace),
                 entries: asked.pools,
             };
-            let mut nodes = Vec::from_iter(
-                asked
-                    .full_nodes
-                    .iter()
-                    .filter_map(|name| facts.cache.node_id(name)),
-            );
+            let mut nodes: Vec<_> = asked
+                .full_nodes
+                .iter()
+                .filter_map(|name| facts.cache.node_id(name))
+                .collect();
             let was_full = !nodes.is_empty();
             if !was_full {
                 // Any node shows whether the pools are nearly full.
@@ -173,17 +171,23 @@ impl<'a> Shortages<'a> {
     /// `calico-config` assigns. The survey of the nodes knows only the families of blocks and pods.
     fn survey_families(&mut self) {
         let facts = self.facts;
-        let findings = facts.findings.unwrap_or_default().iter();
-        let findings = findings.filter(|finding| finding.kind == AnyFindingKind::NoPool);
-        let mut families = BTreeSet::from_iter(findings.map(|f| f.family.unwrap_or(Family::V4)));
+        let findings = facts
+            .findings
+            .unwrap_or_default()
+            .iter()
+            .filter(|finding| finding.kind == AnyFindingKind::NoPool);
+        let mut families: BTreeSet<_> = findings.map(|f| f.family.unwrap_or(Family::V4)).collect();
         for family in FAMILIES {
             if is_configured(&facts, family) && enabled(facts.pools, family).is_empty() {
                 families.insert(family);
             }
         }
         for family in families {
-            let nodes = facts.cache.live_nodes();
-            for node in nodes.filter(|node| facts.scope.of_node(*node).is_none()) {
+            for node in facts
+                .cache
+                .live_nodes()
+                .filter(|node| facts.scope.of_node(*node).is_none())
+            {
                 let need = Need::new(facts.pools, family, Labels::new(), &[]);
                 let room = self.room(node, &need);
                 let is_full = room.refusal.is_some();
@@ -207,8 +211,11 @@ impl<'a> Shortages<'a> {
             });
             return asked.collect();
         }
-        let findings = facts.findings.unwrap_or_default().iter();
-        let findings = findings.filter(|f| f.kind == AnyFindingKind::NamespaceWithoutRoom);
+        let findings = facts
+            .findings
+            .unwrap_or_default()
+            .iter()
+            .filter(|f| f.kind == AnyFindingKind::NamespaceWithoutRoom);
         let asked = findings.map(|finding| NamingNamespace {
             namespace: finding.object.name.clone(),
             family: finding.family.unwrap_or(Family::V4),
@@ -324,8 +331,9 @@ impl<'a> Shortages<'a> {
 
     /// Returns whether a finding about a tunnel without room has the cause of a shortage.
     pub(crate) fn has_tunnel_of(&self, finding: &AnyFinding) -> bool {
-        let mut all = self.all.iter();
-        all.any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
+        self.all
+            .iter()
+            .any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
     }
 
     fn is_tunnel_of(&self, key: &Key, shortage: &Shortage, finding: &AnyFinding) -> bool {
@@ -374,29 +382,37 @@ impl<'a> Shortages<'a> {
         let is_acute =
             |shortage: &Shortage| !(shortage.pods.is_empty() && shortage.full_nodes.is_empty());
         let acute = self.all.iter().filter(|(_, shortage)| is_acute(shortage));
-        let acute = BTreeSet::from_iter(acute.map(|(key, _)| &key.pools));
+        let acute: BTreeSet<_> = acute.map(|(key, _)| &key.pools).collect();
         let mut plans = BTreeMap::new();
         for (key, shortage) in &self.all {
             if is_acute(shortage) || !acute.contains(&key.pools) {
                 plans.insert(key, self.plan(forecast, Side { key, shortage }));
             }
         }
-        let covered = BTreeSet::from_iter(plans.values().flat_map(|plan| plan.covers.clone()));
+        let covered: BTreeSet<_> = plans
+            .values()
+            .flat_map(|plan| plan.covers.clone())
+            .collect();
         plans.retain(|key, _| !(covered.contains(*key) && self.all[*key].pods.is_empty()));
         let users = PoolUsers::new(self.facts.cache);
         let findings = self.facts.findings.unwrap_or_default().iter();
         let is_of_tunnel = |f: &&AnyFinding| f.kind.basic() == Some(FindingKind::TunnelWithoutRoom);
-        let of_tunnels = Vec::from_iter(findings.filter(is_of_tunnel));
+        let of_tunnels: Vec<_> = findings.filter(is_of_tunnel).collect();
         let problems = plans.into_iter().map(|(key, plan)| {
             let shortage = &self.all[key];
             let ended = plan.covers.iter().chain([key]);
-            let ended = Vec::from_iter(ended.filter_map(|key| self.all.get_key_value(key)));
+            let ended: Vec<_> = ended
+                .filter_map(|key| self.all.get_key_value(key))
+                .collect();
             let mut problem = shortage.problem(&self.facts, key, plan, &users);
             let tunnels = of_tunnels.iter().filter(|finding| {
-                let mut ended = ended.iter();
-                ended.any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
+                ended
+                    .iter()
+                    .any(|(key, shortage)| self.is_tunnel_of(key, shortage, finding))
             });
-            let nodes = BTreeSet::from_iter(tunnels.map(|finding| finding.object.name.as_str()));
+            let nodes: BTreeSet<_> = tunnels
+                .map(|finding| finding.object.name.as_str())
+                .collect();
             add_tunnels(&mut problem, &Vec::from_iter(nodes));
             (key, problem)
         });
@@ -405,28 +421,31 @@ impl<'a> Shortages<'a> {
 
     /// Returns the number of nodes on which some next pod gets no address.
     pub(crate) fn full_nodes(&self) -> usize {
-        let all = self.all.iter();
-        let full = all.filter(|(key, shortage)| shortage.leaves_nodes_without_room(key));
+        let full = self
+            .all
+            .iter()
+            .filter(|(key, shortage)| shortage.leaves_nodes_without_room(key));
         let nodes = full.flat_map(|(_, shortage)| &shortage.full_nodes);
         BTreeSet::from_iter(nodes).len()
     }
 
     /// Returns the problem of the nodes that are low on room in pools without a shortage.
     pub(crate) fn low_nodes(&self) -> Option<Problem> {
-        let short = BTreeSet::from_iter(self.all.keys().map(|key| &key.pools));
+        let short: BTreeSet<_> = self.all.keys().map(|key| &key.pools).collect();
         let low = self
             .low
             .iter()
             .filter(|(_, room)| !short.contains(&room.pools));
-        let mut low = Vec::from_iter(
-            low.map(|(node, room)| (room.total(), self.facts.cache.node_text(*node))),
-        );
+        let mut low: Vec<_> = low
+            .map(|(node, room)| (room.total(), self.facts.cache.node_text(*node)))
+            .collect();
         low.sort_unstable();
         let (room, node) = low.first()?;
         let pods = quantity(room, "more pod gets", "more pods get");
-        let nodes = BTreeSet::from_iter(low.iter().map(|(_, node)| node));
+        let nodes: BTreeSet<_> = low.iter().map(|(_, node)| node).collect();
         let are_low = quantity(nodes.len(), "node is", "nodes are");
-        let cause = format!("{are_low} low on room: only {pods} an address on {node}");
+        let cause = format!("{are_low} low on room");
+        let detail = format!("only {pods} an address on {node}");
         Some(Problem {
             needs_person: false,
             affected: Affected::of(nodes),
@@ -434,7 +453,8 @@ impl<'a> Shortages<'a> {
                 "see what limits each node",
                 Command::ipamctl("room"),
             )],
-            ..Problem::new(LOW_ON_ROOM, Area::Nodes, Severity::Risk, cause)
+            ..Problem::new(ProblemKind::LowOnRoom, Area::Nodes, Severity::Risk, cause)
+                .with_detail(detail)
         })
     }
 }
@@ -453,7 +473,10 @@ fn sample_needs(facts: &Facts<'_>, naming: &[NamingNamespace]) -> Vec<(NodeId, N
         return Vec::new();
     };
     let cache = facts.cache;
-    let named = BTreeSet::from_iter(naming.iter().map(|n| (n.namespace.as_str(), n.family)));
+    let named: BTreeSet<_> = naming
+        .iter()
+        .map(|n| (n.namespace.as_str(), n.family))
+        .collect();
     let of_config = FAMILIES.map(|f| Naming::of_cni_config(facts, f));
     let mut namespaces = BTreeSet::new();
     let mut nodes = BTreeSet::new();

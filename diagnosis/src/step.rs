@@ -11,9 +11,14 @@ use serde::{Deserialize, Serialize};
 pub struct Step {
     /// What to do, as an imperative clause without a full stop.
     pub text: String,
-    /// What to make sure of first, as a clause that follows "check first that".
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first: Option<String>,
+    /// What to make sure of first, each as a clause that follows "check first that".
+    #[serde(
+        rename = "first",
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        with = "one_text"
+    )]
+    pub conditions: Vec<String>,
     /// What it achieves, as a clause that follows "this".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<String>,
@@ -27,7 +32,7 @@ impl Step {
     pub fn say(text: impl Into<String>) -> Self {
         Self {
             text: text.into(),
-            first: None,
+            conditions: Vec::new(),
             effect: None,
             command: None,
         }
@@ -61,12 +66,13 @@ impl Step {
     /// Adds what a person must make sure of first.
     #[must_use]
     pub fn after_checking(mut self, that: impl Into<String>) -> Self {
-        let that = that.into();
-        self.first = Some(match self.first {
-            Some(first) => format!("{first}, and that {that}"),
-            None => that,
-        });
+        self.conditions.push(that.into());
         self
+    }
+
+    /// Returns all conditions as one clause, which is their form in JSON; `None` if there are none.
+    pub fn joined_conditions(&self) -> Option<String> {
+        (!self.conditions.is_empty()).then(|| one_text::join(&self.conditions))
     }
 
     /// Adds to the last of some steps what they achieve, as a clause that follows "this".
@@ -79,11 +85,14 @@ impl Step {
 
     /// Returns the lines that follow the action: what to check before it, and what it achieves.
     pub fn remarks(&self) -> Vec<String> {
-        let checks = self.first.iter().flat_map(|all| all.split(", and that "));
-        let first = checks.enumerate().map(|(at, that)| match at {
-            0 => format!("Check first that {that}"),
-            _ => format!("Check also that {that}"),
-        });
+        let first = self
+            .conditions
+            .iter()
+            .enumerate()
+            .map(|(at, that)| match at {
+                0 => format!("Check first that {that}"),
+                _ => format!("Check also that {that}"),
+            });
         let effect = self.effect.iter().map(|effect| format!("This {effect}"));
         first.chain(effect).collect()
     }
@@ -106,6 +115,26 @@ impl Step {
     /// Returns several steps as one clause, for outputs that have one text for the remedy.
     pub fn joined(steps: &[Self], target: &Target) -> String {
         Vec::from_iter(steps.iter().map(|step| step.clause(target))).join("; ")
+    }
+}
+
+/// Writes the conditions of a step as the one text that the JSON of the operator has for them.
+mod one_text {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn join(conditions: &[String]) -> String {
+        conditions.join(", and that ")
+    }
+
+    pub(super) fn serialize<S: Serializer>(
+        conditions: &[String],
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&join(conditions))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+        Ok(Option::<String>::deserialize(from)?.into_iter().collect())
     }
 }
 

@@ -7,17 +7,10 @@ use ipam::audit::{AnyFinding, FindingKind};
 use ipam::pools::Family;
 use ipam_accounting::plural::quantity;
 
-use crate::operator::STOPPED;
-use crate::room::{Lack, NO_POOL, Shortages};
-use crate::waiting::{WAITS_FOR_CALICO_NODE, Waiting};
-use crate::{Area, Facts, OperatorPresence, Problem, Severity, WaitingPod};
-
-/// Kinds of the problems that keep calico-node from setting up its node.
-const OF_CALICO_NODE: [&str; 3] = [
-    "node-address-taken",
-    "tunnel-without-room",
-    "tunnel-missing",
-];
+use crate::problem::Role;
+use crate::room::{Lack, Shortages};
+use crate::waiting::Waiting;
+use crate::{Area, Facts, OperatorPresence, Problem, ProblemKind, Severity, WaitingPod};
 
 /// Returns the findings that are no symptom of a shortage or of a waiting pod.
 pub(crate) fn unexplained<'a>(
@@ -25,22 +18,25 @@ pub(crate) fn unexplained<'a>(
     shortages: &Shortages<'_>,
     waiting: &Waiting,
 ) -> Cow<'a, [AnyFinding]> {
-    let failing = waiting
+    let failing: BTreeSet<String> = waiting
         .pods
         .iter()
-        .filter(|pod| pod.is_stuck && pod.has_left_addresses);
-    let failing = BTreeSet::from_iter(failing.map(|pod| format!("{}/{}", pod.namespace, pod.name)));
+        .filter(|pod| pod.is_stuck && pod.has_left_addresses)
+        .map(|pod| format!("{}/{}", pod.namespace, pod.name))
+        .collect();
     let is_symptom = |finding: &AnyFinding| match finding.kind.basic() {
         Some(FindingKind::SandboxesLeft) => failing.contains(&finding.object.name),
         Some(FindingKind::TunnelWithoutRoom) => shortages.has_tunnel_of(finding),
-        Some(FindingKind::StrictAffinityRequired) => {
-            let mut keys = shortages.all.keys();
-            keys.any(|key| key.lack == Lack::NeedsStrictAffinity)
-        }
+        Some(FindingKind::StrictAffinityRequired) => shortages
+            .all
+            .keys()
+            .any(|key| key.lack == Lack::NeedsStrictAffinity),
         Some(FindingKind::OutsidePools) => {
             let family = finding.object.name.parse().map(Family::of_ip);
-            let mut keys = shortages.all.keys();
-            keys.any(|key| key.lack == Lack::NoPool && family == Ok(key.family))
+            shortages
+                .all
+                .keys()
+                .any(|key| key.lack == Lack::NoPool && family == Ok(key.family))
         }
         _ => false,
     };
@@ -66,7 +62,7 @@ pub(crate) fn join_breaker(facts: &Facts<'_>, problems: &mut [Problem]) {
 /// Makes the lack of any pool a part of the problem of the pods that wait for calico-node, whose
 /// first start creates the pools.
 pub(crate) fn join_missing_pools(facts: &Facts<'_>, problems: &mut Vec<Problem>) {
-    let is_cause = |problem: &Problem| problem.kind == WAITS_FOR_CALICO_NODE;
+    let is_cause = |problem: &Problem| problem.kind == ProblemKind::WaitsForCalicoNode;
     if !facts.is_before_first_pool() {
         return;
     }
@@ -74,21 +70,33 @@ pub(crate) fn join_missing_pools(facts: &Facts<'_>, problems: &mut Vec<Problem>)
         return;
     };
     let mut cause = problems.remove(at);
-    for symptom in problems.iter().filter(|problem| problem.kind == NO_POOL) {
+    for symptom in problems
+        .iter()
+        .filter(|problem| problem.kind == ProblemKind::NoPool)
+    {
         cause.needs_person |= symptom.needs_person;
         cause.also.push(symptom.area);
         cause.also.extend(&symptom.also);
         cause.evidence.push(symptom.cause.clone());
     }
     problems.insert(at, cause);
-    problems.retain(|problem| problem.kind != NO_POOL);
+    problems.retain(|problem| problem.kind != ProblemKind::NoPool);
 }
 
 /// Makes the pods that wait for calico-node a part of its problem.
 pub(crate) fn join_pods_of_broken_nodes(problems: &mut Vec<Problem>) {
-    let position = |kind: &str| problems.iter().position(|problem| problem.kind == kind);
-    let of_nodes = OF_CALICO_NODE.into_iter().find_map(position);
-    let (Some(of_nodes), Some(of_pods)) = (of_nodes, position(WAITS_FOR_CALICO_NODE)) else {
+    let of_nodes = problems
+        .iter()
+        .enumerate()
+        .filter_map(|(at, problem)| match problem.kind.role() {
+            Role::BlocksCalicoNode { rank } => Some((rank, at)),
+            Role::Protection { .. } | Role::Ordinary => None,
+        })
+        .min();
+    let of_pods = problems
+        .iter()
+        .position(|problem| problem.kind == ProblemKind::WaitsForCalicoNode);
+    let (Some((_, of_nodes)), Some(of_pods)) = (of_nodes, of_pods) else {
         return;
     };
     let pods = problems[of_pods].affected.clone();
@@ -107,15 +115,20 @@ pub(crate) fn join_pods_of_operator(
     waiting: &Waiting,
     problems: &mut Vec<Problem>,
 ) {
-    let stopped = problems.iter().position(|problem| problem.kind == STOPPED);
+    let stopped = problems
+        .iter()
+        .position(|problem| problem.kind == ProblemKind::OperatorStopped);
     let (Some(state), Some(stopped)) = (operator.state(), stopped) else {
         return;
     };
     let is_own = |pod: &&WaitingPod| {
         pod.namespace == state.namespace && state.unstarted_pods.contains(&pod.name)
     };
-    let mut own = waiting.pods.iter().filter(is_own);
-    let found = own.find_map(|pod| problems.iter().position(|p| denies(p, waiting, pod)));
+    let found = waiting
+        .pods
+        .iter()
+        .filter(is_own)
+        .find_map(|pod| problems.iter().position(|p| denies(p, pod)));
     let Some(at) = found else {
         return;
     };
@@ -130,8 +143,6 @@ pub(crate) fn join_pods_of_operator(
 }
 
 /// Returns whether a problem is the reason why IPAM gives a pod no address.
-fn denies(problem: &Problem, waiting: &Waiting, pod: &WaitingPod) -> bool {
-    let summary = &waiting.groups[pod.group].summary;
-    let is_of_pod = problem.concerns(Area::Pods) && problem.cause.ends_with(summary);
-    is_of_pod && (pod.is_shortage || problem.area != Area::Pods)
+fn denies(problem: &Problem, pod: &WaitingPod) -> bool {
+    problem.group == Some(pod.group) && (pod.is_shortage || problem.area != Area::Pods)
 }

@@ -50,11 +50,11 @@ pub(crate) use self::check::{Harm, Loser};
 pub(crate) use self::new_pool::NewPool;
 pub use self::new_pool::{default_pool, model_of};
 pub(crate) use self::steps::{
-    POOL_LIST, check_reservation, edit_installation, edit_pool, serves_only_by_name,
+    POOL_LIST, check_reservation, despite, edit_installation, edit_pool, serves_only_by_name,
 };
 
 /// Maximum number of pools that are added so that another change takes nobody's last room.
-const MOST_POOLS: usize = 4;
+const MAX_ADDED_POOLS: usize = 4;
 
 /// Maximum number of addresses of nodes and Services that are reserved one by one.
 pub(crate) const MOST_RESERVED: usize = 256;
@@ -134,18 +134,19 @@ impl<'a> Trial<'a> {
                 self.protect_and_take(change, &users)
             }
             Some(harm @ Harm::LastRoom(_)) if self.only_protects(&change) => {
-                let mut steps = self.record(change);
-                if let Some(last) = steps.last_mut() {
-                    last.text += &format!(", although that {harm}");
-                }
-                Ok(steps)
+                Ok(self.record_despite(change, Some(&harm)))
             }
             Some(harm) => Err(Refusal::new(&change, harm)),
         }
     }
 
     fn record(&mut self, change: Change) -> Vec<Step> {
-        let steps = self.steps_of(&change);
+        self.record_despite(change, None)
+    }
+
+    /// Makes a protective change that is worth its `cost`.
+    fn record_despite(&mut self, change: Change, cost: Option<&Harm>) -> Vec<Step> {
+        let steps = self.steps_of(&change, cost);
         self.changes.push(change);
         steps
     }
@@ -193,10 +194,7 @@ impl<'a> Trial<'a> {
         let mut steps = Vec::new();
         if users.len() < all {
             let cost = self.cost_of_adoption();
-            steps = self.record(Change::Adopt);
-            if let Some((step, harm)) = steps.last_mut().zip(cost) {
-                step.text += &format!(", although that {harm}");
-            }
+            steps = self.record_despite(Change::Adopt, cost.as_ref());
         }
         if !users.is_empty() {
             steps.extend(self.take(Change::reserve("in-use", users.into_keys()))?);
@@ -215,7 +213,7 @@ impl<'a> Trial<'a> {
             .requests
             .iter()
             .flat_map(|requests| pods_of(cache, requests.dump));
-        let waiting = BTreeSet::from_iter(waiting.map(|pod| pod.id));
+        let waiting: BTreeSet<_> = waiting.map(|pod| pod.id).collect();
         users.retain(|ip, user| {
             !user.can_be_protected()
                 || !cache.node_reporters(*ip).is_empty()
@@ -241,7 +239,7 @@ impl<'a> Trial<'a> {
             let nodes = nodes_by_pools.entry((loser.family, &loser.pools));
             nodes.or_default().insert(&loser.shortfall.node);
         }
-        if nodes_by_pools.len() > MOST_POOLS {
+        if nodes_by_pools.len() > MAX_ADDED_POOLS {
             return None;
         }
         let mut steps = Vec::new();

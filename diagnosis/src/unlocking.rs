@@ -7,14 +7,14 @@ use std::net::IpAddr;
 use ipam_accounting::facts::OwnerClass;
 
 use crate::trial::{Change, MOST_RESERVED, Trial};
-use crate::{Area, Facts, Lock, Problem, Severity, Step, Unlock, runbooks};
+use crate::{Area, Facts, Lock, Problem, ProblemKind, Severity, Step, Unlock, runbooks};
 
 /// Returns the problem of a locked datastore, so far without the pods that wait.
 pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
     let cause = facts.lock.cause()?;
     Some(Problem {
         steps: steps(facts),
-        ..Problem::new("locked", Area::Lock, Severity::Outage, cause)
+        ..Problem::new(ProblemKind::Locked, Area::Lock, Severity::Outage, cause)
     })
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn steps(facts: &Facts<'_>) -> Vec<Step> {
 fn protection(facts: &Facts<'_>) -> Option<Vec<Step>> {
     let mut trial = Trial::new(facts)?;
     let mut steps = trial.protect_all()?;
-    let shared = BTreeSet::from_iter(trial.unreserved(owned_by_another_pod(facts)));
+    let shared: BTreeSet<_> = trial.unreserved(owned_by_another_pod(facts)).collect();
     if shared.len() > MOST_RESERVED {
         return None;
     }

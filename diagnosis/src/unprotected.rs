@@ -7,17 +7,14 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::{Case, Unadoptable, case_of_finding};
 use ipnet::IpNet;
 
-use crate::trial::{Trial, check_reservation};
-use crate::{Affected, Area, Facts, Problem, Severity, Step, changes};
+use crate::trial::{Harm, Trial, check_reservation, despite};
+use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity, Step, changes};
 
-/// Kind of the problem, which comes before all others: every restart that these advise may hand out
-/// one of its addresses.
-pub(crate) const KIND: &str = "used-unallocated";
-
-/// Returns the problem, if the findings show it. `protect` returns the steps for its cases.
+/// Returns the problem, if the findings show it. `protect` returns the steps for its cases,
+/// and is given the cost of their adoption.
 pub(crate) fn problems(
     facts: &Facts<'_>,
-    protect: impl FnOnce(&[Case]) -> Vec<Step>,
+    protect: impl FnOnce(&[Case], Option<&Harm>) -> Vec<Step>,
 ) -> Option<Problem> {
     let cases = cases(facts, addresses(facts));
     let first = cases.first()?;
@@ -40,26 +37,34 @@ pub(crate) fn problems(
     if operator.is_some_and(|operator| operator.adopts && operator.enforces && !operator.paused) {
         evidence.push("the operator adopts by itself, but has not adopted these so far".into());
     }
-    let mut users = Vec::from_iter(cases.iter().flat_map(|case| &case.users).map(|user| {
-        let pod = user.pod();
-        pod.map_or(user.node.clone(), |p| format!("{}/{}", p.namespace, p.name))
-    }));
+    let mut users: Vec<_> = cases
+        .iter()
+        .flat_map(|case| &case.users)
+        .map(|user| {
+            let pod = user.pod();
+            pod.map_or(user.node.clone(), |p| format!("{}/{}", p.namespace, p.name))
+        })
+        .collect();
     users.sort_unstable();
     users.dedup();
-    let mut steps = protect(&cases);
+
     // A restored block belongs to one node, so the others can no longer claim its free addresses.
     let restores_block = |case: &Case| case.obstacle.is_none() && is_lost(&case);
-    if cases.iter().any(restores_block)
-        && let Some(adoption) = steps.first_mut()
-        && let Some(harm) = Trial::new(facts).and_then(|trial| trial.cost_of_adoption())
-    {
-        adoption.text += &format!(", although that {harm}");
-    }
+    let cost = if cases.iter().any(restores_block) {
+        Trial::new(facts).and_then(|trial| trial.cost_of_adoption())
+    } else {
+        None
+    };
     Some(Problem {
         affected: Affected::of(users),
         evidence,
-        steps,
-        ..Problem::new(KIND, Area::Conflicts, Severity::Conflict, cause)
+        steps: protect(&cases, cost.as_ref()),
+        ..Problem::new(
+            ProblemKind::UsedUnallocated,
+            Area::Conflicts,
+            Severity::Conflict,
+            cause,
+        )
     })
 }
 
@@ -75,8 +80,10 @@ pub(crate) fn cases_of(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Case>
 
 /// Returns the addresses that the findings call unallocated.
 fn addresses<'a>(facts: &Facts<'a>) -> impl Iterator<Item = IpAddr> + use<'a> {
-    let findings = facts.findings.unwrap_or_default().iter();
-    findings
+    facts
+        .findings
+        .unwrap_or_default()
+        .iter()
         .filter(|f| f.kind.basic() == Some(FindingKind::UsedUnallocated))
         .filter_map(address)
 }
@@ -87,7 +94,9 @@ fn address(finding: &AnyFinding) -> Option<IpAddr> {
 
 /// Returns the cases of the addresses that the cache still shows.
 fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
-    let mut cases = Vec::from_iter(ips.filter_map(|ip| facts.case(ip, case_of_finding)));
+    let mut cases: Vec<_> = ips
+        .filter_map(|ip| facts.case(ip, case_of_finding))
+        .collect();
     cases.retain(|case| case.holder.is_none());
     cases.sort_by_key(|case| case.ip);
     cases.dedup_by_key(|case| case.ip);
@@ -95,10 +104,10 @@ fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
 }
 
 /// Returns the adoption, unless it would refuse all of these addresses.
-pub(crate) fn adoption(cases: &[Case]) -> Option<Step> {
+pub(crate) fn adoption(cases: &[Case], cost: Option<&Harm>) -> Option<Step> {
     let text = "allocate the addresses to their users again, before any pod is restarted";
     let helps = cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none());
-    helps.then(|| Step::run(text, changes::adopt()))
+    helps.then(|| Step::run(despite(text, cost), changes::adopt()))
 }
 
 /// Returns the steps for the cases that neither an adoption nor a restart ends.
@@ -107,7 +116,7 @@ pub fn steps_without_restart(cases: &[Case]) -> Vec<Step> {
         let wanted = cases
             .iter()
             .filter(|case| case.obstacle.is_some_and(is_wanted));
-        Vec::from_iter(wanted.map(|case| case.ip))
+        wanted.map(|case| case.ip).collect::<Vec<_>>()
     };
     let mut steps = Vec::new();
     let foreign = with(|why| why == Unadoptable::NoIpam || why.is_of_other_ipam());

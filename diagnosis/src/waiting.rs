@@ -3,12 +3,15 @@
 //! The cause is found by assigning an address to each pod in a copy of the IPAM objects, by the same
 //! rules as in a cluster, and by comparing the result with the events of the pod.
 //!
-//! `attempts` makes the assignments, and `cause` has the causes other than a lack of room.
+//! `attempts` makes the assignments, and `cause` has the causes other than a lack of room. `wording`
+//! and `steps` turn such a cause into sentences and steps, and `reason` words a lack of room.
 
 mod attempts;
 mod cause;
 mod fixed;
 mod reason;
+mod steps;
+mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +23,7 @@ use ipam_dump::Dump;
 use ipam_objects::requests::PodRequest;
 
 use self::attempts::{Attempts, Tried};
-use self::cause::Cause;
+use self::cause::{Cause, PerPod};
 use crate::need::Need;
 use crate::pending::{Pod, pods_of, stuck_by_cache, waiting_pods};
 use crate::placement::Host;
@@ -28,8 +31,6 @@ use crate::room::{Key, Lack, Shortages};
 use crate::{
     Affected, Area, Facts, Forecast, Gap, Lock, Problem, Requests, Severity, Step, message,
 };
-
-pub(crate) use self::cause::WAITS_FOR_CALICO_NODE;
 
 /// A pod that waits for an address.
 #[derive(Clone, Debug)]
@@ -59,6 +60,23 @@ pub struct WaitingPod {
 }
 
 impl WaitingPod {
+    /// Returns a pod for which the steps of its group apply.
+    fn new(facts: &Facts<'_>, pod: &Pod<'_>, reason: String, group: usize) -> Self {
+        Self {
+            namespace: pod.namespace.into(),
+            name: pod.name.into(),
+            node: facts.cache.node_text(pod.node).into(),
+            is_stuck: pod.is_stuck(),
+            is_shortage: false,
+            has_room: false,
+            has_left_addresses: facts.cache.start_attempts(pod.id) > 1,
+            reason,
+            event: pod.event.map(|event| event.message.clone()),
+            group,
+            steps: None,
+        }
+    }
+
     /// Returns the error of the network plugin in [`Self::event`].
     pub fn failure(&self) -> Option<&str> {
         self.event.as_deref().map(message::of_plugin)
@@ -147,7 +165,7 @@ impl Waiting {
                     .map(GroupKey::Room),
             };
             let has_cause = key.is_some();
-            explained.extend(key.map(|key| Explanation::of_group(key, String::new())));
+            explained.extend(key.map(|key| Explanation::shared(key, String::new())));
             has_cause
         });
         Self {
@@ -165,8 +183,11 @@ impl Waiting {
         }
         // Only an Event shows that a plugin has refused a pod for which the trial finds no obstacle.
         let lacks_events = facts.requests.is_some_and(|r| r.events.is_none());
-        let pods = self.pods.iter();
-        let stuck = pods.filter(|pod| pod.is_stuck && !pod.is_shortage).count();
+        let stuck = self
+            .pods
+            .iter()
+            .filter(|pod| pod.is_stuck && !pod.is_shortage)
+            .count();
         let why = format!("{stuck} stuck, and no Events were read");
         (lacks_events && stuck > 0).then(|| Gap::new(Area::Pods, why))
     }
@@ -195,23 +216,21 @@ impl Waiting {
             indices.insert(GroupKey::Room(key.clone()), waiting.add(summary, problem));
         }
         for (pod, explanation) in pods.iter().zip(explained) {
-            let Explanation { key, cause } = explanation;
-            let is_own = matches!(key, GroupKey::Other { .. });
-            let first = || waiting.add(cause.summary.clone(), problem_of(&cause));
-            let group = *indices.entry(key).or_insert_with(first);
-            waiting.pods.push(WaitingPod {
-                namespace: pod.namespace.into(),
-                name: pod.name.into(),
-                node: facts.cache.node_text(pod.node).into(),
-                is_stuck: pod.is_stuck(),
-                is_shortage: cause.is_shortage,
-                has_room: cause.has_room,
-                has_left_addresses: facts.cache.start_attempts(pod.id) > 1,
-                reason: cause.reason,
-                event: pod.event.map(|event| event.message.clone()),
-                group,
-                steps: is_own.then_some(cause.steps),
-            });
+            let waiting_pod = match explanation {
+                // A shortage with a waiting pod always has a problem, and so a group.
+                Explanation::Shared {
+                    key,
+                    reason,
+                    is_shortage,
+                } => WaitingPod {
+                    is_shortage,
+                    ..WaitingPod::new(facts, pod, reason, indices[&key])
+                },
+                Explanation::Own(cause) => {
+                    waiting.join_group(&mut indices, facts, forecast, pod, cause)
+                }
+            };
+            waiting.pods.push(waiting_pod);
         }
         let mut members = vec![Vec::new(); waiting.groups.len()];
         for pod in &waiting.pods {
@@ -223,20 +242,57 @@ impl Waiting {
         waiting
     }
 
-    fn add(&mut self, summary: String, problem: Problem) -> usize {
-        let notes = problem.evidence.clone();
+    /// Returns a pod that has a cause of its own. The first pod with a cause creates its group.
+    fn join_group(
+        &mut self,
+        indices: &mut BTreeMap<GroupKey, usize>,
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        pod: &Pod<'_>,
+        cause: Cause,
+    ) -> WaitingPod {
+        let assessment = cause.assess(pod);
+        let wording = cause.wording(facts, pod);
+        let steps = cause.steps(facts, forecast, pod);
+        let kind = cause.kind();
+        let key = GroupKey::Other {
+            cause,
+            needs_person: assessment.needs_person,
+            is_stuck: pod.is_stuck(),
+        };
+        let group = *indices.entry(key).or_insert_with(|| {
+            let problem = Problem {
+                needs_person: assessment.needs_person,
+                evidence: wording.evidence,
+                steps: steps.clone(),
+                ..Problem::new(kind, Area::Pods, Severity::Outage, &wording.summary)
+            };
+            self.add(wording.summary, problem)
+        });
+        WaitingPod {
+            is_shortage: assessment.is_shortage,
+            has_room: assessment.has_room,
+            steps: Some(steps),
+            ..WaitingPod::new(facts, pod, wording.reason, group)
+        }
+    }
+
+    /// Adds a group, and returns its index.
+    fn add(&mut self, summary: String, mut problem: Problem) -> usize {
+        let index = self.groups.len();
+        problem.group = Some(index);
         self.groups.push(Group {
             summary,
-            notes,
+            notes: problem.evidence.clone(),
             problem,
         });
-        self.groups.len() - 1
+        index
     }
 
     /// Returns the problems. Pods that have only just begun to wait are none, unless they lack room.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let stuck = self.pods.iter().filter(|pod| pod.is_stuck);
-        let with_stuck_pods = BTreeSet::from_iter(stuck.map(|pod| pod.group));
+        let with_stuck_pods: BTreeSet<_> = stuck.map(|pod| pod.group).collect();
         let groups = self.groups.iter().enumerate();
         groups
             .filter(|(at, group)| group.problem.area != Area::Pods || with_stuck_pods.contains(at))
@@ -260,7 +316,7 @@ impl Group {
         } else {
             quantity(pods.len(), "pod waits", "pods wait")
         };
-        problem.cause = format!("{subject}: {}", self.summary);
+        problem.set_cause(subject, &self.summary);
         let names = pods
             .iter()
             .map(|pod| format!("{}/{}", pod.namespace, pod.name));
@@ -288,41 +344,30 @@ enum GroupKey {
     Lock,
     Room(Key),
     Other {
-        summary: String,
+        cause: Cause,
         needs_person: bool,
         is_stuck: bool,
     },
 }
 
-/// Why a pod waits. The steps of a lock or a shortage are those of its group.
-struct Explanation {
-    key: GroupKey,
-    cause: Cause,
+/// Why a pod waits.
+enum Explanation {
+    /// The pod meets a lock or a shortage, whose group exists and has the steps.
+    Shared {
+        key: GroupKey,
+        reason: String,
+        is_shortage: bool,
+    },
+    Own(Cause),
 }
 
 impl Explanation {
-    fn of_group(key: GroupKey, reason: String) -> Self {
-        let cause = Cause::refusal("", reason, Vec::new());
-        Self { key, cause }
-    }
-
-    fn own(pod: &Pod<'_>, cause: Cause) -> Self {
-        let key = GroupKey::Other {
-            summary: cause.summary.clone(),
-            needs_person: cause.needs_person,
-            is_stuck: pod.is_stuck(),
-        };
-        Self { key, cause }
-    }
-}
-
-/// Returns the problem of the first pod with a cause.
-fn problem_of(cause: &Cause) -> Problem {
-    Problem {
-        needs_person: cause.needs_person,
-        evidence: cause.evidence.clone(),
-        steps: cause.steps.clone(),
-        ..Problem::new(cause.kind, Area::Pods, Severity::Outage, &cause.summary)
+    fn shared(key: GroupKey, reason: String) -> Self {
+        Self::Shared {
+            key,
+            reason,
+            is_shortage: true,
+        }
     }
 }
 
@@ -348,17 +393,19 @@ fn try_all(
         if let Some(lock) = &lock
             && matches!(other, None | Some(OtherIpam::HostLocal))
         {
-            explained.push(Explanation::of_group(GroupKey::Lock, lock.clone()));
+            explained.push(Explanation::shared(GroupKey::Lock, lock.clone()));
             continue;
         }
         explained.push(match attempts.run(pod) {
-            Tried::Other(cause) => Explanation::own(pod, cause),
+            Tried::Other(cause) => Explanation::Own(cause),
             Tried::Served(_) if without_tunnel.contains(facts.cache.node_text(pod.node)) => {
-                Explanation::own(pod, Cause::without_calico_node(pod))
+                Explanation::Own(Cause::NodeNotSetUp {
+                    lacks_tunnel: PerPod(true),
+                })
             }
             Tried::Served(needs) => {
                 served.push((at, needs));
-                Explanation::own(pod, despite_room(facts, requests, pod))
+                Explanation::Own(Cause::despite_room(facts, requests, pod))
             }
             Tried::Short {
                 needs,
@@ -376,8 +423,8 @@ fn try_all(
                     &key,
                     shortage.as_ref(),
                 );
-                refused.insert(Rivals::of(key.clone(), pod.node));
-                Explanation::of_group(GroupKey::Room(key), reason)
+                refused.insert(Competitors::new(key.clone(), pod.node));
+                Explanation::shared(GroupKey::Room(key), reason)
             }
         });
     }
@@ -387,14 +434,18 @@ fn try_all(
     // The order of the trial decides which pods get the last addresses, so all have one problem.
     for (at, needs) in served {
         let pod = &pods[at];
-        let competes =
-            |need: &Need| refused.contains(&Rivals::of(shortages.key(pod.node, need), pod.node));
+        let competes = |need: &Need| {
+            refused.contains(&Competitors::new(shortages.key(pod.node, need), pod.node))
+        };
         if let Some(lacking) = needs.iter().position(competes) {
             let name = facts.cache.pod_text(pod.id);
             let key = shortages.add_pod(pod.node, &needs, lacking, name, pod.is_stuck());
             let reason = "IPAM has free addresses for the pod, but not for all pods that wait";
-            explained[at] = Explanation::of_group(GroupKey::Room(key), reason.into());
-            explained[at].cause.is_shortage = false;
+            explained[at] = Explanation::Shared {
+                key: GroupKey::Room(key),
+                reason: reason.into(),
+                is_shortage: false,
+            };
         }
     }
     explained
@@ -402,26 +453,17 @@ fn try_all(
 
 /// Pods that compete for the same addresses.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Rivals {
+struct Competitors {
     key: Key,
     /// Their node, unless all nodes can use all addresses.
     node: Option<NodeId>,
 }
 
-impl Rivals {
-    fn of(key: Key, node: NodeId) -> Self {
+impl Competitors {
+    fn new(key: Key, node: NodeId) -> Self {
         let node = (key.lack != Lack::Full).then_some(node);
         Self { key, node }
     }
-}
-
-fn despite_room(facts: &Facts<'_>, requests: Requests<'_>, pod: &Pod<'_>) -> Cause {
-    if requests.dump.namespaces.contains_key(pod.namespace) {
-        return Cause::despite_room(facts, pod, requests.events.is_some());
-    }
-    let reason = "IPAM has free addresses for the pod, unless a label or an annotation of its \
-                  namespace, which is unknown, restricts it to other pools";
-    Cause::unknown(pod, reason.into())
 }
 
 /// Returns the nodes on which calico-node has not set up a tunnel.
@@ -430,8 +472,11 @@ fn nodes_without_tunnel<'a>(facts: &Facts<'a>) -> BTreeSet<&'a str> {
         AnyFindingKind::TunnelMissing,
         AnyFindingKind::Basic(FindingKind::TunnelWithoutRoom),
     ];
-    let findings = facts.findings.unwrap_or_default().iter();
-    let findings = findings.filter(|finding| kinds.contains(&finding.kind));
+    let findings = facts
+        .findings
+        .unwrap_or_default()
+        .iter()
+        .filter(|finding| kinds.contains(&finding.kind));
     findings
         .map(|finding| finding.object.name.as_str())
         .collect()

@@ -140,6 +140,7 @@ impl<'a> Verdicts<'a> {
             .owner_text(slot)
             .or_else(|| entry.active.get("type").cloned());
         out.verdict = member.verdict.kind();
+        out.judged = member.verdict;
         out.rule = member.verdict.rule();
         out.why = member.verdict.reason().into();
         if member.verdict.leak().is_some() {
@@ -232,5 +233,6 @@ fn allocation(
         why: Verdict::Cooling.reason().into(),
         state: None,
         is_kept: false,
+        judged: Verdict::Cooling,
     }
 }

@@ -25,12 +25,12 @@ use ipam::audit::IpamScope;
 use ipam_accounting::Inventory;
 use ipam_client::lookup::PodAccess;
 use ipam_diagnosis::Lock;
-use ipam_dump::{CompleteKind, Dump, load_facts};
+use ipam_dump::{CompleteKind, Dump, Topic, load_facts, notes_with_topics};
 use ipam_inspect::hidden_pods::mark_hidden_pods;
 use ipam_inspect::opt_outs::{OptOutAnnotations, OptOutReview};
 use ipam_inspect::{ClusterRead, Kinds, hidden_pods};
 use ipam_objects::Update;
-use ipam_objects::networks::{PODS_BY_NAME, networks_in_files};
+use ipam_objects::networks::networks_in_files;
 use ipam_objects::wire::ClusterDetails;
 
 use super::{ClusterClient, Loaded, Question, not_judged, scope};
@@ -161,15 +161,10 @@ impl Loaded {
         let args = match source {
             Source::Connected(cluster) => return read_whole_cluster(*cluster, read),
             Source::Input { args, complete } if !args.from.is_empty() => {
-                return read_files(&args.from, complete, note);
+                return read_files(&args.from, complete, |_| true);
             }
             Source::Allocations(args) if !args.from.is_empty() => {
-                let unless_about_owners = |text: String| {
-                    if !text.contains("--complete") {
-                        note(text);
-                    }
-                };
-                return read_files(&args.from, &[], unless_about_owners);
+                return read_files(&args.from, &[], |topic| !topic.is_about_owners());
             }
             Source::Input { args, .. } | Source::Allocations(args) => &args.cluster,
         };
@@ -218,16 +213,17 @@ pub(crate) fn list_objects(cluster: &ClusterClient, lists: ClusterRead) -> Resul
     let connection = cluster.store.connection();
     let access = cluster.wait(mark_hidden_pods(connection, &mut builder.cache));
     builder.notes.extend(hidden_pods::caveat(&access));
-    let mut loaded = builder.finish(dump, |text| cluster.note_once(text));
+    let mut loaded = builder.finish(dump, |_| true, |text| cluster.note_once(text));
     loaded.pod_access = access;
     Ok(loaded)
 }
 
-/// Reads files. Blocks and handles stay in them: [`Loaded::rows`] reads those.
+/// Reads files. Blocks and handles stay in them: [`Loaded::rows`] reads those. `is_relevant`
+/// chooses the notes about the dump that are printed.
 fn read_files(
     paths: &[PathBuf],
     complete: &[CompleteKind],
-    print_note: impl Fn(String),
+    is_relevant: impl Fn(Topic) -> bool,
 ) -> Result<Loaded, Error> {
     let mut builder = Builder::default();
     let progress = Progress::new("objects read");
@@ -240,21 +236,20 @@ fn read_files(
     drop(progress);
     if !shows_ipam(&dump, &builder.cache) {
         // The objects may be in a file that could not be read, which a note names.
-        let notes = dump.notes.iter();
-        for text in notes.filter(|text| !text.starts_with("the dump has no ")) {
-            note(format!("note: {text}"));
+        for (topic, text) in notes_with_topics(&dump) {
+            if !topic.is_about_absence() {
+                note(format!("note: {text}"));
+            }
         }
         return Err(Error::NoIpam);
     }
-    let is_unconfirmed = networks_in_files(&dump.requests)
-        .unread
-        .contains(PODS_BY_NAME);
+    let is_unconfirmed = networks_in_files(&dump.requests).may_lack_pods;
     let access = PodAccess {
         is_unconfirmed,
         ..PodAccess::default()
     };
     builder.notes.extend(hidden_pods::caveat(&access));
-    let mut loaded = builder.finish(dump, print_note);
+    let mut loaded = builder.finish(dump, is_relevant, note);
     loaded.pod_access = access;
     Ok(loaded)
 }
@@ -299,11 +294,19 @@ impl Builder {
         update.apply(&mut self.cache);
     }
 
-    fn finish(mut self, dump: Dump, print_note: impl Fn(String)) -> Loaded {
+    fn finish(
+        mut self,
+        dump: Dump,
+        is_relevant: impl Fn(Topic) -> bool,
+        print_note: impl Fn(String),
+    ) -> Loaded {
         self.cache.set_services(dump.services.clone());
         self.notes
             .extend(not_judged::notes_on_empty_lists(&self.cache));
-        for text in dump.notes.iter().chain(&self.notes) {
+        let of_dump = notes_with_topics(&dump)
+            .filter(|(topic, _)| is_relevant(*topic))
+            .map(|(_, text)| text);
+        for text in of_dump.chain(self.notes.iter().map(String::as_str)) {
             print_note(format!("note: {text}"));
         }
         let mut loaded = Loaded::new(dump, self.cache);

@@ -46,6 +46,7 @@ use crate::complete::CompleteKind;
 use crate::error::DumpError;
 use crate::groups::{Groups, is_used};
 use crate::loaded::Dump;
+use crate::notes::Notes;
 use crate::places::RowsInFiles;
 use crate::rows::DumpRows;
 use crate::source::Input;
@@ -104,7 +105,7 @@ pub struct Loader<'a> {
     groups: Groups,
     bad: Vec<QuarantinedObject>,
     /// Messages for the user, one line each.
-    pub notes: Vec<String>,
+    pub notes: Notes,
     counts: BTreeMap<String, u64>,
     /// Number of objects of each kind that is not used.
     unused: BTreeMap<String, u64>,
@@ -152,7 +153,7 @@ impl<'a> Loader<'a> {
             store: MemStore::new(),
             groups: Groups::default(),
             bad: Vec::new(),
-            notes: Vec::new(),
+            notes: Notes::default(),
             counts: BTreeMap::new(),
             unused: BTreeMap::new(),
             listed: BTreeSet::new(),
@@ -461,7 +462,8 @@ impl Loader<'_> {
             settings: self.settings,
             namespaces: self.labels,
             requests: self.requests,
-            notes: self.notes,
+            notes: self.notes.texts,
+            note_topics: self.notes.topics,
             counts: self.counts,
             inputs,
             partly_read: self.partly_read,

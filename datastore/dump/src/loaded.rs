@@ -16,6 +16,7 @@ use ipam_objects::requests::PodRequests;
 use ipam_objects::update::ControllerSettings;
 
 use crate::mark::Mark;
+use crate::notes::Topic;
 use crate::packed::Packed;
 use crate::places::RowsInFiles;
 use crate::rows::DumpRows;
@@ -50,6 +51,8 @@ pub struct Dump {
     pub notes: Vec<String>,
     /// Number of objects by kind, including kinds that are not used.
     pub counts: BTreeMap<String, u64>,
+    /// The topic of each of the notes.
+    pub(crate) note_topics: Vec<Topic>,
     pub(crate) inputs: Arc<[Input]>,
     /// Members of the inputs that could be read only in part, each after the index of its input.
     pub(crate) partly_read: BTreeSet<(usize, usize)>,

@@ -23,7 +23,7 @@ use ipam_client::templates::{collect_templates, is_drained};
 use ipam_dump::Mark;
 use ipam_objects::facts::pruned;
 use ipam_objects::group::ApiGroup;
-use ipam_objects::networks::{Networks, PODS_BY_NAME};
+use ipam_objects::networks::Networks;
 use ipam_objects::pseudonyms::Pseudonyms;
 use ipam_objects::services;
 use ipam_objects::update::Update;
@@ -140,9 +140,7 @@ impl CollectedCluster {
         if calico.is_operator_managed() {
             networks.merge(tigera_installation(store).await?);
         }
-        if access.is_doubtful() {
-            networks.unread.insert(PODS_BY_NAME.into());
-        }
+        networks.may_lack_pods = access.is_doubtful();
         if !has_services {
             networks.unread.insert(services::KIND.into());
         }

@@ -25,8 +25,8 @@ const CONFIG_KEY: &str = "cni_network_config";
 pub const ASSIGN: [&str; 2] = ["assign_ipv4", "assign_ipv6"];
 /// Name of the ConfigMap by which a dump says which kinds `collect` was not allowed to read.
 const UNREAD: &str = "ipamctl-unread";
-/// The entry of [`Networks::unread`] for pods that the list lacks, and that could not be read by name.
-pub const PODS_BY_NAME: &str = "Pod";
+/// The entry of [`UNREAD`] that stores [`Networks::may_lack_pods`].
+const UNREAD_PODS: &str = "Pod";
 
 /// Kind of the object with the settings of the Tigera operator.
 pub const INSTALLATION: &str = "Installation";
@@ -69,6 +69,8 @@ pub struct Networks {
     pub configs: BTreeSet<NetworkConfig>,
     /// Kinds that may name a pool, and that the reader was not allowed to read.
     pub unread: BTreeSet<String>,
+    /// Whether the list of pods may lack pods that the reader was not allowed to read by name.
+    pub may_lack_pods: bool,
     /// The one of [`OTHER_INSTALLED_TYPES`] that the Installation states.
     installed_ipam: Option<&'static str>,
 }
@@ -195,6 +197,7 @@ impl Networks {
             ("v1", CONFIG_MAP) if name == UNREAD => {
                 let kinds = field("data")["kinds"].as_str()?.split(',');
                 found.unread = kinds.map(Into::into).collect();
+                found.may_lack_pods = found.unread.remove(UNREAD_PODS);
                 return Some(found);
             }
             ("v1", CONFIG_MAP) if name == CALICO_CONFIG => (CONFIG_MAP, &field("data")[CONFIG_KEY]),
@@ -258,6 +261,7 @@ impl Networks {
     pub fn merge(&mut self, more: Self) {
         self.configs.extend(more.configs);
         self.unread.extend(more.unread);
+        self.may_lack_pods |= more.may_lack_pods;
         self.installed_ipam = self.installed_ipam.or(more.installed_ipam);
     }
 
@@ -270,8 +274,13 @@ impl Networks {
                 "metadata": {"name": "default"}, "spec": {"cni": {"ipam": {"type": ipam}}}}),
             );
         }
-        if !self.unread.is_empty() {
-            let kinds = Vec::from_iter(self.unread.iter().map(String::as_str)).join(",");
+        let mut unread: Vec<&str> = self.unread.iter().map(String::as_str).collect();
+        if self.may_lack_pods {
+            unread.push(UNREAD_PODS);
+            unread.sort_unstable();
+        }
+        if !unread.is_empty() {
+            let kinds = unread.join(",");
             objects.push(json!({"apiVersion": "v1", "kind": CONFIG_MAP,
                 "metadata": {"name": UNREAD}, "data": {"kinds": kinds}}));
         }
@@ -361,7 +370,10 @@ mod tests {
             attachment("secret", "{}"),
         ]);
         whole.unread.extend(["Service".into(), ATTACHMENT.into()]);
+        whole.may_lack_pods = true;
         let objects = whole.to_objects();
+        let unread = &objects.last().expect("objects")["data"]["kinds"];
+        assert_eq!(unread, "NetworkAttachmentDefinition,Pod,Service");
         assert!(!json!(objects).to_string().contains("secret"));
         assert_eq!(whole.configs.len(), 3);
         let mut hints = AssignerHints::default();

@@ -13,12 +13,12 @@ use super::Remedies;
 use super::cause::address;
 use crate::placement::FAMILIES;
 use crate::trial::{Change, MOST_RESERVED, Trial, check_reservation};
-use crate::{Affected, Area, Problem, Severity, Step, runbooks};
+use crate::{Affected, Area, Problem, ProblemKind, Severity, Step, runbooks};
 
 impl Remedies<'_> {
     /// Returns the steps for the addresses of pods that bypass IPAM.
     pub(super) fn reserve_addresses(&self, findings: &[&AnyFinding]) -> Vec<Step> {
-        let ips = Vec::from_iter(findings.iter().copied().filter_map(address));
+        let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
         let mut cases = ips.iter().filter_map(|ip| self.facts.case(*ip, case_of));
         let has_secondary = cases.any(|case| case.is_only_secondary());
         let achieves = "keeps other pods from getting the same address; a restart does not help";
@@ -32,11 +32,10 @@ impl Remedies<'_> {
 
     /// Does the same for nodes of another plugin, whose next pod brings the finding back.
     pub(super) fn finish_migration(&self, findings: &[&AnyFinding]) -> Vec<Step> {
-        let nodes = BTreeSet::from_iter(
-            findings
-                .iter()
-                .flat_map(|finding| self.foreign_nodes_of(finding)),
-        );
+        let nodes: BTreeSet<_> = findings
+            .iter()
+            .flat_map(|finding| self.foreign_nodes_of(finding))
+            .collect();
         let text = format!(
             "finish the migration of {} to Calico",
             Affected::of(nodes).phrase(3)
@@ -78,15 +77,17 @@ impl Remedies<'_> {
     /// balancers, whose blocks have no routes, only the addresses count.
     pub(super) fn open_node_blocks(&self) -> Vec<IpNet> {
         let pools = self.pools_of_nodes();
-        let ips = Vec::from_iter(self.hosts().flat_map(|host| host.addresses.iter().copied()));
+        let ips: Vec<_> = self
+            .hosts()
+            .flat_map(|host| host.addresses.iter().copied())
+            .collect();
         let blocks = ips
             .iter()
             .filter_map(|ip| block_for(*ip, &pool_for(*ip, &pools)?.pool));
-        let mut open = Vec::from_iter(
-            blocks
-                .map(|block| block.net())
-                .filter(|net| !self.is_reserved(*net)),
-        );
+        let mut open: Vec<_> = blocks
+            .map(|block| block.net())
+            .filter(|net| !self.is_reserved(*net))
+            .collect();
         open.extend(
             self.unreserved(ips.into_iter())
                 .into_iter()
@@ -112,7 +113,11 @@ impl Remedies<'_> {
             return self.vacate(findings);
         }
         let pools = self.enabled_pools();
-        let mut networks = BTreeSet::from_iter(self.hosts().flat_map(HostFacts::networks).copied());
+        let mut networks: BTreeSet<_> = self
+            .hosts()
+            .flat_map(HostFacts::networks)
+            .copied()
+            .collect();
         networks.retain(|net| {
             blocks.iter().any(|block| net.contains(block))
                 && !pools.iter().any(|pool| net.contains(&pool.cidr))
@@ -197,8 +202,12 @@ impl Remedies<'_> {
     /// Returns the note on pools in which only the present cluster IPs are reserved.
     pub(super) fn pools_in_service_cidr(&self) -> Option<Problem> {
         let pools = self.pools_of_nodes();
-        let services = self.facts.cache.services().iter();
-        let ips = services.flat_map(|(_, service)| service.cluster_ips.iter().copied());
+        let ips = self
+            .facts
+            .cache
+            .services()
+            .iter()
+            .flat_map(|(_, service)| service.cluster_ips.iter().copied());
         let shared = BTreeSet::from_iter(ips.filter_map(|ip| {
             let pool = pool_for(ip, &pools)?;
             let is_alone =
@@ -211,7 +220,12 @@ impl Remedies<'_> {
             needs_person: false,
             affected: Affected::of(shared),
             steps: vec![separate_from_services()],
-            ..Problem::new("pool-in-service-cidr", Area::Pools, Severity::Risk, cause)
+            ..Problem::new(
+                ProblemKind::PoolInServiceCidr,
+                Area::Pools,
+                Severity::Risk,
+                cause,
+            )
         })
     }
 

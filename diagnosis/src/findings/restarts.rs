@@ -14,6 +14,7 @@ use super::cause::address;
 use crate::calico_node::restart_calico;
 use crate::restarts::{Restart, Restarts};
 use crate::step::MOST_COMMANDS;
+use crate::trial::Harm;
 use crate::{Step, changes};
 
 impl Remedies<'_> {
@@ -47,6 +48,11 @@ impl Remedies<'_> {
 
     /// Returns the steps for addresses that are in use without an allocation.
     pub fn protect(&self, cases: &[Case]) -> Vec<Step> {
+        self.protect_despite(cases, None)
+    }
+
+    /// Returns the same steps, and mentions the cost of the adoption.
+    pub(super) fn protect_despite(&self, cases: &[Case], cost: Option<&Harm>) -> Vec<Step> {
         let cache = self.facts.cache;
         let mut restart = Restart {
             effect: "gives the new pod an address with an allocation",
@@ -65,7 +71,7 @@ impl Remedies<'_> {
             }
         }
         restart.tunnel_steps = self.restart_tunnels(&restart.tunnels);
-        let mut steps = Vec::from_iter(crate::unprotected::adoption(cases));
+        let mut steps = Vec::from_iter(crate::unprotected::adoption(cases, cost));
         steps.extend(crate::unprotected::steps_without_restart(cases));
         let mut restarts = self.restart(restart);
         restarts.retain(|new| {
@@ -84,8 +90,11 @@ impl Remedies<'_> {
                 continue;
             };
             // A second read has left out the pods that only seem to use the address.
-            let users = self.pods_of(&[finding]).into_iter();
-            pods.extend(users.filter(|pod| !self.owns(*pod, ip)));
+            pods.extend(
+                self.pods_of(&[finding])
+                    .into_iter()
+                    .filter(|pod| !self.owns(*pod, ip)),
+            );
             let tunnel_of = |node| {
                 let mut slots = cache.allocations_at(ip);
                 slots.any(|(_, _, slot)| slot.tunnel().is_some() && slot.node() == Some(node))

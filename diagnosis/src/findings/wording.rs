@@ -4,11 +4,11 @@ use ipam_accounting::plural::quantity;
 
 use super::Remedies;
 use super::cause::Cause;
-use crate::{Area, Problem, Severity};
+use crate::{Area, Problem, ProblemKind, Severity};
 
 /// The parts of a problem that depend only on its cause.
 struct Wording {
-    kind: &'static str,
+    kind: ProblemKind,
     area: Area,
     severity: Severity,
     /// What follows the number of affected objects if that is one, and if it is more.
@@ -17,9 +17,9 @@ struct Wording {
 }
 
 macro_rules! wording {
-    ($kind:literal, $area:ident, $severity:ident, $one:literal, $many:literal) => {
+    ($kind:ident, $area:ident, $severity:ident, $one:literal, $many:literal) => {
         Wording {
-            kind: $kind,
+            kind: ProblemKind::$kind,
             area: Area::$area,
             severity: Severity::$severity,
             one: $one,
@@ -38,210 +38,210 @@ fn wording(cause: &Cause) -> Option<Wording> {
         | Cause::OtherIpam
         | Cause::Unknown => return None,
         Cause::BlockSize => wording!(
-            "block-size-mismatch",
+            BlockSizeMismatch,
             Conflicts,
             Conflict,
             "pool has blocks of another size, and can assign their addresses twice",
             "pools have blocks of another size, and can assign their addresses twice"
         ),
         Cause::SharedAddress => wording!(
-            "shared-address",
+            SharedAddress,
             Conflicts,
             Conflict,
             "address is used by somebody who does not own it",
             "addresses are used by somebody who does not own them"
         ),
         Cause::Unreserved => wording!(
-            "used-unreserved",
+            UsedUnreserved,
             Conflicts,
             Conflict,
             "address of a pod that bypasses IPAM is not reserved",
             "addresses of pods that bypass IPAM are not reserved"
         ),
         Cause::UnreservedOnForeignNode => wording!(
-            "used-unreserved",
+            UsedUnreserved,
             Conflicts,
             Conflict,
             "address on a node that another plugin still serves is not reserved",
             "addresses on nodes that another plugin still serves are not reserved"
         ),
         Cause::NodeBlock => wording!(
-            "block-contains-nodes",
+            BlockContainsNodes,
             Pools,
             Risk,
             "pool has a block whose route covers the address of a node",
             "pools have blocks whose routes cover addresses of nodes"
         ),
         Cause::DeletingPool(_) => wording!(
-            "deleting-pool",
+            DeletingPool,
             Pools,
             Risk,
             "address in use belongs to a pool that is being deleted",
             "addresses in use belong to a pool that is being deleted"
         ),
         Cause::NodeNetwork { is_hit: true } => wording!(
-            "node-address-used",
+            NodeAddressUsed,
             Conflicts,
             Conflict,
             "address of a node is also that of a pod or tunnel",
             "addresses of nodes are also those of pods or tunnels"
         ),
         Cause::NodeNetwork { is_hit: false } => wording!(
-            "pool-contains-nodes",
+            PoolContainsNodes,
             Pools,
             Risk,
             "pool overlaps the network of the nodes",
             "pools overlap the network of the nodes"
         ),
         Cause::ServiceNetwork { is_hit: true } => wording!(
-            "service-address-used",
+            ServiceAddressUsed,
             Conflicts,
             Conflict,
             "address of a Service is also that of a pod or tunnel",
             "addresses of Services are also those of pods or tunnels"
         ),
         Cause::ServiceNetwork { is_hit: false } => wording!(
-            "pool-contains-services",
+            PoolContainsServices,
             Pools,
             Risk,
             "pool can assign the addresses of Services",
             "pools can assign the addresses of Services"
         ),
         Cause::BlocksOverlap => wording!(
-            "blocks-overlap",
+            BlocksOverlap,
             Conflicts,
             Conflict,
             "block lies in another, so both can assign the same address",
             "blocks lie in others, so both can assign the same address"
         ),
         Cause::StrictAffinityRequired => wording!(
-            "strict-affinity-required",
+            StrictAffinityRequired,
             Nodes,
             Outage,
             "Windows node gets no address without strict affinity",
             "Windows nodes get no address without strict affinity"
         ),
         Cause::NodeAddressTaken => wording!(
-            "node-address-taken",
+            NodeAddressTaken,
             Nodes,
             Outage,
-            "node cannot start calico-node: a Node that is not ready has its address",
-            "nodes cannot start calico-node: Nodes that are not ready have their addresses"
+            "node cannot start calico-node",
+            "nodes cannot start calico-node"
         ),
         Cause::TunnelWithoutRoom(..) => wording!(
-            "tunnel-without-room",
+            TunnelWithoutRoom,
             Nodes,
             Outage,
             "node gets no address for its tunnel",
             "nodes get no address for their tunnels"
         ),
         Cause::TunnelMissing => wording!(
-            "tunnel-missing",
+            TunnelMissing,
             Nodes,
             Risk,
             "node lacks its tunnel address, so its pods may be cut off",
             "nodes lack their tunnel addresses, so their pods may be cut off"
         ),
         Cause::OtherPlugin => wording!(
-            "other-plugin",
+            OtherPlugin,
             Nodes,
             Risk,
             "node seems to be served by another CNI plugin than Calico",
             "nodes seem to be served by another CNI plugin than Calico"
         ),
         Cause::DisabledPool(_) => wording!(
-            "disabled-pool",
+            DisabledPool,
             Pools,
             Bookkeeping,
             "address in use belongs to a disabled pool",
             "addresses in use belong to a disabled pool"
         ),
         Cause::OutsidePools => wording!(
-            "outside-pools",
+            OutsidePools,
             Pools,
             Risk,
             "address in use is from a deleted pool or another CNI plugin",
             "addresses in use are from a deleted pool or another CNI plugin"
         ),
         Cause::PoolUnusable => wording!(
-            "pool-unusable",
+            PoolUnusable,
             Pools,
             Risk,
             "pool cannot assign addresses",
             "pools cannot assign addresses"
         ),
         Cause::BadObject => wording!(
-            "bad-object",
+            BadObject,
             Conflicts,
             Risk,
             "object cannot be decoded",
             "objects cannot be decoded"
         ),
         Cause::SandboxesLeft => wording!(
-            "sandboxes-left",
+            SandboxesLeft,
             Pods,
             Risk,
             "pod takes a further address with each failed sandbox",
             "pods take a further address with each failed sandbox"
         ),
         Cause::NodeNameUnknown => wording!(
-            "node-name-unknown",
+            NodeNameUnknown,
             Nodes,
             Risk,
             "node is named by allocations of running pods, but does not exist",
             "nodes are named by allocations of running pods, but do not exist"
         ),
         Cause::BlockInvalid => wording!(
-            "block-invalid",
+            BlockInvalid,
             Conflicts,
             Bookkeeping,
             "block has invalid content",
             "blocks have invalid content"
         ),
         Cause::Index => wording!(
-            "index",
+            Index,
             Conflicts,
             Bookkeeping,
             "IPAM object contradicts the others",
             "IPAM objects contradict the others"
         ),
         Cause::IndexKept => wording!(
-            "index-kept",
+            IndexKept,
             Conflicts,
             Bookkeeping,
             "IPAM object needs a repair, but must not be changed",
             "IPAM objects need a repair, but must not be changed"
         ),
         Cause::TunnelLeft => wording!(
-            "tunnel-left",
+            TunnelLeft,
             Nodes,
             Leak,
             "tunnel address is no longer used by its node",
             "tunnel addresses are no longer used by their nodes"
         ),
         Cause::ServiceGone => wording!(
-            "service-gone",
+            ServiceGone,
             Leaks,
             Leak,
             "address is no longer used by its Service",
             "addresses are no longer used by their Services"
         ),
         Cause::NodeNotReady => wording!(
-            "node-not-ready",
+            NodeNotReady,
             Nodes,
             Bookkeeping,
             "node is not ready, and keeps its addresses",
             "nodes are not ready, and keep their addresses"
         ),
         Cause::Borrowing(_) => wording!(
-            "node-borrows",
+            NodeBorrows,
             Nodes,
             Risk,
             "node borrows addresses, because no block is left for it",
             "nodes borrow addresses, because no block is left for them"
         ),
         Cause::EmptyBlock => wording!(
-            "empty-block",
+            EmptyBlock,
             Conflicts,
             Bookkeeping,
             "empty block has no owner",
@@ -262,9 +262,18 @@ impl Remedies<'_> {
             _ => true,
         };
         let text = quantity(count, wording.one, wording.many);
-        Some(Problem {
+        let problem = Problem {
             needs_person,
             ..Problem::new(wording.kind, wording.area, wording.severity, text)
+        };
+        Some(match (cause, count) {
+            (Cause::NodeAddressTaken, 1) => {
+                problem.with_detail("a Node that is not ready has its address")
+            }
+            (Cause::NodeAddressTaken, _) => {
+                problem.with_detail("Nodes that are not ready have their addresses")
+            }
+            _ => problem,
         })
     }
 }

@@ -7,7 +7,7 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::release_rules::Obstacle;
 
 use super::{Fate, Forecast, Leak};
-use crate::{Affected, Area, Command, Problem, Severity, changes};
+use crate::{Affected, Area, Command, Problem, ProblemKind, Severity, changes};
 
 impl Forecast<'_> {
     /// Returns one problem for each fate, without the leaks that a step of the `others` releases.
@@ -23,7 +23,7 @@ impl Forecast<'_> {
         let mut named = BTreeSet::new();
         for problem in others {
             let commands = problem.steps.iter().flat_map(|step| &step.command);
-            let ips = Vec::from_iter(commands.clone().filter_map(released_address));
+            let ips: Vec<_> = commands.clone().filter_map(released_address).collect();
             let releases_all = commands.clone().any(|c| *c == Self::release_all());
             if releases_all || !ips.is_empty() {
                 problem.also.push(Area::Leaks);
@@ -59,28 +59,34 @@ impl Forecast<'_> {
 
     fn problem(&self, fate: Fate, leaks: &[&Leak]) -> Problem {
         let are_leaked = quantity(leaks.len(), "address is leaked", "addresses are leaked");
-        let mut cause = format!("{are_leaked}: {}", fate.reason());
-        let mut severity = Severity::Leak;
-        let despite_hold = leaks.iter().filter(|leak| leak.is_released_despite_hold);
-        if let count @ 1.. = despite_hold.count() {
-            cause += &format!(", but Calico's own controller releases {count}");
-            if fate == Fate::NodeNotReady {
-                severity = Severity::Risk;
-            }
-        }
+        let despite_hold = leaks
+            .iter()
+            .filter(|leak| leak.is_released_despite_hold)
+            .count();
+        let reason = fate.reason();
+        let detail = match despite_hold {
+            0 => reason.to_owned(),
+            count => format!("{reason}, but Calico's own controller releases {count}"),
+        };
+        let severity = if despite_hold > 0 && fate == Fate::NodeNotReady {
+            Severity::Risk
+        } else {
+            Severity::Leak
+        };
         let evidence = if fate == Fate::NodeNotReady {
             let nodes = Affected::of(self.unready_nodes(leaks));
             vec![format!("not ready: {}", nodes.phrase(3))]
         } else {
             let obstacles = leaks.iter().filter_map(|leak| leak.obstacle);
-            let reasons = BTreeSet::from_iter(obstacles.map(Obstacle::reason));
+            let reasons: BTreeSet<_> = obstacles.map(Obstacle::reason).collect();
             reasons.into_iter().take(3).collect()
         };
         Problem {
             evidence,
             affected: Affected::of(leaks.iter().map(|leak| leak.ip)),
             steps: self.steps_for(fate, leaks),
-            ..Problem::new("leaks", Area::Leaks, severity, cause)
+            ..Problem::new(ProblemKind::Leaks, Area::Leaks, severity, are_leaked)
+                .with_detail(detail)
         }
     }
 }

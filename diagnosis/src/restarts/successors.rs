@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::IpAddr;
 
 use ipam::audit::OtherIpam;
@@ -60,6 +61,26 @@ impl Obstacle {
             format!("do not delete {pods}, because {why}"),
             runbooks::RESTART,
         )
+    }
+}
+
+/// Why a workload must not be rolled out. Each variant has the name of the pod concerned.
+pub(crate) enum RolloutHarm<'a> {
+    FreesSharedAddress(&'a str),
+    NoAddressForReplacement(&'a str),
+}
+
+impl fmt::Display for RolloutHarm<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::FreesSharedAddress(pod) => write!(
+                f,
+                "the end of {pod} would free an address that is used twice"
+            ),
+            Self::NoAddressForReplacement(pod) => {
+                write!(f, "the successor of {pod} would get no address")
+            }
+        }
     }
 }
 
@@ -198,17 +219,15 @@ impl<'a> Successors<'a> {
         &self,
         owner: Owner<'a>,
         placed: &BTreeSet<String>,
-    ) -> Option<String> {
+    ) -> Option<RolloutHarm<'a>> {
         self.replicas.get(&owner)?.iter().find_map(|&pod| {
             let (_, name) = self.facts.cache.pod_name(pod);
             if self.owns_shared_address(pod) {
-                return Some(format!(
-                    "the end of {name} would free an address that is used twice"
-                ));
+                return Some(RolloutHarm::FreesSharedAddress(name));
             }
             let is_running = !self.facts_of(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
             (is_running && !placed.contains(name) && self.lack(pod, 1).is_some())
-                .then(|| format!("the successor of {name} would get no address"))
+                .then_some(RolloutHarm::NoAddressForReplacement(name))
         })
     }
 

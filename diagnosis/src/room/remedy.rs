@@ -7,21 +7,23 @@ mod fixed;
 mod growth;
 mod measure;
 mod unused;
+mod wording;
 
 use std::collections::BTreeSet;
 
 use ipam::pools::{Family, enabled, pool_for};
-use ipam_accounting::plural::quantity;
+
 use ipam_objects::text::one_line;
 use ipnet::IpNet;
 
 use self::measure::{Draft, Measure, Stage};
 use self::unused::{Unused, may_be_leaked};
+use self::wording::Achievement;
 use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
-use crate::{Command, Facts, Forecast, Step};
+use crate::{Facts, Forecast, Step};
 
 pub(crate) use self::fixed::require_strict_affinity;
 pub(crate) use self::growth::Growth;
@@ -140,8 +142,7 @@ impl<'a> Planner<'a> {
         }
         if self.cooldown_suffices(sides) {
             let seconds = self.draft.trial.config().cooldown_seconds;
-            let text = format!("wait up to {seconds} s: released addresses are in their cooldown");
-            self.plan.steps.push(Step::say(text));
+            self.plan.steps.push(wording::wait_for_cooldown(seconds));
             self.plan.ends_by_itself = true;
             return;
         }
@@ -227,7 +228,7 @@ impl<'a> Planner<'a> {
     /// Ends the plan if a dump cannot show whether leaks take the room that a new pool would add.
     fn asks_for_whole_dump(&mut self, sides: &[Side<'_>], pools: &[String]) -> bool {
         let ips = may_be_leaked(self.facts, self.forecast, pools);
-        let addresses = quantity(ips.len(), "address", "addresses");
+        let count = ips.len();
         if ips.is_empty() {
             return false;
         }
@@ -236,10 +237,7 @@ impl<'a> Planner<'a> {
         if hoped.outcome <= now.outcome && self.own.key.lack != Lack::Full {
             return false;
         }
-        let text = format!("find out whether the {addresses} without a pod in the dump are leaked");
-        let step = Step::run(text, Command::ipamctl("doctor --complete Pod"));
-        let that = "the dump has all pods of the cluster, or else examine the cluster itself";
-        self.plan.steps.push(step.after_checking(that));
+        self.plan.steps.push(wording::ask_for_whole_dump(count));
         true
     }
 
@@ -260,7 +258,9 @@ impl<'a> Planner<'a> {
         {
             self.note_unprotected(side);
         }
-        self.plan.evidence.extend(self.about_borrowing(side));
+        if self.borrowing_suffices(side) {
+            self.plan.evidence.push(wording::BORROWING_HELPS.into());
+        }
         self.commit(stages);
     }
 
@@ -302,9 +302,16 @@ impl<'a> Planner<'a> {
             if stage.recreates_pool() {
                 self.started = None;
             }
-            let achieves = self.achievement(&stage.draft, number == count);
+            let achieves = self
+                .achievement(&stage.draft, number == count)
+                .clause(self.facts.can_simulate());
             let steps = match &stage.measure {
-                Measure::Release(_) => stage.ending_with(self.release(&achieves)),
+                Measure::Release(_) => stage.ending_with(wording::release_leaks(
+                    self.forecast,
+                    self.unused.leaks.len(),
+                    self.draft.trial.config().cooldown_seconds,
+                    &achieves,
+                )),
                 _ => stage.steps(&achieves),
             };
             self.plan.steps.extend(steps);
@@ -312,48 +319,30 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns what the latest measure of a draft achieves, as a clause that follows "this".
-    fn achievement(&mut self, draft: &Draft<'_>, is_last: bool) -> String {
+    /// Returns what the latest measure of a draft achieves.
+    fn achievement(&mut self, draft: &Draft<'_>, is_last: bool) -> Achievement {
         let Some(before) = self.started else {
-            return "lets new pods use the pool again".into();
+            return Achievement::RestoresPool;
         };
         let outcome = draft.outcome(self.facts, self.own, None);
         self.started = Some(outcome.started);
-        let queue = self.own.shortage.queue(None, &[]);
-        let is_sure = self.facts.can_simulate();
         let waiting = self.own.shortage.pods.len();
-        if waiting == 0 || outcome.started <= before {
-            let makes = if is_sure { "makes" } else { "should make" };
-            let is_best = outcome == Outcome::best(&queue);
-            return if is_best && has_room_in_other_family(self.facts, &draft.trial, &queue) {
-                format!("{makes} room for further pods")
-            } else if is_last {
-                "is not enough by itself".into()
-            } else {
-                "prepares the next step".into()
+        if waiting > 0 && outcome.started > before {
+            return Achievement::StartsPods {
+                started: outcome.started,
+                waiting,
             };
         }
-        let starts = if is_sure { "starts" } else { "should start" };
-        match (waiting, waiting.saturating_sub(outcome.started)) {
-            (1, _) => format!("{starts} the pod"),
-            (2, 0) => format!("{starts} both pods"),
-            (_, 0) => format!("{starts} all {waiting} pods"),
-            _ => format!("{starts} {} of the {waiting} pods", outcome.started),
+        let queue = self.own.shortage.queue(None, &[]);
+        if outcome == Outcome::best(&queue)
+            && has_room_in_other_family(self.facts, &draft.trial, &queue)
+        {
+            Achievement::MakesRoom
+        } else if is_last {
+            Achievement::NotEnough
+        } else {
+            Achievement::PreparesNext
         }
-    }
-
-    fn release(&self, achieves: &str) -> Step {
-        let leaks = match self.unused.leaks.len() {
-            1 => "leak".into(),
-            count => format!("{count} leaks"),
-        };
-        let mut effect = achieves.to_owned();
-        if let seconds @ 1.. = self.draft.trial.config().cooldown_seconds {
-            effect += &format!(" after a cooldown of {seconds} s");
-        }
-        self.forecast
-            .release(format!("release the {leaks}"), Forecast::release_all())
-            .with_effect(effect)
     }
 
     /// Warns of the addresses that a deleted or disabled pool would hand out again.
@@ -362,27 +351,24 @@ impl<'a> Planner<'a> {
         let Some(first) = ips.first() else {
             return;
         };
-        let are = quantity(ips.len(), "address is", "addresses are");
         self.plan.has_unprotected = true;
-        let evidence = format!(
-            "{are} in use without an allocation, such as {first}, so the pool must stay \
-             disabled until such addresses are protected"
-        );
-        self.plan.evidence.insert(0, evidence);
+        self.plan
+            .evidence
+            .insert(0, wording::unprotected_addresses(ips.len(), *first));
     }
 
-    /// Names the alternative to a further pool, if it works.
-    fn about_borrowing(&self, side: Side<'_>) -> Option<String> {
+    /// Returns whether switching strict affinity off is an alternative to another pool.
+    fn borrowing_suffices(&self, side: Side<'_>) -> bool {
         let lax = Setting::StrictAffinity(false);
-        if side.key.lack != Lack::StrictAffinity {
-            return None;
+        if side.key.lack != Lack::StrictAffinity
+            || lax
+                .applied_to(self.draft.trial.config())
+                .validate()
+                .is_err()
+        {
+            return false;
         }
-        lax.applied_to(self.draft.trial.config()).validate().ok()?;
         let mut draft = self.draft.clone();
-        draft.trial.take(Change::Configure(lax)).ok()?;
-        self.judge(&draft, &[side]).is_enough.then(|| {
-            "instead of adding a pool, you can switch strict affinity off if nothing needs it"
-                .into()
-        })
+        draft.trial.take(Change::Configure(lax)).is_ok() && self.judge(&draft, &[side]).is_enough
     }
 }

@@ -16,12 +16,9 @@ use ipnet::IpNet;
 use super::outcome::Queue;
 use super::pool_name;
 use super::remedy::Plan;
-use crate::naming::{Namings, Unusable};
+use crate::naming::{Defect, Namings, Unusable};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
-use crate::{Affected, Area, Facts, Problem, Severity};
-
-/// Kind of the problem of [`Lack::NoPool`].
-pub(crate) const NO_POOL: &str = "no-pool";
+use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity};
 
 /// Why there is no room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,7 +77,7 @@ impl Key {
             (Some(unusable), ..) => Lack::Unusable(unusable.clone()),
             (_, Some(Error::Pool(PoolError::Unknown(cidr))), _) => Lack::Unusable(Unusable {
                 entry: pool_name(facts, *cidr),
-                why: "has blocks that are too small for a Windows node".into(),
+                why: Defect::BlocksTooSmallForWindows,
             }),
             (_, Some(Error::Pool(PoolError::NoneForNode(_))), _) => Lack::Unselected,
             (_, Some(Error::Pool(PoolError::NoQualifiedPool(_))), _) => {
@@ -112,7 +109,7 @@ impl Key {
     pub(crate) fn usage(&self, facts: &Facts<'_>) -> Usage {
         let tracker = &facts.cache.tracker;
         let mut usage = Usage::default();
-        let used = BTreeSet::from_iter(self.pools.iter().map(String::as_str));
+        let used: BTreeSet<_> = self.pools.iter().map(String::as_str).collect();
         for (name, pool, _) in tracker.pools() {
             if used.contains(name) {
                 let counts = tracker.pool_counts(pool);
@@ -139,26 +136,33 @@ impl Key {
         if self.pools.len() == 1 { one } else { several }
     }
 
-    fn kind(&self) -> &'static str {
+    fn kind(&self) -> ProblemKind {
         match self.lack {
-            Lack::Full => "pool-full",
-            Lack::StrictAffinity => "strict-affinity",
-            Lack::BlockLimit => "block-limit",
-            Lack::NoNewBlocks => "no-new-blocks",
-            Lack::SingleBlock => "windows-block-full",
-            Lack::NoPool => NO_POOL,
-            Lack::Unselected => "no-pool-selects",
-            Lack::Unusable(_) => "pool-named-wrongly",
-            Lack::NeedsStrictAffinity => "strict-affinity-required",
-            Lack::Refused(_) => "requests-refused",
+            Lack::Full => ProblemKind::PoolFull,
+            Lack::StrictAffinity => ProblemKind::StrictAffinity,
+            Lack::BlockLimit => ProblemKind::BlockLimit,
+            Lack::NoNewBlocks => ProblemKind::NoNewBlocks,
+            Lack::SingleBlock => ProblemKind::WindowsBlockFull,
+            Lack::NoPool => ProblemKind::NoPool,
+            Lack::Unselected => ProblemKind::NoPoolSelects,
+            Lack::Unusable(_) => ProblemKind::PoolNamedWrongly,
+            Lack::NeedsStrictAffinity => ProblemKind::StrictAffinityRequired,
+            Lack::Refused(_) => ProblemKind::RequestsRefused,
         }
     }
 }
 
 /// Returns the name of a pool that may be the one which seems to be missing.
 fn undecodable_pool<'a>(facts: &Facts<'a>) -> Option<&'a str> {
-    let mut bad = facts.requests?.dump.bad.iter();
-    Some(&bad.find(|object| object.kind == PoolKind::NAME)?.name)
+    Some(
+        &facts
+            .requests?
+            .dump
+            .bad
+            .iter()
+            .find(|object| object.kind == PoolKind::NAME)?
+            .name,
+    )
 }
 
 /// Names the pools of a family that are being deleted.
@@ -331,15 +335,15 @@ impl Shortage {
         let mut problem = Problem::new(key.kind(), area, Severity::Risk, &summary);
         if !self.pods.is_empty() {
             let pods = quantity(self.pods.len(), "pod", "pods");
-            problem.cause = format!("{pods} cannot start: {summary}");
+            problem.set_cause(format!("{pods} cannot start"), &summary);
             problem.severity = Severity::Outage;
             problem.affected = Affected::of(&self.pods);
             problem.also.push(Area::Pods);
         } else if !self.full_nodes.is_empty() {
-            problem.cause = format!("the next pod gets no address: {summary}");
+            problem.set_cause("the next pod gets no address".into(), &summary);
             problem.affected = self.node_names(facts);
         } else {
-            problem.kind = "pool-nearly-full".into();
+            problem.kind = ProblemKind::PoolNearlyFull;
             problem.affected = Affected::of(&key.pools);
         }
         if self.leaves_nodes_without_room(key) {

@@ -27,8 +27,10 @@ pub(crate) enum Harm {
     Exposes(BTreeMap<IpAddr, User>),
     /// These pods would lose their last room.
     LastRoom(Vec<Loser>),
-    /// The pool would overlap this, such as `pool a`.
-    Overlaps(String),
+    /// The pool would overlap the enabled pool with this name.
+    OverlapsPool(String),
+    /// The pool, whose blocks have the prefix length `size`, would overlap a block of another size.
+    OverlapsBlock { block: IpNet, size: u8 },
     /// No pod has used the pool, so others than pods may use its addresses.
     NotForPods,
 }
@@ -53,13 +55,16 @@ impl fmt::Display for Harm {
                 write!(f, "would let pods get addresses that are in use: {users}")
             }
             Self::LastRoom(losers) => {
-                let mut nodes = Vec::from_iter(losers.iter().map(|loser| &loser.shortfall.node));
+                let mut nodes: Vec<_> = losers.iter().map(|loser| &loser.shortfall.node).collect();
                 nodes.sort_unstable();
                 nodes.dedup();
                 let nodes = Affected::of(nodes).phrase(NAMED);
                 write!(f, "would take the last room from pods on {nodes}")
             }
-            Self::Overlaps(other) => write!(f, "would overlap {other}"),
+            Self::OverlapsPool(pool) => write!(f, "would overlap pool {pool}"),
+            Self::OverlapsBlock { block, size } => {
+                write!(f, "would overlap block {block} with blocks of size {size}")
+            }
             Self::NotForPods => f.write_str(
                 "may hand out the addresses of another network: it has neither blocks nor pods, \
                  like a pool that only exempts a network from NAT",
@@ -76,7 +81,9 @@ impl Harm {
                 "use another range, or reserve the network of these addresses first"
             }
             Self::LastRoom(_) => "first add a pool that these pods can use",
-            Self::Overlaps(_) => "use another range, or the block size that its blocks have",
+            Self::OverlapsPool(_) | Self::OverlapsBlock { .. } => {
+                "use another range, or the block size that its blocks have"
+            }
             Self::NotForPods => "enable it only if you know that it is meant for pods",
         }
     }
@@ -115,8 +122,8 @@ impl Trial<'_> {
     /// Returns the worst that a change would do.
     pub(super) fn harm_of(&self, change: &Change) -> Option<Harm> {
         let after = self.after(change.clone());
-        if let Some(other) = after.overlap(change) {
-            return Some(Harm::Overlaps(other));
+        if let Some(overlap) = after.overlap(change) {
+            return Some(overlap);
         }
         let exposed = self.exposed(change, &after);
         let has_hopeless_user = !exposed.values().all(User::can_be_protected);
@@ -137,7 +144,7 @@ impl Trial<'_> {
 
     /// Returns what the pool that a change opens would share addresses with. Calico's own client
     /// refuses such a pool, and its CRDs do not.
-    fn overlap(&self, change: &Change) -> Option<String> {
+    fn overlap(&self, change: &Change) -> Option<Harm> {
         let name = match change {
             Change::AddPool(pool) if pool.is_chosen() => &pool.name,
             Change::Enable(name) | Change::Reopen(name) => name,
@@ -152,11 +159,11 @@ impl Trial<'_> {
             .filter(|row| row.key != *name && !row.value.disabled);
         let overlaps = |other: &IpNet| overlap(*other, cidr);
         if let Some(row) = pools.find(|row| row.value.cidr.as_ref().is_ok_and(overlaps)) {
-            return Some(format!("pool {}", row.key));
+            return Some(Harm::OverlapsPool(row.key.clone()));
         }
         let mut blocks = facts.cache.blocks().map(|(_, block)| block.cidr);
         let block = blocks.find(|block| overlaps(block) && block.prefix_len() != size)?;
-        Some(format!("block {block} with blocks of size {size}"))
+        Some(Harm::OverlapsBlock { block, size })
     }
 
     fn is_of_unknown_purpose(&self, change: &Change) -> bool {
@@ -195,8 +202,8 @@ impl Trial<'_> {
         }
         // The setting may have been all that kept pods from an address.
         let is_setting = matches!(change, Change::Configure(_));
-        let users = users.into_iter();
         users
+            .into_iter()
             .filter(|(ip, _)| after.can_assign(*ip) && (is_setting || !before.can_assign(*ip)))
             .map(|(ip, user)| (ip, user.clone()))
             .collect()
@@ -262,8 +269,7 @@ impl Trial<'_> {
 
     /// Returns what the next pods of a node need of the other family, if they name no pools for it.
     pub(crate) fn other_need(&self, node: NodeId, family: Family) -> Option<&Need> {
-        let mut needs = self.subject.needs().iter();
-        let (need, _) = needs.find(|(need, nodes)| {
+        let (need, _) = self.subject.needs().iter().find(|(need, nodes)| {
             need.family != family
                 && need.naming.is_none()
                 && need.named.is_empty()
@@ -278,8 +284,9 @@ impl Trial<'_> {
             return BTreeMap::new();
         }
         let copy = self.copy();
-        let users = self.subject.users_in(&self.pools_of_pods()).into_iter();
-        users
+        self.subject
+            .users_in(&self.pools_of_pods())
+            .into_iter()
             .filter(|(ip, _)| copy.can_assign(*ip))
             .map(|(ip, user)| (ip, user.clone()))
             .collect()

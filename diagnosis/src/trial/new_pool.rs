@@ -71,8 +71,9 @@ pub fn model_of<'p>(
     let (stem, number) = name.rsplit_once('-')?;
     number.parse::<u32>().ok()?;
     let is_of_family = |cidr: &IpNet| Family::of(*cidr) == family;
-    let mut pools = pools.iter();
-    pools.find(|row| row.key == stem && row.value.cidr.as_ref().is_ok_and(is_of_family))
+    pools
+        .iter()
+        .find(|row| row.key == stem && row.value.cidr.as_ref().is_ok_and(is_of_family))
 }
 
 /// Returns a block, or else the address of a pod, that shows that a pool of the family was deleted.
@@ -239,7 +240,10 @@ impl NewPool {
                     "CIDR is that of the deleted pool, which contained {remains}; add {options}"
                 ))
             }
-            Range::Chosen => self.creation(facts).after_checking(self.conditions(facts)),
+            Range::Chosen => self
+                .conditions(facts)
+                .into_iter()
+                .fold(self.creation(facts), Step::after_checking),
         }
     }
 
@@ -274,16 +278,15 @@ impl NewPool {
     }
 
     /// Returns what no trial can find out about a chosen range.
-    fn conditions(&self, facts: &Facts<'_>) -> String {
-        let mut nobody = "nothing outside the cluster".to_owned();
-        if let Some(unseen) = facts.unseen_users() {
-            nobody += &format!(" and no {unseen} that was not read");
-        }
-        format!(
-            "{nobody} uses {}, and that it lies {}",
-            self.cidr,
-            self.place()
-        )
+    fn conditions(&self, facts: &Facts<'_>) -> [String; 2] {
+        let cidr = self.cidr;
+        let is_unused = match facts.unseen_users() {
+            Some(unseen) => {
+                format!("nothing outside the cluster and no {unseen} that was not read uses {cidr}")
+            }
+            None => format!("nothing outside the cluster uses {cidr}"),
+        };
+        [is_unused, format!("it lies {}", self.place())]
     }
 
     /// Returns the IPPool as a line of JSON.

@@ -6,7 +6,7 @@ use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::wire::{PoolControllers, Wire as _};
 use ipnet::IpNet;
 
-use super::{Change, Setting, Trial};
+use super::{Change, Harm, Setting, Trial};
 use crate::machines::stranded_machines;
 use crate::{Affected, Command, Facts, Step, changes};
 
@@ -20,6 +20,14 @@ const NO_NODE: &str = "!all()";
 /// Returns whether only those pods get addresses of a pool that name it.
 pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
     pool.manual || pool.node_selector.trim() == NO_NODE
+}
+
+/// Returns the text of a protective step, with the cost that the step is worth.
+pub(crate) fn despite(text: &str, cost: Option<&Harm>) -> String {
+    match cost {
+        Some(harm) => format!("{text}, although that {harm}"),
+        None => text.into(),
+    }
 }
 
 /// Returns the command that edits the settings of the Tigera operator.
@@ -46,7 +54,7 @@ pub(crate) fn check_reservation(what: &str, nets: &[IpNet]) -> Step {
             .after_checking("CIDR is that range")
             .with_effect("protects its future addresses, too");
     }
-    let nets = Vec::from_iter(nets.iter().map(IpNet::to_string));
+    let nets: Vec<_> = nets.iter().map(IpNet::to_string).collect();
     Step::run(
         text,
         Command::ipamctl("simulate --reserve").value(nets.join(",")),
@@ -87,7 +95,7 @@ impl Facts<'_> {
             ("Service", self.cache.services().trust == Trust::Full),
         ];
         let unseen = kinds.into_iter().filter(|(_, is_complete)| !is_complete);
-        let unseen = Vec::from_iter(unseen.map(|(kind, _)| kind));
+        let unseen: Vec<_> = unseen.map(|(kind, _)| kind).collect();
         (!unseen.is_empty()).then(|| unseen.join(" or "))
     }
 
@@ -97,29 +105,30 @@ impl Facts<'_> {
 }
 
 impl Trial<'_> {
-    /// Returns the steps of a change that has passed its checks.
-    pub(super) fn steps_of(&self, change: &Change) -> Vec<Step> {
+    /// Returns the steps of a change that has passed its checks. Only an adoption or a reservation
+    /// can have a `cost`.
+    pub(super) fn steps_of(&self, change: &Change, cost: Option<&Harm>) -> Vec<Step> {
         let facts = self.facts();
         match change {
             Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => Vec::new(),
             Change::Adopt => {
                 let text = "allocate the addresses that are in use, but count as free";
-                vec![Step::run(text, changes::adopt())]
+                vec![Step::run(despite(text, cost), changes::adopt())]
             }
             Change::AddPool(pool) => vec![pool.step(facts)],
             Change::Enable(pool) => {
-                let mut that = format!("pool {pool} is not being drained");
+                let mut conditions = vec![format!("pool {pool} is not being drained")];
                 if let Some(unseen) = facts.unseen_users() {
-                    that += &format!(", and that no {unseen} that was not read uses its range");
+                    conditions.push(format!("no {unseen} that was not read uses its range"));
                 }
                 let mut steps = self.enable(pool);
-                steps[0].first = Some(that);
+                steps[0].conditions = conditions;
                 steps
             }
             Change::Reopen(pool) => self.enable(pool),
             Change::Disable { pool, .. } => self.disable(pool),
             Change::Delete(pool) => vec![self.delete(pool)],
-            Change::Reserve { prefix, nets } => vec![self.reserve(prefix, nets)],
+            Change::Reserve { prefix, nets } => vec![self.reserve(prefix, nets, cost)],
             Change::Configure(setting) => vec![self.configure(*setting)],
         }
     }
@@ -175,7 +184,11 @@ impl Trial<'_> {
         let stranded = self
             .cidr_of(pool)
             .and_then(|cidr| stranded_machines(facts.cache, cidr));
-        steps[0].first = stranded.map(|warning| format!("the machines can wait: {warning}"));
+        if let Some(warning) = stranded {
+            steps[0]
+                .conditions
+                .push(format!("the machines can wait: {warning}"));
+        }
         steps
     }
 
@@ -197,9 +210,13 @@ impl Trial<'_> {
     }
 
     /// The name of the object is generated, so that it never replaces another one.
-    fn reserve(&self, prefix: &str, nets: &[IpNet]) -> Step {
+    fn reserve(&self, prefix: &str, nets: &[IpNet], cost: Option<&Harm>) -> Step {
         let version = self.facts().group.api_version();
-        let cidrs = Vec::from_iter(nets.iter().map(IpNet::to_string)).join("\", \"");
+        let cidrs = nets
+            .iter()
+            .map(IpNet::to_string)
+            .collect::<Vec<_>>()
+            .join("\", \"");
         let object = format!(
             "{{\"apiVersion\": \"{version}\", \"kind\": \"IPReservation\", \"metadata\": \
              {{\"generateName\": \"{prefix}-\"}}, \"spec\": {{\"reservedCIDRs\": [\"{cidrs}\"]}}}}"
@@ -208,7 +225,7 @@ impl Trial<'_> {
             "create an IPReservation for {}",
             Affected::of(nets).phrase(2)
         );
-        Step::run(text, changes::create(object))
+        Step::run(despite(&text, cost), changes::create(object))
     }
 
     fn configure(&self, setting: Setting) -> Step {

@@ -11,10 +11,10 @@ use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::facts::VmId;
 use ipam_accounting::launchers::LAUNCHER;
 use ipam_objects::capabilities::Feature;
-use ipam_objects::requests::{NO_IPAM, POOLS, PodGroup, PodRequest};
+use ipam_objects::requests::{POOLS, PodGroup, PodRequest};
 
 use super::Pod;
-use super::cause::Cause;
+use super::cause::{Cause, NoAddress, PerPod, Uncertainty};
 use super::fixed::FixedAddresses;
 use crate::machines::persistent_addresses;
 use crate::message::lacks_calico_node;
@@ -63,19 +63,19 @@ pub(super) struct Attempts<'a> {
 
 /// Something that is unknown about Calico.
 struct Doubt {
-    unknown: &'static str,
+    unknown: Uncertainty,
     /// A copy that assumes the worst about it.
     worst: Placement,
 }
 
 impl Doubt {
-    fn of(facts: &Facts<'_>, capacity: &Capacity) -> Option<Self> {
+    fn new(facts: &Facts<'_>, capacity: &Capacity) -> Option<Self> {
         let takes_over = facts.calico.known(Feature::EmptyBlockTakeOver);
         let unknown = match (takes_over, facts.config) {
             (Some(_), Some(_)) => return None,
-            (Some(_), None) => "the IPAM configuration, which is unknown",
-            (None, Some(_)) => "the version of Calico, which is unknown",
-            (None, None) => "the version of Calico and the IPAM configuration, which are unknown",
+            (Some(_), None) => Uncertainty::Config,
+            (None, Some(_)) => Uncertainty::Version,
+            (None, None) => Uncertainty::VersionAndConfig,
         };
         let config = facts.config.cloned().unwrap_or_else(|| Config {
             strict_affinity: true,
@@ -116,7 +116,7 @@ impl<'a> Attempts<'a> {
             fixed: FixedAddresses::new(facts, forecast, requests, capacity),
             families: usual_families(facts),
             naming_pods,
-            doubt: Doubt::of(facts, capacity),
+            doubt: Doubt::new(facts, capacity),
             machines: OnceCell::new(),
         }
     }
@@ -125,26 +125,24 @@ impl<'a> Attempts<'a> {
     pub(super) fn run(&mut self, pod: &Pod<'_>) -> Tried {
         let attempts = self.facts.cache.start_attempts(pod.id);
         if attempts > 1 {
-            let refusal = self.refusal_now(pod);
-            return Tried::Other(Cause::failing_sandbox(pod, attempts, refusal));
+            return Tried::Other(Cause::SandboxesLeft {
+                attempts: PerPod(attempts),
+                refusal: PerPod(self.refusal_now(pod)),
+            });
         }
         if pod.failure().is_some_and(lacks_calico_node)
             && !self.requests.dump.missing.pools
             && self.facts.is_before_first_pool()
         {
-            return Tried::Other(Cause::before_calico_node(self.facts, pod));
+            return Tried::Other(Cause::BeforeFirstPool);
         }
         if let Some(other) = self.facts.scope.of_node(pod.node) {
             let refusal = self.refusal_beside(pod, other);
-            let condition = "that is inferred from the running pods, and if the node uses \
-                             Calico's IPAM, the pod gets no address";
-            return Tried::Other(
-                Cause::other_ipam(self.facts, pod, other).with_shortage_if(condition, refusal),
-            );
+            return Tried::Other(Cause::other_ipam(self.facts, pod, other, refusal));
         }
         let request = match &pod.request {
             Ok(request) => request,
-            Err(annotation) => return Tried::Other(Cause::invalid(pod, annotation)),
+            Err(annotation) => return Tried::Other(Cause::invalid_annotation(pod, annotation)),
         };
         if let Some(cause) = self.cause_of_machine(pod) {
             return Tried::Other(cause);
@@ -155,10 +153,12 @@ impl<'a> Attempts<'a> {
         if let Some(cause) = self.cause_before_assignment(pod, request) {
             return Tried::Other(cause);
         }
-        if let PodRequest::Fixed(ips) = request
-            && let Some(cause) = ips.iter().find_map(|ip| self.fixed.assign(pod, *ip))
-        {
-            return Tried::Other(cause);
+        if let PodRequest::Fixed(ips) = request {
+            for &ip in ips {
+                if let Some(obstacle) = self.fixed.assign(pod, ip) {
+                    return Tried::Other(Cause::FixedAddress { ip, obstacle });
+                }
+            }
         }
         self.assign(pod, self.needs(pod))
     }
@@ -173,15 +173,16 @@ impl<'a> Attempts<'a> {
         if let Some(ip) = fixed
             && !self.is_of_present_sandbox(pod, ip)
         {
-            return Some(Cause::own_sandbox(self.facts, pod, ip));
+            return Some(Cause::OldSandbox(ip));
         }
         let mut recorded = pod.facts.ips.iter().copied();
         let is_allocated = |ip: &IpAddr| pod.allocation(self.facts.cache, *ip).is_some();
         let ip = fixed.or_else(|| recorded.find(is_allocated))?;
         // Most such pods need no other sandbox, so they take no address from the pods that wait.
-        let refusal = self.refusal_now(pod);
-        let condition = "if its sandbox must be created again, the pod gets no address";
-        Some(Cause::holds_address(pod, ip).with_shortage_if(condition, refusal))
+        Some(Cause::HoldsAddress {
+            ip: PerPod(ip),
+            refusal: self.refusal_now(pod).map(PerPod),
+        })
     }
 
     /// Returns whether an address of a pod is that of a sandbox which is starting. The annotations
@@ -199,24 +200,20 @@ impl<'a> Attempts<'a> {
         let node = self.facts.cache.node_text(pod.node);
         let has_node = dump.store.peek::<NodeKind>(&node.to_owned()).is_some();
         if matches!(request, PodRequest::Unallocated(_)) {
-            let reason = format!(
-                "the pod bypasses IPAM with the annotation {NO_IPAM}, which works only if the CNI \
-                 configuration enables feature_control.ip_addrs_no_ipam"
-            );
-            Some(Cause::unknown(pod, reason))
+            Some(Cause::Uncertain(Uncertainty::BypassesIpam))
         } else if dump.missing.pools {
-            Some(with_missing_kind(pod, "IPPool"))
+            Some(Cause::Uncertain(Uncertainty::MissingKind("IPPool")))
         } else if has_node {
             None
         } else if dump.completeness.nodes {
-            Some(Cause::missing_node(pod, node))
+            Some(Cause::NodeMissing(pod.node))
         } else {
-            Some(with_missing_kind(pod, "Node"))
+            Some(Cause::Uncertain(Uncertainty::MissingKind("Node")))
         }
     }
 
     /// Returns what a pod would meet on a node that has just changed from another plugin to Calico.
-    fn refusal_beside(&mut self, pod: &Pod<'_>, other: OtherIpam) -> Option<String> {
+    fn refusal_beside(&mut self, pod: &Pod<'_>, other: OtherIpam) -> Option<NoAddress> {
         let may_be_calico = other == OtherIpam::Plugin
             && self.enabled.iter().any(|pools| !pools.is_empty())
             && !self.facts.calico.is_canal();
@@ -224,7 +221,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Returns why a pod would get no address if it were the only one that waits.
-    fn refusal_now(&mut self, pod: &Pod<'_>) -> Option<String> {
+    fn refusal_now(&mut self, pod: &Pod<'_>) -> Option<NoAddress> {
         if self
             .cause_before_assignment(pod, pod.request.as_ref().ok()?)
             .is_some()
@@ -234,8 +231,8 @@ impl<'a> Attempts<'a> {
         let host = Host::of(self.facts.cache, pod.node);
         let needs = self.needs(pod);
         needs.iter().find_map(|need| match &need.unusable {
-            Some(unusable) => Some(format!("pool {} {}", unusable.entry, unusable.why)),
-            None => self.shortage_now(&host, need).map(|why| why.to_string()),
+            Some(unusable) => Some(NoAddress::UnusablePool(unusable.clone())),
+            None => self.shortage_now(&host, need).map(NoAddress::Shortage),
         })
     }
 
@@ -280,8 +277,8 @@ impl<'a> Attempts<'a> {
             .machines
             .get_or_init(|| persistent_addresses(cache, |_| true));
         let own = all.iter().filter(|(vm, _)| cache.runs_vm(pod.id, *vm));
-        let ips = Vec::from_iter(own.map(|(_, ip)| *ip));
-        (!ips.is_empty()).then(|| Cause::of_machine(self.facts, pod, &ips))
+        let ips: Vec<_> = own.map(|(_, ip)| *ip).collect();
+        (!ips.is_empty()).then(|| Cause::of_machine(self.facts, &ips))
     }
 
     /// Assigns an address for each need.
@@ -304,22 +301,14 @@ impl<'a> Attempts<'a> {
         }
         self.assigned += 1;
         if self.requests.dump.missing.blocks {
-            return Tried::Other(with_missing_kind(pod, "IPAMBlock"));
+            return Tried::Other(Cause::Uncertain(Uncertainty::MissingKind("IPAMBlock")));
         }
         if let Some(Doubt { unknown, worst }) = &mut self.doubt
             && self.assigned <= ASSIGNED
             && worst.pods(&host, &needs, 1).refusal.is_some()
         {
-            let reason = format!("whether IPAM has an address for the pod depends on {unknown}");
-            return Tried::Other(Cause::unknown(pod, reason));
+            return Tried::Other(Cause::Uncertain(*unknown));
         }
         Tried::Served(needs)
     }
-}
-
-/// Returns the cause for a pod about which a dump says too little.
-fn with_missing_kind(pod: &Pod<'_>, kind: &str) -> Cause {
-    let reason =
-        format!("it is unknown whether IPAM has an address: the dump lacks objects of kind {kind}");
-    Cause::unknown(pod, reason)
 }

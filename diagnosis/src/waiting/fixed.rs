@@ -12,11 +12,10 @@ use ipam::pools::PoolError;
 use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore};
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::BlockOwner;
-use ipam_objects::requests::ADDRESSES;
 
 use super::Pod;
-use super::cause::{Cause, edit_pod};
-use crate::{Command, Facts, Fate, Forecast, Requests, Step, changes};
+use super::cause::{FixedObstacle, PerPod};
+use crate::{Facts, Forecast, Requests};
 
 /// Assigns fixed addresses in a copy of the IPAM objects, which is made for the first of them.
 pub(super) struct FixedAddresses<'a> {
@@ -52,83 +51,53 @@ impl<'a> FixedAddresses<'a> {
     }
 
     /// Assigns the address that a pod requests. Returns why that fails.
-    pub(super) fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<Cause> {
+    pub(super) fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<FixedObstacle> {
         let dump = self.requests.dump;
         let ipam = self
             .ipam
             .get_or_init(|| self.capacity.trial(dump.store.rows(), self.facts.now));
-        let cache = self.facts.cache;
-        let node = cache.node_text(pod.node);
+        let node = self.facts.cache.node_text(pod.node);
         let error = block_on(ipam.assign_ip(&AssignIp::new(ip, node))).err()?;
         // No release helps while strict affinity keeps the address from the node.
-        if !matches!(error, Error::Block(BlockError::NotOwner(..)))
-            && let Some(cause) = self.cause_of_allocation(ip)
-        {
-            return Some(cause);
+        if let Error::Block(BlockError::NotOwner(block, _)) = error {
+            return Some(FixedObstacle::ForeignBlock {
+                block,
+                node: pod.node,
+            });
         }
-        let correct = format!("correct the annotation {ADDRESSES} of the pod");
-        let (why, step) = match &error {
-            Error::AlreadyAssigned(_) => (
-                "is in its cooldown, or goes to another waiting pod".into(),
-                explain("see the cooldown and the waiting pods", ip),
-            ),
-            Error::Pool(PoolError::NotInPool(_)) => {
-                ("lies in no enabled pool".into(), edit_pod(pod, &correct))
-            }
-            Error::Block(BlockError::NotOwner(block, _)) => (
-                format!(
-                    "lies in block {}, and strict affinity keeps it from node {node}",
-                    block_with_owner(cache, *block)
-                ),
-                edit_pod(
-                    pod,
-                    &format!("run the pod on the node of the block, or {correct}"),
-                ),
-            ),
-            other => (
-                format!("is refused: {}", chain(other)),
-                explain("see what keeps the address from being assigned", ip),
-            ),
-        };
-        Some(Cause::fixed_address(ip, &why, step))
+        if let Some(obstacle) = self.obstacle_of_allocation(ip) {
+            return Some(obstacle);
+        }
+        Some(match &error {
+            Error::AlreadyAssigned(_) => FixedObstacle::Taken,
+            Error::Pool(PoolError::NotInPool(_)) => FixedObstacle::OutsidePools,
+            other => FixedObstacle::Refused(chain(other)),
+        })
     }
 
-    /// Returns the cause for an address that is allocated.
-    fn cause_of_allocation(&self, ip: IpAddr) -> Option<Cause> {
+    /// Returns the obstacle for an address that is allocated.
+    fn obstacle_of_allocation(&self, ip: IpAddr) -> Option<FixedObstacle> {
         let cache = self.facts.cache;
         let (at, _, slot) = cache.allocations_at(ip).next()?;
         let owner = cache.owner_text(slot);
-        let owner = owner.unwrap_or_else(|| "an unknown owner".into());
-        if let Some(leak) = self.forecast.leak(at)
-            && leak.obstacle.is_none()
-        {
-            let why = format!("is leaked, and still allocated to {owner}");
-            let release = changes::release().value(ip);
-            let step = self.forecast.release_of("release it", &[leak], release);
-            return Some(Cause::fixed_address(ip, &why, step));
-        }
-        if let Some(leak) = self.forecast.leak(at)
-            && let Some(node) = leak.unready_node()
-        {
-            let node = cache.node_text(node);
-            let reason = format!(
-                "the pod requests address {ip}, which {owner} may still use, because node {node} \
-                 is not ready"
-            );
-            let steps = self.forecast.steps_for(Fate::NodeNotReady, &[leak]);
-            return Some(Cause::refusal("fixed-address", reason, steps));
-        }
-        let step = explain("see whether the address can be released", ip);
-        Some(Cause::fixed_address(
-            ip,
-            &format!("is allocated to {owner}"),
-            step,
-        ))
+        let Some(&leak) = self.forecast.leak(at) else {
+            return Some(FixedObstacle::Allocated { owner });
+        };
+        Some(if leak.obstacle.is_none() {
+            FixedObstacle::Leaked {
+                owner,
+                leak: PerPod(leak),
+            }
+        } else if let Some(node) = leak.unready_node() {
+            FixedObstacle::OnUnreadyNode {
+                owner,
+                node,
+                leak: PerPod(leak),
+            }
+        } else {
+            FixedObstacle::Allocated { owner }
+        })
     }
-}
-
-fn explain(text: &str, ip: IpAddr) -> Step {
-    Step::run(text, Command::ipamctl("explain").value(ip))
 }
 
 /// Returns the CIDR of a block with its owner.

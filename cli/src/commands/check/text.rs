@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use ipam::audit::{AnyFinding, Severity};
-use ipam_accounting::VerdictKind;
-use ipam_accounting::facts::Attrs;
+use ipam_accounting::facts::{Attrs, Finished};
+use ipam_accounting::judge::Leak;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
+use ipam_accounting::{Verdict, VerdictKind};
 use ipam_diagnosis::{Affected, Command, Step, Target};
 use ipam_inspect::release_rules::AnyLeakState;
 
@@ -61,7 +62,10 @@ impl<'a> Layout<'a> {
     /// Formats the verdict, the totals, the findings and the addresses, each with its remedy.
     pub(super) fn text(&self, checked: &Checked) -> String {
         let problems = &checked.problems;
-        let allocations = Vec::from_iter(problems.iter().filter_map(|p| p.allocation.as_ref()));
+        let allocations: Vec<_> = problems
+            .iter()
+            .filter_map(|p| p.allocation.as_ref())
+            .collect();
         let mut parts = Vec::new();
         if self.is_terminal() {
             parts.push(self.screen.fold(&verdict(checked), 0));
@@ -130,12 +134,10 @@ impl<'a> Layout<'a> {
 
     /// Formats the number of leaked and unknown addresses by rule, the largest first.
     fn reasons(&self, allocations: &[&CheckedAllocation]) -> String {
-        let mut counts = BTreeMap::<&str, RuleCount<'_>>::new();
+        let mut counts = BTreeMap::<&str, RuleCount>::new();
         for a in allocations.iter().filter(|a| is_shown(a)) {
-            // After the meaning of the rule, the reason may describe the single address.
-            let meaning = a.why.split([';', '(']).next().unwrap_or_default();
             let first = RuleCount {
-                meaning: meaning.trim_end(),
+                verdict: a.judged,
                 count: 0,
             };
             counts.entry(a.rule).or_insert(first).count += 1;
@@ -148,12 +150,16 @@ impl<'a> Layout<'a> {
         let mut table =
             TextTable::new([number("COUNT", 0), column("RULE", 0), folded("MEANING", 1)]);
         for (rule, row) in &counts {
-            table.row([row.count.to_string(), (*rule).into(), row.meaning.into()]);
+            table.row([
+                row.count.to_string(),
+                (*rule).into(),
+                meaning_of_rule(row.verdict).into(),
+            ]);
         }
         let mut text = table.render(self.screen);
         if counts
             .iter()
-            .any(|(_, row)| row.meaning.contains("departed"))
+            .any(|(_, row)| is_about_deleted_node(row.verdict))
         {
             text += &self
                 .screen
@@ -258,9 +264,25 @@ impl<'a> Layout<'a> {
     }
 }
 
-struct RuleCount<'a> {
-    meaning: &'a str,
+struct RuleCount {
+    /// The verdict of the first address with the rule.
+    verdict: Verdict,
     count: usize,
+}
+
+/// Returns what the rule of a verdict means, in words that fit all addresses with that rule.
+fn meaning_of_rule(verdict: Verdict) -> &'static str {
+    if let Verdict::Leaked(Leak::PodFinished(Finished::Succeeded | Finished::Failed)) = verdict {
+        return "its pod has finished";
+    }
+    verdict.reason()
+}
+
+fn is_about_deleted_node(verdict: Verdict) -> bool {
+    matches!(
+        verdict,
+        Verdict::Leaked(Leak::NodeGone | Leak::PodUnscheduled)
+    )
 }
 
 /// Says what the problems are, the worst first.
@@ -286,7 +308,9 @@ fn verdict(checked: &Checked) -> String {
         (leaks, "leaked address", "leaked addresses"),
     ];
     let parts = parts.into_iter().filter(|(count, ..)| *count > 0);
-    let parts = Vec::from_iter(parts.map(|(count, one, many)| quantity(count, one, many)));
+    let parts: Vec<_> = parts
+        .map(|(count, one, many)| quantity(count, one, many))
+        .collect();
     let found = quantity(count(problems), "problem", "problems");
     format!("Found {found}: {}.", parts.join(", "))
 }
@@ -315,7 +339,9 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     let meanings = meanings.into_iter().chain([unready]);
     let occurs = |state: AnyLeakState| allocations.iter().any(|a| a.state == Some(state));
     let used = meanings.filter(|(state, _)| occurs(*state));
-    let used = Vec::from_iter(used.map(|(state, text)| format!("{} {text}", state.as_str())));
+    let used: Vec<_> = used
+        .map(|(state, text)| format!("{} {text}", state.as_str()))
+        .collect();
     if used.is_empty() || !screen.is_wide() || !screen.has_headers() {
         return String::new();
     }

@@ -107,7 +107,7 @@ fn area(line: &Line) -> DiagnosedArea {
 
 fn problem(problem: &Problem, target: &Target) -> DiagnosedProblem {
     DiagnosedProblem {
-        kind: problem.kind.clone(),
+        kind: problem.kind.as_str().into(),
         area: problem.area.as_str(),
         severity: problem.severity.as_str(),
         needs_person: problem.needs_person,

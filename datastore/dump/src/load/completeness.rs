@@ -10,6 +10,7 @@ use ipam_objects::update::Update;
 use super::Loader;
 use crate::complete::CompleteKind;
 use crate::mark::Mark;
+use crate::notes::Topic;
 
 /// Kinds of the owners of addresses.
 const OWNERS: [&str; 4] = ["Pod", "Node", "VirtualMachine", "VirtualMachineInstance"];
@@ -103,22 +104,25 @@ impl Loader<'_> {
                 ));
             }
         } else if !missing.is_empty() {
-            self.notes.push(format!(
-                "the dump has no {}: allocations that depend on them are kept (--complete KIND \
+            self.notes.push_about(
+                Topic::AbsentOwners,
+                format!(
+                    "the dump has no {}: allocations that depend on them are kept (--complete KIND \
                  states that the cluster has none)",
-                missing.join(", no ")
-            ));
+                    missing.join(", no ")
+                ),
+            );
         }
         if let Trust::Namespace(only) = &completeness.pods {
-            self.notes.push(format!(
-                "all pods of the dump are in namespace {only}: pods of other namespaces are unknown \
+            self.notes.push_about(Topic::IncompleteOwners, format!(
+"all pods of the dump are in namespace {only}: pods of other namespaces are unknown \
                  (--complete Pod states that there are none)"
             ));
         }
         if self.coverage.is_backup && !self.is_complete("Pod") {
             self.gaps.insert("Pod");
-            self.notes.push(
-                "a Velero backup lacks the pods that are being deleted or that its filters exclude: \
+            self.notes.push_about(Topic::IncompleteOwners,
+"a Velero backup lacks the pods that are being deleted or that its filters exclude: \
                  their addresses are shown as leaked without proof (if it has all pods of the \
                  cluster, add --complete Pod)"
                     .into(),
@@ -141,10 +145,13 @@ impl Loader<'_> {
             } else {
                 "the dump has"
             };
-            self.notes.push(format!(
-                "{source} no {}: checks that need them are skipped",
-                names.join(", no ")
-            ));
+            self.notes.push_about(
+                Topic::AbsentKind,
+                format!(
+                    "{source} no {}: checks that need them are skipped",
+                    names.join(", no ")
+                ),
+            );
         }
         let [blocks, affinities, handles, pools] = kinds.map(|kind| !self.has(kind));
         if blocks {
@@ -171,21 +178,35 @@ impl Loader<'_> {
         {
             self.gaps.insert("Namespace");
         }
-        let mut missing = Vec::new();
+        let mut doubtful = Vec::new();
         for kind in ["Namespace", "Node", "IPPool"] {
             if !self.has(kind) || self.gaps.contains(kind) {
                 self.gaps.insert(kind);
-                let amount = if self.lacks(kind) { "no" } else { "not every" };
                 if !self.unread.contains(kind) {
-                    missing.push(format!("{amount} {kind}"));
+                    doubtful.push(kind);
                 }
             }
         }
-        if !missing.is_empty() {
-            self.notes.push(format!(
-                "the dump has {}: their opt-outs are unknown, and are not applied",
-                missing.join(", ")
-            ));
+        if let Some(first) = doubtful.first() {
+            let topic = if self.lacks(first) {
+                Topic::AbsentKind
+            } else {
+                Topic::Other
+            };
+            let missing: Vec<String> = doubtful
+                .iter()
+                .map(|kind| {
+                    let amount = if self.lacks(kind) { "no" } else { "not every" };
+                    format!("{amount} {kind}")
+                })
+                .collect();
+            self.notes.push_about(
+                topic,
+                format!(
+                    "the dump has {}: their opt-outs are unknown, and are not applied",
+                    missing.join(", ")
+                ),
+            );
         }
     }
 

@@ -12,6 +12,7 @@ use ipam_accounting::inventory::{Completeness, Trust};
 use ipam_objects::update::{ResourceKind, Update};
 
 use super::Loader;
+use crate::notes::Topic;
 use crate::objects::hash;
 use crate::rows::DumpRows;
 
@@ -179,8 +180,8 @@ impl Loader<'_> {
             unknown.vms = difference(&self.owners.named.vms, &self.owners.present.vms);
         }
         if !unknown.vms.is_empty() {
-            self.notes.push(format!(
-                "the dump has no virtual machine of {}: their addresses are unknown (if there are \
+            self.notes.push_about(Topic::AbsentOwners, format!(
+"the dump has no virtual machine of {}: their addresses are unknown (if there are \
                  none, add --complete VirtualMachine --complete VirtualMachineInstance)",
                 format_names("namespace", &unknown.vms)
             ));
@@ -216,11 +217,14 @@ impl Loader<'_> {
             return;
         }
         self.gaps.insert("Node");
-        self.notes.push(format!(
-            "the dump has pods of {}, but no such Node: these nodes are unknown (if they were \
+        self.notes.push_about(
+            Topic::IncompleteOwners,
+            format!(
+                "the dump has pods of {}, but no such Node: these nodes are unknown (if they were \
              deleted, add --complete Node)",
-            format_names("node", &nodes)
-        ));
+                format_names("node", &nodes)
+            ),
+        );
         for node in nodes {
             (self.sink)(Update::Node(node, Lookup::Unsure));
         }
@@ -234,8 +238,8 @@ impl Loader<'_> {
             return nodes;
         }
         self.gaps.extend(["Node", "Pod"]);
-        self.notes.push(format!(
-            "the dump has no Node and no pod of {}, as if it had been limited to some nodes: their \
+        self.notes.push_about(Topic::AbsentOwners, format!(
+"the dump has no Node and no pod of {}, as if it had been limited to some nodes: their \
              addresses are unknown (if these nodes were deleted, add --complete Node)",
             format_names("node", &nodes)
         ));
@@ -263,11 +267,14 @@ impl Loader<'_> {
         ] {
             if !names.is_empty() {
                 self.gaps.insert("Pod");
-                self.notes.push(format!(
-                    "the dump has no pod of {}: {consequence} (if the dump has all pods of the \
+                self.notes.push_about(
+                    Topic::AbsentOwners,
+                    format!(
+                        "the dump has no pod of {}: {consequence} (if the dump has all pods of the \
                      cluster, add --complete Pod)",
-                    format_names(noun, names)
-                ));
+                        format_names(noun, names)
+                    ),
+                );
             }
         }
         (namespaces, nodes)

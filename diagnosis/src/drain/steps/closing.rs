@@ -2,7 +2,7 @@
 
 use ipam::pools::{PoolState, Use};
 use ipam_accounting::plural::quantity;
-use ipam_objects::networks::{CONFIG_MAP, PODS_BY_NAME};
+use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::requests::POOLS;
 
 use super::{Plan, Stage, step};
@@ -43,12 +43,7 @@ impl Plan<'_> {
     /// Returns a warning, unless the CNI configurations that the cluster stores were read.
     pub(super) fn warn_of_unseen_configurations(&self) -> Option<Stage> {
         let configs = &self.input.networks.configs;
-        let are_seen = self
-            .input
-            .networks
-            .unread
-            .iter()
-            .all(|kind| kind == PODS_BY_NAME)
+        let are_seen = self.input.networks.unread.is_empty()
             && configs.iter().any(|config| config.kind == CONFIG_MAP)
             && configs.iter().all(|config| config.pools.is_some());
         let description = "Check that no CNI configuration names the pool in ipv4_pools or \
@@ -60,8 +55,13 @@ impl Plan<'_> {
     /// Returns a warning if the cluster has calico-config, because the nodes may have an earlier
     /// state of it.
     pub(super) fn warn_of_unfinished_rollout(&self) -> Option<Stage> {
-        let mut configs = self.input.networks.configs.iter();
-        if !configs.any(|config| config.kind == CONFIG_MAP) {
+        if !self
+            .input
+            .networks
+            .configs
+            .iter()
+            .any(|config| config.kind == CONFIG_MAP)
+        {
             return None;
         }
         let mut description = String::from(
@@ -90,8 +90,12 @@ impl Plan<'_> {
             let annotations = namespaces.get(*name);
             annotations.is_some_and(|own| POOLS.iter().all(|key| own.list(key).is_empty()))
         };
-        let moving = self.residents.moves.pods.keys();
-        let moving = moving.map(|(_, group)| group.namespace.as_str());
+        let moving = self
+            .residents
+            .moves
+            .pods
+            .keys()
+            .map(|(_, group)| group.namespace.as_str());
         let others = ["default"]
             .into_iter()
             .chain(namespaces.keys().map(String::as_str));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ipam::audit::AnyFinding;
-use ipam::pools::enabled;
+use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::plural::quantity;
 
 use super::super::pool::Destination;
@@ -14,6 +14,49 @@ use crate::placement::Host;
 use crate::room::{Growth, Key, Lack};
 use crate::trial::{NewPool, Trial, model_of, serves_only_by_name};
 use crate::{Affected, Command, Remedies, Step, changes, runbooks};
+
+/// Why the other pools cannot take all that has to move.
+#[derive(Clone, Copy)]
+enum Shortage {
+    /// Addresses are missing for this use, which the drained pool does not allow.
+    OfUse(&'static str),
+    NoOtherPool(Family),
+    TooFewAddresses,
+}
+
+/// Steps that have added addresses in a simulation.
+struct TriedGrowth {
+    steps: Vec<Step>,
+    /// The new pool that annotations and load balancers must request.
+    target: Option<Destination>,
+    is_enough: bool,
+}
+
+/// Describes a shortage and the steps against it. `growth` is `None` if no steps help.
+fn growth_stage(shortage: Shortage, growth: Option<TriedGrowth>) -> Stage {
+    let why = match shortage {
+        Shortage::OfUse(purpose) => format!("Make room for the use {purpose} first."),
+        Shortage::NoOtherPool(family) => format!(
+            "Make room first: there is no other enabled IPv{} pool.",
+            family.number()
+        ),
+        Shortage::TooFewAddresses => "Make room first.".into(),
+    };
+    let Some(growth) = growth else {
+        let text = "find other settings for a further pool, because a copy would not help";
+        return Stage::of(&why, &[Step::see(text, runbooks::ADD_POOL)], "");
+    };
+    let achieves = if growth.is_enough {
+        "makes room for all that has to move"
+    } else {
+        "is not enough by itself"
+    };
+    let next = growth
+        .target
+        .map(|target| go_on_with(&target.name))
+        .unwrap_or_default();
+    Stage::of(&why, &Step::achieving(growth.steps, achieves), &next)
+}
 
 fn go_on_with(pool: &str) -> String {
     format!("Add --to {pool} when you check again, so that the annotations name that pool.")
@@ -29,7 +72,12 @@ impl Plan<'_> {
                 let kind = finding.kind.name();
                 format!("Pool {} {} ({kind}).", finding.object.name, finding.message)
             };
-            let findings = Vec::from_iter(group.findings.iter().map(describe)).join(" ");
+            let findings = group
+                .findings
+                .iter()
+                .map(describe)
+                .collect::<Vec<_>>()
+                .join(" ");
             steps.push(Stage::of(&findings, &group.steps, ""));
         }
         if !room.unprotected.is_empty() {
@@ -48,10 +96,9 @@ impl Plan<'_> {
         steps
     }
 
-    /// Returns the first steps after which all that has to move has room, or else those that help most.
+    /// Returns the step that gives addresses to all that has to move.
     fn make_room(&self, room: &Elsewhere) -> Stage {
         let family = self.pool.family();
-        let version = family.number();
         let missing = room.missing(family);
         if missing.is_empty() {
             let description =
@@ -60,38 +107,55 @@ impl Plan<'_> {
         }
         let mut others = enabled(self.input.facts.pools, family);
         others.retain(|other| other.name != self.pool.name);
-        for other in others
-            .iter()
-            .filter(|other| self.pool.target.is_none() && serves_only_by_name(&other.pool))
-        {
-            let name = &other.name;
-            let is_copy = model_of(self.input.facts.pools, name, family)
-                .is_some_and(|model| model.key == self.pool.name);
-            let target = Destination {
-                name: name.clone(),
-                cidr: other.cidr,
-            };
-            if is_copy && self.missing_after(self.trial, Some(target)) == 0 {
-                return step(go_on_with(name), []);
-            }
+        if let Some(copy) = self.sufficient_copy(&others) {
+            return step(go_on_with(&copy.name), []);
         }
-        let mut why = "Make room first.".to_owned();
-        let mut model = &self.pool.name;
-        let mut purposes = room.shortfalls.iter().map(|shortfall| shortfall.purpose);
-        if let Some(purpose) = purposes.find(|purpose| !self.pool.row.value.allows(purpose)) {
-            why = format!("Make room for the use {purpose} first.");
-            let fitting = others
+        let shortage = self.shortage(room, &others);
+        let model = match shortage {
+            Shortage::OfUse(purpose) => others
                 .iter()
-                .find(|other| other.pool.allows(purpose) && !serves_only_by_name(&other.pool));
-            model = fitting.map_or(model, |other| &other.name);
-        } else if others.is_empty() {
-            why = format!("Make room first: there is no other enabled IPv{version} pool.");
+                .find(|other| other.pool.allows(purpose) && !serves_only_by_name(&other.pool)),
+            Shortage::NoOtherPool(_) | Shortage::TooFewAddresses => None,
+        };
+        let model = model.map_or(&self.pool.name, |other| &other.name);
+        growth_stage(shortage, self.best_growth(model, &missing))
+    }
+
+    /// Returns a copy of the drained pool that has enough addresses, but serves only pods that
+    /// request it.
+    fn sufficient_copy<'p>(&self, others: &'p [Enabled]) -> Option<&'p Enabled> {
+        if self.pool.target.is_some() {
+            return None;
         }
-        let unknown = Step::see(
-            "find other settings for a further pool, because a copy would not help",
-            runbooks::ADD_POOL,
-        );
-        let mut best = Stage::of(&why, &[unknown], "");
+        others
+            .iter()
+            .filter(|other| serves_only_by_name(&other.pool))
+            .find(|other| {
+                let is_copy = model_of(self.input.facts.pools, &other.name, self.pool.family())
+                    .is_some_and(|model| model.key == self.pool.name);
+                let target = Destination {
+                    name: other.name.clone(),
+                    cidr: other.cidr,
+                };
+                is_copy && self.missing_after(self.trial, Some(target)) == 0
+            })
+    }
+
+    fn shortage(&self, room: &Elsewhere, others: &[Enabled]) -> Shortage {
+        let other_use = room
+            .shortfalls
+            .iter()
+            .map(|shortfall| shortfall.purpose)
+            .find(|purpose| !self.pool.row.value.allows(purpose));
+        match other_use {
+            Some(purpose) => Shortage::OfUse(purpose),
+            None if others.is_empty() => Shortage::NoOtherPool(self.pool.family()),
+            None => Shortage::TooFewAddresses,
+        }
+    }
+
+    /// Returns the first steps after which nothing is `missing`, or else the steps that help most.
+    fn best_growth(&self, model: &str, missing: &BTreeMap<&str, usize>) -> Option<TriedGrowth> {
         // Only annotations and load balancers follow a target.
         let needs_target = self.residents.moves.load_balancers > 0
             || self
@@ -99,27 +163,26 @@ impl Plan<'_> {
                 .all
                 .iter()
                 .any(|resident| resident.names_pool);
+        let mut best = None;
         let mut to_beat = missing.values().sum();
-        for (steps, trial) in self.growth(model, &missing).attempts(self.trial) {
-            let new = trial.new_pools().filter(|_| needs_target).map(|pool| {
-                Some(Destination {
-                    name: pool.name.clone(),
-                    cidr: pool.cidr,
-                })
-            });
-            for target in std::iter::once(None).chain(new) {
-                let next = target
-                    .as_ref()
-                    .map(|to| go_on_with(&to.name))
-                    .unwrap_or_default();
-                let left = self.missing_after(&trial, target);
+        for (steps, trial) in self.growth(model, missing).attempts(self.trial) {
+            let mut targets = vec![None];
+            if needs_target {
+                targets.extend(trial.new_pools().map(|pool| {
+                    Some(Destination {
+                        name: pool.name.clone(),
+                        cidr: pool.cidr,
+                    })
+                }));
+            }
+            for target in targets {
+                let left = self.missing_after(&trial, target.clone());
                 if left < to_beat {
-                    let achieves = if left == 0 {
-                        "makes room for all that has to move"
-                    } else {
-                        "is not enough by itself"
-                    };
-                    best = Stage::of(&why, &Step::achieving(steps.clone(), achieves), &next);
+                    best = Some(TriedGrowth {
+                        steps: steps.clone(),
+                        target,
+                        is_enough: left == 0,
+                    });
                     to_beat = left;
                 }
                 if left == 0 {
@@ -187,7 +250,10 @@ impl Plan<'_> {
         let others = room.pods.iter().filter(|(name, _)| *name != target);
         let count: usize = others.clone().map(|(_, n)| n).sum();
         let pods = quantity(count, "pod", "pods");
-        let names = Vec::from_iter(others.map(|(name, _)| name.as_str())).join(", ");
+        let names = others
+            .map(|(name, _)| name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         let description = format!(
             "{pods} would move to {names} instead of {target}, because a node takes the first pool \
              with room that selects it. Change the selectors of the pools, name {target} in an \
@@ -202,7 +268,12 @@ impl Plan<'_> {
             let settings = self.pool.differences(name).join(" and ");
             (!settings.is_empty()).then(|| format!("{name} has another {settings}"))
         };
-        let all = Vec::from_iter(room.pods.keys().filter_map(differs)).join(", ");
+        let all = room
+            .pods
+            .keys()
+            .filter_map(differs)
+            .collect::<Vec<_>>()
+            .join(", ");
         let description = format!(
             "Pods that move may lose their connectivity: {all}. Unless that is intended, correct \
              it before you go on."

@@ -11,7 +11,7 @@ use crate::need::Need;
 use crate::placement::Host;
 use crate::room::Lack;
 use crate::room::outcome::has_room;
-use crate::trial::{Change, Setting, Trial, edit_pool, serves_only_by_name};
+use crate::trial::{Change, NewPool, Setting, Trial, edit_pool, serves_only_by_name};
 use crate::{Affected, Command, Facts, Step, runbooks};
 
 /// Similarity, from 0 to 1, from which a name counts as a misspelling of another.
@@ -62,8 +62,64 @@ pub(super) fn last_resort(facts: &Facts<'_>, side: Side<'_>) -> Step {
     )
 }
 
-/// Returns the steps that replace an unusable pool by one with room: by one with a similar name, or
-/// else by the first, or else by a new one.
+/// The pool that replaces an unusable pool in a list.
+enum Replacement {
+    /// The list has a misspelling of this name.
+    Similar(String),
+    /// This is the first of the pools that have free addresses.
+    Existing {
+        pool: String,
+        others: Vec<String>,
+    },
+    New(Box<NewPool>),
+}
+
+impl Replacement {
+    /// Chooses a pool with free addresses: one with a similar name, or else the first, or else a
+    /// new pool.
+    fn choose(facts: &Facts<'_>, draft: &Draft<'_>, side: Side<'_>, wrong: &str) -> Self {
+        let choices = pools_with_room(facts, &draft.trial, side);
+        let exists = facts.pools.iter().any(|row| row.key == wrong);
+        let similarity = |name: &&String| strsim::normalized_damerau_levenshtein(name, wrong);
+        let meant = choices
+            .iter()
+            .filter(|name| !exists && similarity(name) >= SIMILAR)
+            .max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+        match (meant, choices.split_first()) {
+            (Some(meant), _) => Self::Similar(meant.clone()),
+            (None, Some((first, others))) => Self::Existing {
+                pool: first.clone(),
+                others: others.to_vec(),
+            },
+            (None, None) => Self::New(Box::new(draft.new_pool(facts, side))),
+        }
+    }
+
+    fn name(&self) -> &String {
+        match self {
+            Self::Similar(pool) | Self::Existing { pool, .. } => pool,
+            Self::New(pool) => &pool.name,
+        }
+    }
+
+    /// Returns what a person must make sure of before the lists are changed.
+    fn condition(&self) -> String {
+        let pool = self.name();
+        match self {
+            Self::Similar(_) => format!("pool {pool} was meant"),
+            Self::Existing { others, .. } if others.is_empty() => {
+                format!("the pods should use pool {pool}")
+            }
+            Self::Existing { others, .. } => {
+                let others = Affected::of(others).phrase(4);
+                format!("the pods should use pool {pool}, or else name another ({others})")
+            }
+            Self::New(_) => format!("pool {pool} exists"),
+        }
+    }
+}
+
+/// Returns the steps that replace an unusable pool by a pool with free addresses.
 fn name_another_pool(
     facts: &Facts<'_>,
     draft: &Draft<'_>,
@@ -71,38 +127,23 @@ fn name_another_pool(
     unusable: &Unusable,
 ) -> Vec<Step> {
     let wrong = unusable.entry.as_str();
-    let choices = pools_with_room(facts, &draft.trial, side);
-    let exists = facts.pools.iter().any(|row| row.key == wrong);
-    let similarity = |name: &&String| strsim::normalized_damerau_levenshtein(name, wrong);
-    let similar = choices
-        .iter()
-        .filter(|name| !exists && similarity(name) >= SIMILAR);
-    let meant = similar.max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    let mut steps = Vec::new();
-    let (new, first) = match (meant, choices.split_first()) {
-        (Some(meant), _) => (meant.clone(), format!("pool {meant} was meant")),
-        (None, Some((only, []))) => (only.clone(), format!("the pods should use pool {only}")),
-        (None, Some((first, others))) => {
-            let others = Affected::of(others).phrase(4);
-            let that = format!("the pods should use pool {first}, or else name another ({others})");
-            (first.clone(), that)
-        }
-        (None, None) => {
-            let pool = draft.new_pool(facts, side);
-            let name = pool.name.clone();
-            let purpose = "is needed because no other one has room";
-            steps = draft.trial.clone().advise(Change::AddPool(pool), purpose);
-            (name.clone(), format!("pool {name} exists"))
-        }
+    let replacement = Replacement::choose(facts, draft, side, wrong);
+    let steps = match &replacement {
+        Replacement::New(pool) => draft.trial.clone().advise(
+            Change::AddPool(NewPool::clone(pool)),
+            "is needed because no other one has room",
+        ),
+        Replacement::Similar(_) | Replacement::Existing { .. } => Vec::new(),
     };
+    let new = replacement.name();
     let replace = |entries: &[String]| {
-        let entries = entries.iter().map(|e| if e == wrong { &new } else { e });
+        let entries = entries.iter().map(|e| if e == wrong { new } else { e });
         entries.cloned().collect()
     };
     let namings = &side.shortage.namings;
     let mut naming = namings.steps(facts, side.key.family, replace);
     if let Some(step) = naming.first_mut() {
-        *step = step.clone().after_checking(first);
+        step.conditions.push(replacement.condition());
     }
     [steps, naming].concat()
 }
@@ -120,11 +161,10 @@ fn first_need<'s>(facts: &Facts<'_>, side: Side<'s>) -> Option<(Host, &'s Need)>
 /// Returns the enabled pools in which the first pods of a side would get an address.
 fn pools_with_room(facts: &Facts<'_>, trial: &Trial<'_>, side: Side<'_>) -> Vec<String> {
     let family = side.key.family;
-    let mut pools = Vec::from_iter(
-        enabled(facts.pools, family)
-            .into_iter()
-            .map(|pool| pool.name),
-    );
+    let mut pools: Vec<_> = enabled(facts.pools, family)
+        .into_iter()
+        .map(|pool| pool.name)
+        .collect();
     if let Some((host, need)) = first_need(facts, side) {
         let mut capacity = trial.copy();
         pools.retain(|pool| {
@@ -180,11 +220,13 @@ fn mismatch(selector: &str, object: &str, labels: &Labels) -> String {
         return "is not for pods".into();
     }
     let is_of_key = |c: char| c.is_alphanumeric() || "-_./".contains(c);
-    let words = Vec::from_iter(selector.split(|c| !is_of_key(c)));
+    let words: Vec<_> = selector.split(|c| !is_of_key(c)).collect();
     let mentioned = labels
         .iter()
         .filter(|(key, _)| words.contains(&key.as_str()));
-    let mentioned = Vec::from_iter(mentioned.map(|(key, value)| format!("{key}={value}")));
+    let mentioned: Vec<_> = mentioned
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
     if mentioned.is_empty() {
         return format!("selects {selector}, and {object} has no such label");
     }

@@ -67,7 +67,7 @@ fn a_person_checks_a_chosen_range_and_the_settings_that_have_no_model() {
     let range = "nothing outside the cluster and no Service that was not read uses 10.1.0.0/24, \
                  and that it lies within kube-proxy's cluster CIDR (to widen that, see \
                  docs/runbooks.md#adding-a-pool)";
-    let first = |name| creation(&cluster, name, "10.1.0.0/24").first;
+    let first = |name| creation(&cluster, name, "10.1.0.0/24").joined_conditions();
     assert_eq!(first("p-2").as_deref(), Some(range));
     let both = format!("it needs the encapsulation and NAT of the other pools, and that {range}");
     assert_eq!(first("other"), Some(both));

@@ -10,6 +10,7 @@ use ipam::audit::AnyFindingKind;
 use ipam_accounting::Verdict;
 use ipam_client::direct_reads::CONTRADICTED;
 use ipam_client::traffic::Relist;
+use ipam_diagnosis::ProblemKind;
 use ipam_inspect::adoption::Unadoptable;
 use ipam_tests::repo;
 use sha2::{Digest as _, Sha256};
@@ -103,6 +104,7 @@ fn released_names_of_rules_findings_and_faults_still_exist() {
     let mut names: BTreeSet<&str> = Verdict::all().map(Verdict::rule).collect();
     names.extend(AnyFindingKind::all().map(AnyFindingKind::name));
     names.extend(Relist::ALL.map(Relist::as_str));
+    names.extend(ProblemKind::ALL.iter().map(|kind| kind.as_str()));
     names.insert(CONTRADICTED);
     names.extend(ErrorClass::ALL.map(ErrorClass::as_str));
     names.extend(NOT_ADOPTED.map(Unadoptable::name));

@@ -1,0 +1,93 @@
+//! What the search for a remedy has found, and the sentences for it.
+
+use std::net::IpAddr;
+
+use ipam_accounting::plural::quantity;
+
+use crate::{Command, Forecast, Step};
+
+/// What a measure has achieved in the simulation.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Achievement {
+    /// A deleted pool exists again. Its size is unknown, so the simulation cannot tell more.
+    RestoresPool,
+    /// So many of the waiting pods start.
+    StartsPods {
+        started: usize,
+        waiting: usize,
+    },
+    /// The next pods get addresses.
+    MakesRoom,
+    /// The measure helps only together with the next measure.
+    PreparesNext,
+    NotEnough,
+}
+
+impl Achievement {
+    /// Returns a clause that follows "this". `is_sure` is false if the addresses were only counted.
+    pub(super) fn clause(self, is_sure: bool) -> String {
+        let starts = if is_sure { "starts" } else { "should start" };
+        let makes = if is_sure { "makes" } else { "should make" };
+        match self {
+            Self::RestoresPool => "lets new pods use the pool again".into(),
+            Self::StartsPods { started, waiting } => {
+                match (waiting, waiting.saturating_sub(started)) {
+                    (1, _) => format!("{starts} the pod"),
+                    (2, 0) => format!("{starts} both pods"),
+                    (_, 0) => format!("{starts} all {waiting} pods"),
+                    _ => format!("{starts} {started} of the {waiting} pods"),
+                }
+            }
+            Self::MakesRoom => format!("{makes} room for further pods"),
+            Self::PreparesNext => "prepares the next step".into(),
+            Self::NotEnough => "is not enough by itself".into(),
+        }
+    }
+}
+
+/// The evidence that borrowing would end a shortage.
+pub(super) const BORROWING_HELPS: &str =
+    "instead of adding a pool, you can switch strict affinity off if nothing needs it";
+
+pub(super) fn wait_for_cooldown(seconds: u32) -> Step {
+    Step::say(format!(
+        "wait up to {seconds} s: released addresses are in their cooldown"
+    ))
+}
+
+/// Returns the step that releases so many leaks. `achieves` is a clause that follows "this".
+pub(super) fn release_leaks(
+    forecast: &Forecast<'_>,
+    count: usize,
+    cooldown_seconds: u32,
+    achieves: &str,
+) -> Step {
+    let text = match count {
+        1 => "release the leak".into(),
+        count => format!("release the {count} leaks"),
+    };
+    let effect = match cooldown_seconds {
+        0 => achieves.into(),
+        seconds => format!("{achieves} after a cooldown of {seconds} s"),
+    };
+    forecast
+        .release(text, Forecast::release_all())
+        .with_effect(effect)
+}
+
+/// Returns the step for so many addresses whose pods a dump lacks.
+pub(super) fn ask_for_whole_dump(count: usize) -> Step {
+    let addresses = quantity(count, "address", "addresses");
+    let text = format!("find out whether the {addresses} without a pod in the dump are leaked");
+    Step::run(text, Command::ipamctl("doctor --complete Pod"))
+        .after_checking("the dump has all pods of the cluster, or else examine the cluster itself")
+}
+
+/// Returns the evidence on so many addresses that a deleted or disabled pool would assign again.
+pub(super) fn unprotected_addresses(count: usize, example: IpAddr) -> String {
+    let are = quantity(count, "address is", "addresses are");
+    format!(
+        "{are} in use without an allocation, such as {example}, so the pool must stay disabled \
+         until such addresses are protected"
+    )
+}

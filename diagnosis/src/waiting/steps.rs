@@ -1,0 +1,213 @@
+//! The suggested steps for each [`Cause`].
+
+use std::net::IpAddr;
+
+use chrono::TimeDelta;
+use ipam_accounting::launchers::LAUNCHER;
+use ipam_objects::requests::ADDRESSES;
+use ipam_objects::text::to_rfc3339;
+
+use super::Pod;
+use super::cause::{Cause, FixedObstacle, PerPod};
+use crate::calico_node::DaemonSet;
+use crate::trial::{Change, Trial};
+use crate::{Command, Facts, Fate, Forecast, Step, changes, runbooks};
+
+/// Age of an allocation from which the rule `pod-recreated` applies, with a minute to spare.
+const RECREATED_AFTER: TimeDelta = TimeDelta::minutes(11);
+
+impl Cause {
+    /// Returns what to do for a pod that has this cause.
+    pub(super) fn steps(
+        &self,
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        pod: &Pod<'_>,
+    ) -> Vec<Step> {
+        let node = facts.cache.node_text(pod.node);
+        match self {
+            Self::InvalidAnnotation {
+                of_namespace: true, ..
+            } => {
+                let command = changes::edit().words("namespace").value(pod.namespace);
+                vec![Step::run("correct the annotation", command)]
+            }
+            Self::InvalidAnnotation { .. } => {
+                vec![edit_pod(pod, "correct the annotation of the pod")]
+            }
+            Self::RejectedAnnotation { .. } => {
+                vec![edit_pod(pod, "remove the annotation from the pod")]
+            }
+            Self::NodeMissing(_) => vec![
+                end_pod(pod, "delete the pod, so that it is scheduled again")
+                    .after_checking(format!("the machine of node {node} is gone")),
+            ],
+            Self::NodeNotReady => vec![Step::run(
+                "see why the node is not ready",
+                Command::kubectl("describe node").value(node),
+            )],
+            Self::BeforeFirstPool => vec![read_log_of_calico_node(facts)],
+            Self::OtherIpam {
+                refusal: Some(_), ..
+            }
+            | Self::HoldsAddress {
+                refusal: Some(_), ..
+            } => vec![
+                read_events(pod),
+                Step::ask_doctor("for the address, see what gives the node room"),
+            ],
+            Self::MachineWithoutPool { disabled_pool, .. } => {
+                reopen_pool_of_machine(facts, disabled_pool.as_deref())
+            }
+            Self::FixedAddress { ip, obstacle } => obstacle.steps(forecast, pod, *ip),
+            Self::OldSandbox(ip) => release_old_sandbox(facts, pod, *ip),
+            Self::SandboxesLeft { .. } => vec![
+                describe(pod, "find the cause in the events of the pod"),
+                explain(
+                    "see which addresses can be released",
+                    format!("pod/{}/{}", pod.namespace, pod.name),
+                ),
+            ],
+            Self::ReadsLockedGroup => vec![Step::run(
+                format!(
+                    "see whether Calico's migration waits for you ({})",
+                    runbooks::MIGRATION
+                ),
+                Command::kubectl("get datastoremigrations"),
+            )],
+            Self::OtherNetwork { pools: Some(_), .. } => vec![Step::run(
+                "see how full that is, and how much is leaked",
+                Command::ipamctl("show"),
+            )],
+            Self::EarlierIpamError | Self::NoFailureReported | Self::EventsUnread => {
+                vec![describe(
+                    pod,
+                    "if a cause was just removed, wait for the retry, which the kubelet makes within \
+                 seconds; otherwise read the events of the pod",
+                )]
+            }
+            Self::NodeNotSetUp { .. }
+            | Self::OtherIpam { refusal: None, .. }
+            | Self::HoldsAddress { refusal: None, .. }
+            | Self::HasAddressOfMachine
+            | Self::OtherNetwork { pools: None, .. }
+            | Self::UnknownError
+            | Self::Uncertain(_) => vec![read_events(pod)],
+        }
+    }
+}
+
+impl FixedObstacle {
+    fn steps(&self, forecast: &Forecast<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step> {
+        let correct = format!("correct the annotation {ADDRESSES} of the pod");
+        match self {
+            Self::Taken => vec![explain("see the cooldown and the waiting pods", ip)],
+            Self::OutsidePools => vec![edit_pod(pod, &correct)],
+            Self::ForeignBlock { .. } => vec![edit_pod(
+                pod,
+                &format!("run the pod on the node of the block, or {correct}"),
+            )],
+            Self::Refused(_) => vec![explain(
+                "see what keeps the address from being assigned",
+                ip,
+            )],
+            Self::Leaked {
+                leak: PerPod(leak), ..
+            } => vec![forecast.release_of("release it", &[leak], changes::release().value(ip))],
+            Self::OnUnreadyNode {
+                leak: PerPod(leak), ..
+            } => forecast.steps_for(Fate::NodeNotReady, &[leak]),
+            Self::Allocated { .. } => vec![explain("see whether the address can be released", ip)],
+        }
+    }
+}
+
+fn explain(text: &str, target: impl ToString) -> Step {
+    Step::run(text, Command::ipamctl("explain").value(target))
+}
+
+/// Returns the step that shows the events of a pod.
+fn describe(pod: &Pod<'_>, text: &str) -> Step {
+    let command = Command::kubectl("describe pod -n")
+        .value(pod.namespace)
+        .value(pod.name);
+    Step::run(text, command)
+}
+
+fn read_events(pod: &Pod<'_>) -> Step {
+    describe(pod, "read the events of the pod")
+}
+
+/// Returns the step that changes an annotation of a pod. The plugin reads it for each attempt.
+fn edit_pod(pod: &Pod<'_>, text: &str) -> Step {
+    let command = changes::edit()
+        .words("pod -n")
+        .value(pod.namespace)
+        .value(pod.name);
+    let text = format!("{text}, and of the template from which it was made");
+    Step::run(text, command)
+}
+
+/// Returns the step that ends a pod which does not run.
+fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
+    if pod.facts.mirror {
+        Step::see("restart the static pod", runbooks::RESTART)
+    } else if pod.name.starts_with(LAUNCHER) {
+        Step::see("stop the virtual machine of the pod", runbooks::VMS)
+    } else {
+        Step::run(text, changes::delete_pod(pod.namespace, pod.name))
+    }
+}
+
+fn read_log_of_calico_node(facts: &Facts<'_>) -> Step {
+    let DaemonSet { namespace, object } = DaemonSet::of(facts);
+    Step::run(
+        "see why calico-node fails; its first start usually creates the pool",
+        Command::kubectl("logs -n").value(namespace).value(object),
+    )
+}
+
+fn reopen_pool_of_machine(facts: &Facts<'_>, disabled_pool: Option<&str>) -> Vec<Step> {
+    match disabled_pool.zip(Trial::new(facts)) {
+        Some((pool, mut trial)) => trial.advise(
+            Change::Reopen(pool.into()),
+            "lets the machine start; new pods use the pool again, too",
+        ),
+        None => vec![Step::see(
+            "restore the pool, or give the machine another address",
+            runbooks::VMS,
+        )],
+    }
+}
+
+/// Returns the steps that free the fixed address of a pod from the pod's own last sandbox.
+fn release_old_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step> {
+    let mut delete = end_pod(pod, "delete the pod");
+    if pod.is_first_start() && pod.failure().is_none() {
+        delete = delete.after_checking("the events of the pod report a failed sandbox");
+    }
+    let name_is_free_at = facts
+        .cache
+        .allocations_at(ip)
+        .find_map(|(_, _, slot)| slot.recorded())
+        .and_then(|at| at.checked_add_signed(RECREATED_AFTER))
+        .filter(|from| *from > facts.now);
+    let is_recreated = "a controller or you will create the pod again";
+    delete = delete.after_checking(match name_is_free_at {
+        Some(from) => format!(
+            "{is_recreated}, and not under the same name before {}: the address would count as its \
+             own",
+            to_rfc3339(from)
+        ),
+        None => is_recreated.into(),
+    });
+    let release = Forecast::release_all()
+        .words("-n")
+        .value(pod.namespace)
+        .words("--node")
+        .value(facts.cache.node_text(pod.node));
+    vec![
+        delete,
+        Step::run("release the address, which is leaked then", release),
+    ]
+}

@@ -1,0 +1,258 @@
+//! The sentences for each [`Cause`].
+
+use std::fmt;
+use std::net::IpAddr;
+
+use ipam_objects::requests::NO_IPAM;
+
+use super::Pod;
+use super::cause::{Cause, FixedObstacle, NoAddress, PerPod, Source, Uncertainty};
+use super::fixed::block_with_owner;
+use crate::Facts;
+
+const FREE: &str = "IPAM has free addresses for the pod";
+
+/// What a diagnosis cannot see, although it decides whether a pod gets an address.
+const UNSEEN: &str = "the CNI configuration of the node cannot be seen from here, and may name \
+                      other pools or IP families";
+
+/// A cause in words.
+pub(super) struct Wording {
+    /// The cause in words that fit all pods of its group.
+    pub summary: String,
+    /// The cause in words about one pod.
+    pub reason: String,
+    pub evidence: Vec<String>,
+}
+
+impl Wording {
+    fn new(summary: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self {
+            summary: summary.into(),
+            reason: reason.into(),
+            evidence: Vec::new(),
+        }
+    }
+
+    /// Returns the wording of a cause that is the same for a pod and for its group.
+    fn alike(text: impl Into<String>) -> Self {
+        let text = text.into();
+        Self::new(text.clone(), text)
+    }
+
+    fn with_unseen_configuration(mut self) -> Self {
+        self.evidence.push(UNSEEN.into());
+        self
+    }
+
+    /// Adds the refusal, if any, that the pod meets under a condition.
+    fn with_refusal(self, condition: &str, refusal: Option<&PerPod<NoAddress>>) -> Self {
+        match refusal {
+            Some(PerPod(refusal)) => Self {
+                summary: format!("{}; {condition}", self.summary),
+                reason: format!("{}; {condition}: {refusal}", self.reason),
+                ..self
+            },
+            None => self,
+        }
+    }
+}
+
+impl Cause {
+    /// Returns the sentences for a pod that has this cause.
+    pub(super) fn wording(&self, facts: &Facts<'_>, pod: &Pod<'_>) -> Wording {
+        let node = facts.cache.node_text(pod.node);
+        match self {
+            Self::InvalidAnnotation {
+                namespace, error, ..
+            } => Wording::new(format!("in namespace {namespace}, {error}"), error),
+            Self::RejectedAnnotation { source, key } => Wording::alike(format!(
+                "{source}, so Calico's plugin rejects the annotation {key}"
+            )),
+            Self::NodeMissing(_) => Wording::alike(format!("node {node} does not exist")),
+            Self::NodeNotReady => Wording::new(
+                "the node is not ready",
+                format!("{FREE}, but node {node} is not ready"),
+            ),
+            Self::NodeNotSetUp { .. } => {
+                Wording::alike("IPAM has free addresses, but calico-node has not set up the node")
+            }
+            Self::BeforeFirstPool => {
+                Wording::alike("calico-node has not started on the node, and there is no pool yet")
+            }
+            Self::OtherIpam { source, refusal } => Wording::alike(source.to_string()).with_refusal(
+                "that is inferred from the running pods, and if the node uses Calico's IPAM, the \
+                 pod gets no address",
+                refusal.as_ref(),
+            ),
+            Self::HoldsAddress {
+                ip: PerPod(ip),
+                refusal,
+            } => Wording::new(
+                "IPAM has assigned the address, so a later step of the start fails or hangs",
+                format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs"),
+            )
+            .with_refusal(
+                "if its sandbox must be created again, the pod gets no address",
+                refusal.as_ref(),
+            ),
+            Self::HasAddressOfMachine => Wording::alike(
+                "the pod gets the address of its virtual machine, so it waits for something else",
+            ),
+            Self::MachineWithoutPool {
+                ip: PerPod(ip),
+                disabled_pool,
+            } => machine_without_pool(*ip, disabled_pool.as_deref()),
+            Self::FixedAddress { ip, obstacle } => Wording::alike(format!(
+                "the pod requests address {ip}, which {}",
+                obstacle.clause(facts)
+            )),
+            Self::OldSandbox(ip) => Wording::alike(format!(
+                "an earlier sandbox of the pod still holds its fixed address {ip}, so each new one \
+                 is refused"
+            )),
+            Self::SandboxesLeft {
+                attempts: PerPod(attempts),
+                refusal: PerPod(refusal),
+            } => sandboxes_left(*attempts, refusal.as_ref()),
+            Self::ReadsLockedGroup => Wording::alike(
+                "the plugin has met a lock, so unless one was just lifted, the node still reads \
+                 the locked crd.projectcalico.org/v1",
+            ),
+            Self::OtherNetwork { network, pools } => other_network(network, pools.as_deref()),
+            Self::EarlierIpamError => Wording::new(
+                "the last attempt failed in IPAM, although it has room now",
+                format!("{FREE} now, but the last attempt failed in IPAM"),
+            )
+            .with_unseen_configuration(),
+            Self::UnknownError => Wording::alike(
+                "the sandbox fails with an unknown error, so IPAM may be the cause despite its \
+                 free addresses",
+            )
+            .with_unseen_configuration(),
+            Self::NoFailureReported => Wording::new(
+                "no Event reports a failed sandbox, and IPAM has free addresses",
+                format!("{FREE}, and no Event reports a failed sandbox"),
+            )
+            .with_unseen_configuration(),
+            Self::EventsUnread => Wording::new(
+                "the cause is unknown: IPAM has free addresses, and no Events were read",
+                format!("{FREE}, but it is unknown what the Events report"),
+            )
+            .with_unseen_configuration(),
+            Self::Uncertain(uncertainty) => Wording::alike(uncertainty.to_string()),
+        }
+    }
+}
+
+fn machine_without_pool(ip: IpAddr, disabled_pool: Option<&str>) -> Wording {
+    let place = match disabled_pool {
+        Some(pool) => format!("the disabled pool {pool}"),
+        None => "no enabled pool".into(),
+    };
+    Wording::new(
+        format!("the address of a virtual machine is in {place}"),
+        format!("its virtual machine keeps address {ip}, which is in {place}"),
+    )
+}
+
+fn sandboxes_left(attempts: usize, refusal: Option<&NoAddress>) -> Wording {
+    let fails =
+        format!("its sandbox fails repeatedly, and {attempts} attempts still hold their addresses");
+    let reason = match refusal {
+        Some(refusal) => format!("{fails}; the next attempt gets no address: {refusal}"),
+        None => fails,
+    };
+    Wording::new(
+        "sandboxes fail repeatedly, and still hold their addresses",
+        reason,
+    )
+}
+
+fn other_network(network: &str, pools: Option<&[String]>) -> Wording {
+    let fails = format!("the IPAM of network {network} has given no address");
+    Wording::alike(match pools {
+        Some(pools) => format!("{fails} from pool {}", pools.join(", ")),
+        None => fails,
+    })
+}
+
+impl FixedObstacle {
+    /// Returns the obstacle as a clause that follows the address and "which".
+    fn clause(&self, facts: &Facts<'_>) -> String {
+        let cache = facts.cache;
+        let name =
+            |owner: &Option<String>| owner.clone().unwrap_or_else(|| "an unknown owner".into());
+        match self {
+            Self::Taken => "is in its cooldown, or goes to another waiting pod".into(),
+            Self::OutsidePools => "lies in no enabled pool".into(),
+            Self::ForeignBlock { block, node } => format!(
+                "lies in block {}, and strict affinity keeps it from node {}",
+                block_with_owner(cache, *block),
+                cache.node_text(*node)
+            ),
+            Self::Refused(error) => format!("is refused: {error}"),
+            Self::Leaked { owner, .. } => {
+                format!("is leaked, and still allocated to {}", name(owner))
+            }
+            Self::OnUnreadyNode { owner, node, .. } => format!(
+                "{} may still use, because node {} is not ready",
+                name(owner),
+                cache.node_text(*node)
+            ),
+            Self::Allocated { owner } => format!("is allocated to {}", name(owner)),
+        }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let gets = if self.is_certain {
+            "gets"
+        } else {
+            "seems to get"
+        };
+        let name = self.name;
+        write!(
+            f,
+            "the pod {gets} its address from {name}, not from Calico's IPAM"
+        )
+    }
+}
+
+impl fmt::Display for NoAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnusablePool(unusable) => write!(f, "pool {} {}", unusable.entry, unusable.why),
+            Self::Shortage(shortage) => write!(f, "{shortage}"),
+        }
+    }
+}
+
+impl fmt::Display for Uncertainty {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let depends = "whether IPAM has an address for the pod depends on";
+        match self {
+            Self::BypassesIpam => write!(
+                f,
+                "the pod bypasses IPAM with the annotation {NO_IPAM}, which works only if the CNI \
+                 configuration enables feature_control.ip_addrs_no_ipam"
+            ),
+            Self::MissingKind(kind) => write!(
+                f,
+                "it is unknown whether IPAM has an address: the dump lacks objects of kind {kind}"
+            ),
+            Self::Namespace => write!(
+                f,
+                "{FREE}, unless a label or an annotation of its namespace, which is unknown, \
+                 restricts it to other pools"
+            ),
+            Self::Config => write!(f, "{depends} the IPAM configuration, which is unknown"),
+            Self::Version => write!(f, "{depends} the version of Calico, which is unknown"),
+            Self::VersionAndConfig => write!(
+                f,
+                "{depends} the version of Calico and the IPAM configuration, which are unknown"
+            ),
+        }
+    }
+}
