@@ -11,6 +11,7 @@ pub mod brake;
 pub mod departures;
 pub mod history;
 pub mod ledger;
+pub(crate) mod outstanding;
 pub mod policy;
 pub mod rate;
 pub mod sources;

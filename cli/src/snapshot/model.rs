@@ -21,7 +21,7 @@ use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{
     ActiveOptOuts, OptOutAnnotations, OptOutReview, OptOuts, namespace_of,
 };
-use ipam_inspect::release_rules::{AnyLeakState, Hold, Obstacle};
+use ipam_inspect::release_rules::{AnyLeakState, Obstacle};
 use ipam_objects::capabilities::Capabilities;
 
 use super::ClusterClient;
@@ -207,9 +207,9 @@ impl Loaded {
         let obstacle = self.obstacle(units, at);
         let opt_outs = self.active_opt_outs();
         let is_opted_out = |(block, slot)| opt_outs.allocation(block, slot).is_some();
-        let state = match obstacle.and_then(Hold::of) {
+        let state = match obstacle {
             Some(_) if self.cache.slot(at).is_some_and(is_opted_out) => LeakState::OptedOut.into(),
-            Some(hold) => hold.state(),
+            Some(obstacle) => obstacle.state(wait),
             None => limits.leak_state(wait, now, now).into(),
         };
         (state, obstacle)

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::schedule::Wait;
 use ipam_inspect::explained;
-use ipam_inspect::release_rules::Hold;
+use ipam_inspect::release_rules::Obstacle;
 use ipam_objects::text::to_rfc3339;
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ pub fn explain(state: &StateSnapshot<'_>, ip: IpAddr) -> Value {
     out["since"] = to_rfc3339(now.wall(entry.since)).into();
     out["waitsFor"] = waits_for(entry.wait).into();
     // While the node is not ready, the grace period stands still.
-    if entry.held != Some(Hold::NodeNotReady)
+    if !matches!(entry.held, Some(Obstacle::NodeNotReady(_)))
         && let Some(due) = policy.limits.due(entry.wait, entry.since)
     {
         out["due"] = to_rfc3339(now.wall(due)).into();

@@ -9,7 +9,7 @@ use ipam_accounting::Time;
 use ipam_accounting::facts::{HandleKey, NodeId};
 use ipam_accounting::inventory::{CachedBlock, Slot, UNKNOWN_NODE};
 use ipam_accounting::schedule::{GracePeriods, LeakState, Wait};
-use ipam_inspect::release_rules::{AnyLeakState, Hold};
+use ipam_inspect::release_rules::{AnyLeakState, Obstacle};
 use ipnet::IpNet;
 
 use crate::observe::departed::DepartedState;
@@ -107,9 +107,10 @@ impl CountedLeak {
         let cache = &gauges.view.cache;
         let node = slot.node().map_or(UNKNOWN_NODE, |n| cache.node_text(n));
         let is_waiting = !state.is_held() && state != LeakState::WithNode;
-        let held = match entry.held {
-            Some(Hold::Unit(by)) => Some(held_label(by)),
-            Some(Hold::NodeNotReady) | None => None,
+        let held = if let Some(Obstacle::Unit(by)) = entry.held {
+            Some(held_label(by))
+        } else {
+            None
         };
         Self {
             state,

@@ -135,8 +135,8 @@ impl<'a> Gauges<'a> {
         if self.opt_outs().allocation(block, slot).is_some() {
             return LeakState::OptedOut.into();
         }
-        if let Some(hold) = entry.held {
-            return hold.state();
+        if let Some(obstacle) = entry.held {
+            return obstacle.state(entry.wait);
         }
         let limits = &self.policy.limits;
         let state = match limits.leak_state(entry.wait, entry.since, self.now.steady) {

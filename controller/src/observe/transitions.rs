@@ -8,7 +8,7 @@ use ipam::model::Config;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::HeldBy;
-use ipam_inspect::release_rules::Hold;
+use ipam_inspect::release_rules::Obstacle;
 use ipam_objects::opt_out::DO_NOT_RELEASE;
 
 use crate::observe::census::Census;
@@ -209,7 +209,7 @@ impl TransitionTracker {
             let is_held_for_long = gauges.now.steady - entry.since >= HELD_HANDLE_EVENT
                 && matches!(
                     entry.held,
-                    Some(Hold::Unit(HeldBy::InUse | HeldBy::Unknown))
+                    Some(Obstacle::Unit(HeldBy::InUse | HeldBy::Unknown))
                 );
             if !is_held_for_long {
                 continue;
@@ -234,7 +234,7 @@ impl TransitionTracker {
                     (None, Some(node)) => Regarding::Node(cache.node_text(node).into()),
                     _ => continue,
                 };
-                let why = entry.held.map_or("", Hold::reason);
+                let why = entry.held.map(Obstacle::reason).unwrap_or_default();
                 events.say(
                     about,
                     EventReason::HandleHeld,

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use crate::clocks::Now;
 use crate::plan::Action;
 use crate::plan::brake::is_counted_by_brake;
-use crate::state::brake::{Allowance, AllowanceUse, Brake, BrakeState, Releases};
+use crate::state::brake::{Allowance, AllowanceUse, Brake, BrakeState, Inherited, Releases};
 use crate::state::departures::digest;
 use crate::state::history::{History, UsedAllowance};
 use crate::state::ledger::Ledger;
@@ -157,7 +157,11 @@ pub(super) fn recall(view: &mut View, ledger: &mut Ledger, policy: &Policy, now:
                 .map_or(0, |n| count.min(*n).into()),
         })
         .collect();
-    ledger.brake.is_recalled = true;
+    ledger.brake.inherited = Some(if history.engaged || !history.permitted.is_empty() {
+        Inherited::Backlog
+    } else {
+        Inherited::Clear
+    });
     if let Some(last) = ledger.brake.released.last() {
         ledger.bucket.set(0, last.at);
     }

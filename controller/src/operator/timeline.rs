@@ -23,7 +23,7 @@ pub struct HeldLeak {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handle: Option<String>,
     /// Reason why the address is kept.
-    pub why: &'static str,
+    pub why: String,
 }
 
 /// Result of a simulated run.

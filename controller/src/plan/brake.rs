@@ -2,19 +2,24 @@
 //! a time window, none of them is.
 //!
 //! It counts all leaks that are due, not only those that this pass would release, so that leaks
-//! that become due one after the other cannot evade the limit. Releases under an allowance count
-//! as well, until no leak is due any more: a person has judged them. If the allowance also covers
-//! the leaks that still wait, the matter is over, and the whole window is emptied.
+//! that become due one after the other cannot evade the limit.
+//!
+//! Once an allowance has been used, every counted release needs the allowance until its backlog has
+//! ended, however the numbers change in between. The backlog ends when none of the
+//! [outstanding](crate::state::outstanding) leaks has ever been due. The releases under the allowance
+//! then leave the window, because a person has judged them. If the allowance also covers the leaks
+//! that are still outstanding, the whole window is emptied.
 
-use ipam_accounting::Time;
 use ipam_accounting::inventory::{CachedBlock, Slot};
+use ipam_accounting::{Time, judge};
 use ipam_inspect::brake;
 
 use super::{Action, Leaked, Planner};
 use crate::state::brake::{
-    Allowance, AllowanceUse, Brake, BrakeState, Counted, ENGAGED_RECHECK, Limit,
+    Allowance, AllowanceUse, Brake, BrakeState, Counted, ENGAGED_RECHECK, Inherited, Limit,
 };
 use crate::state::ledger::{LeakEntry, Ledger, Target};
+use crate::state::outstanding::is_proven_in_use;
 use crate::state::tally::Count;
 use crate::state::view::View;
 
@@ -27,6 +32,11 @@ pub(crate) fn is_counted_by_brake(view: &View, ledger: &Ledger, slot: &Slot) -> 
             .contains(view.cache.node_text(node))
     };
     brake::is_counted(&view.cache, slot, is_alias)
+}
+
+/// Returns whether the circuit breaker counts a leak as due once its wait is over.
+fn can_be_due(entry: &LeakEntry) -> bool {
+    entry.held.is_none_or(|by| by.counts_as_due())
 }
 
 /// A planned release that the circuit breaker counts.
@@ -44,13 +54,13 @@ impl Planner<'_> {
     pub(super) fn apply_brake(&mut self) {
         let limit = self.policy.brake;
         let count = self.recount();
-        if std::mem::take(&mut self.ledger.brake.is_recalled) {
-            self.ledger.brake.inherited_at = Some(self.now);
+        if let Some(inherited) = self.ledger.brake.inherited.take() {
+            self.inherit_backlog(inherited);
         }
         if self.policy.writes()
             && count.due == 0
             && self.ledger.brake.has_permitted()
-            && !self.may_have_backlog()
+            && !self.ledger.outstanding.has_backlog()
         {
             self.end_permitted_backlog();
         }
@@ -59,7 +69,8 @@ impl Planner<'_> {
             released: self.ledger.brake.released_since(self.now - limit.window),
             total: 0,
         };
-        let engaged = self.ledger.brake.state() != BrakeState::Clear;
+        let brake = &self.ledger.brake;
+        let engaged = brake.state() != BrakeState::Clear || brake.has_permitted();
         if engaged || counted.due + counted.released >= limit.addresses {
             counted.total = count.total;
         }
@@ -82,7 +93,14 @@ impl Planner<'_> {
 
     /// Forgets the permitted releases, and all others unless a further wave of leaks is coming.
     fn end_permitted_backlog(&mut self) {
-        let waiting = self.counted_leaks().count() as u64;
+        let cache = &self.view.cache;
+        let waiting = self
+            .ledger
+            .outstanding
+            .iter()
+            .filter_map(|(cidr, ordinal)| cache.block_of(cidr)?.1.slot(ordinal))
+            .filter(|slot| is_counted_by_brake(self.view, &self.ledger, slot))
+            .count() as u64;
         let brake = &mut self.ledger.brake;
         let left = brake.allowance_left(self.policy.allow, self.wall);
         if waiting <= left && brake.is_first_backlog_of_allowance() {
@@ -92,23 +110,29 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the leaks that count once their wait is over, each with the end of that wait.
-    fn counted_leaks(&self) -> impl Iterator<Item = (&LeakEntry, Time)> {
-        self.ledger.leaks().filter_map(|(cidr, ordinal, entry)| {
-            let wait_ends = self.policy.limits.due(entry.wait, entry.since)?;
-            let slot = self.view.cache.block_of(cidr)?.1.slot(ordinal)?;
-            let counts = entry.held.is_none() && is_counted_by_brake(self.view, &self.ledger, slot);
-            counts.then_some((entry, wait_ends))
-        })
-    }
-
-    /// Returns whether a leak may belong to the backlog of an allowance although it is not counted
-    /// as due: its block was just written, or its wait began again with this leader.
-    fn may_have_backlog(&self) -> bool {
-        let inherited_at = self.ledger.brake.inherited_at;
-        self.counted_leaks().any(|(entry, wait_ends)| {
-            wait_ends <= self.now || inherited_at.is_some_and(|at| entry.since <= at)
-        })
+    /// Marks the allocations that may have been due for the previous leader, although their wait has
+    /// begun again. After a backlog, these include kept leaks and uncertain allocations.
+    fn inherit_backlog(&mut self, inherited: Inherited) {
+        let cache = &self.view.cache;
+        for (_, block) in cache.blocks() {
+            if inherited == Inherited::Clear && !self.ledger.has_leaks(block.cidr) {
+                continue;
+            }
+            for slot in &block.slots {
+                let may_have_been_due = match inherited {
+                    Inherited::Clear => {
+                        let leak = self.ledger.leak(block.cidr, slot.ordinal);
+                        leak.is_some_and(can_be_due)
+                    }
+                    Inherited::Backlog => {
+                        !is_proven_in_use(judge(&cache.allocation(block, slot), cache))
+                    }
+                };
+                if may_have_been_due && is_counted_by_brake(self.view, &self.ledger, slot) {
+                    self.ledger.outstanding.mark_due(block.cidr, slot);
+                }
+            }
+        }
     }
 
     /// Returns the sorted indices of the counted releases that exceed `allowed` addresses.
@@ -164,20 +188,26 @@ impl Planner<'_> {
 
     /// Returns the numbers of a block, and when they change by the passage of time. A leak is due if
     /// its wait is over and nothing holds it, unless its block was just written and the watch has
-    /// not shown the new state yet.
-    fn count(&self, block: &CachedBlock) -> (Count, Option<Time>) {
+    /// not shown the new state yet. In both cases, the leak joins the backlog.
+    fn count(&mut self, block: &CachedBlock) -> (Count, Option<Time>) {
         let is_counted = |slot: &&Slot| is_counted_by_brake(self.view, &self.ledger, slot);
         let target = Target::Block(block.cidr);
         let settled = self.ledger.acted_on(&target, &block.revision, self.now);
         let mut due = 0;
         let mut expires = None;
+        let mut backlog = Vec::new();
         for (ordinal, entry) in self.ledger.leaks_of(block.cidr) {
-            let slot = block.slot(ordinal).filter(is_counted);
             let Some(wait_ends) = self.policy.limits.due(entry.wait, entry.since) else {
                 continue;
             };
-            if entry.held.is_some() || slot.is_none() {
+            let Some(slot) = block.slot(ordinal).filter(is_counted) else {
                 continue;
+            };
+            if !can_be_due(entry) {
+                continue;
+            }
+            if wait_ends <= self.now && self.policy.writes() {
+                backlog.push(slot);
             }
             let due_at = wait_ends.max(settled.unwrap_or(wait_ends));
             if due_at <= self.now {
@@ -187,6 +217,9 @@ impl Planner<'_> {
             }
         }
         let total = block.slots.iter().filter(is_counted).count() as u64;
+        for slot in backlog {
+            self.ledger.outstanding.mark_due(block.cidr, slot);
+        }
         (Count { total, due }, expires)
     }
 }
@@ -242,7 +275,9 @@ impl Brake {
     /// Updates and returns the state of the circuit breaker.
     fn decide(&mut self, counted: Counted, limit: &Limit, left: u64, now: Time) -> BrakeState {
         self.counted = counted;
-        if counted.trips(limit) {
+        let is_under_allowance =
+            self.has_permitted() || matches!(self.state, BrakeState::Allowed(_));
+        if counted.trips(limit) || (counted.due > 0 && is_under_allowance) {
             self.below_limit_since = None;
             self.state = if left > 0 {
                 BrakeState::Allowed(left)

@@ -7,11 +7,12 @@ use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
 use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::{Member, Wait};
 use ipam_accounting::{Inventory, Verdict, judge};
-use ipam_inspect::release_rules::{Decision, Hold, Obstacle, unready_node};
+use ipam_inspect::release_rules::{Decision, Obstacle, unready_node};
 use rustc_hash::FxHashSet;
 
 use super::{Action, Leaked, Planner};
 use crate::state::ledger::{PreviewedAction, SeenLeak};
+use crate::state::outstanding::is_proven_in_use;
 
 /// Allocations that are only released together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,6 +55,7 @@ impl Planner<'_> {
         let mut leaked = Vec::new();
         let mut handles = FxHashSet::default();
         let mut leaked_ordinals = Vec::new();
+        let mut unproven = Vec::new();
         let cache = &self.view.cache;
         for id in blocks {
             let Some(block) = cache.block(*id) else {
@@ -63,6 +65,7 @@ impl Planner<'_> {
             self.ledger.tally.outdate(block.cidr);
             self.ledger.examined += block.slots.len() as u64;
             leaked_ordinals.clear();
+            unproven.clear();
             let mut last_node = None;
             for slot in &block.slots {
                 if slot.node() != last_node {
@@ -70,6 +73,9 @@ impl Planner<'_> {
                     nodes.extend(last_node);
                 }
                 let verdict = judge(&cache.allocation(block, slot), cache);
+                if !is_proven_in_use(verdict) {
+                    unproven.push((slot, verdict));
+                }
                 if matches!(verdict, Verdict::Leaked(_)) {
                     leaked_ordinals.push(slot.ordinal);
                     let at = AllocRef {
@@ -79,6 +85,7 @@ impl Planner<'_> {
                     leaked.extend(ReleaseUnit::unless_known(cache, at, slot, &mut handles));
                 }
             }
+            self.ledger.outstanding.update(block.cidr, &unproven);
             if self.ledger.has_leaks(block.cidr) {
                 self.ledger.keep_leaks(block.cidr, &leaked_ordinals);
             }
@@ -142,8 +149,8 @@ impl Planner<'_> {
             decision = Decision::Kept(Obstacle::NodeNotReady(node));
         }
         let held = match decision {
-            Decision::Kept(obstacle) => Hold::of(obstacle),
-            _ => None,
+            Decision::Kept(obstacle) => Some(obstacle),
+            Decision::NotLeaked | Decision::Open { .. } => None,
         };
         for at in &members {
             if let Some(block) = view.cache.block(at.block) {

@@ -49,11 +49,17 @@ pub struct Brake {
     pub(crate) released: Vec<Releases>,
     /// The last allowance, and the number of addresses released under it.
     pub(crate) allowance_use: Option<AllowanceUse>,
-    /// Whether the history of another leader was taken over since the last pass.
-    pub(crate) is_recalled: bool,
-    /// Time of the first pass with that history. A leak that is as old may have been due for the
-    /// other leader, even if it is not for this one.
-    pub(crate) inherited_at: Option<Time>,
+    /// What the history of another leader has shown, if it was taken over since the last pass.
+    pub(crate) inherited: Option<Inherited>,
+}
+
+/// What the circuit breaker of another leader was doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Inherited {
+    /// It held nothing back.
+    Clear,
+    /// It was engaged, or the backlog of an allowance had not ended.
+    Backlog,
 }
 
 impl Brake {

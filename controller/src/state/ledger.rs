@@ -19,7 +19,7 @@ use ipam_accounting::facts::{EntryFingerprint, NodeId, UnixSeconds};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, NO_POOL, Slot, UNKNOWN_NODE};
 use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::Wait;
-use ipam_inspect::release_rules::Hold;
+use ipam_inspect::release_rules::Obstacle;
 use ipnet::IpNet;
 use rustc_hash::FxBuildHasher;
 
@@ -28,6 +28,7 @@ use crate::state::backlog::Backlog;
 use crate::state::brake::Brake;
 use crate::state::departures::Departures;
 use crate::state::history::Journal;
+use crate::state::outstanding::Outstanding;
 use crate::state::rate::Bucket;
 use crate::state::tally::Tally;
 use crate::state::view::View;
@@ -54,7 +55,7 @@ pub struct LeakEntry {
     /// Condition that the release must wait for.
     pub wait: Wait,
     /// Reason why the leak is kept, if any.
-    pub held: Option<Hold>,
+    pub held: Option<Obstacle>,
 }
 
 /// A leak as it is judged in the current pass.
@@ -165,6 +166,8 @@ pub struct Ledger {
     pub handles: Arc<KnownHandles>,
     /// State of the circuit breaker.
     pub brake: Brake,
+    /// Leaks that the circuit breaker still expects to be released.
+    pub(crate) outstanding: Outstanding,
     /// Numbers of the circuit breaker. Every change of `leaks` or `written` outdates its block here.
     pub(crate) tally: Tally,
     /// Blocks and departed nodes whose gauges may have changed since they were last published;
@@ -306,7 +309,6 @@ impl Ledger {
         };
         self.tally = Tally::default();
         self.touched = None;
-        self.brake.inherited_at = self.brake.inherited_at.map(|at| at + gap);
         for (_, entries) in self.leaks.iter_mut() {
             for entry in entries.values_mut() {
                 entry.since += gap;
@@ -344,7 +346,7 @@ impl Ledger {
     }
 
     /// Records why a leak is kept.
-    pub fn set_held(&mut self, block: IpNet, ordinal: u16, held: Option<Hold>) {
+    pub fn set_held(&mut self, block: IpNet, ordinal: u16, held: Option<Obstacle>) {
         if let Some(entry) = self.leaks.get_mut(&block).and_then(|e| e.get_mut(&ordinal)) {
             entry.held = held;
             self.outdate(block);
@@ -400,6 +402,7 @@ impl Ledger {
     pub fn forget(&mut self, block: IpNet) {
         self.leaks.remove(&block);
         self.backlog.remove_block(block);
+        self.outstanding.remove_block(block);
         self.outdate(block);
         self.empties.remove(&block);
         self.written.remove(&Target::Block(block));

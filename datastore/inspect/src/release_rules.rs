@@ -23,12 +23,11 @@ use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipnet::IpNet;
 
 use self::rivals::DecisiveRivals;
-pub use self::state::{AnyLeakState, Hold};
+pub use self::state::AnyLeakState;
 use crate::opt_outs::ActiveOptOuts;
 
 /// What keeps a leaked address, however long one waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// Something keeps the handle or pod sandbox.
     Unit(HeldBy),
@@ -57,7 +56,10 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unit(by) => f.write_str(by.reason()),
-            Self::NodeNotReady(_) => f.write_str(Hold::NodeNotReady.reason()),
+            Self::NodeNotReady(_) => f.write_str(
+                "its node is not ready, so its containers may still run; repair the node or, if \
+                 the machine is off, taint it as out of service or delete the Node",
+            ),
             Self::NodeInQuarantine => {
                 f.write_str("an object that cannot be decoded may refer to its node")
             }

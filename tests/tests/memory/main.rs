@@ -29,6 +29,7 @@ mod simulation {
     mod forms;
     mod invalid_input;
     mod partial_dumps;
+    mod permits;
     mod plans;
     mod same_findings;
 }

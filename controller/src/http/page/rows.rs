@@ -10,7 +10,7 @@ use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock, Slot};
 use ipam_accounting::schedule::LeakState;
 use ipam_accounting::tracker::Counts;
 use ipam_accounting::{Verdict, judge};
-use ipam_inspect::release_rules::AnyLeakState;
+use ipam_inspect::release_rules::{AnyLeakState, Obstacle};
 use ipam_objects::text::network;
 use ipnet::IpNet;
 
@@ -105,7 +105,7 @@ pub struct AddressView {
     /// Time at which the release is due.
     pub due: Option<Time>,
     /// Reason for which a leaked address is kept; `None` if it is not held back.
-    pub held: Option<&'static str>,
+    pub held: Option<Obstacle>,
 }
 
 /// How a name matches a search text.
@@ -208,7 +208,7 @@ impl StateSnapshot<'_> {
             state: entry.map(|e| gauges.state(block, slot, e)),
             since: entry.map(|e| e.since),
             due: entry.and_then(|e| self.policy.limits.due(e.wait, e.since)),
-            held: entry.and_then(|e| e.held).map(|by| by.reason()),
+            held: entry.and_then(|e| e.held),
         }
     }
 

@@ -69,7 +69,11 @@ impl Remaining {
                 && is_counted_by_brake(state.view, state.ledger, slot)
             {
                 let handle = slot.handle().map(|h| cache.handle_text(h).into());
-                braked.push(HeldLeak { ip, handle, why });
+                braked.push(HeldLeak {
+                    ip,
+                    handle,
+                    why: why.into(),
+                });
             }
         }
         Self { by_state, braked }

@@ -93,6 +93,7 @@ fn cause(state: AnyLeakState) -> &'static str {
     let state = match state {
         AnyLeakState::Basic(state) => state,
         AnyLeakState::NodeNotReady => return "a node that is not ready keeps its leaks",
+        AnyLeakState::Kept => LeakState::HandleHeld,
     };
     match state {
         LeakState::OptedOut => "excluded by an opt-out",

@@ -2,45 +2,41 @@
 
 use std::fmt;
 
-use ipam_accounting::schedule::{HeldBy, LeakState};
+use ipam_accounting::schedule::{LeakState, Wait};
 
 use super::Obstacle;
 
-/// An [`Obstacle`] that decides the state of a leak.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hold {
-    /// Something keeps the handle or pod sandbox.
-    Unit(HeldBy),
-    /// A node that is not ready keeps its leaks.
-    NodeNotReady,
-}
-
-impl Hold {
-    /// Returns the hold that an obstacle is, if it is one.
-    pub fn of(obstacle: Obstacle) -> Option<Self> {
-        match obstacle {
-            Obstacle::Unit(by) => Some(Self::Unit(by)),
-            Obstacle::NodeNotReady(_) => Some(Self::NodeNotReady),
-            _ => None,
-        }
-    }
-
-    /// Returns the reason as text for people.
-    pub fn reason(self) -> &'static str {
+impl Obstacle {
+    /// Returns the state of a leak with this obstacle that is not itself opted out. `wait` is what
+    /// the leak would otherwise wait for.
+    pub fn state(self, wait: Wait) -> AnyLeakState {
         match self {
-            Self::Unit(by) => by.reason(),
-            Self::NodeNotReady => {
-                "its node is not ready, so its containers may still run; repair the node or, if \
-                 the machine is off, taint it as out of service or delete the Node"
+            Self::Unit(_) => LeakState::HandleHeld.into(),
+            Self::NodeNotReady(_) => AnyLeakState::NodeNotReady,
+            Self::NodeInQuarantine
+            | Self::NodeOptedOut
+            | Self::NodeOccupied(_)
+            | Self::TunnelInOtherBlock
+            | Self::FreesUsed(_) => {
+                if wait == Wait::WithNode {
+                    LeakState::WithNode.into()
+                } else {
+                    AnyLeakState::Kept
+                }
             }
         }
     }
 
-    /// Returns the state of a leak with this hold that is not itself opted out.
-    pub fn state(self) -> AnyLeakState {
+    /// Returns whether the operator's circuit breaker counts a leak with this obstacle as due once
+    /// its wait is over. Counting a leak that is not released only makes the breaker engage earlier.
+    pub fn counts_as_due(self) -> bool {
         match self {
-            Self::Unit(_) => LeakState::HandleHeld.into(),
-            Self::NodeNotReady => AnyLeakState::NodeNotReady,
+            Self::Unit(_) | Self::NodeNotReady(_) => false,
+            Self::NodeInQuarantine
+            | Self::NodeOptedOut
+            | Self::NodeOccupied(_)
+            | Self::TunnelInOtherBlock
+            | Self::FreesUsed(_) => true,
         }
     }
 }
@@ -52,20 +48,22 @@ pub enum AnyLeakState {
     Basic(LeakState),
     /// The node of the address is not ready.
     NodeNotReady,
+    /// Another [`Obstacle`] keeps the address.
+    Kept,
 }
 
 impl AnyLeakState {
     /// Returns all states.
     pub fn all() -> impl Iterator<Item = Self> {
         let basic = LeakState::ALL.into_iter().map(Self::Basic);
-        basic.chain([Self::NodeNotReady])
+        basic.chain([Self::NodeNotReady, Self::Kept])
     }
 
     /// Returns the same state as a [`LeakState`], if that has it.
     pub fn basic(self) -> Option<LeakState> {
         match self {
             Self::Basic(state) => Some(state),
-            Self::NodeNotReady => None,
+            Self::NodeNotReady | Self::Kept => None,
         }
     }
 
@@ -74,6 +72,7 @@ impl AnyLeakState {
         match self {
             Self::Basic(state) => state.as_str(),
             Self::NodeNotReady => "node-not-ready",
+            Self::Kept => "kept",
         }
     }
 
