@@ -44,7 +44,7 @@ pub use self::second_read::{confirm, plan};
 pub use self::survey::{
     Survey, case_in_any_pool, case_of, case_of_finding, needs_rows, pool_of, survey, survey_of,
 };
-pub use self::users::{Found, Users, Wanted};
+pub use self::users::{Found, MAX_READ_BY_NAME, Users, Wanted};
 
 /// Time within which the kubelet usually reports the end of a sandbox.
 pub const SETTLED: Duration = Duration::from_secs(5);

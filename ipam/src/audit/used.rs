@@ -4,16 +4,19 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, TUNNEL_TYPES};
-use ipam_accounting::inventory::{Reporter, ServiceState, Slot};
+use ipam_accounting::inventory::{CachedBlock, Reporter, ServiceState, Slot};
 use ipam_accounting::judge::InUse;
 use ipam_accounting::set::{Ranges, number};
 use ipam_accounting::{Evidence as _, Inventory, Verdict, judge};
 
+use super::any_finding::AnyFinding;
 use super::finding::{Finding, FindingKind};
 use super::read::AuditSnapshot;
 use super::scope::{IpamScope, bypasses_ipam, primary};
+use super::unclear::MissingKinds;
+use crate::capacity::{AssignmentRows, Capacity};
 use crate::ids::BlockCidr;
-use crate::model::{BlockKind, PoolKind};
+use crate::model::{BlockKind, PoolKind, ReservationKind};
 use crate::store::{Kind as _, Row};
 
 /// Adds findings about reported addresses that contradict the allocations.
@@ -29,7 +32,11 @@ pub(super) fn check_used_addresses(
         scope,
         space: AddressSpace::from_snapshot(snapshot),
     };
-    check.check_allocations(findings);
+    for (_, block) in cluster.blocks() {
+        for slot in &block.slots {
+            check.check_allocation(block, slot, findings);
+        }
+    }
     check.check_node_addresses(findings);
     // In this order, the addresses of a block follow each other, which saves time in a large cache.
     let with_pods = |(ip, _)| (ip, cluster.reporters(ip).count());
@@ -43,6 +50,51 @@ pub(super) fn check_used_addresses(
         .filter(|(ip, _)| cluster.reporters(*ip).next().is_none())
     {
         check.check_reported(ip, 0, findings);
+    }
+}
+
+impl IpamScope {
+    /// Returns the findings of an audit about who uses these addresses, and about the addresses of
+    /// all nodes. It needs no read of the store, and assumes that all objects can be decoded.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn usage_findings(
+        &self,
+        cluster: &Inventory,
+        pools: Vec<Row<PoolKind>>,
+        reservations: Vec<Row<ReservationKind>>,
+        ips: &BTreeSet<IpAddr>,
+    ) -> Vec<AnyFinding> {
+        let rows = AssignmentRows {
+            reservations,
+            ..AssignmentRows::default()
+        };
+        let snapshot = &AuditSnapshot {
+            findings: Vec::new(),
+            released: Vec::new(),
+            pools,
+            bad: Vec::new(),
+            missing: MissingKinds::default(),
+            capacity: Capacity::new(rows, Vec::new()),
+        };
+        let check = UsageCheck {
+            snapshot,
+            cluster,
+            scope: self,
+            space: AddressSpace::from_snapshot(snapshot),
+        };
+        let mut findings = BTreeSet::new();
+        check.check_node_addresses(&mut findings);
+        for &ip in ips {
+            for (_, block, slot) in cluster.allocations_at(ip) {
+                check.check_allocation(block, slot, &mut findings);
+            }
+            let pods = cluster.reporters(ip).count();
+            if pods + cluster.node_reporters(ip).len() > 0 {
+                check.check_reported(ip, pods, &mut findings);
+            }
+        }
+        findings.into_iter().map(AnyFinding::from).collect()
     }
 }
 
@@ -125,40 +177,34 @@ struct UsageCheck<'a> {
 }
 
 impl UsageCheck<'_> {
-    /// Checks every allocation: whether another pod or node uses the address, and whether a tunnel
+    /// Checks an allocation: whether another pod or node uses the address, and whether a tunnel
     /// address is the one that its node reports.
-    fn check_allocations(&self, findings: &mut BTreeSet<Finding>) {
-        for (_, block) in self.cluster.blocks() {
-            for slot in &block.slots {
-                let allocation = self.cluster.allocation(block, slot);
-                let foreign = match judge(&allocation, self.cluster) {
-                    // Another IPAM does not look at the allocations that are left of earlier pods.
-                    Verdict::InUse(InUse::ReportedByOther) => {
-                        !(matches!(slot.class(), OwnerClass::Pod(_))
-                            && self.is_foreign(allocation.ip))
-                    }
-                    Verdict::InUse(InUse::ReportedByNode) => self.is_of_somebody_else(slot),
-                    _ => false,
-                };
-                // An address with several reporters has a finding of its own.
-                if foreign && let [reporter] = self.cluster.reporter_names(allocation.ip).as_slice()
-                {
-                    let owner = self.describe_owner(slot);
-                    let hint = self.fixed_address_hint(allocation.ip);
-                    let message = format!("reported by {reporter}, allocated to {owner}{hint}");
-                    findings.insert(
-                        Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
-                            .with_pods(reporting_pods(self.cluster, allocation.ip)),
-                    );
-                }
-                if allocation.class == OwnerClass::Tunnel
-                    && let Some(node) = allocation.node
-                {
-                    self.check_tunnel(allocation.ip, node, slot, findings);
-                }
-                findings.extend(self.unused_by_service(allocation.ip, slot));
+    fn check_allocation(&self, block: &CachedBlock, slot: &Slot, findings: &mut BTreeSet<Finding>) {
+        let allocation = self.cluster.allocation(block, slot);
+        let foreign = match judge(&allocation, self.cluster) {
+            // Another IPAM does not look at the allocations that are left of earlier pods.
+            Verdict::InUse(InUse::ReportedByOther) => {
+                !(matches!(slot.class(), OwnerClass::Pod(_)) && self.is_foreign(allocation.ip))
             }
+            Verdict::InUse(InUse::ReportedByNode) => self.is_of_somebody_else(slot),
+            _ => false,
+        };
+        // An address with several reporters has a finding of its own.
+        if foreign && let [reporter] = self.cluster.reporter_names(allocation.ip).as_slice() {
+            let owner = self.describe_owner(slot);
+            let hint = self.fixed_address_hint(allocation.ip);
+            let message = format!("reported by {reporter}, allocated to {owner}{hint}");
+            findings.insert(
+                Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
+                    .with_pods(reporting_pods(self.cluster, allocation.ip)),
+            );
         }
+        if allocation.class == OwnerClass::Tunnel
+            && let Some(node) = allocation.node
+        {
+            self.check_tunnel(allocation.ip, node, slot, findings);
+        }
+        findings.extend(self.unused_by_service(allocation.ip, slot));
     }
 
     /// Reports an address whose Service is known not to use it.

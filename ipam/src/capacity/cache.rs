@@ -45,6 +45,13 @@ impl RoomCache {
         }
     }
 
+    /// Returns the reservations.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn reservations(&self) -> impl Iterator<Item = &Row<ReservationKind>> {
+        self.reservations.values()
+    }
+
     /// Returns a survey of these blocks, with the affinities and the undecodable objects of
     /// `cluster`. `takes_over` is that of [`Capacity::with_take_over`].
     pub fn survey(

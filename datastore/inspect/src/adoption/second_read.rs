@@ -21,7 +21,7 @@ use super::current::CurrentUsers;
 use super::handles::of_unknown_sandbox;
 use super::holder::Holder;
 use super::survey::Survey;
-use super::users::{FEW, Found, Users, Wanted};
+use super::users::{Found, MAX_READ_BY_NAME, Users, Wanted};
 
 /// Returns the cases that still hold when their blocks and their known users are read again.
 ///
@@ -35,7 +35,7 @@ pub async fn confirm(
     if survey.cases.is_empty() && survey.unfinished.is_empty() {
         return Ok(survey);
     }
-    let rows = Rows::read(store, &survey, FEW).await?;
+    let rows = Rows::read(store, &survey, MAX_READ_BY_NAME).await?;
     let wanted = Wanted::named(survey.cases.iter().flat_map(|case| &case.users));
     let found = users.read(&wanted).await?;
     let users = CurrentUsers::new(store, &survey, &found).await?;

@@ -18,7 +18,7 @@ use ipam_objects::update::ResourceKind;
 use super::case::User;
 
 /// Number of objects of a kind up to which they are read by name.
-pub(super) const FEW: usize = 32;
+pub const MAX_READ_BY_NAME: usize = 32;
 
 /// The pods and nodes that are to be read.
 #[derive(Clone, Debug, Default)]
@@ -185,7 +185,7 @@ impl Users for KubeStore {
             if wanted.addresses.is_some() {
                 named.list(self, &mut take).await?;
             } else {
-                named.read(self, FEW, &mut take).await?;
+                named.read(self, MAX_READ_BY_NAME, &mut take).await?;
             }
         }
         Ok(found)
