@@ -95,9 +95,9 @@ impl Options {
 /// Runs the scenarios. The readers run as the command `read` of the current program.
 pub fn run(options: &Options) -> Checks {
     let mut checks = Checks::new("On the test API server");
-    let mut ready_after = None;
+    let mut audited_after = None;
     if options.wants(Scenario::Readers) || options.wants(Scenario::Operator) {
-        ready_after = attempt("operator", &mut checks, |checks| {
+        audited_after = attempt("operator", &mut checks, |checks| {
             start::run(options, checks)
         })
         .flatten();
@@ -113,7 +113,7 @@ pub fn run(options: &Options) -> Checks {
     }
     if options.wants(Scenario::Ipamctl) {
         attempt("ipamctl", &mut checks, |checks| {
-            commands::run(options, ready_after, checks)
+            commands::run(options, audited_after, checks)
         });
     }
     checks

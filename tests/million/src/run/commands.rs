@@ -13,8 +13,9 @@ use crate::server::Server;
 const LEAKS: u32 = 10;
 /// The exit status of a command that has found problems.
 const FOUND_PROBLEMS: &str = "exit status: 2";
-/// Goal for the time of `doctor`, as a multiple of that of the operator's start.
-const TIMES_START: f64 = 1.3;
+/// Goal for the time of `doctor`, as a multiple of that of the operator's start and first audit,
+/// which read and check the same objects.
+const TIMES_START_AND_AUDIT: f64 = 1.3;
 
 /// What a command has used.
 struct Used {
@@ -22,8 +23,9 @@ struct Used {
     peak: f64,
 }
 
-/// `ready_after` has the seconds of the operator's start at the same size, if that was measured.
-pub fn run(options: &Options, ready_after: Option<f64>, checks: &mut Checks) -> io::Result<()> {
+/// `audited_after` has the seconds of the operator's start and first audit at the same size, if they
+/// were measured.
+pub fn run(options: &Options, audited_after: Option<f64>, checks: &mut Checks) -> io::Result<()> {
     let Some(ipamctl) = &options.ipamctl else {
         return Ok(());
     };
@@ -34,9 +36,14 @@ pub fn run(options: &Options, ready_after: Option<f64>, checks: &mut Checks) -> 
         measure(&stage, ipamctl, "check", checks)?;
         Ok(doctor)
     })?;
-    if let Some(ready_after) = ready_after {
-        let row = stage.row("time of doctor, to the operator's start");
-        checks.goal(row, doctor.seconds / ready_after, TIMES_START, "×");
+    if let Some(audited_after) = audited_after {
+        let row = stage.row("time of doctor, to the operator's start and first audit");
+        checks.goal(
+            row,
+            doctor.seconds / audited_after,
+            TIMES_START_AND_AUDIT,
+            "×",
+        );
     }
     checks.goal(
         stage.row("peak memory of doctor"),

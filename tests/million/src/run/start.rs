@@ -35,10 +35,13 @@ struct Spent {
 struct Measured {
     size: u32,
     ready: Spent,
+    /// Seconds from the start until the first audit is done.
+    audited_after: f64,
     peak: f64,
 }
 
-/// Returns the seconds after which the operator was ready at the last size, if it has run.
+/// Returns the seconds from the operator's start until its first audit was done at the last size,
+/// if it has run.
 pub fn run(options: &Options, checks: &mut Checks) -> io::Result<Option<f64>> {
     let mut all = Vec::new();
     for &size in &options.sizes {
@@ -66,7 +69,7 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<Option<f64>> {
             "×",
         );
     }
-    Ok(all.last().map(|largest| largest.ready.seconds))
+    Ok(all.last().map(|largest| largest.audited_after))
 }
 
 /// Compares the start with the plain reader. At full speed, the test server is so much faster than
@@ -145,7 +148,7 @@ fn measure(
             "×",
         );
     }
-    reclaim_and_audit(stage, &mut operator, checks)?;
+    let audited_after = reclaim_and_audit(stage, &mut operator, checks)?;
     let mut unready = operator.take_unready();
     relist(stage, &mut operator, checks)?;
 
@@ -163,7 +166,12 @@ fn measure(
     check_releases(stage, checks);
     let peak = operator.peak()?;
     checks.at_most(stage.row("peak memory"), Some(peak), PEAK_MB, "MB");
-    Ok(Measured { size, ready, peak })
+    Ok(Measured {
+        size,
+        ready,
+        audited_after,
+        peak,
+    })
 }
 
 /// Describes what the operator has used since its start.
@@ -176,11 +184,12 @@ fn progress(operator: &Operator) -> io::Result<String> {
     ))
 }
 
+/// Returns the seconds from the start until the first audit is done.
 fn reclaim_and_audit(
     stage: &Stage<'_>,
     operator: &mut Operator,
     checks: &mut Checks,
-) -> io::Result<()> {
+) -> io::Result<f64> {
     let leaks = stage.server.leaks();
     operator.wait("done with the leaks", |_| {
         let outcome = stage.server.outcome();
@@ -190,6 +199,7 @@ fn reclaim_and_audit(
     operator.wait_for_metrics("done with an audit", |page| {
         sum(page, LAST_AUDIT.name) > 0.0
     })?;
+    let audited_after = operator.seconds();
     checks.note(stage.row("first audit done"), progress(operator)?);
     let findings = sum(&operator.scrape()?, FINDINGS.name);
     checks.is(
@@ -197,7 +207,7 @@ fn reclaim_and_audit(
         findings.to_string(),
         "0",
     );
-    Ok(())
+    Ok(audited_after)
 }
 
 fn relist(stage: &Stage<'_>, operator: &mut Operator, checks: &mut Checks) -> io::Result<()> {
