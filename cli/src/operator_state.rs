@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use self::releases::idle_leader;
 pub(crate) use self::releases::with_overdue;
-pub(crate) use self::reported::Reported;
+pub(crate) use self::reported::{AuditRecord, Reported};
 use crate::opt_outs::find_operators;
 use crate::snapshot::{ClusterClient, Loaded};
 

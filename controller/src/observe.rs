@@ -8,6 +8,7 @@ pub(crate) mod changes;
 pub mod cluster_names;
 pub mod conditions;
 pub mod counters;
+mod decisions;
 pub mod departed;
 pub mod dependencies;
 pub(crate) mod diagnosis;
@@ -274,6 +275,7 @@ impl Observer {
             self.announce(state.index_repair, &kinds);
             self.announce_unallocated(state.view.unallocated.confirmed());
         }
+        self.observe_contradictions(&pass.contradictions);
         self.set_conditions(state, pass, config_file, became_active);
         self.opt_outs
             .report_suspension(config_file.suspension(), &mut self.events);

@@ -23,6 +23,7 @@ use crate::execute::report::PassReport;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::StateQuery;
 use crate::operator::adoption::AdoptionWork;
+use crate::operator::conflicts::ConflictWork;
 use crate::operator::context::RunContext;
 use crate::operator::interrupts::Interrupts;
 use crate::operator::pass::Pass;
@@ -37,7 +38,9 @@ pub mod adoption;
 mod assigner;
 mod audits;
 pub mod cluster;
+mod conflicts;
 pub mod context;
+mod decisions;
 mod history;
 mod interrupts;
 pub mod pass;
@@ -91,6 +94,7 @@ pub struct Operator {
     audit_backoff: Option<TimeDelta>,
     tenancies: Option<Tenancies>,
     adoption: AdoptionWork,
+    conflicts: ConflictWork,
     /// Who assigned the addresses of pods when that was last decided; `None` if it was uncertain.
     assigner: Option<Assigner>,
     /// Whether `calico-config` has yet to be asked for.
@@ -111,6 +115,7 @@ impl Operator {
             audit_backoff: None,
             tenancies: None,
             adoption: AdoptionWork::default(),
+            conflicts: ConflictWork::default(),
             assigner: Some(Assigner::Calico),
             awaits_hints: false,
         };
@@ -286,6 +291,7 @@ impl Operator {
             if now.steady >= last_scan + self.full_scan_interval() {
                 self.view.cache.mark_all();
                 self.view.unallocated.mark_all();
+                self.view.conflicts.mark_all();
                 last_scan = now.steady;
             }
             let done = match self
@@ -297,6 +303,7 @@ impl Operator {
             };
             context.observer.status.step("publishing");
             self.watch_unallocated(source, context);
+            self.watch_conflicts(source, context);
             self.report(context, source, &done, now);
             let unfinished =
                 done.not_ready.is_none() && self.audit_and_repair(ipam, source, context).await;
@@ -331,6 +338,7 @@ impl Operator {
         loop {
             let audit = result_of(&mut self.audit);
             let adoption = result_of(&mut self.adoption.thread);
+            let conflicts = result_of(&mut self.conflicts.thread);
             tokio::select! {
                 () = source.ready() => return self.gather(source, context, due).await,
                 () = &mut due => return,
@@ -345,6 +353,7 @@ impl Operator {
                     return self.audit_read(read, context);
                 }
                 step = adoption => return self.adoption_step_done(step, source, context),
+                read = conflicts => return self.conflicts_read(read, context),
             }
         }
     }

@@ -8,6 +8,8 @@
 
 pub(crate) mod backlog;
 pub mod brake;
+pub mod conflicts;
+pub mod decisions;
 pub mod departures;
 pub mod history;
 pub mod ledger;

@@ -103,7 +103,8 @@ series! {
         "Number of addresses that a node can still get. Only for nodes that are low on room, and \
          at most the 100 lowest values.";
     FINDINGS "ipam_findings" Gauge Active ["kind", "severity"]
-        "Number of inconsistencies found by the last audit, by kind and severity.";
+        "Number of inconsistencies, by kind and severity. The address conflicts `used-twice`, \
+         `used-by-other` and `node-address-used` are current; the other kinds are from the last audit.";
     LAST_AUDIT "ipam_findings_last_audit_timestamp_seconds" Gauge Active []
         "Unix time at which the last audit of blocks, handles and affinities ended.";
     USED_UNALLOCATED "ipam_used_unallocated" Gauge Active ["ippool"]
@@ -125,6 +126,15 @@ series! {
         "Number of repaired handles and affinities by kind of finding.";
     ADOPTED "ipam_gc_adoptions_total" Counter EverActive []
         "Number of addresses in use that the operator has recorded again.";
+    AUDIT_DECISIONS "ipam_gc_audit_decisions_total" Counter EverActive []
+        "Number of addresses that the operator would have released in audit mode. Each allocation \
+         counts once.";
+    AUDIT_RELEASED "ipam_gc_audit_released_elsewhere_total" Counter EverActive []
+        "Number of addresses that the operator would have released in audit mode, and that \
+         something else has released since.";
+    AUDIT_CONTRADICTED "ipam_gc_audit_contradicted_total" Counter EverActive []
+        "Number of addresses that the operator would have released in audit mode, and that a pod \
+         or node later reported under the same allocation.";
     BUILD "ipam_operator_build_info" Gauge Always ["version", "revision"]
         "Version and revision of the build. The value is always 1.";
     LEADER "ipam_operator_leader" Gauge Always []

@@ -28,6 +28,7 @@ pub(crate) struct Reported {
     pub last_pass: Option<String>,
     pub next_due: Option<String>,
     pub note: Option<String>,
+    pub audit_record: Option<AuditRecord>,
     conditions: Vec<ReportedCondition>,
     brake: Option<Brake>,
     #[serde(deserialize_with = "without_advice")]
@@ -43,6 +44,16 @@ pub(crate) struct ReportedCondition {
     reason: String,
     pub message: String,
     pub since: String,
+}
+
+/// What became of the addresses that a replica would have released in audit mode.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct AuditRecord {
+    pub since: String,
+    pub decisions: u64,
+    pub released_elsewhere: u64,
+    pub contradicted: u64,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

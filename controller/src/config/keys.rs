@@ -128,11 +128,13 @@ keys! {
          virtual machines, and never release their addresses.";
     "gc.indexRepair" ValueKind::OneOf(&["off", "report", "repair"]), "report", live,
         Some("index-repair"),
-        "What to do about handles and affinities that contradict the blocks. off: do not look for them. \
-         report: report them. repair: report and repair them.";
+        "What to do about handles and affinities that contradict the blocks. off: run no audits; \
+         address conflicts and unallocated addresses are still reported. report: report them. \
+         repair: report and repair them.";
     "gc.auditInterval" ValueKind::Duration(span(300, 24 * HOUR)), "1h", live,
         Some("audit-interval"),
-        "Interval between audits. An audit compares handles and affinities with the blocks.";
+        "Interval between audits. An audit compares handles and affinities with the blocks. \
+         Address conflicts do not wait for an audit.";
     "gc.adopt" ValueKind::Flag, "false", live, Some("adopt"),
         "In enforce mode, record addresses again that pods or tunnels use without an allocation, \
          as `ipamctl adopt` does. false: only report them.";

@@ -16,11 +16,12 @@
 //! Instead, a standby audits less often than the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding};
+use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding, SubjectRow};
 use ipam::repair::Repaired;
 use ipam::{Clock, Datastore, Error, Ipam, StoreError};
 use ipam_accounting::Time;
@@ -29,6 +30,7 @@ use crate::clocks::Now;
 use crate::config::IndexRepairMode;
 use crate::execute::cancellation::Cancellation;
 use crate::execute::guard::{ExecutionGuard, Refusal};
+use crate::state::conflicts::address_of;
 use crate::state::opt_outs::ActiveOptOuts;
 use crate::state::policy::Policy;
 use crate::state::sources::UpdateSource;
@@ -40,8 +42,8 @@ const REPAIR_SECONDS: f64 = 5.0;
 /// The findings of the last audit, and their repair.
 #[derive(Debug, Default)]
 pub struct IndexRepair {
-    /// Findings of the last audit, each with the time since which it has been observed at an
-    /// unchanged revision.
+    /// Findings of the last audit and the current conflicts, each with the time since which it has
+    /// been observed at an unchanged revision.
     findings: BTreeMap<AnyFinding, Time>,
     /// Wall-clock time at which the last audit ended; `None` before the first one.
     pub at: Option<Time>,
@@ -65,9 +67,36 @@ pub struct Repairs {
 }
 
 impl IndexRepair {
-    /// Returns the findings of the last audit.
+    /// Returns the findings of the last audit. The conflicts among them are kept current.
     pub fn findings(&self) -> impl Iterator<Item = &AnyFinding> {
         self.findings.keys()
+    }
+
+    /// Returns whether a finding is about a handle, and was confirmed before at the same revision.
+    pub(crate) fn has_confirmed_handle(&self, finding: &AnyFinding) -> bool {
+        let row = finding.subject.as_ref().map(|subject| &subject.row);
+        matches!(row, Some(SubjectRow::Handle(..))) && self.findings.contains_key(finding)
+    }
+
+    /// Removes the conflicts at the addresses for which `is_kept` is false.
+    pub(crate) fn retain_conflicts(&mut self, is_kept: impl Fn(IpAddr) -> bool) {
+        self.findings
+            .retain(|finding, _| address_of(finding).is_none_or(&is_kept));
+    }
+
+    /// Replaces the conflicts at some addresses by those among `found`. Returns the new ones.
+    pub(crate) fn replace_conflicts(
+        &mut self,
+        ips: &BTreeSet<IpAddr>,
+        mut found: Vec<AnyFinding>,
+        now: Time,
+    ) -> Vec<AnyFinding> {
+        found.retain(|finding| address_of(finding).is_some());
+        let new = found.iter().filter(|f| !self.findings.contains_key(f));
+        let new = new.cloned().collect();
+        self.retain_conflicts(|ip| !ips.contains(&ip));
+        self.findings.extend(found.into_iter().map(|f| (f, now)));
+        new
     }
 
     /// Returns whether an audit is due.

@@ -5,6 +5,7 @@ use ipam_accounting::Time;
 
 use crate::execute::event::{ActionEvent, ActionKind};
 use crate::execute::guard::Refusal;
+use crate::state::decisions::Contradiction;
 use crate::state::view::NotReady;
 
 /// A failed action.
@@ -27,6 +28,8 @@ pub struct PassReport {
     pub refusals: Vec<(Refusal, String)>,
     /// Actions that failed.
     pub failures: Vec<Failure>,
+    /// Decisions of audit mode that turned out to be wrong.
+    pub contradictions: Vec<Contradiction>,
     /// Monotonic time at which the next pass is due, if any.
     pub next_due: Option<Time>,
     /// The closed gate, if the pass was skipped.

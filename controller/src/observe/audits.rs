@@ -15,6 +15,7 @@ use crate::execute::report::Failure;
 use crate::observe::events::{self, EventReason, Regarding};
 use crate::observe::log;
 use crate::observe::snapshot::StateSnapshot;
+use crate::state::conflicts;
 
 impl Observer {
     /// Reports a finished audit. Each kind of finding in `new` is logged with its number of
@@ -39,6 +40,20 @@ impl Observer {
         // events for all findings that exist at that time.
         if self.was_active == Some(true) {
             self.announce(index_repair, new);
+        }
+    }
+
+    /// Reports conflicts that were confirmed between two audits.
+    pub(crate) fn observe_conflicts(&mut self, new: &[AnyFinding]) {
+        for kind in conflicts::KINDS.map(AnyFindingKind::Basic) {
+            let found: Vec<&AnyFinding> = new.iter().filter(|f| f.kind == kind).collect();
+            if found.is_empty() {
+                continue;
+            }
+            log::found(kind, &found);
+            if self.was_active == Some(true) {
+                self.announce_conflicts(kind, &found);
+            }
         }
     }
 
@@ -142,15 +157,30 @@ fn is_inconsistency(kind: AnyFindingKind) -> bool {
     )
 }
 
-/// Returns the number of findings of the last audit, by kind. That it is uncertain who assigns the
-/// addresses needs no audit.
+/// Returns the number of conflicts, by kind. A 0 is exported only once it has been checked.
+pub(super) fn conflicts(state: &StateSnapshot<'_>) -> Samples {
+    let mut out = Samples::default();
+    let index_repair = state.index_repair;
+    for kind in conflicts::KINDS.map(AnyFindingKind::Basic) {
+        let n = index_repair.findings().filter(|f| f.kind == kind).count();
+        if n > 0 || index_repair.at.is_some() || state.view.conflicts.is_checked() {
+            let labels = [kind.name(), &kind.severity().to_string()];
+            out.count(&series::FINDINGS, &labels, n as u64);
+        }
+    }
+    out
+}
+
+/// Returns the number of the other findings of the last audit, by kind. That it is uncertain who
+/// assigns the addresses needs no audit.
 pub(super) fn findings(state: &StateSnapshot<'_>) -> Samples {
     let mut out = Samples::default();
     let index_repair = state.index_repair;
     if let Some(at) = index_repair.at {
         out.set(&series::LAST_AUDIT, &[], at.timestamp() as f64);
     }
-    for kind in AnyFindingKind::all() {
+    let conflict_kinds = conflicts::KINDS.map(AnyFindingKind::Basic);
+    for kind in AnyFindingKind::all().filter(|kind| !conflict_kinds.contains(kind)) {
         let n = if kind == AnyFindingKind::AssignerUnknown {
             usize::from(state.view.scope().assigner().is_none())
         } else {

@@ -53,6 +53,8 @@ reasons! {
         "Leaked addresses were released; the message has the number per rule";
     AddressesWouldBeReclaimed "Node, else IPPool"
         "Leaked addresses would have been released, but the mode is audit";
+    AuditDecisionContradicted "Pod, else Node"
+        "The pod or node uses an address that the operator would have released in enforce mode";
     BlocksFreed "Node"
         "Empty blocks of the node were released";
     NodeCleaned "Node"

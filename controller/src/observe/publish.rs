@@ -8,7 +8,7 @@ use ipam_objects::text::to_rfc3339;
 use ipam_objects::update::{ResourceKind, SyncState};
 use serde_json::{Value, json};
 
-use super::{Observer, adoptions};
+use super::{Observer, adoptions, audits, decisions};
 use crate::compat::Compatibility;
 use crate::config::file::FollowedConfig;
 use crate::config::show;
@@ -43,11 +43,13 @@ impl Observer {
         } else {
             Samples::default()
         };
-        // Unlike the other gauges of the cluster, this one must not wait for open gates.
+        // Unlike the other gauges of the cluster, these must not wait for open gates.
         if active {
             out.extend(adoptions::samples(state.view));
+            out.extend(audits::conflicts(state));
         }
         if self.counters.was_active {
+            out.extend(decisions::samples(state.ledger.decisions.counts));
             init_pool_counters(state.view, &mut out);
         }
         out.extend(self.counters.samples(&self.totals, active));
@@ -127,6 +129,7 @@ impl Observer {
                 .filter(|why| why.unready())
                 .map(ToString::to_string),
             brake: brake_json(state),
+            audit_record: decisions::json(state.ledger.decisions.counts),
             next_due: pass.next_due,
             queue: source.queue(),
             config: show::list(&show::lines(&config_file.values, view.settings())),

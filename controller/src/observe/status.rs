@@ -60,6 +60,8 @@ pub struct PassSummary {
     pub note: Option<String>,
     /// State of the circuit breaker.
     pub brake: Value,
+    /// The record of audit mode.
+    pub audit_record: Value,
     /// Time at which the next action is due.
     pub next_due: Option<Time>,
     /// Number of queued watch updates, and capacity of the queue.
@@ -310,6 +312,7 @@ impl Status {
             "conditions": self.conditions(&report).all().map(condition).collect::<Vec<_>>(),
             "note": report.note,
             "brake": report.brake,
+            "auditRecord": report.audit_record,
             "nextDue": report.next_due.map(seconds),
             "queue": { "depth": report.queue.0, "capacity": report.queue.1 },
         })

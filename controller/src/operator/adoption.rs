@@ -15,7 +15,6 @@ use crate::observe::Observer;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
 use crate::state::sources::UpdateSource;
-use crate::state::view::Gate;
 use crate::threads;
 use crate::threads::{OwnThread, ThreadError};
 
@@ -24,10 +23,6 @@ const REVIEW_INTERVAL: TimeDelta = TimeDelta::seconds(4);
 
 /// Pause before the blocks of an adoption are looked at again.
 const RETRY: TimeDelta = TimeDelta::minutes(1);
-
-/// Gates without which the cache proves nothing. The others stop only adoption: a restore may well
-/// have hit the operator's own address, and the datastore may be locked for it.
-const GATES: [Gate; 3] = [Gate::ApiGroupStable, Gate::Synced, Gate::ClusterMatches];
 
 /// What the thread has done.
 #[derive(Debug)]
@@ -84,7 +79,7 @@ impl Operator {
 
     /// Returns the addresses that are due for a second read, as the cache shows them.
     pub fn due_suspects(&mut self, now: Time) -> Option<Survey> {
-        if GATES.iter().any(|gate| self.view.at(*gate).is_err()) {
+        if !self.view.is_trusted() {
             return None;
         }
         let is_permitted = self.may_adopt();

@@ -5,6 +5,8 @@
 //! would have to keep all handles between audits, about 100 MB for a million. A watch cannot start at
 //! the last audit either, because the server replays only the latest changes.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use chrono::TimeDelta;
@@ -16,7 +18,7 @@ use ipam_accounting::Time;
 use ipam_client::KubeStore;
 use ipam_client::networks::default_network;
 use ipam_inspect::adoption::FindingReview;
-use ipam_inspect::confirm::{Confirmed, Suspects};
+use ipam_inspect::confirm::Suspects;
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::networks::Networks;
 use tokio::time::error::Elapsed;
@@ -30,6 +32,7 @@ use crate::observe::Observer;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
 use crate::operator::interrupts::Interrupts;
+use crate::state::conflicts::address_of;
 use crate::state::sources::UpdateSource;
 use crate::threads::{self, ThreadError};
 
@@ -63,21 +66,23 @@ pub(super) enum AuditStep {
     Read(Box<AuditSnapshot>),
     /// The rows, the namespaces and `calico-config` of this cluster were read.
     ReadLive(Box<AuditSnapshot>, NamedPools, Networks, KubeStore),
-    /// The objects of the findings were read again.
-    Confirmed(Confirmed),
+    /// These findings still hold after their objects were read again.
+    Confirmed(Vec<AnyFinding>),
 }
 
-/// Reads the objects of the findings again.
-async fn confirm_findings(
+/// Reads the objects of the findings again, and returns the findings that still hold. `age` is the
+/// time for which they have been known.
+pub(super) async fn confirm_findings(
     suspects: Suspects,
     review: FindingReview,
     cluster: KubeStore,
-) -> Result<Confirmed, StoreError> {
-    let mut confirmed = suspects.confirm(&cluster, Duration::ZERO).await?;
-    let findings = std::mem::take(&mut confirmed.all_findings);
+    age: Duration,
+) -> Result<Vec<AnyFinding>, StoreError> {
+    let confirmed = suspects.confirm(&cluster, age).await?;
+    tracing::debug!(dropped = confirmed.changed, "confirmed the findings");
+    let findings = confirmed.all_findings;
     let reviewed = review.read(&cluster, &cluster, &findings).await?;
-    confirmed.all_findings = reviewed.correct(findings);
-    Ok(confirmed)
+    Ok(reviewed.correct(findings))
 }
 
 impl Operator {
@@ -117,17 +122,23 @@ impl Operator {
                 networks.inform(&calico, &mut self.view.hints);
                 self.learn_handles(&snapshot);
                 // Each watch lags by another time, so the cache shows no single moment either.
-                let found = self.view.findings(&snapshot, now.wall);
+                // A lasting finding about a handle is not read again: with many of them, that would
+                // take a second list of all handles. Its repair reads the handle anyway.
+                let (known, found): (Vec<_>, Vec<_>) = self
+                    .view
+                    .findings(&snapshot, now.wall)
+                    .into_iter()
+                    .partition(|finding| self.index_repair.has_confirmed_handle(finding));
                 let cache = &self.view.cache;
                 let review =
                     FindingReview::new(&found, cache, snapshot.missing, &self.view.scope());
                 let suspects = Suspects::of_any(found, cache, &snapshot.pools, now.wall);
-                let confirm = confirm_findings(suspects, review, cluster);
-                self.start_audit_step(confirm.map_ok(AuditStep::Confirmed), context);
+                let confirm = confirm_findings(suspects, review, cluster, Duration::ZERO);
+                let step = confirm.map_ok(|new| AuditStep::Confirmed([known, new].concat()));
+                self.start_audit_step(step, context);
             }
             Ok(AuditStep::Confirmed(confirmed)) => {
-                tracing::debug!(dropped = confirmed.changed, "confirmed the findings");
-                self.observe_findings(confirmed.all_findings, now, &mut context.observer);
+                self.observe_findings(confirmed, now, &mut context.observer);
             }
             Err((class, error)) => {
                 context.observer.observe_failed_audit(class, &error);
@@ -176,7 +187,14 @@ impl Operator {
         self.follow_assigner();
     }
 
-    fn observe_findings(&mut self, found: Vec<AnyFinding>, now: Now, observer: &mut Observer) {
+    fn observe_findings(&mut self, mut found: Vec<AnyFinding>, now: Now, observer: &mut Observer) {
+        // A conflict that began while the audit ran must not vanish until its next read.
+        if self.view.is_trusted() {
+            self.end_conflicts(Vec::new());
+        }
+        let audited: BTreeSet<IpAddr> = found.iter().filter_map(address_of).collect();
+        let is_missed = |f: &&AnyFinding| address_of(f).is_some_and(|ip| !audited.contains(&ip));
+        found.extend(self.index_repair.findings().filter(is_missed).cloned());
         let new = self.index_repair.replace(found, now);
         self.audit_backoff = None;
         self.index_repair.schedule(

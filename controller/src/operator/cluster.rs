@@ -70,9 +70,10 @@ pub struct Cluster {
 impl Cluster {
     /// Operates on the cluster until a stop is requested. Each session starts with an empty cache
     /// and ends when the cached state is no longer valid, for example because the API group has
-    /// changed. Counters and the history of the safeguards are kept across sessions.
+    /// changed. Counters, the record of audit mode and the history of the safeguards are kept
+    /// across sessions.
     pub async fn operate(&self, context: &mut RunContext) {
-        let (mut reclaimed, mut totals) = Default::default();
+        let (mut reclaimed, mut totals, mut decisions) = Default::default();
         while !context.observer.status.stopping() {
             context.observer.status.step("connecting");
             match self.find_group(context.config.api_group).await {
@@ -93,6 +94,7 @@ impl Cluster {
                     operator.ledger.journal = context.leadership.journal().clone();
                     operator.ledger.reclaimed = reclaimed;
                     operator.ledger.done = totals;
+                    operator.ledger.decisions = decisions;
                     let log = context.observer.tenancy_log.as_ref();
                     operator.tenancies =
                         log.map(|log| Tenancies::new(log, own.clone(), context.clocks));
@@ -105,6 +107,7 @@ impl Cluster {
                     operator.stop_recording(&mut source, &ended);
                     reclaimed = operator.ledger.reclaimed;
                     totals = operator.ledger.done;
+                    decisions = operator.ledger.decisions;
                     let Ended::Invalidated(why) = ended else {
                         return;
                     };

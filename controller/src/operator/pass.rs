@@ -17,9 +17,11 @@ use crate::execute::guard::{ExecutionGuard, Refusal};
 use crate::execute::recheck::Recheck;
 use crate::execute::report::{Failure, PassReport};
 use crate::execute::{ActionOutcome, ActionResult, Executor};
+use crate::operator::decisions::confirm_contradictions;
 use crate::operator::history;
 use crate::plan::brake::is_counted_by_brake;
 use crate::plan::{Action, Leaked, Observed, Plan, advance, next_due};
+use crate::state::decisions::Identity;
 use crate::state::ledger::{Ledger, PreviewedAction, Target, TimerKey};
 use crate::state::policy::{Mode, Policy};
 use crate::state::view::View;
@@ -102,6 +104,8 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
                 event.preview = true;
             }
         }
+        let decisions = Arc::make_mut(&mut self.ledger.decisions);
+        confirm_contradictions(decisions, self.ipam.store(), now.steady, &mut report).await;
         report
     }
 
@@ -118,6 +122,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             self.view.cache.mark_all();
         }
         let dirty = self.view.take_dirty();
+        Arc::make_mut(&mut self.ledger.decisions).review(&self.view.cache, &dirty);
         let ledger = std::mem::take(self.ledger);
         let (plan, next_ledger) = advance(self.view, ledger, dirty, now, policy, config);
         *self.ledger = next_ledger;
@@ -179,10 +184,18 @@ fn report_preview(
     report: &mut PassReport,
 ) {
     ledger.prune_shown(view);
+    let counts = &mut Arc::make_mut(&mut ledger.decisions).counts;
+    counts.since.get_or_insert(now.wall);
     for action in actions {
         match action {
             Action::Release(members) => {
                 for leak in members {
+                    let allocation = Identity {
+                        seq: leak.seq,
+                        entry: leak.entry,
+                    };
+                    let decisions = Arc::make_mut(&mut ledger.decisions);
+                    decisions.decide(leak.block.net(), leak.at.ordinal, allocation);
                     let previewed = PreviewedAction::Address(leak.at.ordinal);
                     if ledger.show(leak.block.net(), previewed, leak.seq) {
                         let event = ActionEvent::of(now.wall, &Action::Release(vec![leak.clone()]));
@@ -403,6 +416,7 @@ fn count_completed(action: &Action, ips: usize, view: &View, ledger: &mut Ledger
             {
                 ledger.brake.released(now.steady);
             }
+            Arc::make_mut(&mut ledger.decisions).forget(leak.block.net(), leak.at.ordinal);
             let pool = pool(leak.block.net());
             let node = leak.node.as_deref().unwrap_or(UNKNOWN_NODE);
             *Arc::make_mut(&mut ledger.reclaimed)

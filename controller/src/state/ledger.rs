@@ -26,6 +26,7 @@ use rustc_hash::FxBuildHasher;
 pub use self::timers::{TimerKey, Timers};
 use crate::state::backlog::Backlog;
 use crate::state::brake::Brake;
+use crate::state::decisions::Decisions;
 use crate::state::departures::Departures;
 use crate::state::history::Journal;
 use crate::state::outstanding::Outstanding;
@@ -168,6 +169,8 @@ pub struct Ledger {
     pub brake: Brake,
     /// Leaks that the circuit breaker still expects to be released.
     pub(crate) outstanding: Outstanding,
+    /// The record of audit mode.
+    pub decisions: Arc<Decisions>,
     /// Numbers of the circuit breaker. Every change of `leaks` or `written` outdates its block here.
     pub(crate) tally: Tally,
     /// Blocks and departed nodes whose gauges may have changed since they were last published;

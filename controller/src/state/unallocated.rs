@@ -24,9 +24,9 @@ use ipnet::IpNet;
 
 /// Time for which the cache must show a suspect before its second read. A kubelet reports the end
 /// of a sandbox well within it.
-const SETTLE: TimeDelta = TimeDelta::seconds(20);
+pub(super) const SETTLE: TimeDelta = TimeDelta::seconds(20);
 /// Longest time between two reads of a suspect.
-const LONGEST_PAUSE: TimeDelta = TimeDelta::minutes(10);
+pub(super) const MAX_PAUSE: TimeDelta = TimeDelta::minutes(10);
 
 #[derive(Debug, Default)]
 struct Suspect {
@@ -118,7 +118,7 @@ impl Unallocated {
         for (ip, suspect) in &mut self.suspects {
             let age = now - *suspect.since.get_or_insert(now);
             if age >= SETTLE && suspect.next_read.is_none_or(|next| next <= now) {
-                suspect.next_read = Some(now + age.min(LONGEST_PAUSE));
+                suspect.next_read = Some(now + age.min(MAX_PAUSE));
                 due.push(*ip);
             }
         }

@@ -1,9 +1,11 @@
 //! The only cache of cluster state. [`View::apply`] is its only writer.
 
+mod findings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, AssignerHints, AuditSnapshot, IpamScope, MissingKinds};
+use ipam::audit::{AssignerHints, MissingKinds};
 use ipam::capacity::{RoomCache, Survey};
 use ipam::model::{ClusterInfo, Config, PoolKind};
 use ipam::store::{Kind, Row, RowEvent};
@@ -12,7 +14,6 @@ use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
 use ipam_inspect::named_pools::NamedPools;
-use ipam_inspect::{all_findings, scope_of};
 use ipam_objects::capabilities::{Capabilities, Feature};
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::{ControllerSettings, ResourceKind, SyncState};
@@ -20,6 +21,7 @@ use ipam_objects::wire::ClusterDetails;
 use ipam_objects::{ApiGroup, Update};
 use ipnet::IpNet;
 
+use crate::state::conflicts::Conflicts;
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
 use crate::state::unallocated::Unallocated;
 
@@ -171,6 +173,8 @@ pub struct View {
     pub hints: AssignerHints,
     /// Addresses that pods and nodes report without an allocation.
     pub unallocated: Unallocated,
+    /// Addresses that may be in conflict.
+    pub conflicts: Conflicts,
     /// Nodes that were opted out when they were last seen.
     left_opted_out: BTreeSet<String>,
     /// GUID of the only cluster in which the operator may act; empty allows any cluster.
@@ -261,6 +265,7 @@ impl View {
             _ => update.apply(&mut self.cache),
         }
         self.unallocated.apply(update, &self.cache);
+        self.conflicts.apply(update, &self.cache);
     }
 
     /// Returns the addresses without an allocation that are due for a second read.
@@ -360,31 +365,6 @@ impl View {
             Some(config) => config.clone().ok(),
             None => self.live.then(Config::default),
         }
-    }
-
-    /// Returns which pods get their addresses from Calico's IPAM.
-    pub(crate) fn scope(&self) -> IpamScope {
-        let pools = Vec::from_iter(self.pools().cloned());
-        scope_of(
-            &self.cache,
-            self.missing,
-            &self.capabilities,
-            &self.hints,
-            &pools,
-        )
-    }
-
-    /// Returns the findings of an audit.
-    pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<AnyFinding> {
-        all_findings(
-            snapshot,
-            &self.cache,
-            &self.named_pools,
-            &self.capabilities,
-            &self.hints.with_handles_of(snapshot),
-            self.known_config(),
-            now,
-        )
     }
 
     /// Returns a survey of the room of nodes and pools; `None` if an object that decides about all

@@ -28,6 +28,13 @@ impl World {
                 observer.observe_adoptions(&report.map_err(|e| e.to_string())?);
             }
         }
+        // In memory, a read of their objects would confirm all conflicts.
+        let now = self.now();
+        let batch = self.operator.due_conflicts(now);
+        let confirmed = batch.values().flatten().cloned().collect();
+        let observer = &mut self.observed.context.observer;
+        self.operator
+            .observe_conflicts(batch, confirmed, now, observer);
         self.step();
         Ok(())
     }

@@ -6,7 +6,7 @@ use ipam_diagnosis::{Area, ClusterVerdict, Command, Step, Target};
 use ipam_inspect::brake::{Counted, PROPOSAL, proposed_values};
 
 use super::Replica;
-use crate::operator_state::Reported;
+use crate::operator_state::{AuditRecord, Reported};
 use crate::output::{Screen, TextTable, text as column};
 use crate::steps::{problem_text, steps_text};
 
@@ -127,6 +127,7 @@ fn details(name: &str, status: &Reported) -> Vec<String> {
                 _ => "All conditions are normal.".into(),
             });
         }
+        lines.extend(status.audit_record.as_ref().map(audit_record));
         lines.extend(status.note.iter().map(|note| format!("Note: {note}.")));
     }
     lines.extend(
@@ -161,6 +162,30 @@ fn passes(status: &Reported) -> String {
         Some(next) => format!("The next action is due at {next}."),
     };
     format!("{last} {next}")
+}
+
+/// Describes what became of the addresses that the leader would have released in audit mode.
+fn audit_record(record: &AuditRecord) -> String {
+    let AuditRecord {
+        since,
+        decisions,
+        released_elsewhere,
+        contradicted,
+    } = record;
+    let addresses = quantity(*decisions, "address", "addresses");
+    let conclusion = if *contradicted > 0 {
+        " Enforce mode is not safe until you know why. Search the operator's log for \
+         \"audit decision contradicted\"."
+    } else if *decisions == 0 {
+        " Without any decision, this does not show whether enforce mode is safe."
+    } else {
+        ""
+    };
+    format!(
+        "In audit mode since {since}, the leader would have released {addresses}. Something else \
+         has released {released_elsewhere} of them, and {contradicted} turned out to be in \
+         use.{conclusion}"
+    )
 }
 
 /// Describes the engaged circuit breaker, and how to permit the releases.

@@ -39,6 +39,7 @@ pub(super) fn overview(
             (releases_tile(state, outlook))
             (findings_tile(state))
         }
+        (audit_record(state))
         h2 { "Pools" }
         (parts::legend())
         (parts::pools(pools, query, "/"))
@@ -94,7 +95,7 @@ fn findings_tile(state: &StateSnapshot<'_>) -> Markup {
     let errors = count(Severity::Error);
     let link = |text: &str| html! { span { a href="/findings" { (text) } } };
     html! {
-        @if audit.at.is_none() {
+        @if audit.at.is_none() && all == 0 {
             div { b.soft { "?" } (link("no audit yet")) }
         } @else if errors > 0 {
             div.bad {
@@ -105,6 +106,33 @@ fn findings_tile(state: &StateSnapshot<'_>) -> Markup {
             div {
                 b.leak[count(Severity::Warning) > 0] { (all) }
                 (link(if all == 1 { "finding" } else { "findings" }))
+            }
+        }
+    }
+}
+
+/// Renders what became of the addresses that the operator would have released in audit mode.
+fn audit_record(state: &StateSnapshot<'_>) -> Markup {
+    let counts = state.ledger.decisions.counts;
+    let Some(since) = counts.since else {
+        return html! {};
+    };
+    html! {
+        h2 { "Record of audit mode" }
+        div.sums {
+            div { b { (counts.decided) } span { "would have been released" } }
+            div { b { (counts.released_elsewhere) } span { "of these released by something else" } }
+            div.bad[counts.contradicted > 0] {
+                b { (counts.contradicted) } span { "of these found to be in use" }
+            }
+        }
+        p.note {
+            "This replica has counted these addresses since " (parts::time(state, since)) ". "
+            @if counts.contradicted > 0 {
+                "Enforce mode would have released an address in use. Search the log for "
+                code { "audit decision contradicted" } "."
+            } @else if counts.decided == 0 {
+                "Without any decision, the record does not show whether enforce mode is safe."
             }
         }
     }

@@ -48,6 +48,7 @@ pub(super) fn verdict(
                 @if let Some(at) = state.index_repair.at {
                     "The verdict rests on the " a href="/findings" { "findings" }
                     " of the last audit, " (span(state.now.wall - at)) " ago. "
+                    "Address conflicts are checked continuously. "
                 }
                 (doctor) " checks everything now, and tries each waiting pod."
             }

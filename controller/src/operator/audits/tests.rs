@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::http::{StatusCode, Uri};
 use ipam::audit::{AnyFindingKind, Assigner, FindingKind, ObjectName};
+use ipam_accounting::facts::Lookup;
 use ipam_objects::ApiGroup;
 use serde_json::json;
 
@@ -176,4 +177,34 @@ async fn an_audit_fails_if_its_findings_cannot_be_read_again() {
     finish_step(&mut test).await;
     assert_eq!(test.operator.index_repair.at, None);
     assert_eq!(minutes_to_next(&test), Some(5));
+}
+
+#[tokio::test]
+async fn a_finding_about_a_handle_is_read_again_only_at_a_new_revision() {
+    let server = Forbidding::start().await;
+    let mut test = Loop::new(&format!("{QUIET}\nblock 10.0.0.0/30 a"), |_| {});
+    test.operator.view.cache.put_pod("ns", "p0", Lookup::Absent);
+    let snapshot = IndexRepair::read(test.memory.clone(), &test.feed).await;
+    let snapshot = snapshot.expect("readable");
+    let now = test.context.clocks.both();
+    test.operator
+        .observe_audit(&snapshot, now, &mut test.context.observer);
+
+    let mut changed = snapshot.clone();
+    let subject = changed.findings[0].subject.as_mut().expect("a handle");
+    subject.seen = Some(ipam::store::Revision("later".into()));
+    for (snapshot, is_read) in [(snapshot, false), (changed, true)] {
+        let read = AuditStep::ReadLive(
+            snapshot.into(),
+            NamedPools::default(),
+            Networks::default(),
+            server.store().await,
+        );
+        test.operator.audited(Ok(read), &mut test.context);
+        finish_step(&mut test).await;
+        assert_eq!(server.was_asked_for("ipamhandles"), is_read);
+        let findings = test.operator.index_repair.findings();
+        let kinds: Vec<_> = findings.map(|f| f.kind.name()).collect();
+        assert_eq!(kinds, ["handle-orphan"]);
+    }
 }
