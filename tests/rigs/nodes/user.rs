@@ -40,6 +40,13 @@ pub fn readme_helm(verb: &str, options: &str) -> String {
     format!("cd '{}' && {line} {options}", repo("").display())
 }
 
+/// Returns whether a text contains the kind of an address conflict.
+fn is_about_conflict(text: &str) -> bool {
+    ["used-twice", "used-by-other", "node-address-used"]
+        .iter()
+        .any(|kind| text.contains(kind))
+}
+
 impl Cluster {
     /// Installs the operator as the README says, with a short grace period and further options of
     /// Helm, and waits until it is in enforce mode.
@@ -92,6 +99,25 @@ impl Cluster {
         for command in command_lines(&screen.output) {
             self.terminal.run(&command).await;
         }
+    }
+
+    /// Returns the lines in which any replica of the operator has logged an address conflict.
+    pub async fn logged_conflicts(&self) -> Vec<String> {
+        let command =
+            format!("kubectl -n {OPERATOR} logs -l app.kubernetes.io/name={OPERATOR} --tail=-1");
+        let log = self.terminal.run(&command).await.output;
+        assert!(log.contains("watching the cluster"), "no log: {log}");
+        log.lines()
+            .filter(|line| is_about_conflict(line))
+            .map(String::from)
+            .collect()
+    }
+
+    /// Returns whether the leader shows an address conflict now.
+    pub async fn shows_conflict(&self) -> bool {
+        let status = self.terminal.shell("ipamctl status -o json").await.output;
+        assert!(status.contains("\"diagnosis\""), "no diagnosis: {status}");
+        is_about_conflict(&status)
     }
 
     /// Runs `doctor`, which must find the cluster healthy.

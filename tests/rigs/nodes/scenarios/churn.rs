@@ -9,7 +9,8 @@ use crate::workloads::{NAMESPACE, anywhere, on};
 
 const COMPLETIONS: usize = 6;
 
-/// The operator releases what `web` and the Job leak, and `doctor` raises no false alarm.
+/// The operator releases what `web` and the Job leak, and neither it nor `doctor` raises a false
+/// alarm.
 pub async fn with_a_reboot(cluster: &mut Cluster) {
     cluster.add_pool(32).await;
     cluster.install(&operator_on("n1")).await;
@@ -38,6 +39,11 @@ pub async fn with_a_reboot(cluster: &mut Cluster) {
     cluster.until_released(&before).await;
     cluster.until_no_leak_is_left(&(&db | &after)).await;
     cluster.expect_healthy("after the reboot").await;
+    let conflicts = cluster.logged_conflicts().await;
+    cluster.expect(
+        conflicts.is_empty(),
+        &format!("false alarms: {conflicts:?}"),
+    );
 }
 
 /// Starts pods that have an address although no container of theirs runs.

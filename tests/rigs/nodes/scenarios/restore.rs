@@ -2,11 +2,27 @@
 
 use super::operator_on;
 use crate::cluster::{Cluster, until};
+use crate::oracle::Sample;
 use crate::workloads::on;
 
 async fn until_the_rebooted_run(cluster: &Cluster) {
     cluster.until_running("web", 3).await;
     cluster.until_running("cart", 2).await;
+}
+
+/// Waits until the operator has reported each address that is allocated to another pod than its user.
+async fn until_conflicts_are_reported(cluster: &Cluster, sample: &Sample) {
+    let conflicts = sample.unprotected();
+    assert!(!conflicts.is_empty(), "the restore has caused no conflict");
+    let are_reported = async || {
+        let log = cluster.logged_conflicts().await.concat();
+        let mut addresses = conflicts.iter().map(|sandbox| sandbox.ip);
+        addresses.all(|ip| log.contains(&format!("/{ip}:")))
+    };
+    let what = format!("the operator reports {} conflicts", conflicts.len());
+    until(&what, are_reported).await;
+    let is_shown = cluster.shows_conflict().await;
+    cluster.expect(is_shown, "the operator's status shows no conflict");
 }
 
 pub async fn by_the_runbook(cluster: &mut Cluster) {
@@ -57,6 +73,7 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
         let is_taken = adopted.allocations.contains_key(&sandbox.ip);
         cluster.expect(is_taken, &format!("{} is still free", sandbox.ip));
     }
+    until_conflicts_are_reported(cluster, &adopted).await;
 
     // Step 7. After the unlock, the kubelet removes the old sandbox of `returning` once more, which
     // frees the address that another pod has got since.
@@ -76,6 +93,8 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
     let are_protected = async || cluster.oracle.sample().await.unprotected().is_empty();
     until("all addresses in use are allocated", are_protected).await;
     cluster.oracle.excuse_lost_allocations(false);
+    let have_ended = async || !cluster.shows_conflict().await;
+    until("the operator shows no conflict", have_ended).await;
 
     // Steps 8 and 9. The earlier addresses of a rebooted pod stay allocated until it ends.
     let delete = "kubectl get ipreservations -o name | grep /unlock- | xargs -r kubectl delete";
