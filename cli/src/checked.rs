@@ -57,8 +57,9 @@ pub struct CheckedAllocation {
     pub rule: &'static str,
     /// Reason for the verdict.
     pub why: String,
-    /// State of the leak: `opted-out`, `handle-held`, `node-not-ready`, `with-node`, `grace`,
-    /// `gc-off` or `due`; docs/reference/metrics.md explains the states. Missing if the address is not leaked.
+    /// State of the leak: `opted-out`, `handle-held`, `node-not-ready`, `kept`, `with-node`,
+    /// `grace`, `gc-off` or `due`; docs/reference/metrics.md explains the states. Missing if the
+    /// address is not leaked.
     #[serde(
         skip_serializing_if = "Option::is_none",
         serialize_with = "as_optional_text"

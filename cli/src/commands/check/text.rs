@@ -336,7 +336,11 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
         AnyLeakState::NodeNotReady,
         "is kept while its node is not ready",
     );
-    let meanings = meanings.into_iter().chain([unready]);
+    let kept = (
+        AnyLeakState::Kept,
+        "is kept for a reason that `ipamctl explain ADDRESS` gives",
+    );
+    let meanings = meanings.into_iter().chain([unready, kept]);
     let occurs = |state: AnyLeakState| allocations.iter().any(|a| a.state == Some(state));
     let used = meanings.filter(|(state, _)| occurs(*state));
     let used: Vec<_> = used
